@@ -258,6 +258,12 @@ impl Client {
         self.shared.registration.subscribe()
     }
 
+    /// The cluster that this node is in, once a leader has answered.
+    #[must_use]
+    pub fn cluster(&self) -> Option<wire::ClusterId> {
+        self.shared.registration.borrow().cluster
+    }
+
     /// Time since the last answer of any control node, leader or not. Zero on a control node.
     #[must_use]
     pub fn silence(&self) -> Duration {

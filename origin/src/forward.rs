@@ -26,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 use wire::control::{Record, RecordKind, RecordValue};
-use wire::links::Links;
 use wire::node_api::TargetStatus;
 use wire::{ClusterId, RoomId};
 
@@ -108,7 +107,6 @@ fn own_name(cluster: Option<ClusterId>) -> String {
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     client: Client,
-    links: Links,
     outbound: Outbound,
     metrics: Metrics,
     statuses: DashMap<RoomId, Statuses>,
@@ -126,13 +124,8 @@ struct Running {
 }
 
 impl Forwarder {
-    pub(crate) fn new(
-        client: Client,
-        links: Links,
-        outbound: Outbound,
-        metrics: Metrics,
-    ) -> Arc<Self> {
-        Arc::new(Self { client, links, outbound, metrics, statuses: DashMap::new() })
+    pub(crate) fn new(client: Client, outbound: Outbound, metrics: Metrics) -> Arc<Self> {
+        Arc::new(Self { client, outbound, metrics, statuses: DashMap::new() })
     }
 
     /// Statuses of a room's targets, by id; empty where the room is not at home here.
@@ -221,7 +214,7 @@ impl Forwarder {
     }
 
     fn encoder(&self) -> String {
-        encoder_name(self.links.endpoint().cluster())
+        encoder_name(self.client.cluster())
     }
 }
 

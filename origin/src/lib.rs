@@ -157,7 +157,7 @@ impl Origin {
         };
         let outbound = hooks::Outbound::new(config.forward_to_private, config.forward_ca);
         let forward_metrics = forward::Metrics::register(registry)?;
-        let forwarder = Forwarder::new(client.clone(), links.clone(), outbound, forward_metrics);
+        let forwarder = Forwarder::new(client.clone(), outbound, forward_metrics);
         let rooms = Registry::new(
             node.clone(),
             client.clone(),

@@ -249,7 +249,7 @@ impl Drop for Told {
 
 impl Publishes for Publisher {
     async fn open(&self, request: PublishRequest) -> Result<Publication, Refusal> {
-        if forward::is_own(&request.encoder, self.links.endpoint().cluster()) {
+        if forward::is_own(&request.encoder, self.client.cluster()) {
             let why = "this is the cluster that the stream comes from; it cannot be its own target";
             return Err(Refusal::denied(why));
         }

@@ -96,6 +96,26 @@ async fn room_is_pushed_to_other_servers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn origin_without_control_role_refuses_own_stream() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [control, origin] = lay_out(dir.path(), ["o1", "p1"]).await?;
+    for place in [&control, &origin] {
+        let text = std::fs::read_to_string(&place.config)?.replace("[\"edge\"]", "[\"origin\"]");
+        std::fs::write(&place.config, text + "[forward]\nallow_private = true\n")?;
+    }
+    let _nodes = (control.start().await?, origin.start().await?);
+    let own = json!({"url": format!("rtmp://{}/live/own", origin.at(1935))});
+    ensure!(set(control.at(8081), "live/a", "own", &own).await?.status == 200);
+    let pushing = keep_pushing(Publisher::connect(origin.at(1935), "live", "a").await?);
+    target(control.at(8081), "live/a", "own", |target| {
+        target["reason"].as_str().is_some_and(|why| why.contains("cannot be its own target"))
+    })
+    .await?;
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forwarding_resumes_when_the_home_dies() -> Result<()> {
     let (dir, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (elsewhere, there) = Tidewater::dev(other.path(), &[]).await?;

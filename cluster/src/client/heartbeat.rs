@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
-use wire::control::{Refusal, Request, Response};
+use wire::ClusterId;
+use wire::control::{Disk, Refusal, Request, Response};
 
 use super::Shared;
 use super::link::Recipient;
@@ -33,13 +34,8 @@ pub struct Registration {
     /// Whether the control store of this process is of a former membership: it must be deleted before the node can
     /// vote again.
     pub has_stale_store: bool,
-}
-
-impl Registration {
-    /// Takes note of an answer by a leader that has the node in its table.
-    fn set_registered(&mut self) {
-        (self.is_registered, self.sees_leader, self.is_removed) = (true, true, false);
-    }
+    /// The cluster, as its leader names it.
+    pub cluster: Option<ClusterId>,
 }
 
 /// Registers and heartbeats for as long as the client lives.
@@ -52,7 +48,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         match send_heartbeat(&shared).await {
             HeartbeatResult::Known => {
                 last_answer = Some(Instant::now());
-                update_registration(&shared, Registration::set_registered);
+                mark_registered(&shared).await;
             }
             HeartbeatResult::Unknown => {
                 // Only a leader says so.
@@ -131,13 +127,41 @@ async fn register(shared: &Shared) {
     match shared.link.request(request, Recipient::Leader).await {
         Ok(_) => {
             tracing::info!(node = %shared.spec.id, "registered with the control plane");
-            update_registration(shared, Registration::set_registered);
+            mark_registered(shared).await;
         }
         Err(Error::Refused(Refusal::Removed(_))) => mark_removed(shared),
         Err(Error::Refused(refusal)) => {
             tracing::warn!(node = %shared.spec.id, %refusal, "registration rejected");
         }
         Err(error) => tracing::debug!(%error, "registration failed"),
+    }
+}
+
+/// Takes note of an answer by a leader that has the node in its table.
+async fn mark_registered(shared: &Shared) {
+    let known = *shared.registration.borrow();
+    // After a time without a leader the cluster may have been restored, which gives it another id.
+    let cluster = match known.cluster.filter(|_| known.sees_leader) {
+        Some(cluster) => Some(cluster),
+        None => cluster_id(shared).await,
+    };
+    update_registration(shared, |registration| {
+        *registration = Registration {
+            is_registered: true,
+            sees_leader: true,
+            is_removed: false,
+            cluster,
+            ..*registration
+        };
+    });
+}
+
+/// Asks the leader for the id of its cluster.
+async fn cluster_id(shared: &Shared) -> Option<ClusterId> {
+    let leader = shared.link.target(Recipient::Leader);
+    match timeout(HEARTBEAT_TIMEOUT, shared.link.attempt(&leader, Request::Probe)).await {
+        Ok(Ok(Ok(Response::Probe(Disk::Member { cluster, .. })))) => Some(cluster),
+        _ => None,
     }
 }
 
