@@ -6,7 +6,7 @@ use std::time::Instant;
 use media::amf0::{self, Amf0};
 use media::codec::nal::{AccessUnit, NalCodec};
 use media::manifest::Config;
-use origin::ingest::{self, Arrival, Ingest};
+use origin::ingest::{self, Arrival, Ingest, OtherTracks};
 use origin::rtmp_server::IngestMessage;
 use rtmp::Error;
 use rtmp::address::Address;
@@ -142,7 +142,7 @@ fn written(values: &[Amf0]) -> Vec<u8> {
 /// its timestamp, one with its length, and so many bytes.
 pub(crate) fn ingest(mut data: &[u8]) {
     let (mut ingest, mut events, mut timestamp_ms) = (Ingest::default(), Vec::new(), 0_u32);
-    let mut tracks = Vec::new();
+    let (mut tracks, mut others) = (Vec::new(), OtherTracks::default());
     for message_number in 0.. {
         let [kind, step, len, rest @ ..] = data else { return };
         let (payload, after) = rest.split_at(rest.len().min(usize::from(*len)));
@@ -154,6 +154,7 @@ pub(crate) fn ingest(mut data: &[u8]) {
             _ => IngestMessage::Audio { timestamp_ms, payload },
         };
         let at = Arrival { now_ms: u64::from(timestamp_ms), message_number };
+        others.take(at, &message, &mut Vec::new());
         let taken = ingest.take(at, message, &mut events);
         for event in events.drain(..) {
             match event {
