@@ -40,6 +40,7 @@ use withdrawal::is_withdrawn;
 use crate::room::{Offer, OpenError, RoomState, RoomSummary, Source, Subscription};
 use wire::links::Links;
 use wire::service::Service;
+use wire::trace::Tracer;
 
 /// Rooms that placement does not know and that are remembered as such. One more is looked up anew
 /// at every request.
@@ -71,6 +72,7 @@ struct Inner {
     client: cluster::Client,
     links: Links,
     limits: Limits,
+    tracer: Tracer,
     rooms: DashMap<FeedId, Arc<Slot>>,
     unknown: AtomicUsize,
     sinks: Arc<sink::Sinks>,
@@ -140,13 +142,14 @@ impl Upstreams {
     /// # Panics
     /// Never: names are constants that the metrics library accepts.
     #[must_use]
-    pub fn new(client: cluster::Client, links: Links, limits: Limits) -> Self {
+    pub fn new(client: cluster::Client, links: Links, limits: Limits, tracer: Tracer) -> Self {
         Self {
             inner: Arc::new(Inner {
                 directory: Directory::new(client.clone(), links.clone()),
                 client,
                 links,
                 limits,
+                tracer,
                 rooms: DashMap::new(),
                 unknown: AtomicUsize::new(0),
                 sinks: Arc::default(),

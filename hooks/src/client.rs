@@ -134,11 +134,17 @@ impl Client {
         self.open().await?.send(request).await
     }
 
-    /// POSTs a question of JSON, with a bearer token.
-    pub(crate) async fn ask(&self, bearer: &str, question: Bytes) -> Result<Response, Error> {
+    /// POSTs a question of JSON, with the value of `Authorization` if there is one.
+    pub(crate) async fn ask(
+        &self,
+        authorization: Option<&str>,
+        question: Bytes,
+    ) -> Result<Response, Error> {
         let request = self.request("POST").header(header::ACCEPT, "application/json");
-        let request = request.header(header::CONTENT_TYPE, "application/json");
-        let request = request.header(header::AUTHORIZATION, format!("Bearer {bearer}"));
+        let mut request = request.header(header::CONTENT_TYPE, "application/json");
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
         let request = finish(request.header(header::CONNECTION, "close"), question)?;
         self.open().await?.send(request).await
     }

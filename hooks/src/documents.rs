@@ -43,16 +43,21 @@ impl Documents {
         if response.status == 200 { Ok(response.body) } else { Err(Error::Status(response.status)) }
     }
 
-    /// Posts `question` to `url`, with `bearer` as credentials, and reads the document that answers it.
+    /// Posts `question` to `url`, with `authorization` as that header, and reads the document that answers it.
     ///
     /// # Errors
-    /// [`Error`]; any status but 200 and 201 is one.
-    pub async fn post(&self, url: &str, bearer: &str, question: Bytes) -> Result<Bytes, Error> {
+    /// [`Error`]; any status but 2xx is one.
+    pub async fn post(
+        &self,
+        url: &str,
+        authorization: Option<&str>,
+        question: Bytes,
+    ) -> Result<Bytes, Error> {
         let client = self.client(url)?;
-        let response = timeout(self.timeout, client.ask(bearer, question));
+        let response = timeout(self.timeout, client.ask(authorization, question));
         let response = response.await.map_err(|_| Error::TimedOut)??;
         match response.status {
-            200 | 201 => Ok(response.body),
+            200..=299 => Ok(response.body),
             status => Err(Error::Status(status)),
         }
     }

@@ -43,6 +43,7 @@ use wire::{
     endpoint::IDENTITY_POLL,
     error::CloseCode,
     hello::{VersionRange, WIRE_VERSIONS},
+    trace::Tracer,
 };
 
 pub(crate) use self::access::tx_keys;
@@ -54,7 +55,7 @@ use crate::{
     ledger::Ledger,
     load,
     node_api::NodeApi,
-    telemetry::NodeMetrics,
+    telemetry::{NodeMetrics, traces::Exporter},
     version::Versions,
 };
 
@@ -122,6 +123,7 @@ struct RoleParts<'a> {
     client: &'a Client,
     rules: &'a Rules,
     links: &'a Links,
+    tracer: &'a Tracer,
     ledger: &'a Ledger,
     metrics: &'a NodeMetrics,
 }
@@ -141,6 +143,7 @@ pub struct Node {
     node_api: NodeApi,
     refused: IntCounterVec,
     rules: Rules,
+    traces: Exporter,
     /// Takes over what the operator changes.
     follows: Option<AbortOnDropHandle<()>>,
     /// Signs certificates for nodes that have none.
@@ -181,10 +184,12 @@ impl Node {
         let ledger = Ledger::start(&plan, config, &control_nodes, nodes, peers, &metrics)?;
         services.extend(ledger.service());
         let rules = Rules::new(&plan, config, &client, &metrics)?;
+        let traces = Exporter::start(&config.traces, &plan.id, &client, &metrics.registry)?;
         let parts = RoleParts {
             client: &client,
             rules: &rules,
             links: &links,
+            tracer: traces.tracer(),
             ledger: &ledger,
             metrics: &metrics,
         };
@@ -223,6 +228,7 @@ impl Node {
             node_api,
             refused: metrics.refused,
             rules,
+            traces,
             follows: None,
             newcomers,
             _load: load,
@@ -376,7 +382,7 @@ impl Node {
             hooks.finish(deadline.max(Instant::now() + MIN_STEP)).await;
         }
         // Other nodes may still ask: their gifts are refused, and asked again when it is back.
-        self.ledger.stop().await;
+        tokio::join!(self.ledger.stop(), self.traces.finish());
         drop((self.newcomers, self.client));
         if let Some(control) = self.control {
             control.stop().await;

@@ -30,7 +30,7 @@ pub use domain::{
 };
 use layers::Layers;
 pub use layers::{Place, Problem, Problems};
-pub use sections::{Admin, Config, Events, Log};
+pub use sections::{Admin, Config, Events, Log, Traces};
 use sections::{DEV_DEFAULTS, NOT_IN_DEV, SECTIONS};
 pub use types::Secret;
 use wire::text_file;

@@ -1,10 +1,12 @@
-//! Logs and the metrics registries.
+//! Logs, the metrics registries, and the export of traces.
 //!
 //! In: `[log]`, and what the roles register. Out: log lines on stderr (stdout belongs to answers),
 //! and the text that `/metrics` serves. Each node of a process has its own [`Registry`], because the
 //! roles register the same names; a process that runs several (`tidewater dev`) shows their sum.
 
 mod json;
+mod otlp;
+pub(crate) mod traces;
 
 use std::{
     collections::BTreeMap,

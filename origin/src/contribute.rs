@@ -25,6 +25,7 @@ use wire::endpoint::Peer;
 use wire::links::Links;
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
+use wire::trace::Operation;
 use wire::{Epoch, NodeId, RoomId};
 
 use self::replay::Replay;
@@ -101,7 +102,8 @@ enum Ended {
 }
 
 impl Relay {
-    /// Offers a push to the home of its room; accepted, it is carried by a task until it ends.
+    /// Offers a push to the home of its room; accepted, it is carried by a task until it ends. Returns the
+    /// home's epoch.
     ///
     /// # Errors
     /// The refusal to tell the publisher.
@@ -110,7 +112,7 @@ impl Relay {
         rooms: Arc<Registry>,
         room: RoomId,
         pushed: Pushed,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Epoch, Refusal> {
         let Pushed { intake, ingest, source, encoder, since_unix_ms, publish, standing, admission } =
             pushed;
         let who = Who { ingest, source, encoder, since_unix_ms, publish, standing, admission };
@@ -118,8 +120,9 @@ impl Relay {
         let span = info_span!("push", %room);
         let relay = Self { links, rooms, room, watch, who, replay: Replay::default(), started };
         let link = relay.find_home(SETTLE_TIMEOUT, true).instrument(span.clone()).await?;
+        let epoch = link.epoch;
         tokio::spawn(relay.run(intake, link).instrument(span));
-        Ok(())
+        Ok(epoch)
     }
 
     async fn run(mut self, mut intake: Intake, mut link: Link) {
@@ -136,13 +139,18 @@ impl Relay {
                 Ended::Lost => info!(epoch = %link.epoch, "home lost; push continues"),
             }
             drop(link.way);
+            let mut span = self.rooms.trace(Operation::PushResume, &self.room);
+            span.attribute("tidewater.previous_epoch", link.epoch);
             match self.find_home(REPLACE_TIMEOUT, false).await {
                 Ok(next) => {
                     info!(epoch = %next.epoch, from = next.from, "push continued at another home");
+                    span.set_epoch(next.epoch);
+                    span.finish(None);
                     link = next;
                 }
                 Err(refusal) => {
                     warn!(reason = refusal.reason.label(), "push lost its room");
+                    span.finish(Some(refusal.reason.label()));
                     return intake.kick(refusal);
                 }
             }

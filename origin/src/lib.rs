@@ -35,6 +35,7 @@ use wire::links::Links;
 use wire::room::User;
 use wire::room::relay::{MessageContent, ModerationAction, Verdict};
 use wire::service::Service;
+use wire::trace::Tracer;
 use wire::{NodeId, RoomId};
 
 pub use error::Error;
@@ -77,6 +78,8 @@ pub struct Config {
     pub hooks: Option<hooks::Hooks>,
     /// Rate limits by address, key and room.
     pub limits: Arc<Limits>,
+    /// Starts the spans of pushes, placements and failovers.
+    pub tracer: Tracer,
     /// Whether a push with a newer key takes the room from one with an older key.
     pub take_over: bool,
     /// Whether rooms may be pushed to servers on this machine and in private networks.
@@ -99,6 +102,7 @@ impl Default for Config {
             max_rooms: 10_000,
             hooks: None,
             limits: Arc::default(),
+            tracer: Tracer::default(),
             take_over: false,
             forward_to_private: false,
             forward_ca: None,
@@ -154,6 +158,7 @@ impl Origin {
             ledger: config.rooms.ledger.clone(),
             hooks: config.hooks.clone(),
             region: config.region,
+            tracer: config.tracer,
         };
         let outbound = hooks::Outbound::new(config.forward_to_private, config.forward_ca);
         let forward_metrics = forward::Metrics::register(registry)?;

@@ -20,7 +20,7 @@ use wire::contribute::Admission;
 use wire::control::{Denial, KeyInfo, KeyVerdict, NEVER_EXPIRES};
 use wire::links::Links;
 use wire::node_api::clip;
-use wire::{NodeId, RoomId};
+use wire::{NodeId, RoomId, trace};
 
 use crate::contribute::Relay;
 use crate::forward;
@@ -249,6 +249,25 @@ impl Drop for Told {
 
 impl Publishes for Publisher {
     async fn open(&self, request: PublishRequest) -> Result<Publication, Refusal> {
+        // A key that was pasted in place of the name stays out of traces as it does out of logs.
+        let mut span = match is_like_key(&request.room) {
+            true => trace::Tracer::default().start(trace::Operation::Push, &request.room),
+            false => self.rooms.trace(trace::Operation::Push, &request.room),
+        };
+        span.attribute("user_agent.original", &request.encoder);
+        let opened = self.admit(request, &mut span).await;
+        span.finish(opened.as_ref().err().map(|refusal| refusal.reason.label()));
+        opened
+    }
+}
+
+impl Publisher {
+    /// Checks a push and hands it to the home of its room.
+    async fn admit(
+        &self,
+        request: PublishRequest,
+        span: &mut trace::Span,
+    ) -> Result<Publication, Refusal> {
         if forward::is_own(&request.encoder, self.client.cluster()) {
             let why = "this is the cluster that the stream comes from; it cannot be its own target";
             return Err(Refusal::denied(why));
@@ -256,9 +275,11 @@ impl Publishes for Publisher {
         let publish = rand::random::<u64>().max(1);
         let credential = self.authenticate(&request, publish).await?;
         credential.record(&Span::current());
+        span.event("authenticated");
         // Only now: a stranger must not use up what the room has.
         self.charge(&[self.limits.of(LimitScope::Room, request.room.as_str())])?;
         let told = self.ask(&request, &credential, publish).await?;
+        span.event("allowed");
         let standing = self.standing(&credential);
         let (publication, intake) = Publication::new();
         let kicker = intake.kicker();
@@ -274,7 +295,7 @@ impl Publishes for Publisher {
         };
         let (links, rooms) = (self.links.clone(), Arc::clone(&self.rooms));
         let room = request.room.clone();
-        Relay::open(links, rooms, request.room, pushed).await?;
+        span.set_epoch(Relay::open(links, rooms, request.room, pushed).await?);
         let denylist = Arc::clone(&self.access.denylist);
         // Ends with the push.
         tokio::spawn(async move {

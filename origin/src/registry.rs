@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info, warn};
 use wire::links::Links;
+use wire::trace::{Operation, Span};
 use wire::{Epoch, NodeId, RoomId};
 
 use self::handoff::Handoff;
@@ -115,6 +116,11 @@ impl Registry {
     /// Whether a leader answered within the last lease.
     pub(crate) fn sees_leader(&self) -> bool {
         self.client.registration().borrow().sees_leader
+    }
+
+    /// Starts the span of an operation on a room.
+    pub(crate) fn trace(&self, operation: Operation, room: &RoomId) -> Span {
+        self.config.tracer.start(operation, room)
     }
 
     /// Follows where the room is.
@@ -257,6 +263,7 @@ impl Registry {
             return Err(publish::closing());
         }
         let spent = *slot.spent.lock();
+        let mut span = self.trace(Operation::Placement, room);
         let grant = match self.place(room, ingest, spent).await {
             Ok(grant) if grant.home == self.node => grant,
             other => {
@@ -264,9 +271,16 @@ impl Registry {
                 if other.is_ok() || spent == Epoch(0) {
                     self.slots.remove_if(room, |_, known| Arc::ptr_eq(known, slot));
                 }
+                match &other {
+                    // The home traces its placement.
+                    Ok(_) => span.discard(),
+                    Err(refusal) => span.finish(Some(refusal.reason.label())),
+                }
                 return other.map(Place::There);
             }
         };
+        span.set_epoch(grant.epoch);
+        span.event("granted");
         // The first grant of an activation has no past; later ones are of a room that has moved, or
         // that this node had before it was started anew.
         let is_first = grant.epoch.0 == grant.generation;
@@ -274,7 +288,10 @@ impl Registry {
             RecoveredStream::default()
         } else {
             slot.is_recovering.store(true, Ordering::Release);
-            takeover::recover(room, &slot.donors).await
+            span.set_operation(Operation::Failover);
+            let recovered = takeover::recover(room, &slot.donors).await;
+            span.attribute("tidewater.donor", recovered.donor().map_or("", NodeId::as_str));
+            recovered
         };
         slot.is_recovering.store(false, Ordering::Release);
         let past = recovered.past.as_ref();
@@ -288,6 +305,7 @@ impl Registry {
         config.segmenter.render_version = self.render_version();
         let opened = Room::start(grant, past, &config, &self.metrics, authority);
         *slot.room.lock() = Some(Arc::clone(&opened));
+        span.finish(None);
         tokio::spawn(recovered.fetch_bytes(Arc::clone(&opened)));
         tokio::spawn(Arc::clone(&self.forwarder).serve(Arc::clone(&opened)));
         tokio::spawn(Arc::clone(self).watch_over(Arc::clone(slot), Arc::clone(&opened)));

@@ -71,6 +71,8 @@ pub(crate) struct Config {
     pub(crate) hooks: Option<hooks::Hooks>,
     /// Region of this node.
     pub(crate) region: Region,
+    /// Starts the spans of operations on rooms.
+    pub(crate) tracer: wire::trace::Tracer,
 }
 
 /// State of a room, for the API.

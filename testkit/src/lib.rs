@@ -12,6 +12,7 @@ pub mod flv;
 pub mod hls;
 pub mod http;
 pub mod issuer;
+pub mod json_server;
 pub mod member;
 pub mod player;
 pub mod process;

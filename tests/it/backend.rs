@@ -7,43 +7,17 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use testkit::process::{Ready, Tidewater, has_namespaces};
 use testkit::publisher::{Publisher, Refused};
-use testkit::{addr, eventually, flv, http};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use testkit::{eventually, flv, http, json_server};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
 /// A back-end that refuses publishers of `live/no`, and passes on what it is asked and told.
 async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
-    let listener = TcpListener::bind((addr::fresh(), 0)).await?;
-    let address = listener.local_addr()?;
-    let (tell, told) = mpsc::channel(64);
-    tokio::spawn(async move {
-        while let Ok((mut socket, _)) = listener.accept().await {
-            let mut asked = Vec::new();
-            // The body is one JSON object, and its end the end of the request.
-            while !asked.ends_with(b"}") {
-                let mut some = [0; 4096];
-                match socket.read(&mut some).await {
-                    Ok(count) if count > 0 => asked.extend_from_slice(&some[..count]),
-                    _ => break,
-                }
-            }
-            let text = String::from_utf8_lossy(&asked).into_owned();
-            let Some((head, body)) = text.split_once("\r\n\r\n") else { continue };
-            let body: Value = serde_json::from_str(body).unwrap_or_default();
-            let answer = match body["name"].as_str() {
-                Some("no") => r#"{"allow":false,"reason":"not tonight"}"#,
-                _ => r#"{"allow":true}"#,
-            };
-            let answer =
-                format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{answer}", answer.len());
-            let _ = socket.write_all(answer.as_bytes()).await;
-            if tell.send((head.to_owned(), body)).await.is_err() {
-                return;
-            }
-        }
-    });
-    Ok((address, told))
+    json_server::start(|event| match event["name"].as_str() {
+        Some("no") => (200, r#"{"allow":false,"reason":"not tonight"}"#),
+        _ => (200, r#"{"allow":true}"#),
+    })
+    .await
 }
 
 async fn command(ready: &Ready, args: &[&str]) -> Result<(Option<i32>, String, String)> {

@@ -47,6 +47,7 @@ mod secrets;
 mod separate;
 mod starts;
 mod takeover;
+mod traces;
 mod upgrade;
 mod watching;
 mod withdrawals;

@@ -20,9 +20,10 @@
 //! | [`contribute`], [`replica`] | media from the ingest node to a room's home, and from there to its subscribers |
 //! | [`room`], [`events`] | chat, likes and gifts; the ledger of gifts |
 //! | [`node_api`] | requests between nodes for the HTTP API |
+//! | [`trace`] | spans, and the ids of traces that nodes agree on |
 //! | [`file_version`], [`text_file`] | files that people edit |
 //!
-//! Only `stream`, `endpoint` and `links` use sockets, clocks and tasks.
+//! Only `stream`, `endpoint` and `links` use sockets and tasks; only these and `trace` read clocks.
 
 pub mod audience;
 pub mod contribute;
@@ -46,6 +47,7 @@ pub mod service;
 pub mod stream;
 pub mod system_certificates;
 pub mod text_file;
+pub mod trace;
 
 pub use endpoint::{Endpoint, Limits, Peer};
 pub use error::Error;

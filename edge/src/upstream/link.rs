@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{Instrument, debug, info, info_span, warn};
 use wire::NodeId;
 use wire::replica::FromHome;
+use wire::trace::Operation;
 
 use super::choice::{Choice, Target};
 use super::session::{self, Session};
@@ -227,9 +228,23 @@ impl Link<'_> {
         let session = tokio::select! {
             biased;
             () = moved(&mut watch, grant.epoch) => return Ok(End::Moved),
-            session = self.subscribe(home.clone()) => session?,
+            session = self.subscribe_traced(grant) => session?,
         };
         self.follow(session, home).await
+    }
+
+    /// [`Self::subscribe`] as a span in the trace of `grant`.
+    async fn subscribe_traced(&mut self, grant: &Grant) -> Result<Session, Error> {
+        let mut span = self.inner.tracer.start(Operation::Subscription, &grant.room);
+        span.set_epoch(grant.epoch);
+        span.attribute("tidewater.home", &grant.home);
+        span.attribute("tidewater.feed", &self.slot.id);
+        let subscribed = self.subscribe((grant.home.clone(), grant.home_addr)).await;
+        if let Ok(Session { relay: Some(relay), .. }) = &subscribed {
+            span.attribute("tidewater.relay", relay);
+        }
+        span.finish(subscribed.as_ref().err().map(Error::to_string).as_deref());
+        subscribed
     }
 
     /// Subscribes at the home; a room that is new here, at the regional relay if there is one. After a loss it is the

@@ -33,11 +33,11 @@ pub(super) fn start(
     if !plan.roles.contains(&Role::Edge) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, ledger, metrics } = parts;
+    let RoleParts { client, rules, links, tracer, ledger, metrics } = parts;
     let limits = feed::Limits { max_bytes: *config.room.cache };
     let homes = Arc::new(ClusterHomes::new(client.clone(), links.clone()));
     let router = cluster::Router::new(client.clone(), config.route.distances());
-    let upstreams = Arc::new(Upstreams::new(client.clone(), links.clone(), limits));
+    let upstreams = Arc::new(Upstreams::new(client.clone(), links.clone(), limits, tracer.clone()));
     upstreams.set_router(router, plan.region.clone());
     count_upstreams(&upstreams, metrics)?;
     show_limit(config, metrics)?;

@@ -27,7 +27,7 @@ pub(super) async fn start(
     if !plan.roles.contains(&Role::Origin) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, ledger, metrics } = parts;
+    let RoleParts { client, rules, links, tracer, ledger, metrics } = parts;
     let origin = origin::Config {
         rtmp: rtmp_config(config, *config.rtmp.listen, metrics)?,
         hls: origin::HlsSettings {
@@ -50,6 +50,7 @@ pub(super) async fn start(
         rooms: chat_config(config, ledger),
         region: plan.region.clone(),
         hooks: rules.hooks.clone(),
+        tracer: tracer.clone(),
         take_over: config.auth.take_over,
         forward_to_private: config.forward.allow_private,
         forward_ca: config.forward.ca.clone(),

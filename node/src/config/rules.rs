@@ -9,6 +9,7 @@ use auth::MIN_SECRET_BYTES;
 use events::order::MIN_KEY_BYTES;
 
 use super::{Config, EventStore, Problem, Role, Secret};
+use crate::telemetry::traces::Collector;
 
 /// Numbers of control nodes that a cluster can be founded with.
 const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
@@ -24,6 +25,7 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.hls();
     rules.auth();
     rules.hooks();
+    rules.traces();
     rules.events();
     rules.problems
 }
@@ -171,6 +173,13 @@ impl Rules<'_> {
     fn hooks(&mut self) {
         if let Some(Err(error)) = self.config.hooks.url.as_deref().map(hooks::Target::parse) {
             self.report("hooks.url", format!("cannot be used: {error}"));
+        }
+    }
+
+    fn traces(&mut self) {
+        if let Some(Err(error)) = Collector::of(&self.config.traces).as_ref().map(Collector::check)
+        {
+            self.report("traces.endpoint", format!("cannot be used: {error}"));
         }
     }
 

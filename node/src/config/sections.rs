@@ -338,6 +338,19 @@ sections! {
         retention: DurationMs<0, { 3650 * DAY }> = "90d",
     }
 
+    /// Export of [traces](traces.md) to an OpenTelemetry collector.
+    traces: Traces {
+        /// URL of a receiver of OTLP over HTTP, as in `http://collector:4318`; without it nothing is traced.
+        endpoint: Option<String> = "",
+        /// Value of the `Authorization` header, as in `Bearer …`; better set in the environment, as
+        /// `TIDEWATER_TRACES__AUTHORIZATION`.
+        authorization: Option<Secret> = "",
+        /// CA certificates for the receiver. Default: those of the system.
+        ca: Option<PathBuf> = "",
+        /// Share of traces that are exported; nodes with the same value choose the same traces.
+        sample_percent: Number<0, 100> = "100",
+    }
+
     /// Logging to stderr.
     log: Log {
         /// Filter, as in `info,origin=debug`.

@@ -85,7 +85,8 @@ impl Pods {
         });
         let ca = Some(self.credentials.join("ca.crt"));
         let documents = Documents { allow_private: true, ca, timeout: TIMEOUT };
-        let answer = documents.post(&url, own.trim(), question.to_string().into()).await;
+        let bearer = format!("Bearer {}", own.trim());
+        let answer = documents.post(&url, Some(&bearer), question.to_string().into()).await;
         let answer = answer.context("the API of Kubernetes does not review the token")?;
         self.pod(serde_json::from_slice(&answer).context("not a TokenReview")?)
     }

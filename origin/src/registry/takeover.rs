@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info};
-use wire::RoomId;
 use wire::endpoint::Peer;
 use wire::replica::{Donate, Donated, MAX_CONTROL_BYTES, Resume};
 use wire::service::StreamKind;
+use wire::{NodeId, RoomId};
 
 use self::candidates::{Candidate, Candidates, RECOVERY_TIMEOUT_MS, choose};
 use crate::room::{Past, Room};
@@ -180,6 +180,11 @@ async fn manifest(room: &RoomId, donor: &Donor) -> Result<Option<Manifest>, Erro
 }
 
 impl RecoveredStream {
+    /// The node that the past is from.
+    pub(crate) fn donor(&self) -> Option<&NodeId> {
+        self.donors.first().map(|donor| donor.0.node())
+    }
+
     /// Fetches the bytes that the past lists into the room's feed, the newest segments first, until all are there,
     /// no donor has the rest, or the room closes.
     pub(crate) async fn fetch_bytes(self, room: Arc<Room>) {

@@ -553,6 +553,7 @@ mod tests {
             ledger: None,
             hooks: None,
             region: wire::Region::default(),
+            tracer: wire::trace::Tracer::default(),
         };
         let metrics = Arc::new(Metrics::register(&prometheus::Registry::new()).unwrap());
         Core::new(&grant, None, &config, metrics)

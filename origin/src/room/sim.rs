@@ -179,6 +179,7 @@ impl World {
             ledger: None,
             hooks: None,
             region: wire::Region::default(),
+            tracer: wire::trace::Tracer::default(),
         };
         let faults = nemesis::draw(&mut rng);
         let nodes = (0..NODES).map(|_| Node { is_up: true, ..Node::default() }).collect();
