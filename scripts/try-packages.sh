@@ -12,7 +12,16 @@ cd "$(dirname "$0")/.."
 system=target/debian.tar
 work=$(mktemp -d)
 root=$work/root
-trap 'rm -rf "$work"' EXIT
+node=
+trap 'stop; rm -rf "$work"' EXIT
+
+# Ends the node. unshare ignores SIGTERM while it waits for its child.
+stop() {
+  [ -n "$node" ] || return 0
+  kill -KILL "$node" || true
+  wait "$node" 2>/dev/null || true
+  node=
+}
 
 if [ ! -e $system ]; then
   release=$(. /etc/os-release && echo "$VERSION_CODENAME")
@@ -20,16 +29,18 @@ if [ ! -e $system ]; then
   mv target/debian.part.tar $system
 fi
 
-# Runs a command in the clean system. Everything it starts ends with it.
-inside() { unshare --mount --pid --fork --kill-child --root="$root" --mount-proc "$@"; }
+# Runs a command in the clean system. Everything it starts ends with it. No function: in the background that would be
+# a shell of its own, and $! not the pid of unshare.
+inside=(unshare --mount --pid --fork --kill-child --root="$root" --mount-proc)
 
 # Waits until a URL answers, and prints the answer.
 fetch() { curl --silent --show-error --fail --retry 60 --retry-delay 1 --retry-all-errors --max-time 90 "$1" 2>"$work/curl" || { cat "$work/curl" >&2; return 1; }; }
 
 watch() {
-  local name=$1 node http page script
+  local name=$1 http page script
   mkfifo "$work/ready"
-  inside setpriv --reuid=65534 --regid=65534 --clear-groups env -i PATH="$PATH:/usr/local/bin" tidewater dev --demo --json \
+  "${inside[@]}" setpriv --reuid=65534 --regid=65534 --clear-groups --pdeathsig=keep \
+    env -i PATH="$PATH:/usr/local/bin" tidewater dev --demo --json \
     --set rtmp.listen=127.0.0.1:0 --set http.listen=127.0.0.1:0 \
     --set admin.listen=127.0.0.1:0 --set cluster.listen=127.0.0.1:0 >"$work/ready" 2>"$work/log" &
   node=$!
@@ -41,9 +52,8 @@ watch() {
   fetch "$http/live/demo.m3u8" >/dev/null
   ffmpeg -nostdin -loglevel error -i "$http/live/demo.m3u8" -frames:v 1 -y "$work/picture.png"
   test -s "$work/picture.png"
-  kill "$node"
-  wait "$node" || true
-  echo "$name: installed, and shows the player page and a picture"
+  stop
+  echo "$name: installed, and shows the player page and a picture after $SECONDS s"
 }
 
 for package in "$folder"/*.deb "$folder"/*.tar.gz; do
@@ -52,10 +62,11 @@ for package in "$folder"/*.deb "$folder"/*.tar.gz; do
   tar --extract --file $system --directory "$root" --exclude='./dev/*'
   mkdir -p "$root/dev/shm" && cp -a /dev/null /dev/urandom "$root/dev/"
   cp "$package" "$root/tmp/"
+  SECONDS=0
   case $package in
     *.deb)
-      inside dpkg --install "/tmp/${package##*/}" >/dev/null
-      inside id tidewater >/dev/null
+      "${inside[@]}" dpkg --install "/tmp/${package##*/}" >/dev/null
+      "${inside[@]}" id tidewater >/dev/null
       ;;
     *) tar --extract --file "$package" --directory "$root/usr/local" --strip-components=1 ;;
   esac
