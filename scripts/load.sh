@@ -12,9 +12,9 @@ cd "$(dirname "$0")/.."
 profile=${PROFILE:-release}
 # Loads of a soak test, in turn: few, a crowd at once with chat, players that reload, encoders that come and go.
 loads=(
-  "--flv 20"
-  "--flv 150 --arrivals spike --members 50 --chat-rate 5"
-  "--llhls 40 --hls 40"
+  "--room live/demo --flv 20"
+  "--publishers 1 --flv 150 --arrivals spike --members 50 --chat-rate 5"
+  "--room live/demo --llhls 40 --hls 40"
   "--flv 40 --publishers 4 --flap-every 10"
 )
 load_s=${SOAK_LOAD_SECONDS:-60}
@@ -62,6 +62,8 @@ soak() {
       # shellcheck disable=SC2086 # several arguments
       load --secs "$load_s" $turn || code=1
     done
+    # Connections of the last load are still being closed.
+    sleep 5
     memory+=("$(rss_kib)") files+=("$(open_files)")
     round=$((round + 1))
     echo "soak: round $round after $SECONDS s: ${memory[-1]} KiB, ${files[-1]} open files"
