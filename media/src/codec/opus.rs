@@ -90,12 +90,12 @@ pub fn samples(packet: &[u8]) -> Result<u16, Error> {
         config @ 12..=15 => [480, 960][usize::from(config & 1)],
         config => [120, 240, 480, 960][usize::from(config & 3)],
     };
-    let count = match first & 3 {
+    let count: u16 = match first & 3 {
         0 => 1,
         1 | 2 => 2,
         _ => u16::from(packet.get(1).ok_or(Error::Truncated { what: PACKET })? & 0x3f),
     };
-    let samples = frame * count;
+    let samples = count.saturating_mul(frame);
     if !(1..=MAX_SAMPLES).contains(&samples) {
         return Err(Error::invalid(PACKET, format!("{count} frames of {frame} samples")));
     }

@@ -51,6 +51,7 @@ fn packet_lengths_follow_the_first_bytes() {
     }
     assert!(samples(&[]).is_err() && samples(&[0xfb]).is_err());
     assert!(samples(&[0xfb, 0]).is_err() && samples(&[0xfb, 7]).is_err());
+    assert!(samples(&[0x1b, 23]).is_err(), "23 frames of 60 ms are over 16 bits");
 }
 
 #[test]
