@@ -254,19 +254,6 @@ pub fn rfc6381(record: &[u8]) -> Result<String, Error> {
     Ok(name)
 }
 
-/// Whether this is an `HEVCDecoderConfigurationRecord` (ISO/IEC 14496-15, 8.3.3.1): its arrays hold
-/// parameter sets and nothing else.
-#[must_use]
-pub fn is_record(record: &[u8]) -> bool {
-    let [1, header @ ..] = record else { return false };
-    let Some([arrays, kind, ..]) = header.get(21..) else { return false };
-    *arrays > 0
-        && matches!(
-            kind & 0x3f,
-            nal_type::VPS..=nal_type::PPS | nal_type::PREFIX_SEI | nal_type::SUFFIX_SEI
-        )
-}
-
 /// Whether an access unit begins with a video parameter set, which H.264 does not have. `nal` is its first
 /// NAL unit.
 #[must_use]

@@ -170,9 +170,15 @@ impl Video {
         if let Some(other) = &mut other {
             other.frame_rate = self.frame_rate;
         }
-        let (frame_rate, takes_hevc) = (self.frame_rate, self.takes_hevc);
-        *self = Self { frame_rate, takes_hevc, codec: label, label, other, ..Self::default() };
+        self.restart(label);
+        (self.label, self.other) = (label, other);
         earlier
+    }
+
+    /// Forgets all that was read as another codec than `codec`.
+    fn restart(&mut self, codec: NalCodec) {
+        let Self { frame_rate, takes_hevc, label, .. } = *self;
+        *self = Self { frame_rate, takes_hevc, codec, label, ..Self::default() };
     }
 
     /// Lets go of a picture that has waited for too long.
@@ -203,14 +209,19 @@ impl Video {
         if !self.takes_hevc {
             return Err(Fault::MislabelledHevc);
         }
-        self.codec = NalCodec::Hevc;
+        self.restart(NalCodec::Hevc);
         Ok(())
     }
 
     /// Takes a sequence header.
     fn configure(&mut self, record: &Bytes, out: &mut Vec<Event>) -> Result<(), Fault> {
-        if self.codec == NalCodec::Avc && avc::parse(record).is_err() && hevc::is_record(record) {
-            self.correct_label()?;
+        // Only a valid record changes the codec: a damaged one of H.264 may look like H.265.
+        if self.label == NalCodec::Avc {
+            match (self.codec, avc::parse(record).is_ok()) {
+                (NalCodec::Avc, false) if hevc::parse(record).is_ok() => self.correct_label()?,
+                (NalCodec::Hevc, true) => self.restart(NalCodec::Avc),
+                _ => {}
+            }
         }
         let config = match self.codec.parse(record) {
             Ok(config) => config,

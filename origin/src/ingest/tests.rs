@@ -183,6 +183,11 @@ fn odd_pushes_read_like_plain_ones() {
         ("an unknown video packet type", strewn(&video(0, [0x17, 9], &[1]))),
         ("an unknown audio packet type", strewn(&audio(&[0xaf, 9, 1]))),
         ("an unreadable record", strewn(&video(0, [0x17, 0], &[9, 9, 9]))),
+        ("a record that begins like H.265", strewn(&video(0, [0x17, 0], &HEVC_RECORD[..26]))),
+        (
+            "an H.265 record before the right one",
+            [vec![video(0, [0x17, 0], &HEVC_RECORD)], card()].concat(),
+        ),
         ("an unreadable audio configuration", strewn(&audio(&[0xaf, 0, 0xff]))),
         ("a broken frame", strewn(&video(0, [0x27, 1], &[0, 0, 9, 9, 1]))),
         ("MP3 beside AAC", strewn(&audio(&[0x2f, 0xff, 0xfb]))),
@@ -229,16 +234,13 @@ fn faults_are_warned_of_until_they_end() {
         timestamp_ms: 0,
         payload: Bytes::from_static(payload),
     };
-    // The head of an `HEVCDecoderConfigurationRecord`, and an access unit with a VPS.
-    let mut hevc = vec![1; 22];
-    hevc.extend([1, 0x20, 0, 1]);
     let vps = unit(&[&[0x40, 1, 0x0c, 1, 0xff, 0xff, 1, 0x60]]);
     let still = (0..60).map(|_| video(0, [0x17, 1], &unit(&[&[0x65, 0x88]]))).collect();
     for (what, odd, code) in [
         ("MP3", vec![audio(&[0x2f, 0xff, 0xfb])], "unsupported_track"),
         ("PCM", vec![audio(&[0x3f, 0, 0])], "unsupported_track"),
-        ("HEVC", vec![video(0, [0x1c, 0], &hevc)], "unsupported_track"),
-        ("HEVC as H.264", vec![video(0, [0x17, 0], &hevc)], "mislabelled_hevc"),
+        ("HEVC", vec![video(0, [0x1c, 0], &HEVC_RECORD)], "unsupported_track"),
+        ("HEVC as H.264", vec![video(0, [0x17, 0], &HEVC_RECORD)], "mislabelled_hevc"),
         ("HEVC as H.264, frames alone", vec![video(0, [0x17, 1], &vps)], "mislabelled_hevc"),
         ("one timestamp", still, "equal_timestamps"),
     ] {
