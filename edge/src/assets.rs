@@ -39,6 +39,11 @@ pub(crate) fn watch() -> File {
     page("watch.html")
 }
 
+/// The replay page.
+pub(crate) fn replay() -> File {
+    page("replay.html")
+}
+
 /// The operator's console, which the admin listener serves.
 #[must_use]
 pub fn console() -> File {

@@ -57,6 +57,10 @@ pub struct Config {
     pub redirect: bool,
     /// Address for publishers, shown on the page.
     pub push: Option<PushTarget>,
+    /// The recordings, where there is a store.
+    pub library: Option<Arc<recording::library::Library>>,
+    /// Time that the DVR playlist reaches back.
+    pub dvr_window: Duration,
     /// Time for which a room's subscription outlives its last viewer. A playlist poll counts as a viewer for as
     /// long, so it must exceed the time between two polls of a classic HLS player.
     pub room_grace: Duration,
@@ -110,6 +114,8 @@ impl Default for Config {
             node: None,
             redirect: false,
             push: None,
+            library: None,
+            dvr_window: Duration::ZERO,
             room_grace: Duration::from_secs(30),
             timeouts: Timeouts::default(),
             writers: 0,

@@ -23,6 +23,7 @@ mod pages;
 mod progress;
 mod query;
 mod range;
+pub(crate) mod recorded;
 pub(crate) mod reply;
 pub(crate) mod route;
 mod stream;
@@ -85,6 +86,7 @@ pub(crate) struct App {
     pub(crate) origins: Vec<String>,
     /// Address for publishers.
     pub(crate) push: Option<PushTarget>,
+    pub(crate) recorded: recorded::Recorded,
 }
 
 impl App {
@@ -169,6 +171,10 @@ enum Route<'a> {
     Hls(FeedId, Asset),
     /// `/{app}/{name}.flv`
     Flv(RoomId),
+    /// DVR, replays, clips and the thumbnail of a room.
+    Recorded(RoomId, recorded::Resource),
+    /// `/{app}/{name}/replay`
+    ReplayPage,
     /// `/ws`
     Talk,
     /// `/sse/{app}/{name}`
@@ -206,6 +212,14 @@ impl<'a> Route<'a> {
                     Self::nothing()
                 }
             }
+            [Some(app), Some(name), Some("replay"), None, _] => {
+                room(app, name, |_| Self::ReplayPage)
+            }
+            [Some(app), Some(name), Some(first), second, None]
+                if let Some(resource) = recorded::Resource::parse(first, second) =>
+            {
+                room(app, name, |room| Self::Recorded(room, resource))
+            }
             [Some(app), Some(name), Some(file), None, _] => match file.strip_suffix(".m3u8") {
                 Some(list) => Self::hls(app, name, list, Asset::Playlist),
                 None => Self::nothing(),
@@ -237,6 +251,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Hls(_, asset) => asset.request_kind(),
             Self::Flv(_) => RequestKind::Flv,
+            Self::Recorded(..) | Self::ReplayPage => RequestKind::Page,
             Self::Talk | Self::Events(_) => RequestKind::Chat,
             Self::Healthz | Self::Readyz => RequestKind::Health,
             Self::RoomList | Self::Watch | Self::WatchFolder(_) | Self::File(_) => {
@@ -307,7 +322,9 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
     };
     let (viewer, path, kind) = (caller.peer, request.path, route.request_kind());
     let reply = match route {
-        Route::Hls(FeedId { ref room, .. }, _) | Route::Flv(ref room) => {
+        Route::Hls(FeedId { ref room, .. }, _)
+        | Route::Flv(ref room)
+        | Route::Recorded(ref room, _) => {
             match authorize(app, room, caller.query, caller.headers, viewer.ip()).await {
                 Ok(claims) => {
                     let lasts = matches!(route, Route::Flv(_)) || app.playback.is_on();
@@ -327,6 +344,7 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
         Route::Talk => chat_socket::answer(app, &caller).await,
         Route::RoomList => pages::room_list(app, &caller).await,
         Route::Watch => pages::watch(),
+        Route::ReplayPage => pages::replay(),
         Route::WatchFolder(room) => pages::without_slash(&room, caller.query),
         Route::File(path) => pages::file(path, caller.headers),
         Route::Healthz => pages::healthz(),
@@ -423,12 +441,15 @@ async fn media(
     match route {
         Route::Hls(feed, asset) => match sent_on(app, caller, path, &feed.room, Some(asset)) {
             Some(reply) => reply,
-            None => hls::answer(app, caller, feed, asset, grant.as_ref()).await,
+            None => recorded::live_or_stored(app, caller, feed, asset, grant.as_ref()).await,
         },
         Route::Flv(room) => match sent_on(app, caller, path, room, None) {
             Some(reply) => reply,
             None => flv::answer(app, caller, room, grant).await,
         },
+        Route::Recorded(room, resource) => {
+            Box::pin(recorded::answer(app, caller, room, *resource, grant.as_ref())).await
+        }
         _ => reply::not_found("not found"),
     }
 }

@@ -125,6 +125,7 @@ impl Edge {
         let metrics = Arc::new(Metrics::new(registry, refused)?);
         let ending = Ending::new(config.max_connections);
         let tasks = TaskTracker::new();
+        let recorded = http::recorded::Recorded::new(&config, &source);
         let rooms =
             Rooms::new(source, config.room_grace, Arc::clone(&metrics), ending.drain.clone());
         let (drained, aborted) = ending.tokens();
@@ -162,6 +163,7 @@ impl Edge {
             playback: Arc::clone(&playback),
             origins: config.origins.clone(),
             push: config.push.clone(),
+            recorded,
         });
         let addresses = ConcurrencyLimits::new(config.max_connections_per_address);
         let players = RtmpPlayers::new(&app, ending.capacity.permits(), &addresses);

@@ -69,6 +69,11 @@ pub trait Source: Send + Sync + 'static {
     /// The live rooms that a viewer of this edge may find in its room list.
     fn list(&self) -> BoxFuture<'_, Vec<RoomSummary>>;
 
+    /// The thumbnail of a room as JPEG, if its home has one.
+    fn thumbnail<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
+        Box::pin(async { None })
+    }
+
     /// The best edges for a viewer of `room` in `region` (none: this edge's own), best first.
     fn route(&self, room: &RoomId, region: Option<&Region>) -> Vec<Offer> {
         let _ = (room, region);

@@ -9,6 +9,7 @@ mod choice;
 mod directory;
 mod fetch;
 mod link;
+mod recorder;
 mod regional_relay;
 mod session;
 mod sink;
@@ -314,6 +315,10 @@ impl Inner {
 impl Source for Upstreams {
     fn open<'a>(&'a self, feed: &'a FeedId) -> BoxFuture<'a, Result<Subscription, OpenError>> {
         Box::pin(self.open(feed))
+    }
+
+    fn thumbnail<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
+        Box::pin(self.inner.directory.thumbnail(room))
     }
 
     fn route(&self, room: &RoomId, region: Option<&Region>) -> Vec<Offer> {

@@ -28,7 +28,7 @@ pub(crate) fn write(format: Format, notification: &Notification, node: &str) -> 
 
 fn tidewater(notification: &Notification, node: &str) -> serde_json::Value {
     let Notification { event, id, at_s, .. } = notification;
-    let Event { kind, app, name, address, user, protocol, session, text, query: _ } = event;
+    let Event { kind, app, name, address, user, protocol, session, text, image, query: _ } = event;
     let mut value = json!({
         "event": kind.name(),
         "id": id,
@@ -47,6 +47,7 @@ fn tidewater(notification: &Notification, node: &str) -> serde_json::Value {
     put("protocol", protocol);
     put("session", session);
     put("text", text);
+    put("image", image);
     if let Some(address) = address {
         put("address", &address.ip().to_canonical().to_string());
     }
@@ -71,6 +72,9 @@ fn srs(event: &Event, node: &str) -> serde_json::Value {
         "stream_url": format!("/{app}/{name}"),
         "stream_id": format!("{app}/{name}"),
     });
+    if !event.image.is_empty() {
+        value["image"] = event.image.as_str().into();
+    }
     if *kind == Kind::MessageReview {
         value["user"] = user.as_str().into();
         value["text"] = text.as_str().into();

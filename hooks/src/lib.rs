@@ -76,11 +76,13 @@ pub enum Kind {
     RoomEnd,
     /// A member sends a message: a decision.
     MessageReview,
+    /// A picture of a live stream.
+    Snapshot,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -88,6 +90,7 @@ impl Kind {
         Self::RoomStart,
         Self::RoomEnd,
         Self::MessageReview,
+        Self::Snapshot,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -101,6 +104,7 @@ impl Kind {
             Self::RoomStart => "on_room_start",
             Self::RoomEnd => "on_room_end",
             Self::MessageReview => "on_message_review",
+            Self::Snapshot => "on_snapshot",
         }
     }
 
@@ -130,6 +134,8 @@ pub struct Event {
     pub session: String,
     /// Text of the message, for a review; else empty.
     pub text: String,
+    /// JPEG in base64, for a snapshot; else empty.
+    pub image: String,
     /// The query the client brought, with what may be secret in it. Only sent in the form of SRS, whose
     /// back-ends check it there. Never logged.
     pub query: String,
@@ -160,6 +166,7 @@ impl Event {
             protocol: "",
             session: String::new(),
             text: String::new(),
+            image: String::new(),
             query: String::new(),
         }
     }
@@ -306,6 +313,16 @@ impl Hooks {
             Err(mpsc::error::TrySendError::Full(_)) => self.shared.metrics.dropped("queue_full"),
             Err(mpsc::error::TrySendError::Closed(_)) => self.shared.metrics.dropped("shutdown"),
         }
+    }
+
+    /// Sends an event that the next of its kind replaces: without queue and retries. A failure is counted.
+    pub async fn send_once(&self, event: Event) {
+        let notification = Notification::new(event);
+        let sent = timeout(self.shared.config.timeout, self.shared.send(&notification)).await;
+        let is_ok = matches!(sent, Ok(Ok(response)) if (200..300).contains(&response.status));
+        self.shared
+            .metrics
+            .delivered(notification.event.kind, if is_ok { "delivered" } else { "failed" });
     }
 
     /// Sends the notifications that wait, until `deadline` at the latest, and takes no more. What is left then

@@ -10,7 +10,7 @@
 //! have the same numbers, so each playlist knows how far the others are ([`reports`]).
 
 pub mod check;
-mod format;
+pub mod format;
 pub mod query;
 pub mod reload;
 mod reports;

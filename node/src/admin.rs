@@ -63,6 +63,8 @@ pub struct AdminState {
     pub events: events::Client,
     /// Record of changes by the API.
     pub audit: events::Recorder,
+    /// The recordings, where there is a store.
+    pub library: Option<Arc<recording::library::Library>>,
     /// Other nodes.
     pub node_api: NodeApi,
     /// All metrics of the process.

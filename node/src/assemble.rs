@@ -13,6 +13,7 @@ mod issuer;
 mod origin_role;
 mod players;
 mod readiness;
+mod record;
 
 use std::{
     collections::BTreeSet,
@@ -31,6 +32,7 @@ use edge::{Edge, upstream::Upstreams};
 use media::manifest::{OLDEST_RENDER_VERSION, RENDER_VERSION};
 use origin::{Origin, rtmp_server::Server};
 use prometheus::IntCounterVec;
+use recording::library::Library;
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -123,6 +125,7 @@ struct RoleParts<'a> {
     rules: &'a Rules,
     links: &'a Links,
     ledger: &'a Ledger,
+    library: Option<&'a Arc<Library>>,
     metrics: &'a NodeMetrics,
 }
 
@@ -138,6 +141,7 @@ pub struct Node {
     /// Ports for RTMP players of an edge without an origin.
     players: Option<Server>,
     ledger: Ledger,
+    recording: record::Recording,
     node_api: NodeApi,
     refused: IntCounterVec,
     rules: Rules,
@@ -181,11 +185,13 @@ impl Node {
         let ledger = Ledger::start(&plan, config, &control_nodes, nodes, peers, &metrics)?;
         services.extend(ledger.service());
         let rules = Rules::new(&plan, config, &client, &metrics)?;
+        let library = record::library(config, &ledger)?;
         let parts = RoleParts {
             client: &client,
             rules: &rules,
             links: &links,
             ledger: &ledger,
+            library: library.as_ref(),
             metrics: &metrics,
         };
         let origin = origin_role::start(&plan, config, parts).await?;
@@ -198,8 +204,10 @@ impl Node {
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts).await?;
         services.push(donations(origin.as_ref(), edge.as_ref()));
+        let recording = record::start(&plan, config, origin.as_ref(), edge.as_ref(), parts)?;
+        let thumbnails = recording.thumbnails.clone();
         let backups = control.as_ref().map(Control::backups);
-        let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups);
+        let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups, thumbnails);
         services.push(node_api.service());
         endpoint.serve(services)?;
         let newcomers = serve_newcomers(&plan, config, bound, &client).await?;
@@ -220,6 +228,7 @@ impl Node {
             edge,
             players,
             ledger,
+            recording,
             node_api,
             refused: metrics.refused,
             rules,
@@ -279,6 +288,12 @@ impl Node {
     #[must_use]
     pub fn events(&self) -> events::Client {
         self.ledger.client()
+    }
+
+    /// Its handle on recordings, where there is a store.
+    #[must_use]
+    pub fn library(&self) -> Option<Arc<Library>> {
+        self.recording.library.clone()
     }
 
     /// Record of changes by the API.
@@ -365,6 +380,9 @@ impl Node {
         }
         if let Some((edge, upstreams)) = self.edge {
             edge.shutdown(deadline.saturating_duration_since(Instant::now())).await;
+            if let Some(recorder) = self.recording.recorder {
+                recorder.stop(deadline.max(Instant::now() + MIN_STEP)).await;
+            }
             upstreams.shutdown().await;
         }
         if let Some(origin) = self.origin
@@ -511,10 +529,12 @@ fn spec(plan: &Plan, config: &Config, address: SocketAddr) -> NodeSpec {
         Some(url) if plan.roles.contains(&Role::Edge) => vec![url.clone()],
         _ => Vec::new(),
     };
+    let recorder =
+        if record::is_recorder(plan, config) { Roles::RECORDER } else { Roles::default() };
     NodeSpec {
         id: plan.id.clone(),
         incarnation: cluster::fresh_incarnation(),
-        roles: roles(&plan.roles),
+        roles: roles(&plan.roles).with(recorder),
         region: plan.region.clone(),
         capacity: Capacity::default(),
         addr: address,

@@ -12,6 +12,7 @@ mod events;
 mod forward;
 mod key;
 mod node;
+mod recording;
 mod room;
 mod shell;
 mod table;
@@ -61,6 +62,12 @@ enum Command {
     /// Look at rooms and end streams
     #[command(subcommand)]
     Room(room::Command),
+    /// List, hold and erase recordings
+    #[command(subcommand)]
+    Recording(recording::Command),
+    /// The child process of a node that decodes thumbnails
+    #[command(name = ::recording::thumbnail::COMMAND, hide = true)]
+    DecodeThumbnails,
     /// Make and revoke publish keys
     #[command(subcommand)]
     Key(key::Command),
@@ -148,6 +155,8 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         }
         Command::Cluster(command) => cluster::execute(command, sources),
         Command::Room(command) => room::execute(command, sources),
+        Command::Recording(command) => recording::execute(command, sources),
+        Command::DecodeThumbnails => Ok(::recording::thumbnail::decoder::serve()?),
         Command::Key(command) => key::execute(command, sources),
         Command::Events(command) => events::execute(command, sources),
         Command::Token(command) => token::execute(command, sources),

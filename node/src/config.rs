@@ -11,6 +11,7 @@ mod domain;
 mod layers;
 mod nearest;
 mod preflight;
+mod record;
 #[cfg(test)]
 mod reference;
 mod rules;
@@ -30,6 +31,7 @@ pub use domain::{
 };
 use layers::Layers;
 pub use layers::{Place, Problem, Problems};
+pub use record::RecordStore;
 pub use sections::{Admin, Config, Events, Log};
 use sections::{DEV_DEFAULTS, NOT_IN_DEV, SECTIONS};
 pub use types::Secret;

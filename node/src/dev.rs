@@ -135,6 +135,7 @@ impl Dev {
             client: origin.client().clone(),
             events: origin.events(),
             audit: origin.audit(),
+            library: origin.library(),
             node_api: origin.node_api().clone(),
             refused: origin.refused().clone(),
             metrics,

@@ -16,6 +16,7 @@ use cluster::{Backup, Backups, Client};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use prost::Message as _;
+use recording::thumbnail::Thumbnails;
 use tokio::time::timeout;
 use wire::{
     Links, NodeId, Peer, RoomId, Sender, Service, Stream, StreamKind,
@@ -81,6 +82,7 @@ struct Inner {
     links: Links,
     facts: Facts,
     backups: Option<Backups>,
+    thumbnails: Option<Arc<Thumbnails>>,
     /// Calls of the API, remembered while this node leads.
     idempotency: Mutex<IdempotencyCache>,
 }
@@ -88,9 +90,15 @@ struct Inner {
 impl NodeApi {
     /// For `node`, which knows `facts` and, if it has the control role, takes `backups`.
     #[must_use]
-    pub fn new(node: NodeId, links: Links, facts: Facts, backups: Option<Backups>) -> Self {
+    pub fn new(
+        node: NodeId,
+        links: Links,
+        facts: Facts,
+        backups: Option<Backups>,
+        thumbnails: Option<Arc<Thumbnails>>,
+    ) -> Self {
         let idempotency = Mutex::default();
-        Self { inner: Arc::new(Inner { node, links, facts, backups, idempotency }) }
+        Self { inner: Arc::new(Inner { node, links, facts, backups, thumbnails, idempotency }) }
     }
 
     /// The service that answers other nodes.
@@ -399,6 +407,10 @@ impl Service for Inner {
 }
 
 impl Inner {
+    async fn thumbnail(&self, room: &RoomId) -> Option<bytes::Bytes> {
+        self.thumbnails.as_ref()?.get(room, self.facts.origin()?.feed(room)?).await
+    }
+
     async fn answer(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {
         let (mut sender, mut receiver) = stream.both()?;
         let response = match receiver.read_response(MAX_NODE_REQUEST_BYTES, REQUEST_TIMEOUT).await?
@@ -426,6 +438,9 @@ impl Inner {
             NodeRequest::Viewers { room } => NodeResponse::Viewers { viewers: self.viewers(&room) },
             NodeRequest::Targets { room } => {
                 NodeResponse::Targets { targets: self.facts.targets(&room) }
+            }
+            NodeRequest::Thumbnail { room } => {
+                NodeResponse::Thumbnail { jpeg: self.thumbnail(&room).await }
             }
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
             NodeRequest::Stop { room, why } => self.stop(peer, &room, &clip(&why)).await,

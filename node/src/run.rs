@@ -87,6 +87,7 @@ impl Running {
             client: node.client().clone(),
             events: node.events(),
             audit: node.audit(),
+            library: node.library(),
             node_api: node.node_api().clone(),
             refused: node.refused().clone(),
             metrics,

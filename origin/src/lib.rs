@@ -255,6 +255,18 @@ impl Rooms {
         self.registry.targets(room)
     }
 
+    /// The feed of the room, if this node is its home.
+    #[must_use]
+    pub fn feed(&self, room: &RoomId) -> Option<media::feed::Feed> {
+        self.registry.get(room).map(|room| room.feed().clone())
+    }
+
+    /// The feeds of all rooms at home here.
+    #[must_use]
+    pub fn feeds(&self) -> Vec<(RoomId, media::feed::Feed)> {
+        self.registry.rooms().iter().map(|room| (room.id().clone(), room.feed().clone())).collect()
+    }
+
     /// Viewers of the room, if this node is its home.
     #[must_use]
     pub fn viewers(&self, room: &RoomId) -> Option<Viewers> {

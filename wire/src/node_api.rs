@@ -114,6 +114,11 @@ pub enum NodeRequest {
         /// The room.
         room: RoomId,
     },
+    /// Asks for the thumbnail of a room. Sent to its home, which speaks wire version 3.
+    Thumbnail {
+        /// The room.
+        room: RoomId,
+    },
 }
 
 /// The response to a [`NodeRequest`].
@@ -188,6 +193,11 @@ pub enum NodeResponse {
     Targets {
         /// One for each target.
         targets: Vec<TargetStatus>,
+    },
+    /// The thumbnail of a room.
+    Thumbnail {
+        /// The picture, if there is one.
+        jpeg: Option<bytes::Bytes>,
     },
 }
 

@@ -399,7 +399,7 @@ impl Request<'_> {
     }
 }
 
-fn agent<'a>(caller: &Caller<'a>) -> Option<&'a [u8]> {
+pub(super) fn agent<'a>(caller: &Caller<'a>) -> Option<&'a [u8]> {
     caller.headers.get(USER_AGENT).map(HeaderValue::as_bytes)
 }
 

@@ -66,6 +66,11 @@ pub(crate) fn watch() -> Reply {
     page(assets::watch())
 }
 
+/// `/{app}/{name}/replay`
+pub(crate) fn replay() -> Reply {
+    page(assets::replay())
+}
+
 /// `/watch/{app}/{name}/`: the page's relative URLs need the address without the slash. The way there is
 /// relative too, since a proxy may serve this edge below a path of its own.
 pub(crate) fn without_slash(room: &RoomId, query: Option<&str>) -> Reply {

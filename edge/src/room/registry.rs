@@ -258,7 +258,7 @@ impl Rooms {
 }
 
 /// The manifest of a stream once it has a playlist.
-async fn playable(stream: &Room) -> Result<Arc<Manifest>, OpenError> {
+pub(crate) async fn playable(stream: &Room) -> Result<Arc<Manifest>, OpenError> {
     if !stream.has_stream().await {
         return Err(OpenError::Unknown);
     }

@@ -33,6 +33,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time the control plane has to answer; then the last list stands.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time a home has for a thumbnail, which may wait for those of other rooms.
+const THUMBNAIL_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// The list and how to make it.
 #[derive(Debug)]
 pub(super) struct Directory {
@@ -63,6 +66,22 @@ impl Directory {
             known.asked = Some(Instant::now());
         }
         known.rooms.clone()
+    }
+
+    /// The thumbnail of a room, from its home: this edge need not receive the stream for it.
+    pub(super) async fn thumbnail(&self, room: &RoomId) -> Option<bytes::Bytes> {
+        let asked = async {
+            let grant = self.client.locate(room).await.ok()?.placement?;
+            let peer = self.links.get(&grant.home, grant.home_addr).await.ok();
+            let peer = peer.filter(|peer| peer.version() >= node_api::RoomReport::SINCE)?;
+            request(&peer, NodeRequest::Thumbnail { room: room.clone() }, THUMBNAIL_TIMEOUT)
+                .await
+                .ok()
+        };
+        match timeout(THUMBNAIL_TIMEOUT, asked).await {
+            Ok(Some(NodeResponse::Thumbnail { jpeg })) => jpeg,
+            _ => None,
+        }
     }
 
     /// The rooms that have a home.
@@ -102,10 +121,7 @@ impl Directory {
     async fn ask(&self, home: &NodeId, address: SocketAddr, rooms: &[RoomId]) -> Vec<RoomSummary> {
         let asked = async {
             let peer = self.links.get(home, address).await?;
-            let (mut sender, mut receiver) = peer.open_bi(StreamKind::NodeRequest).await?;
-            sender.write_message(&NodeRequest::Rooms { rooms: rooms.to_vec() }).await?;
-            sender.finish();
-            receiver.read_response::<NodeResponse>(MAX_NODE_RESPONSE_BYTES, ANSWER_TIMEOUT).await
+            request(&peer, NodeRequest::Rooms { rooms: rooms.to_vec() }, ANSWER_TIMEOUT).await
         };
         let facts = match timeout(ANSWER_TIMEOUT, asked).await {
             Ok(Ok(NodeResponse::Rooms { facts })) => facts,
@@ -126,4 +142,15 @@ impl Directory {
         };
         rooms.iter().zip(facts).filter_map(summary).collect()
     }
+}
+
+async fn request(
+    peer: &wire::endpoint::Peer,
+    request: NodeRequest,
+    limit: Duration,
+) -> Result<NodeResponse, wire::Error> {
+    let (mut sender, mut receiver) = peer.open_bi(StreamKind::NodeRequest).await?;
+    sender.write_message(&request).await?;
+    sender.finish();
+    receiver.read_response(MAX_NODE_RESPONSE_BYTES, limit).await
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// 90 kHz ticks as seconds with five decimals, rounded down: a part of exactly PART-TARGET must not
 /// read longer than it, and more decimals have broken players (RFC 8216bis asks for none).
-pub(super) struct Seconds(pub(super) u32);
+pub struct Seconds(pub u32);
 
 impl fmt::Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -25,7 +25,7 @@ impl fmt::Display for Milli {
 }
 
 /// Milliseconds since the Unix epoch as an ISO 8601 date and time in UTC.
-pub(super) struct Utc(pub(super) u64);
+pub struct Utc(pub u64);
 
 impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -13,6 +13,7 @@ mod keys;
 mod messages;
 mod opening;
 mod pushes;
+mod recordings;
 mod revocations;
 mod talk;
 mod targets;
@@ -63,6 +64,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .merge(keys::routes())
         .merge(opening::routes())
         .merge(pushes::routes())
+        .merge(recordings::routes())
         .merge(revocations::routes())
         .merge(targets::routes())
         .merge(watching::routes())

@@ -28,6 +28,8 @@ pub const CODES: &[&str] = &[
     "unknown_key",
     "unknown_node",
     "unknown_target",
+    "unknown_recording",
+    "legal_hold",
     "method_not_allowed",
     "conflict",
     "not_configured",

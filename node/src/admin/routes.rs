@@ -134,6 +134,54 @@ pub const ROUTES: &[Route] = &[
     },
     delete("/api/v1/rooms/{app}/{name}/targets/{id}", Rooms, "Push it there no more"),
     list(
+        "/api/v1/recordings",
+        "Recordings",
+        &["room: room", "after: after_recording", "limit: limit"],
+        "Recordings by room, the newest first; at most 25 a page",
+    ),
+    get(
+        "/api/v1/rooms/{app}/{name}/recording",
+        "RecordingSettings",
+        "Whether a room is recorded, and its retention",
+    ),
+    Route {
+        method: "put",
+        scope: Rooms,
+        body: "NewRecordingSettings",
+        ..get(
+            "/api/v1/rooms/{app}/{name}/recording",
+            "RecordingSettings",
+            "Start or stop recording a room, or set its retention",
+        )
+    },
+    delete("/api/v1/rooms/{app}/{name}/recording", Rooms, "Return to the configured settings"),
+    get("/api/v1/rooms/{app}/{name}/recordings/{broadcast}", "Recording", "One recording"),
+    delete(
+        "/api/v1/rooms/{app}/{name}/recordings/{broadcast}",
+        Rooms,
+        "Erase a recording and its clips",
+    ),
+    Route {
+        method: "put",
+        scope: Rooms,
+        ..get(
+            "/api/v1/rooms/{app}/{name}/recordings/{broadcast}/hold",
+            "Recording",
+            "Place a legal hold on a recording",
+        )
+    },
+    delete(
+        "/api/v1/rooms/{app}/{name}/recordings/{broadcast}/hold",
+        Cluster,
+        "Release a legal hold",
+    ),
+    post(
+        "/api/v1/rooms/{app}/{name}/recordings/{broadcast}/clips",
+        Rooms,
+        ("NewClip", 200, "Clip"),
+        "Make a clip: a playlist and an MP4 file of a span",
+    ),
+    list(
         "/api/v1/broadcasts",
         "Broadcasts",
         &["since: when", "until: when", "room: room", "after: after_broadcast", "limit: limit"],
@@ -399,6 +447,7 @@ fn parameters(route: &Route) -> Vec<Value> {
         let kind = match name {
             "app" => "app",
             "name" => "part",
+            "broadcast" => "stamp",
             _ if route.path.contains("/nodes/") => "node",
             _ if route.path.contains("/targets/") => "part",
             _ => "key",

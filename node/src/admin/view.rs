@@ -4,6 +4,7 @@
 
 mod access;
 mod forwarding;
+mod recordings;
 mod watching;
 
 pub use self::access::{
@@ -12,6 +13,9 @@ pub use self::access::{
     RoomOpened, RoomWanted, Rotation,
 };
 pub use self::forwarding::{NewTarget, Target, TargetState, Targets};
+pub use self::recordings::{
+    Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
+};
 pub use self::watching::{
     Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Video, Viewers,
 };

@@ -33,7 +33,7 @@ pub(super) fn start(
     if !plan.roles.contains(&Role::Edge) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, ledger, metrics } = parts;
+    let RoleParts { client, rules, links, ledger, library, metrics } = parts;
     let limits = feed::Limits { max_bytes: *config.room.cache };
     let homes = Arc::new(ClusterHomes::new(client.clone(), links.clone()));
     let router = cluster::Router::new(client.clone(), config.route.distances());
@@ -65,6 +65,8 @@ pub(super) fn start(
         node: Some(plan.id.to_string()),
         redirect: config.route.redirect,
         push: push_target(plan, config, origin),
+        library: library.cloned(),
+        dvr_window: *config.record.dvr_window,
         ..edge::Config::default()
     };
     let source = Arc::clone(&upstreams) as Arc<dyn edge::room::Source>;

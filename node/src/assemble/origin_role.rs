@@ -27,7 +27,7 @@ pub(super) async fn start(
     if !plan.roles.contains(&Role::Origin) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, ledger, metrics } = parts;
+    let RoleParts { client, rules, links, ledger, metrics, .. } = parts;
     let origin = origin::Config {
         rtmp: rtmp_config(config, *config.rtmp.listen, metrics)?,
         hls: origin::HlsSettings {

@@ -8,10 +8,13 @@ use std::{collections::BTreeSet, fmt::Display};
 use auth::MIN_SECRET_BYTES;
 use events::order::MIN_KEY_BYTES;
 
-use super::{Config, EventStore, Problem, Role, Secret};
+use super::{Config, EventStore, Problem, RecordStore, Role, Secret};
 
 /// Numbers of control nodes that a cluster can be founded with.
 const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
+
+/// Live window that covers the time until a segment is listed in the store.
+const MIN_RECORDED_WINDOW_S: u64 = 20;
 
 /// Checks all rules.
 pub(super) fn check(config: &Config) -> Vec<Problem> {
@@ -25,6 +28,7 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.auth();
     rules.hooks();
     rules.events();
+    rules.record();
     rules.problems
 }
 
@@ -69,6 +73,54 @@ impl Rules<'_> {
                 self.report("node.roles", what);
             }
             _ => {}
+        }
+    }
+
+    fn record(&mut self) {
+        let record = &self.config.record;
+        if record.store != RecordStore::Off
+            && self.config.hls.window_time.as_secs() < MIN_RECORDED_WINDOW_S
+        {
+            self.report(
+                "hls.window_time",
+                format!("must be at least {MIN_RECORDED_WINDOW_S}s with record.store"),
+            );
+        }
+        if !record.apps.is_empty() && record.policy().all {
+            self.report(
+                "record.apps",
+                "has no effect while all rooms are recorded; set record.mode to selected",
+            );
+        }
+        if !matches!(record.store, RecordStore::S3 { .. }) {
+            return;
+        }
+        for (key, is_set) in [
+            ("record.s3.endpoint", record.s3_endpoint.is_some()),
+            ("record.s3.access_key", record.s3_access_key.is_some()),
+            ("record.s3.secret_key", record.s3_secret_key.is_some()),
+        ] {
+            if !is_set {
+                self.report("record.store", format!("is S3, which needs {key}"));
+            }
+        }
+        for (key, text) in [
+            ("record.s3.access_key", record.s3_access_key.as_ref()),
+            ("record.s3.region", Some(&record.s3_region)),
+        ] {
+            if text.is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {
+                self.report(key, "must be ASCII without spaces or line ends");
+            }
+        }
+        let Some(endpoint) = &record.s3_endpoint else { return };
+        let uri = endpoint.parse::<http::Uri>().unwrap_or_default();
+        let is_address = uri.host().is_some_and(|host| {
+            host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok()
+        });
+        if let Err(error) = hooks::Target::parse(endpoint) {
+            self.report("record.s3.endpoint", format!("cannot be used: {error}"));
+        } else if is_address && !record.s3_path_style {
+            self.report("record.s3.endpoint", "is an IP address, which needs record.s3.path_style");
         }
     }
 

@@ -13,6 +13,7 @@ use super::{
         PublishPolicy, ReviewFallback, Role,
     },
     layers::{Layers, Places, Problems},
+    record::{App, AppRetention, RecordMode, RecordStore},
     schema::{Entry, Key, Section, key_name, sections},
     types::{
         ByteSize, DurationMs, HostPort, List, Listen, Number, OptionalListen, Secret, Setting,
@@ -323,6 +324,53 @@ sections! {
         allow_private: bool = "false",
         /// CA certificates for `rtmps:` servers. Default: those of the system.
         ca: Option<PathBuf> = "",
+    }
+
+    /// Recording, DVR, replays and clips: see [recording](recording.md). Give all nodes the same section, `recorder`
+    /// aside.
+    record: Record {
+        /// `off`, `file` (the folder recordings in `node.data`), `file:DIR` or `s3://bucket/prefix`. All nodes must see
+        /// the same store.
+        store: RecordStore = "off",
+        /// Rooms to record; `selected` are those of `record.apps`. A room's setting by API goes over both.
+        mode: RecordMode = "all",
+        /// Apps whose rooms are recorded in the mode `selected`.
+        apps: List<App> = "",
+        /// Time for which a recording is kept after its end; `0s` is for ever.
+        retention: DurationMs<0, { 36_500 * DAY }> = "30d",
+        /// Retention by app, as in `shop=1096d`.
+        app_retention: List<AppRetention> = "",
+        /// Interval at which expired recordings are deleted. Each sweep lists the whole store.
+        sweep_interval: DurationMs<SECOND, { 7 * DAY }> = "6h",
+        /// Time that `dvr.m3u8` reaches back.
+        dvr_window: DurationMs<MINUTE, DAY> = "2h",
+        /// Lets this edge record. Without it, it only serves recordings.
+        recorder: bool = "true",
+        /// Maximum of media that waits in `node.data` for the store; over it recording stops.
+        spool: ByteSize<{ 1 << 20 }> = "16GiB",
+        /// Space that recording leaves free on the disks of `node.data` and of a `file` store.
+        min_free: ByteSize<{ 1 << 20 }> = "1GiB",
+        /// URL of the S3 service without the bucket, as in `https://s3.eu-west-1.amazonaws.com`; required for S3.
+        s3_endpoint as "s3.endpoint": Option<String> = "",
+        /// Region of the bucket.
+        s3_region as "s3.region": String = "us-east-1",
+        /// Puts the bucket into the path instead of the host name, as self-hosted services often need.
+        s3_path_style as "s3.path_style": bool = "false",
+        /// Id of the access key; required for S3.
+        s3_access_key as "s3.access_key": Option<String> = "",
+        /// Secret of the access key; required for S3; better set in the environment, as
+        /// `TIDEWATER_RECORD__S3__SECRET_KEY`.
+        s3_secret_key as "s3.secret_key": Option<Secret> = "",
+        /// CA certificates for the S3 service. Default: those of the system.
+        s3_ca as "s3.ca": Option<PathBuf> = "",
+    }
+
+    /// Pictures of live streams: see [thumbnails](recording.md#thumbnails). Used by origins.
+    thumbnails: Thumbnails {
+        /// Makes pictures for `cover.jpg` and `on_snapshot`.
+        enabled: bool = "true",
+        /// Time between two pictures of a room.
+        interval: DurationMs<SECOND, HOUR> = "10s",
     }
 
     /// Store of gifts and events: see [events.md](events.md).

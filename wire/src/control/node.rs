@@ -19,6 +19,8 @@ impl Roles {
     pub const ORIGIN: Roles = Roles(2);
     /// Serves viewers.
     pub const EDGE: Roles = Roles(4);
+    /// An edge that records rooms. It has no name: `[record]` of the configuration decides it.
+    pub const RECORDER: Roles = Roles(8);
 
     /// The roles of both sets.
     #[must_use]

@@ -53,12 +53,17 @@ pub(super) fn personal(
     metrics: &Metrics,
 ) -> Result<Reply, media::Error> {
     let text = rendering.media(form, Coding::Identity, &metrics.renderings)?;
-    let text = query::with_query(&String::from_utf8_lossy(&text), query);
+    Ok(with_credentials(&text, coding, query))
+}
+
+/// The same for the text of any media playlist.
+pub(in crate::http) fn with_credentials(text: &[u8], coding: Coding, query: &str) -> Reply {
+    let text = query::with_query(&String::from_utf8_lossy(text), query);
     let text = match coding {
         Coding::Identity => text.into(),
         Coding::Gzip => gzip_once(text.as_bytes()),
     };
-    Ok(coded(text, coding, PRIVATE))
+    coded(text, coding, PRIVATE)
 }
 
 /// A playlist as all are answered.
@@ -66,7 +71,8 @@ pub(super) fn reply(text: Bytes, cache: HeaderValue) -> Reply {
     reply::urgent(reply::ok(PLAYLIST, cache, Body::full(text)))
 }
 
-fn coded(text: Bytes, coding: Coding, cache: HeaderValue) -> Reply {
+/// A playlist whose text is in this coding.
+pub(in crate::http) fn coded(text: Bytes, coding: Coding, cache: HeaderValue) -> Reply {
     let mut reply = reply(text, cache);
     let headers = reply.headers_mut();
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));

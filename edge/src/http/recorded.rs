@@ -1,0 +1,385 @@
+//! Recorded media and thumbnails: DVR, replays, clips, and segments that have left the live window.
+//!
+//! In: requests of viewers that may watch the room. Out: answers from the [`Library`]. Playlists and lists are
+//! rendered once for all viewers. A request that the live feed can answer never waits for the store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::SessionGrant;
+use bytes::Bytes;
+use http::{HeaderValue, StatusCode};
+use media::feed::{Feed, Lookup};
+use media::playlist::reload::ReloadQuery;
+use media::playlist::{Form, query};
+use recording::cache::{Cache, Keep};
+use recording::library::{Library, MAX_PAGE, Summary};
+use recording::names::{ClipId, RecordingId, init_hash, number};
+use recording::{Error, Result, playlist, thumbnail};
+use serde_json::{Value, json};
+use wire::{FeedId, RoomId};
+
+use super::body::Body;
+use super::client_info::client_kind;
+use super::hls::{self, Asset};
+use super::reply::{self, NO_STORE, ONE_SECOND, PRIVATE, Reply};
+use super::{App, Caller, Query, accept, range};
+use crate::config::Config;
+use crate::gzip::gzip_once;
+use crate::metrics::{Protocol, Refusal};
+use crate::room::{Coding, Source};
+
+/// Size of the cache of playlists.
+const PLAYLIST_CACHE_BYTES: usize = 64 << 20;
+/// Lifetime of a rendered playlist.
+const PLAYLIST_TTL: Duration = Duration::from_millis(500);
+/// Lifetime of a thumbnail here; its home keeps it for the configured interval.
+const THUMBNAIL_TTL: Duration = Duration::from_secs(1);
+/// Messages in one answer.
+const CHAT_PAGE: usize = 500;
+/// Stored media can be erased, so caches keep it for less time than live media.
+const ONE_HOUR: HeaderValue = HeaderValue::from_static("public, max-age=3600");
+
+/// A resource below `/{app}/{name}/`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Resource {
+    /// `cover.jpg`
+    Thumbnail,
+    /// `recording.json`
+    Status,
+    /// `dvr.m3u8`
+    Dvr,
+    /// `replays.json`
+    Replays,
+    /// `replay/{broadcast}.m3u8`
+    Replay(u64),
+    /// `replay/{broadcast}.json`
+    Chat(u64),
+    /// `clips/{id}.m3u8`
+    Clip(ClipId),
+    /// `clips/{id}.mp4`
+    ClipFile(ClipId),
+}
+
+impl Resource {
+    /// Reads the one or two parts of a path after the room.
+    pub(super) fn parse(first: &str, second: Option<&str>) -> Option<Self> {
+        match (first, second.map(|file| file.split_once('.').unwrap_or_default())) {
+            ("cover.jpg", None) => Some(Self::Thumbnail),
+            ("recording.json", None) => Some(Self::Status),
+            ("dvr.m3u8", None) => Some(Self::Dvr),
+            ("replays.json", None) => Some(Self::Replays),
+            ("replay", Some((id, "m3u8"))) => number(id).map(Self::Replay),
+            ("replay", Some((id, "json"))) => number(id).map(Self::Chat),
+            ("clips", Some((id, "m3u8"))) => ClipId::parse(id).map(Self::Clip),
+            ("clips", Some((id, "mp4"))) => ClipId::parse(id).map(Self::ClipFile),
+            _ => None,
+        }
+    }
+}
+
+/// State of these routes.
+pub(crate) struct Recorded {
+    library: Option<Arc<Library>>,
+    dvr_window_ms: u64,
+    source: Arc<dyn Source>,
+    /// Plain and compressed.
+    playlists: Cache<(RoomId, Resource, Form), [Bytes; 2]>,
+    thumbnails: Cache<RoomId, Bytes>,
+}
+
+impl Recorded {
+    pub(crate) fn new(config: &Config, source: &Arc<dyn Source>) -> Self {
+        Self {
+            library: config.library.clone(),
+            dvr_window_ms: config.dvr_window.as_millis() as u64,
+            source: Arc::clone(source),
+            playlists: Cache::new(PLAYLIST_CACHE_BYTES),
+            thumbnails: Cache::new(thumbnail::CACHE_BYTES),
+        }
+    }
+}
+
+/// Answers a request for a resource of `room`.
+pub(super) async fn answer(
+    app: &App,
+    caller: &Caller<'_>,
+    room: &RoomId,
+    resource: Resource,
+    grant: Option<&SessionGrant>,
+) -> Reply {
+    let request = Request { app, caller, room };
+    let is_content = !matches!(resource, Resource::Status | Resource::Replays);
+    if is_content && let Err(no) = app.playback.poll(caller.viewer(room, grant)).await {
+        return app.denied(&no);
+    }
+    let answered = match resource {
+        Resource::Thumbnail => request.thumbnail().await,
+        Resource::Status => request.status().await,
+        Resource::Dvr => request.dvr().await,
+        Resource::Replays => request.replays().await,
+        Resource::Replay(broadcast) => request.replay(broadcast).await,
+        Resource::Chat(broadcast) => request.chat(broadcast).await,
+        Resource::Clip(clip) => request.clip(clip).await,
+        Resource::ClipFile(clip) => request.clip_file(clip).await,
+    };
+    answered.unwrap_or_else(|error| request.failure(&error))
+}
+
+/// Answers a request for HLS from the live feed; for a segment that is not there, from the store.
+pub(super) async fn live_or_stored(
+    app: &App,
+    caller: &Caller<'_>,
+    feed: &FeedId,
+    asset: &Asset,
+    grant: Option<&SessionGrant>,
+) -> Reply {
+    let request = Request { app, caller, room: &feed.room };
+    let may_be_stored = app.recorded.library.is_some()
+        && feed.rendition.is_none()
+        && matches!(asset, Asset::Segment(..) | Asset::Init(_));
+    // Boxed: requests of live viewers must stay small.
+    if may_be_stored
+        && request.is_past(asset)
+        && let Ok(reply) = Box::pin(request.stored(asset)).await
+    {
+        return reply;
+    }
+    let live = hls::answer(app, caller, feed, asset, grant).await;
+    if !may_be_stored
+        || !matches!(live.status(), StatusCode::NOT_FOUND | StatusCode::SERVICE_UNAVAILABLE)
+    {
+        return live;
+    }
+    match Box::pin(request.stored(asset)).await {
+        Ok(reply) => reply,
+        Err(Error::NotFound) => live,
+        Err(error) => request.failure(&error),
+    }
+}
+
+struct Request<'a> {
+    app: &'a App,
+    caller: &'a Caller<'a>,
+    room: &'a RoomId,
+}
+
+impl Request<'_> {
+    /// A forbidden room shows nothing, recorded or live.
+    fn library(&self) -> Result<Arc<Library>> {
+        let is_forbidden =
+            self.app.access.denylist.push(self.room, cluster::unix_ms() / 1000).is_some();
+        self.app.recorded.library.clone().filter(|_| !is_forbidden).ok_or(Error::NotFound)
+    }
+
+    /// The feed of the room, if it has segments.
+    async fn live(&self) -> Option<Feed> {
+        let viewing = self.app.rooms.view(&self.room.clone().into()).await.ok()?;
+        crate::room::registry::playable(&viewing).await.ok()?;
+        Some(viewing.feed().clone())
+    }
+
+    /// The feed, for a clip that is not stored to its end yet.
+    async fn live_for(&self, clip: ClipId) -> Result<Option<Feed>> {
+        let index = self.library()?.index(&RecordingId::new(self.room, clip.broadcast)).await?;
+        if index.span_ms().end >= clip.start_ms.saturating_add(clip.duration_ms) {
+            return Ok(None);
+        }
+        Ok(self.live().await.filter(|feed| feed.manifest().header().generation == clip.broadcast))
+    }
+
+    /// Whether a segment is stored and not in a feed of this edge. Viewers of a replay open no subscription.
+    fn is_past(&self, asset: &Asset) -> bool {
+        let Asset::Segment(msn, epoch) = *asset else { return false };
+        let open = self.app.rooms.peek(self.room);
+        open.is_none_or(|room| room.feed().segment(epoch, msn) == Lookup::Unknown)
+            && self.library().is_ok_and(|library| library.knows(self.room, msn.0, epoch.0))
+    }
+
+    async fn stored(&self, asset: &Asset) -> Result<Reply> {
+        let library = self.library()?;
+        let bytes = match asset {
+            Asset::Segment(msn, epoch) => library.segment(self.room, msn.0, epoch.0).await?,
+            Asset::Init(name) => {
+                library.init(self.room, init_hash(name).ok_or(Error::NotFound)?).await?
+            }
+            _ => return Err(Error::NotFound),
+        };
+        Ok(self.media(vec![bytes], ONE_HOUR))
+    }
+
+    async fn thumbnail(&self) -> Result<Reply> {
+        let (source, room) = (Arc::clone(&self.app.recorded.source), self.room.clone());
+        let load = async move {
+            let jpeg = source.thumbnail(&room).await.ok_or(Error::NotFound)?;
+            Ok((jpeg.clone(), Keep { bytes: jpeg.len(), ttl: THUMBNAIL_TTL }))
+        };
+        match self.app.recorded.thumbnails.get(self.room.clone(), load).await {
+            Err(Error::NotFound) => {
+                Ok(reply::not_found("no thumbnail; it takes a live stream with H.264 video"))
+            }
+            jpeg => Ok(reply::ok(
+                HeaderValue::from_static("image/jpeg"),
+                self.cache(),
+                Body::full(jpeg?),
+            )),
+        }
+    }
+
+    async fn status(&self) -> Result<Reply> {
+        let Ok(library) = self.library() else {
+            return Ok(self.json(&json!({"enabled": false, "replays": false, "dvr": null})));
+        };
+        let (broadcasts, mut dvr) = (library.broadcasts(self.room).await?, Value::Null);
+        let live = if broadcasts.is_empty() {
+            None
+        } else {
+            self.live().await.map(|feed| feed.manifest())
+        };
+        if let Some(live) = live.filter(|live| broadcasts.contains(&live.header().generation)) {
+            let id = RecordingId::new(self.room, live.header().generation);
+            let segments = library.timeline(&id, Some(&live)).await.unwrap_or_default();
+            if let [first, .., last] = playlist::window(&segments, self.app.recorded.dvr_window_ms)
+            {
+                dvr = json!({"broadcast": id.broadcast, "start_ms": first.start_ms, "end_ms": last.end_ms()});
+            }
+        }
+        Ok(self.json(&json!({"enabled": true, "replays": !broadcasts.is_empty(), "dvr": dvr})))
+    }
+
+    async fn dvr(&self) -> Result<Reply> {
+        let (library, window_ms) = (self.library()?, self.app.recorded.dvr_window_ms);
+        let viewing = match hls::open(self.app, &self.room.clone().into()).await {
+            Ok(viewing) => viewing,
+            Err(reply) => return Ok(reply),
+        };
+        let Caller { peer, query, headers, .. } = *self.caller;
+        viewing.saw(
+            (Protocol::Hls, client_kind(headers)),
+            hls::viewer(peer.ip(), query, hls::agent(self.caller)),
+        );
+        let live = crate::room::registry::playable(&viewing).await.map_err(Error::unavailable)?;
+        let id = RecordingId::new(self.room, live.header().generation);
+        let form =
+            ReloadQuery::parse(query.unwrap_or_default()).map_or(Form::Full, |query| query.form());
+        let render = async move {
+            let segments = library.timeline(&id, Some(&live)).await?;
+            Ok(playlist::dvr(playlist::window(&segments, window_ms), &live, form))
+        };
+        self.playlist(Resource::Dvr, form, render).await
+    }
+
+    async fn replays(&self) -> Result<Reply> {
+        let after = self.number("after").map(|broadcast| RecordingId::new(self.room, broadcast));
+        let page = self.library()?.list(Some(self.room), after.as_ref(), MAX_PAGE).await?;
+        let entry = |one: &Summary| json!({"broadcast": one.id.broadcast, "start_ms": one.span_ms.start, "duration_ms": one.duration_ms});
+        let replays: Vec<_> = page.recordings.iter().map(entry).collect();
+        Ok(self.json(&json!({"replays": replays, "next": page.next.map(|id| id.broadcast)})))
+    }
+
+    async fn replay(&self, broadcast: u64) -> Result<Reply> {
+        let index = self.library()?.index(&RecordingId::new(self.room, broadcast)).await?;
+        self.playlist(Resource::Replay(broadcast), Form::Full, async move {
+            Ok(playlist::vod(index.replay()))
+        })
+        .await
+    }
+
+    async fn chat(&self, broadcast: u64) -> Result<Reply> {
+        let all = self.library()?.chat(&RecordingId::new(self.room, broadcast)).await?;
+        let from_ms = self.number("from").unwrap_or(0);
+        let rest = &all[all.partition_point(|message| message.at_ms < from_ms)..];
+        // A page ends between two milliseconds.
+        let last_ms = rest.get(CHAT_PAGE).map_or(u64::MAX, |message| message.at_ms);
+        let (page, rest) = rest.split_at(rest.partition_point(|message| message.at_ms <= last_ms));
+        Ok(self.json(&json!({"messages": page, "next": rest.first().map(|message| message.at_ms)})))
+    }
+
+    async fn clip(&self, clip: ClipId) -> Result<Reply> {
+        let (library, id) = (self.library()?, RecordingId::new(self.room, clip.broadcast));
+        let live = self.live_for(clip).await?.map(|feed| feed.manifest());
+        let render = async move {
+            Ok(playlist::vod(playlist::clip(&library.timeline(&id, live.as_deref()).await?, clip)?))
+        };
+        self.playlist(Resource::Clip(clip), Form::Full, render).await
+    }
+
+    async fn clip_file(&self, clip: ClipId) -> Result<Reply> {
+        let address = self.app.limits.address(self.caller.peer.ip());
+        if let Some(refusal) = self.app.charge(auth::limits::Operation::Join, &[address]) {
+            return Ok(refusal);
+        }
+        let pieces = self.library()?.mp4(self.room, clip, self.live_for(clip).await?).await?;
+        Ok(self.media(pieces, self.cache()))
+    }
+
+    async fn playlist(
+        &self,
+        resource: Resource,
+        form: Form,
+        render: impl Future<Output = Result<String>> + Send + 'static,
+    ) -> Result<Reply> {
+        let load = async move {
+            let text = Bytes::from(render.await?);
+            Ok(([text.clone(), gzip_once(&text)], Keep { bytes: text.len(), ttl: PLAYLIST_TTL }))
+        };
+        let [plain, gzip] =
+            self.app.recorded.playlists.get((self.room.clone(), resource, form), load).await?;
+        let coding =
+            if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
+        let reply = if self.app.allow_guests {
+            hls::playlist::coded(
+                if coding == Coding::Gzip { gzip } else { plain },
+                coding,
+                ONE_SECOND,
+            )
+        } else {
+            // Megabytes for a long replay: not on a thread that serves live viewers.
+            let query = query::credentials(self.caller.query.unwrap_or_default());
+            let sign = move || hls::playlist::with_credentials(&plain, coding, &query);
+            tokio::task::spawn_blocking(sign).await.map_err(Error::unavailable)?
+        };
+        Ok(reply.map(|body| body.counted(self.app.metrics.sent_bytes(Protocol::Hls))))
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        Query::new(self.caller.query).get(name).and_then(number)
+    }
+
+    fn cache(&self) -> HeaderValue {
+        if self.app.allow_guests { ONE_SECOND } else { PRIVATE }
+    }
+
+    fn json(&self, value: &Value) -> Reply {
+        reply::ok(
+            HeaderValue::from_static("application/json"),
+            self.cache(),
+            Body::full(value.to_string()),
+        )
+    }
+
+    fn media(&self, pieces: Vec<Bytes>, cache: HeaderValue) -> Reply {
+        let body = Body::list(pieces).counted(self.app.metrics.sent_bytes(Protocol::Hls));
+        range::apply(
+            self.caller.headers,
+            reply::ok(HeaderValue::from_static("video/mp4"), cache, body),
+        )
+    }
+
+    fn failure(&self, error: &Error) -> Reply {
+        let detail = match error {
+            Error::NotFound => return reply::not_found("not recorded, or deleted"),
+            Error::Invalid(why) => {
+                return reply::problem(StatusCode::UNPROCESSABLE_ENTITY, NO_STORE, why);
+            }
+            Error::Limit(_) => format!("{error}; try again"),
+            // The cause names the store's address.
+            _ => "recordings are temporarily unavailable; try again".to_owned(),
+        };
+        if let Some(omitted) = self.app.metrics.log_limit.admit(tokio::time::Instant::now()) {
+            tracing::warn!(room = %self.room, %error, omitted, "recording not served");
+        }
+        self.app.refuse(Refusal::Unavailable);
+        reply::unavailable(Duration::from_secs(1), &detail)
+    }
+}

@@ -1,0 +1,118 @@
+//! Recording and thumbnails of a node, out of the configuration.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use edge::{Edge, upstream::Upstreams};
+use futures_util::future::BoxFuture;
+use origin::Origin;
+use recording::{
+    library::Library,
+    recorder::Recorder,
+    spool::Spool,
+    store::{Bucket, Disk, Store},
+    thumbnail::Thumbnails,
+};
+use tokio_util::task::AbortOnDropHandle;
+use wire::events::{Cursor, EventFilter, MAX_PAGE, Record};
+
+use super::{Plan, RoleParts};
+use crate::{
+    config::{Config, RecordStore, Role},
+    ledger::Ledger,
+};
+
+/// The parts that this node has.
+pub(super) struct Recording {
+    pub(super) library: Option<Arc<Library>>,
+    pub(super) recorder: Option<Recorder>,
+    pub(super) thumbnails: Option<Arc<Thumbnails>>,
+    _snapshots: Option<AbortOnDropHandle<()>>,
+}
+
+/// Whether this node records.
+pub(super) fn is_recorder(plan: &Plan, config: &Config) -> bool {
+    config.record.store != RecordStore::Off
+        && config.record.recorder
+        && plan.roles.contains(&Role::Edge)
+}
+
+/// Opens the store, if there is one. A bucket need not be reachable.
+pub(super) fn library(config: &Config, ledger: &Ledger) -> anyhow::Result<Option<Arc<Library>>> {
+    let record = &config.record;
+    let store = match &record.store {
+        RecordStore::Off => return Ok(None),
+        RecordStore::Folder(folder) => {
+            let folder = folder.clone().unwrap_or_else(|| config.node.data.join("recordings"));
+            Store::folder(Disk { folder, min_free: *record.min_free as u64 })
+        }
+        RecordStore::S3 { bucket, prefix } => Store::bucket(Bucket {
+            endpoint: record.s3_endpoint.clone().context("record.s3.endpoint is missing")?,
+            name: bucket.clone(),
+            prefix: prefix.clone(),
+            region: record.s3_region.clone(),
+            path_style: record.s3_path_style,
+            access_key: record.s3_access_key.clone().context("record.s3.access_key is missing")?,
+            secret_key: record
+                .s3_secret_key
+                .as_ref()
+                .context("record.s3.secret_key is missing")?
+                .reveal()
+                .to_owned(),
+            ca: record.s3_ca.clone(),
+        }),
+    };
+    let store = store.context("record.store cannot be used")?;
+    Ok(Some(Library::new(store, record.policy(), Arc::new(Events(ledger.client())))))
+}
+
+/// Starts the recorder of an edge and the thumbnails of an origin.
+pub(super) fn start(
+    plan: &Plan,
+    config: &Config,
+    origin: Option<&Origin>,
+    edge: Option<&(Edge, Arc<Upstreams>)>,
+    parts: RoleParts<'_>,
+) -> anyhow::Result<Recording> {
+    let (record, registry) = (&config.record, &parts.metrics.registry);
+    let (mut recorder, mut thumbnails, mut snapshots) = (None, None, None);
+    if let Some((library, (_, upstreams))) =
+        parts.library.zip(edge).filter(|_| is_recorder(plan, config))
+    {
+        let disk = Disk { folder: plan.data.join("spool"), min_free: *record.min_free as u64 };
+        let spool =
+            Spool::open(disk, *record.spool as u64, recording::Metrics::register(registry)?);
+        let spool = spool.context("node.data: cannot use the folder spool")?;
+        let (source, library) = (Arc::clone(upstreams), Arc::clone(library));
+        recorder = Some(Recorder::start(
+            parts.client.clone(),
+            source,
+            library,
+            spool,
+            *record.sweep_interval,
+        ));
+    }
+    if let Some(rooms) = origin.filter(|_| config.thumbnails.enabled).map(Origin::rooms) {
+        let made =
+            Arc::clone(thumbnails.insert(Thumbnails::new(*config.thumbnails.interval, registry)?));
+        let hooks = parts.rules.hooks.clone().filter(|hooks| hooks.wants(hooks::Kind::Snapshot));
+        snapshots = hooks.map(|hooks| {
+            AbortOnDropHandle::new(tokio::spawn(made.report(hooks, move || rooms.feeds())))
+        });
+    }
+    Ok(Recording { library: parts.library.cloned(), recorder, thumbnails, _snapshots: snapshots })
+}
+
+struct Events(events::Client);
+
+impl recording::chat::Events for Events {
+    fn page<'a>(
+        &'a self,
+        filter: &'a EventFilter,
+        after: Option<Cursor>,
+    ) -> BoxFuture<'a, recording::Result<Vec<Record>>> {
+        Box::pin(async move {
+            self.0.export(filter, after, MAX_PAGE).await.map_err(recording::Error::unavailable)
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! Chat and gifts of a replay, as members saw them in the end: without what moderators removed.
+//!
+//! In: the event store. Out: messages by time. A sweep copies them beside the media, which may be kept for longer
+//! than events are.
+
+use std::collections::{HashMap, HashSet};
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use wire::events::{Cursor, Event, EventFilter, EventKind, MAX_PAGE, Record};
+
+use crate::Result;
+use crate::index::Index;
+
+/// Messages of one replay; later ones are left out.
+const MAX_MESSAGES: usize = 200_000;
+/// Pages of events read for one replay; later ones are left out.
+const MAX_PAGES: usize = 4000;
+/// Time after the end in which moderation still counts.
+pub(crate) const MODERATION_MS: u64 = 300_000;
+
+/// The event store.
+pub trait Events: Send + Sync + 'static {
+    /// The next [`MAX_PAGE`] records, by time.
+    fn page<'a>(
+        &'a self,
+        filter: &'a EventFilter,
+        after: Option<Cursor>,
+    ) -> BoxFuture<'a, Result<Vec<Record>>>;
+}
+
+/// A chat message or a gift. Prices and orders are not for viewers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    /// Its time, on the clock of `EXT-X-PROGRAM-DATE-TIME`.
+    pub at_ms: u64,
+    /// Id of the sender.
+    pub user: String,
+    /// Display name of the sender, where the event has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Text of a chat message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+    /// Kind of a gift.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gift: Option<String>,
+    /// Number of gifts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub count: Option<u64>,
+}
+
+/// Reads the messages of a recording from the event store.
+pub(crate) async fn collect(events: &dyn Events, index: &Index) -> Result<Vec<Message>> {
+    let span = index.span_ms();
+    let filter = EventFilter {
+        since_unix_ms: span.start,
+        until_unix_ms: span.end.saturating_add(MODERATION_MS),
+        room: Some(index.id.room.clone()),
+    };
+    let (mut log, mut after) = (Log::default(), None);
+    for _ in 0..MAX_PAGES {
+        let page = events.page(&filter, after).await?;
+        page.iter().for_each(|record| log.add(&record.event, span.end));
+        after = page.last().map(|record| record.cursor);
+        if page.len() < usize::from(MAX_PAGE) {
+            break;
+        }
+    }
+    Ok(log.finish())
+}
+
+#[derive(Default)]
+struct Log {
+    /// With the ids of chat messages.
+    messages: Vec<(Option<String>, Message)>,
+    deleted: HashSet<String>,
+    /// Time up to which a user's messages are removed.
+    cleared: HashMap<String, u64>,
+}
+
+impl Log {
+    fn add(&mut self, event: &Event, end_ms: u64) {
+        let detail: Value = serde_json::from_str(event.detail.as_str()).unwrap_or_default();
+        let text =
+            |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+        let (at_ms, target) = (event.at_unix_ms, detail["target"].as_str().unwrap_or_default());
+        match (event.kind, detail["action"].as_str()) {
+            (EventKind::MODERATION, Some("delete")) => {
+                self.deleted.extend(target.split(' ').map(str::to_owned))
+            }
+            (EventKind::MODERATION, Some("clear" | "ban")) => {
+                self.cleared.insert(target.to_owned(), at_ms);
+            }
+            (EventKind::CHAT | EventKind::GIFT, _)
+                if at_ms <= end_ms && self.messages.len() < MAX_MESSAGES =>
+            {
+                let message = Message {
+                    at_ms,
+                    user: event.user.as_str().to_owned(),
+                    name: text(&detail["sender"]["n"]),
+                    text: text(&detail["text"]),
+                    gift: text(&detail["gift"]),
+                    count: detail["count"].as_u64(),
+                };
+                self.messages.push((text(&detail["id"]), message));
+            }
+            _ => {}
+        }
+    }
+
+    fn finish(self) -> Vec<Message> {
+        let is_shown = |(id, message): &(Option<String>, Message)| match id {
+            Some(id) => {
+                !self.deleted.contains(id) && self.cleared.get(&message.user) < Some(&message.at_ms)
+            }
+            None => message.gift.is_some(),
+        };
+        self.messages.into_iter().filter(is_shown).map(|(_, message)| message).collect()
+    }
+}

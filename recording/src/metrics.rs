@@ -1,0 +1,61 @@
+//! Metrics of a recorder.
+
+use prometheus::core::Collector;
+use prometheus::{IntCounter, IntGauge, Registry};
+
+/// The metrics; clones share them.
+#[derive(Debug, Clone)]
+pub struct Metrics {
+    pub(crate) rooms: IntGauge,
+    pub(crate) lost_segments: IntCounter,
+    pub(crate) spool_bytes: IntGauge,
+    pub(crate) spool_free_bytes: IntGauge,
+    pub(crate) uploaded_bytes: IntCounter,
+    pub(crate) upload_errors: IntCounter,
+    pub(crate) stored_bytes: IntGauge,
+    pub(crate) sweep_errors: IntCounter,
+}
+
+impl Metrics {
+    /// Registers them.
+    ///
+    /// # Errors
+    /// If they are registered already.
+    pub fn register(registry: &Registry) -> prometheus::Result<Self> {
+        let gauge = |name: &str, help: &str| add(registry, IntGauge::new(name, help)?);
+        let counter = |name: &str, help: &str| add(registry, IntCounter::new(name, help)?);
+        Ok(Self {
+            rooms: gauge("tidewater_record_rooms", "Rooms that this node records")?,
+            lost_segments: counter(
+                "tidewater_record_lost_segments_total",
+                "Segments that this node failed to record",
+            )?,
+            spool_bytes: gauge("tidewater_record_spool_bytes", "Bytes that wait for the store")?,
+            spool_free_bytes: gauge(
+                "tidewater_record_spool_free_bytes",
+                "Bytes that the spool can still take, by its limit and its disk",
+            )?,
+            uploaded_bytes: counter(
+                "tidewater_record_uploaded_bytes_total",
+                "Bytes of media written to the store",
+            )?,
+            upload_errors: counter(
+                "tidewater_record_upload_errors_total",
+                "Uploads that failed and will be tried again",
+            )?,
+            stored_bytes: gauge(
+                "tidewater_record_stored_bytes",
+                "Bytes of media in the store at the last sweep; 0 on nodes that do not sweep",
+            )?,
+            sweep_errors: counter(
+                "tidewater_record_sweep_errors_total",
+                "Failures to apply retention or to archive chat",
+            )?,
+        })
+    }
+}
+
+fn add<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> prometheus::Result<M> {
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}

@@ -1,0 +1,205 @@
+//! The capture of one broadcast: each complete segment of its feed goes into the spool, once.
+//!
+//! A segment that cannot be had or written is tried again for as long as the live window lists it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use media::feed::{Lookup, Part};
+use media::manifest::{Epoch, Manifest, Msn, SegmentMeta, Status};
+use media::track::TrackId;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{POLL, Shared, Stream};
+use crate::Result;
+use crate::names::RecordingId;
+use crate::pack::Segment;
+use crate::spool::Spooled;
+
+/// Interval at which the feed is read.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// Fetches of missing segments in one round; further ones wait for the next.
+const MAX_FETCHES: usize = 16;
+/// Time without a segment after which the subscription is renewed: an edge gives up on a room without a home.
+const RESUBSCRIBE: Duration = Duration::from_secs(15);
+
+/// Records the broadcast whenever its room is switched on, until `stop`.
+pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: CancellationToken) {
+    let (switch, enabled) = watch::channel(false);
+    let mut capture = Capture {
+        shared: &shared,
+        id: &id,
+        spooled: BTreeMap::new(),
+        window_start: None,
+        fetches: JoinSet::new(),
+        is_failing: false,
+        is_flushed: true,
+    };
+    tokio::select! {
+        () = follow_switch(&shared, &id, switch) => {}
+        () = capture.run(enabled, &stop) => {}
+    }
+}
+
+async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<bool>) {
+    let (mut watch, mut revision) = (shared.client.watch_room(&id.room), 0);
+    loop {
+        match shared.library.policy().records(&shared.client, &id.room, revision).await {
+            Ok(enabled) => {
+                switch.send_replace(enabled);
+                revision = watch.heard().await;
+            }
+            Err(_) => sleep(POLL).await,
+        }
+    }
+}
+
+struct Capture<'a> {
+    shared: &'a Shared,
+    id: &'a RecordingId,
+    /// Segments of the live window that are done.
+    spooled: BTreeMap<Msn, Epoch>,
+    /// Start of the live window when it was last read, and the epoch of its newest segment.
+    window_start: Option<(Msn, Epoch)>,
+    fetches: JoinSet<bool>,
+    is_failing: bool,
+    /// No segment of the publisher was spooled since the last flush.
+    is_flushed: bool,
+}
+
+impl Capture<'_> {
+    async fn run(&mut self, mut enabled: watch::Receiver<bool>, stop: &CancellationToken) {
+        let spool = &self.shared.spool;
+        while stop.run_until_cancelled(enabled.wait_for(|enabled| *enabled)).await.is_some() {
+            if let Some(stream) = self.subscribe(stop).await {
+                info!(recording = %self.id, "recording started");
+                spool.metrics.rooms.inc();
+                let is_complete = self.follow(stream, &enabled, stop).await;
+                spool.flush(self.id);
+                spool.metrics.rooms.dec();
+                info!(recording = %self.id, is_complete, "recording stopped");
+                if is_complete {
+                    return stop.cancelled().await;
+                }
+                self.window_start = None;
+            }
+            stop.run_until_cancelled(sleep(POLL)).await;
+        }
+    }
+
+    async fn subscribe(&self, stop: &CancellationToken) -> Option<Box<dyn Stream>> {
+        let stream =
+            stop.run_until_cancelled(self.shared.source.subscribe(&self.id.room)).await??;
+        (stream.feed().announced().header().generation == self.id.broadcast).then_some(stream)
+    }
+
+    /// Returns whether the broadcast is over and all of it is spooled.
+    async fn follow(
+        &mut self,
+        mut stream: Box<dyn Stream>,
+        enabled: &watch::Receiver<bool>,
+        stop: &CancellationToken,
+    ) -> bool {
+        let mut progress = (None, Instant::now());
+        loop {
+            let is_last = stop.is_cancelled() || stream.is_retired() || !*enabled.borrow();
+            let manifest = stream.feed().manifest();
+            if manifest.is_playable() && manifest.header().generation != self.id.broadcast {
+                return false;
+            }
+            let missing = self.collect(&*stream, &manifest).await;
+            let is_complete = missing == 0 && manifest.status() == Status::Ended;
+            if is_last || is_complete {
+                self.shared.spool.metrics.lost_segments.inc_by(missing);
+                return is_complete;
+            }
+            // The replay does not wait for the end of the publisher's grace time.
+            if manifest.status() != Status::Live && !self.is_flushed {
+                self.shared.spool.flush(self.id);
+                self.is_flushed = true;
+            }
+            if progress.0 != Some(manifest.head()) {
+                progress = (Some(manifest.head()), Instant::now());
+            } else if progress.1.elapsed() > RESUBSCRIBE {
+                stream = self.subscribe(stop).await.unwrap_or(stream);
+                progress.1 = Instant::now();
+            }
+            stop.run_until_cancelled(sleep(INTERVAL)).await;
+        }
+    }
+
+    /// Spools the new segments of the manifest. Returns the number of those that are still missing.
+    async fn collect(&mut self, stream: &dyn Stream, manifest: &Manifest) -> u64 {
+        while self.fetches.try_join_next().is_some() {}
+        // Just after a join the bytes are on their way.
+        let may_fetch = self.fetches.is_empty() && self.window_start.is_some();
+        self.advance_window(manifest);
+        let mut missing = 0;
+        for meta in manifest.segments().iter().filter(|meta| meta.duration.is_some()) {
+            let (msn, epoch) = (meta.open.msn, meta.name_epoch());
+            if self.spooled.get(&msn) == Some(&epoch) {
+                continue;
+            }
+            let Lookup::Ready(parts) = stream.feed().segment(epoch, msn) else {
+                if may_fetch && self.fetches.len() < MAX_FETCHES {
+                    self.fetches.spawn(stream.fetch(epoch, msn));
+                }
+                missing += 1;
+                continue;
+            };
+            // A failing disk gets one attempt in a round.
+            if !(self.is_failing && missing > 0) {
+                let written = self.write(meta, &parts, manifest.status()).await;
+                if let (Err(error), false) = (&written, self.is_failing) {
+                    warn!(recording = %self.id, %error, "segment not recorded; retrying");
+                }
+                self.is_failing = written.is_err();
+            }
+            missing += u64::from(self.is_failing);
+        }
+        missing
+    }
+
+    /// Forgets the segments that have left the live window, and counts those that were not spooled.
+    fn advance_window(&mut self, manifest: &Manifest) {
+        let Some(first) = manifest.segments().front() else { return };
+        let (start, epoch) = (first.open.msn, first.open.epoch);
+        let listed = self.spooled.split_off(&start);
+        let done = std::mem::replace(&mut self.spooled, listed).len() as u64;
+        // A home without a past skips numbers.
+        if let Some((before, _)) = self.window_start.filter(|(_, known)| *known >= epoch) {
+            self.shared.spool.metrics.lost_segments.inc_by(start.0.saturating_sub(before.0 + done));
+        }
+        self.window_start = Some((start, manifest.last().map_or(epoch, |last| last.open.epoch)));
+    }
+
+    async fn write(
+        &mut self,
+        meta: &SegmentMeta,
+        parts: &[Arc<Part>],
+        status: Status,
+    ) -> Result<()> {
+        if let Some((mut segment, init)) = Segment::of(meta) {
+            segment.filler = status != Status::Live && is_still(parts);
+            let bytes = crate::pack::render(parts)?;
+            self.shared.spool.append(self.id, &Spooled { segment, init, bytes }).await?;
+            self.is_flushed &= segment.filler;
+        }
+        self.spooled.insert(meta.open.msn, meta.name_epoch());
+        Ok(())
+    }
+}
+
+/// Whether each track repeats one frame, as the home does while the publisher is away.
+fn is_still(parts: &[Arc<Part>]) -> bool {
+    [TrackId::Video, TrackId::Audio].into_iter().all(|track| {
+        let mut frames =
+            parts.iter().flat_map(|part| &part.frames).filter(|frame| frame.track == track);
+        frames.next().is_none_or(|first| frames.all(|frame| frame.payload == first.payload))
+    })
+}

@@ -1,0 +1,82 @@
+//! Selection of the rooms that are recorded, and their retention: by configuration, and for each room by API.
+//!
+//! A room's switch is a room record, so recording starts while the store is away. Its retention lies in the store,
+//! beside what it protects: a cluster that loses its state must not shorten it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster::Client;
+use wire::RoomId;
+use wire::control::{RecordKind, RecordValue};
+
+use crate::Result;
+use crate::store::Store;
+
+/// The configured rules. A retention of zero is for ever.
+#[derive(Debug, Clone, Default)]
+pub struct Policy {
+    /// Records all rooms.
+    pub all: bool,
+    /// Records the rooms of these apps.
+    pub apps: Vec<String>,
+    /// Retention where no other is set.
+    pub retention: Duration,
+    /// Retention by app.
+    pub app_retention: BTreeMap<String, Duration>,
+}
+
+impl Policy {
+    /// Whether a room is recorded, by its own switch or by these rules; as of `revision` or later.
+    ///
+    /// # Errors
+    /// If no control node answers.
+    pub async fn records(
+        &self,
+        client: &Client,
+        room: &RoomId,
+        revision: u64,
+    ) -> std::result::Result<bool, cluster::Error> {
+        Ok(match client.records(room, RecordKind::RECORDING, revision).await?.first() {
+            Some(switch) => switch.value.0[..] == [1],
+            None => self.all || self.apps.iter().any(|app| app == room.app()),
+        })
+    }
+
+    /// The retention of a room: its own, that of its app, or the default.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn retention(&self, store: &Store, room: &RoomId) -> Result<Duration> {
+        let own = store.get_json(&retention_key(room)).await?.map(Duration::from_secs);
+        Ok(own.or(self.app_retention.get(room.app()).copied()).unwrap_or(self.retention))
+    }
+}
+
+/// Sets or removes the switch of a room.
+///
+/// # Errors
+/// As [`Client::set_record`].
+pub async fn set_enabled(
+    client: &Client,
+    room: &RoomId,
+    enabled: Option<bool>,
+) -> std::result::Result<(), cluster::Error> {
+    let value = enabled.map(|enabled| RecordValue(vec![u8::from(enabled)].into()));
+    client.set_record(room, RecordKind::RECORDING, "enabled", value, 1).await
+}
+
+/// Sets or removes the retention of a room.
+///
+/// # Errors
+/// If the store fails.
+pub async fn set_retention(store: &Store, room: &RoomId, seconds: Option<u64>) -> Result<()> {
+    match seconds {
+        Some(seconds) => store.put_json(&retention_key(room), &seconds).await,
+        None => store.delete(&retention_key(room)).await,
+    }
+}
+
+fn retention_key(room: &RoomId) -> String {
+    format!("{room}/retention.json")
+}

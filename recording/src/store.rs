@@ -1,0 +1,255 @@
+//! The store: a folder or an S3 bucket, with a time limit on every operation.
+//!
+//! In: keys as [`crate::names`] lays them out. All lie below a folder of their own, so the place can be shared with
+//! other data. S3 always has an endpoint and keys: the library's defaults, AWS and the metadata service of a cloud,
+//! cannot be reached from here.
+
+mod client;
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use object_store::aws::AmazonS3Builder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::optional;
+use crate::{Error, Result};
+
+/// The folder of all objects, with the version of their layout.
+const ROOT: &str = "tidewater-v1";
+/// Time limit of an operation that sends no body.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time limit of a write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Requests that one task has under way at once.
+pub(crate) const PARALLEL_REQUESTS: usize = 8;
+
+/// Address and credentials of a bucket.
+pub struct Bucket {
+    /// URL of the service, without the bucket.
+    pub endpoint: String,
+    /// Name of the bucket.
+    pub name: String,
+    /// Prefix of all keys; may be empty.
+    pub prefix: String,
+    /// Region that requests are signed for.
+    pub region: String,
+    /// Puts the bucket into the path instead of the host name.
+    pub path_style: bool,
+    /// Id of the access key.
+    pub access_key: String,
+    /// Its secret.
+    pub secret_key: String,
+    /// CA certificates of the service; none for those of the system.
+    pub ca: Option<PathBuf>,
+}
+
+/// Handle to the store; clones share it.
+#[derive(Clone)]
+pub struct Store {
+    objects: Arc<dyn ObjectStore>,
+    root: String,
+    disk: Option<Disk>,
+}
+
+/// A folder, and the space to leave free on its disk.
+#[derive(Debug, Clone)]
+pub struct Disk {
+    /// The folder.
+    pub folder: PathBuf,
+    /// Bytes left for all else.
+    pub min_free: u64,
+}
+
+impl Disk {
+    /// Bytes that may still be written.
+    pub(crate) async fn available(&self) -> Result<u64> {
+        let folder = self.folder.clone();
+        let disk = blocking(move || Ok(rustix::fs::statvfs(&folder)?)).await?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.min_free))
+    }
+}
+
+/// Size and age of an object.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Stat {
+    pub(crate) size: u64,
+    /// By the store's clock.
+    pub(crate) modified_ms: u64,
+}
+
+impl Stat {
+    fn of(meta: &ObjectMeta) -> Self {
+        let modified_ms = meta.last_modified.timestamp_millis().try_into().unwrap_or(0);
+        Self { size: meta.size, modified_ms }
+    }
+}
+
+impl Store {
+    /// Opens a folder, and makes it if necessary.
+    ///
+    /// # Errors
+    /// If it cannot be made.
+    pub fn folder(disk: Disk) -> Result<Self> {
+        std::fs::create_dir_all(&disk.folder)?;
+        let files = LocalFileSystem::new_with_prefix(&disk.folder)?;
+        let objects = Arc::new(files.with_fsync(true).with_automatic_cleanup(true));
+        Ok(Self { objects, root: ROOT.to_owned(), disk: Some(disk) })
+    }
+
+    /// Prepares the use of a bucket, without a request.
+    ///
+    /// # Errors
+    /// If the settings are not valid.
+    pub fn bucket(bucket: Bucket) -> Result<Self> {
+        let endpoint = bucket.endpoint.trim_end_matches('/');
+        let endpoint = match bucket.path_style {
+            true => endpoint.to_owned(),
+            false => endpoint.replacen("://", &format!("://{}.", bucket.name), 1),
+        };
+        let objects = AmazonS3Builder::new()
+            .with_endpoint(endpoint)
+            .with_virtual_hosted_style_request(!bucket.path_style)
+            .with_bucket_name(bucket.name)
+            .with_region(bucket.region)
+            .with_access_key_id(bucket.access_key)
+            .with_secret_access_key(bucket.secret_key)
+            // The spool and the players retry.
+            .with_retry(RetryConfig { max_retries: 1, ..RetryConfig::default() })
+            .with_http_connector(client::Client::new(bucket.ca))
+            .build()?;
+        Ok(Self {
+            objects: Arc::new(objects),
+            root: format!("{}/{ROOT}", bucket.prefix),
+            disk: None,
+        })
+    }
+
+    /// Writes an object, and confirms that all of it is there.
+    pub(crate) async fn put(&self, key: &str, pieces: Vec<Bytes>) -> Result<()> {
+        let payload = PutPayload::from_iter(pieces);
+        let size = payload.content_length() as u64;
+        fail::fail_point!("recording::write");
+        let written = limited(WRITE_TIMEOUT, self.objects.put(&self.path(key), payload)).await;
+        optional(written)?.ok_or_else(|| Error::unavailable("the bucket does not exist"))?;
+        match self.stat(key).await? {
+            Some(stat) if stat.size == size => Ok(()),
+            _ => Err(Error::unavailable(format!("the store kept only a part of {key}"))),
+        }
+    }
+
+    /// Writes media whose key follows from its content, unless it is there. Returns the bytes written.
+    pub(crate) async fn put_once(&self, key: &str, pieces: Vec<Bytes>) -> Result<u64> {
+        let size = pieces.iter().map(|piece| piece.len() as u64).sum();
+        if self.stat(key).await?.is_some_and(|stat| stat.size == size) {
+            return Ok(0);
+        }
+        if let Some(disk) = &self.disk
+            && disk.available().await? < size
+        {
+            return Err(Error::Limit("the store's disk is full"));
+        }
+        self.put(key, pieces).await.map(|()| size)
+    }
+
+    pub(crate) async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<()> {
+        self.put(key, vec![serde_json::to_vec(value).map_err(Error::unavailable)?.into()]).await
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<Bytes> {
+        limited(READ_TIMEOUT, async { self.objects.get(&self.path(key)).await?.bytes().await })
+            .await
+    }
+
+    pub(crate) async fn get_json<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+        let parse = |bytes: Bytes| {
+            serde_json::from_slice(&bytes).map_err(|_| Error::Damaged("JSON object"))
+        };
+        optional(self.get(key).await)?.map(parse).transpose()
+    }
+
+    pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        let len = range.end - range.start;
+        if len == 0 {
+            return Ok(Bytes::new());
+        }
+        let bytes = limited(READ_TIMEOUT, self.objects.get_range(&self.path(key), range)).await?;
+        match bytes.len() as u64 == len {
+            true => Ok(bytes),
+            false => Err(Error::unavailable(format!("the store sent only a part of {key}"))),
+        }
+    }
+
+    pub(crate) async fn stat(&self, key: &str) -> Result<Option<Stat>> {
+        let meta = optional(limited(READ_TIMEOUT, self.objects.head(&self.path(key))).await)?;
+        Ok(meta.as_ref().map(Stat::of))
+    }
+
+    pub(crate) async fn delete(&self, key: &str) -> Result<()> {
+        fail::fail_point!("recording::write");
+        optional(limited(READ_TIMEOUT, self.objects.delete(&self.path(key))).await).map(drop)
+    }
+
+    /// Removes files that interrupted writes of `is_ours` objects left in a folder. Listings do not show them.
+    pub(crate) async fn delete_staged(
+        &self,
+        folder: &str,
+        is_ours: fn(&str) -> bool,
+    ) -> Result<()> {
+        let Some(disk) = &self.disk else { return Ok(()) };
+        let folder = disk.folder.join(ROOT).join(folder);
+        blocking(move || {
+            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+                let name = entry.file_name();
+                if name.to_string_lossy().split_once('#').is_some_and(|(name, _)| is_ours(name)) {
+                    std::fs::remove_file(entry.path())?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// The objects directly in a folder, by file name.
+    pub(crate) async fn objects(&self, folder: &str) -> Result<Vec<(String, Stat)>> {
+        let named =
+            |meta: &ObjectMeta| Some((meta.location.filename()?.to_owned(), Stat::of(meta)));
+        Ok(self.list(folder).await?.objects.iter().filter_map(named).collect())
+    }
+
+    /// The names of the folders directly in a folder.
+    pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>> {
+        let folders = self.list(folder).await?.common_prefixes;
+        Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
+    async fn list(&self, folder: &str) -> Result<object_store::ListResult> {
+        limited(READ_TIMEOUT, self.objects.list_with_delimiter(Some(&self.path(folder)))).await
+    }
+
+    fn path(&self, key: &str) -> Path {
+        Path::from(format!("{}/{key}", self.root))
+    }
+}
+
+async fn limited<T>(
+    limit: Duration,
+    operation: impl Future<Output = object_store::Result<T>>,
+) -> Result<T> {
+    let timed_out = |_| Error::unavailable(format!("the store gave no answer within {limit:?}"));
+    Ok(tokio::time::timeout(limit, operation).await.map_err(timed_out)??)
+}
+
+/// Runs file operations apart from the threads that serve viewers.
+pub(crate) async fn blocking<T: Send + 'static>(
+    operation: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T> {
+    Ok(tokio::task::spawn_blocking(operation).await.map_err(Error::unavailable)??)
+}
