@@ -41,16 +41,18 @@ function contentSecurityPolicy(): Plugin {
   };
 }
 
-/** Lets the player page find its files from `/watch/{app}/{name}`; the others are built for their own folder. */
+/** Lets the player and replay pages find their files from two folders down; the others are built for their own folder. */
 function watchDepth(): Plugin {
   return {
     name: 'tidewater-watch-depth',
     apply: 'build',
     enforce: 'post',
     generateBundle: (_options, bundle) => {
-      const page = bundle['watch.html'];
-      if (page?.type !== 'asset') throw new Error('watch.html is not in the build');
-      page.source = String(page.source).replaceAll('"./assets/', '"../../assets/');
+      for (const name of ['watch.html', 'replay.html']) {
+        const page = bundle[name];
+        if (page?.type !== 'asset') throw new Error(`${name} is not in the build`);
+        page.source = String(page.source).replaceAll('"./assets/', '"../../assets/');
+      }
     },
   };
 }
@@ -63,6 +65,7 @@ function watchPage(): Plugin {
     configureServer(server) {
       server.middlewares.use((request, _response, next) => {
         if (request.url?.startsWith('/watch/')) request.url = '/watch.html';
+        else if (/\/replay(\?|$)/.test(request.url ?? '')) request.url = '/replay.html';
         next();
       });
     },
@@ -81,7 +84,7 @@ export default defineConfig({
   plugins: [contentSecurityPolicy(), watchDepth(), watchPage()],
   server: {
     proxy: {
-      '^/[^/]+/.+\\.(m3u8|m4s|mp4|flv)(\\?.*)?$': { target: EDGE, ws: true },
+      '^/[^/]+/.+\\.(m3u8|m4s|mp4|flv|jpg|json)(\\?.*)?$': { target: EDGE, ws: true },
       '^/$': { target: EDGE, bypass: (request) => (wantsJson(request) ? undefined : '/index.html') },
     },
   },
@@ -92,7 +95,7 @@ export default defineConfig({
     // Served with the pages: the licences of the libraries ask for it.
     license: { fileName: 'assets/licenses.txt' },
     rolldownOptions: {
-      input: { index: 'index.html', watch: 'watch.html', console: 'console.html' },
+      input: { index: 'index.html', watch: 'watch.html', replay: 'replay.html', console: 'console.html' },
       output: {
         // The libraries change less often than the pages: a file of their own stays in the viewer's cache.
         codeSplitting: { groups: [{ name: 'hls', test: /node_modules\/hls\.js/ }] },

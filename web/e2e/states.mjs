@@ -183,7 +183,9 @@ const scenarios = {
     await page.locator('#goto-room').fill('live/demo');
     await page.keyboard.press('Enter');
     await untilMoving(page);
-    assert.deepEqual(complaints.console, []);
+    // The fixture has no thumbnails.
+    assert.deepEqual(complaints.requests.filter((text) => !text.includes('/cover.jpg')), []);
+    assert.deepEqual(complaints.console.filter((text) => !text.includes('status of 404')), []);
   },
 };
 

@@ -3,6 +3,7 @@
  * pointer stay where they are while it refreshes.
  */
 import { make } from '../page/element';
+import { Cover } from './cover';
 import type { Entry } from './directory';
 
 const STATES: Record<Entry['state'], string> = { live: 'Live', grace: 'Paused', idle: 'Idle' };
@@ -11,6 +12,7 @@ interface Card {
   readonly item: HTMLLIElement;
   readonly pill: HTMLElement;
   readonly viewers: HTMLElement;
+  readonly cover: Cover;
 }
 
 export class Cards {
@@ -32,6 +34,7 @@ export class Cards {
       card.viewers.textContent = viewersText(entry.viewers);
       if (this.list.children[index] !== card.item) this.list.insertBefore(card.item, this.list.children[index] ?? null);
     });
+    for (const card of this.cards.values()) card.cover.refresh();
   }
 
   private create(entry: Entry): Card {
@@ -48,7 +51,7 @@ export class Cards {
     art.append(make('span', 'initial', entry.room.name.slice(0, 1).toUpperCase()));
     link.append(art, pill, words, viewers);
     item.append(link);
-    const card = { item, pill, viewers };
+    const card = { item, pill, viewers, cover: new Cover(art, entry.label) };
     this.cards.set(entry.label, card);
     return card;
   }

@@ -15,6 +15,7 @@ import { endpoints, roomFromPath, roomLabel, serverBase, type Room } from '../pl
 import type { Stats } from '../player/stats';
 import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
+import { addSeekBar } from '../recording/dvr';
 import { Card, messageOf } from './card';
 import { Controls } from './controls';
 import { elsewhereRows } from './elsewhere';
@@ -110,6 +111,7 @@ function watch(room: Room): void {
   describe(room);
   window.tidewater = { stats: () => player.stats() };
   player.start();
+  addSeekBar(byId('stage', HTMLElement), player, `${server}/${roomLabel(room)}`, token);
   openPanel(room, server, token, () => player.stats().latency_s);
 }
 

@@ -1,0 +1,93 @@
+/** The recordings of a room at an edge: their URLs and their JSON. Times are milliseconds since 1970. */
+
+export interface Dvr {
+  readonly broadcast: number;
+  readonly start_ms: number;
+  readonly end_ms: number;
+}
+
+export interface Status {
+  readonly enabled: boolean;
+  readonly replays: boolean;
+  readonly dvr: Dvr | null;
+}
+
+export interface Replay {
+  readonly broadcast: number;
+  readonly start_ms: number;
+  readonly duration_ms: number;
+}
+
+export interface Message {
+  readonly at_ms: number;
+  readonly user: string;
+  readonly name?: string;
+  readonly text?: string;
+  readonly gift?: string;
+  readonly count?: number;
+}
+
+export interface ChatPage {
+  readonly messages: readonly Message[];
+  readonly next: number | null;
+}
+
+/** The server's limit. */
+const MAX_CLIP_MS = 3_600_000;
+
+export class Recordings {
+  /** `base` is the room's URL: `{server}/{app}/{name}`. */
+  constructor(
+    private readonly base: string,
+    private readonly token: string | null,
+  ) {}
+
+  url(path: string): string {
+    const url = new URL(`${this.base}/${path}`);
+    if (this.token !== null) url.searchParams.set('token', this.token);
+    return url.href;
+  }
+
+  /** The replay page. Links carry no token. */
+  page(query = ''): string {
+    return `${this.base}/replay${query}`;
+  }
+
+  status(): Promise<Status> {
+    return this.json('recording.json');
+  }
+
+  replays(after: number | null): Promise<{ replays: Replay[]; next: number | null }> {
+    return this.json(after === null ? 'replays.json' : `replays.json?after=${after}`);
+  }
+
+  chat(broadcast: number, fromMs: number): Promise<ChatPage> {
+    return this.json(`replay/${broadcast}.json?from=${Math.floor(fromMs)}`);
+  }
+
+  private async json<T>(path: string): Promise<T> {
+    const response = await fetch(this.url(path));
+    if (!response.ok) throw new Error(explain(response.status));
+    return (await response.json()) as T;
+  }
+}
+
+/** The name of a clip; null for a span that the server refuses. */
+export function clipId(broadcast: number, startMs: number, endMs: number): string | null {
+  const durationMs = Math.round(endMs - startMs);
+  return durationMs > 0 && durationMs <= MAX_CLIP_MS ? `${broadcast}-${Math.round(startMs)}-${durationMs}` : null;
+}
+
+/** A failure in a viewer's words. */
+export function explain(status: number | undefined): string {
+  if (status === 401 || status === 403) return 'This needs a valid token for the room.';
+  if (status === 404) return 'This was not recorded, or has been deleted.';
+  return 'The recording cannot be played now. Try again in a moment.';
+}
+
+/** `1:05` or `2:01:05`. */
+export function clock(ms: number): string {
+  const s = Math.max(0, Math.round(ms / 1000));
+  const two = (value: number): string => String(Math.floor(value) % 60).padStart(2, '0');
+  return s < 3600 ? `${Math.floor(s / 60)}:${two(s)}` : `${Math.floor(s / 3600)}:${two(s / 60)}:${two(s)}`;
+}
