@@ -88,7 +88,7 @@ impl Log {
         let (at_ms, target) = (event.at_unix_ms, detail["target"].as_str().unwrap_or_default());
         match (event.kind, detail["action"].as_str()) {
             (EventKind::MODERATION, Some("delete")) => {
-                self.deleted.extend(target.split(' ').map(str::to_owned))
+                self.deleted.extend(target.split(' ').map(str::to_owned));
             }
             (EventKind::MODERATION, Some("clear" | "ban")) => {
                 self.cleared.insert(target.to_owned(), at_ms);

@@ -30,7 +30,7 @@ pub(crate) async fn run(spool: &Spool, store: &Store) {
         match &uploaded {
             Ok(()) if was_failing => tracing::info!("recording uploads resumed"),
             Err(error) if !was_failing => {
-                tracing::warn!(%error, "recording upload failed; retrying")
+                tracing::warn!(%error, "recording upload failed; retrying");
             }
             _ => {}
         }

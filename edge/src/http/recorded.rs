@@ -1,6 +1,6 @@
 //! Recorded media and thumbnails: DVR, replays, clips, and segments that have left the live window.
 //!
-//! In: requests of viewers that may watch the room. Out: answers from the [`Library`]. Playlists and lists are
+//! In: requests of viewers that may watch the room. Out: answers from the [`Library`]. Playlists are
 //! rendered once for all viewers. A request that the live feed can answer never waits for the store.
 
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use auth::SessionGrant;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
 use media::feed::{Feed, Lookup};
+use media::manifest::Manifest;
 use media::playlist::reload::ReloadQuery;
 use media::playlist::{Form, query};
 use recording::cache::{Cache, Keep};
@@ -35,6 +36,8 @@ const PLAYLIST_CACHE_BYTES: usize = 64 << 20;
 const PLAYLIST_TTL: Duration = Duration::from_millis(500);
 /// Lifetime of a thumbnail here; its home keeps it for the configured interval.
 const THUMBNAIL_TTL: Duration = Duration::from_secs(1);
+/// Lifetime of a status: every watch page polls it.
+const STATUS_TTL: Duration = Duration::from_secs(10);
 /// Messages in one answer.
 const CHAT_PAGE: usize = 500;
 /// Stored media can be erased, so caches keep it for less time than live media.
@@ -86,6 +89,15 @@ pub(crate) struct Recorded {
     /// Plain and compressed.
     playlists: Cache<(RoomId, Resource, Form), [Bytes; 2]>,
     thumbnails: Cache<RoomId, Bytes>,
+    /// By room and live broadcast.
+    statuses: Cache<(RoomId, Option<u64>), Status>,
+}
+
+/// The store's share of `recording.json`.
+#[derive(Clone)]
+struct Status {
+    has_replays: bool,
+    dvr_ms: Option<std::ops::Range<u64>>,
 }
 
 impl Recorded {
@@ -96,6 +108,7 @@ impl Recorded {
             source: Arc::clone(source),
             playlists: Cache::new(PLAYLIST_CACHE_BYTES),
             thumbnails: Cache::new(thumbnail::CACHE_BYTES),
+            statuses: Cache::new(usize::MAX),
         }
     }
 }
@@ -230,21 +243,16 @@ impl Request<'_> {
         let Ok(library) = self.library() else {
             return Ok(self.json(&json!({"enabled": false, "replays": false, "dvr": null})));
         };
-        let (broadcasts, mut dvr) = (library.broadcasts(self.room).await?, Value::Null);
-        let live = if broadcasts.is_empty() {
-            None
-        } else {
-            self.live().await.map(|feed| feed.manifest())
-        };
-        if let Some(live) = live.filter(|live| broadcasts.contains(&live.header().generation)) {
-            let id = RecordingId::new(self.room, live.header().generation);
-            let segments = library.timeline(&id, Some(&live)).await.unwrap_or_default();
-            if let [first, .., last] = playlist::window(&segments, self.app.recorded.dvr_window_ms)
-            {
-                dvr = json!({"broadcast": id.broadcast, "start_ms": first.start_ms, "end_ms": last.end_ms()});
-            }
-        }
-        Ok(self.json(&json!({"enabled": true, "replays": !broadcasts.is_empty(), "dvr": dvr})))
+        let live = self.live().await.map(|feed| feed.manifest());
+        let broadcast = live.as_ref().map(|live| live.header().generation);
+        let end_ms = live.as_ref().and_then(|live| live.live_edge_unix_ms());
+        let load = status(library, self.room.clone(), live, self.app.recorded.dvr_window_ms);
+        let status = self.app.recorded.statuses.get((self.room.clone(), broadcast), load).await?;
+        let dvr = status.dvr_ms.map(|span| {
+            let end_ms = end_ms.unwrap_or(span.end);
+            json!({"broadcast": broadcast, "start_ms": span.start, "end_ms": end_ms})
+        });
+        Ok(self.json(&json!({"enabled": true, "replays": status.has_replays, "dvr": dvr})))
     }
 
     async fn dvr(&self) -> Result<Reply> {
@@ -272,7 +280,7 @@ impl Request<'_> {
     async fn replays(&self) -> Result<Reply> {
         let after = self.number("after").map(|broadcast| RecordingId::new(self.room, broadcast));
         let page = self.library()?.list(Some(self.room), after.as_ref(), MAX_PAGE).await?;
-        let entry = |one: &Summary| json!({"broadcast": one.id.broadcast, "start_ms": one.span_ms.start, "duration_ms": one.duration_ms});
+        let entry = |Summary { id, span_ms, duration_ms, .. }: &Summary| json!({"broadcast": id.broadcast, "start_ms": span_ms.start, "duration_ms": duration_ms});
         let replays: Vec<_> = page.recordings.iter().map(entry).collect();
         Ok(self.json(&json!({"replays": replays, "next": page.next.map(|id| id.broadcast)})))
     }
@@ -382,4 +390,22 @@ impl Request<'_> {
         self.app.refuse(Refusal::Unavailable);
         reply::unavailable(Duration::from_secs(1), &detail)
     }
+}
+
+async fn status(
+    library: Arc<Library>,
+    room: RoomId,
+    live: Option<Arc<Manifest>>,
+    window_ms: u64,
+) -> Result<(Status, Keep)> {
+    let broadcasts = library.broadcasts(&room).await?;
+    let mut status = Status { has_replays: !broadcasts.is_empty(), dvr_ms: None };
+    if let Some(live) = live.filter(|live| broadcasts.contains(&live.header().generation)) {
+        let id = RecordingId { room, broadcast: live.header().generation };
+        let segments = library.timeline(&id, Some(&live)).await.unwrap_or_default();
+        if let [first, .., last] = playlist::window(&segments, window_ms) {
+            status.dvr_ms = Some(first.start_ms..last.end_ms());
+        }
+    }
+    Ok((status, Keep { bytes: size_of::<Status>(), ttl: STATUS_TTL }))
 }

@@ -31,9 +31,11 @@ pub(super) async fn run(shared: &Shared) {
 
 async fn sweep(shared: &Shared, now_ms: u64) -> Result<u64> {
     let store = shared.library.store();
-    // A full store refuses this; the time of the last sweep serves then.
-    report(shared, CLOCK_KEY, store.put_json(CLOCK_KEY, &now_ms).await);
-    let now_ms = now_ms.min(store.stat(CLOCK_KEY).await?.ok_or(Error::NotFound)?.modified_ms);
+    let now_ms = match report(shared, CLOCK_KEY, store.put_json(CLOCK_KEY, &now_ms).await) {
+        Some(()) => now_ms.min(store.stat(CLOCK_KEY).await?.ok_or(Error::NotFound)?.modified_ms),
+        // A full store takes no writes, and retention has to make room in it.
+        None => now_ms,
+    };
     let mut bytes = 0;
     for room in index::rooms(store).await? {
         bytes +=
