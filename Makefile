@@ -120,6 +120,10 @@ load: ## load a fresh cluster, optimised: 200 FLV and 100 LL-HLS viewers (LOAD_A
 audit: ## kill nodes AUDIT_KILLS times (100) in the middle of gifts and read the ledger (minutes)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(gifts_survive_a_hundred_kills)'
 
+.PHONY: recording-audit
+recording-audit: setup ## count a replay's frames after 50 kills, and after ten minutes without the store (15 minutes)
+	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(recordings::faults::audit)'
+
 .PHONY: revocations
 revocations: ## how long revoked tokens are still good at the edges of a cluster (a minute)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(revocations_reach)'

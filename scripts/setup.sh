@@ -88,6 +88,14 @@ install_schemathesis() {
     --target target/schemathesis "schemathesis==4.32.5"
 }
 
+# An S3 server for the tests of recording; under target/, too.
+install_moto() {
+  [ -d target/moto/moto ] && return
+  say "installing moto from PyPI into target/moto"
+  pip3 install --quiet --disable-pip-version-check --root-user-action ignore \
+    --target target/moto "moto[s3]==5.2.7" flask flask-cors
+}
+
 # Holds the Kubernetes manifests to the schemas of the API; under target/, too.
 install_kubernetes_validate() {
   [ -d target/kubernetes/kubernetes_validate ] && return
@@ -116,6 +124,7 @@ install_packages
 install_web
 install_kosoku
 install_schemathesis
+install_moto
 install_kubernetes_validate
 install_helm
 command -v cargo-nextest >/dev/null || {

@@ -93,6 +93,13 @@ impl Publisher {
         }
     }
 
+    /// Frames of this kind that were sent.
+    #[must_use]
+    pub fn frames_sent(&self, kind: TagKind) -> usize {
+        let frames = self.card.iter().filter(|tag| !is_header(tag)).cycle();
+        frames.take(self.sent as usize).filter(|tag| tag.kind == kind).count()
+    }
+
     /// Ends the push in order: `deleteStream` and close.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
 /// A back-end that refuses publishers of `live/no`, and passes on what it is asked and told.
-async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
+pub(crate) async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
     let listener = TcpListener::bind((addr::fresh(), 0)).await?;
     let address = listener.local_addr()?;
     let (tell, told) = mpsc::channel(64);
@@ -46,7 +46,7 @@ async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
     Ok((address, told))
 }
 
-async fn command(ready: &Ready, args: &[&str]) -> Result<(Option<i32>, String, String)> {
+pub(crate) async fn command(ready: &Ready, args: &[&str]) -> Result<(Option<i32>, String, String)> {
     let admin = format!("admin.listen={}", ready.admin);
     Tidewater::command(&[args, &["--set", &admin]].concat()).await
 }

@@ -37,6 +37,7 @@ mod proxies;
 mod quorum;
 mod readiness;
 mod reconnects;
+mod recordings;
 mod released;
 mod renditions;
 mod repo;

@@ -105,7 +105,7 @@ pub(crate) fn workspace() -> Result<Vec<String>> {
 
 #[test]
 fn crates_depend_downward_only() -> Result<()> {
-    let allowed: [(&str, &[&str]); 14] = [
+    let allowed: [(&str, &[&str]); 15] = [
         ("media", &[]),
         ("wire", &[]),
         ("rtmp", &["media", "wire"]),
@@ -115,6 +115,7 @@ fn crates_depend_downward_only() -> Result<()> {
         ("transport", &["wire", "auth"]),
         ("cluster", &["wire", "auth"]),
         ("replication", &["media", "wire"]),
+        ("recording", &["media", "wire", "cluster", "hooks"]),
         ("chat", &["wire", "auth", "transport", "cluster", "hooks"]),
         (
             "origin",
@@ -133,6 +134,7 @@ fn crates_depend_downward_only() -> Result<()> {
         (
             "edge",
             &[
+                "recording",
                 "media",
                 "wire",
                 "rtmp",
