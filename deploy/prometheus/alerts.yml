@@ -392,3 +392,39 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatermediamissing
           summary: "{{ $labels.instance }} lacks media that its playlists name: {{ $value | humanize }} requests a second."
           action: "Check packet loss between this edge and the rooms' homes, and the homes' CPU."
+
+  - name: tidewater-recording
+    rules:
+      - alert: TidewaterRecordingStoreFailing
+        expr: rate(tidewater_record_upload_errors_total[2m]) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordingstorefailing
+          summary: "{{ $labels.instance }} cannot write recordings to the store."
+          action: "Restore the store, its keys or its space before the spool is full."
+
+      - alert: TidewaterRecordingSpaceLow
+        expr: predict_linear(tidewater_record_spool_free_bytes[10m], 1800) < 1e6
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordingspacelow
+          summary: "{{ $labels.instance }} has no space for recordings within half an hour."
+          action: "Restore the store, free the disk of node.data, or raise record.spool."
+
+      - alert: TidewaterRecordingLost
+        expr: increase(tidewater_record_lost_segments_total[10m]) > 0
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordinglost
+          summary: "{{ $labels.instance }} has failed to record segments."
+          action: "Make room for the spool, or repair the link to the rooms' homes."
+
+      - alert: TidewaterRecordingSweepFailed
+        expr: increase(tidewater_record_sweep_errors_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordingsweepfailed
+          summary: "{{ $labels.instance }} has failed to delete expired recordings or to archive chat."
+          action: "Correct the cause that its log names; the next sweep catches up."

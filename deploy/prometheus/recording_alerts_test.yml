@@ -1,0 +1,27 @@
+# promtool test rules recording_alerts_test.yml
+
+rule_files:
+  - alerts.yml
+
+evaluation_interval: 1m
+
+tests:
+  - name: a store that is away until the spool is full
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_record_upload_errors_total{instance="e1"}', values: "0+15x30" }
+      - { series: 'tidewater_record_spool_free_bytes{instance="e1"}', values: "2000000000-100000000x20 0x10" }
+      - { series: 'tidewater_record_lost_segments_total{instance="e1"}', values: "0x20 60+60x10" }
+      - { series: 'tidewater_record_sweep_errors_total{instance="e1"}', values: "0x20 1x10" }
+      - { series: 'tidewater_record_upload_errors_total{instance="e2"}', values: "0 1x30" }
+      - { series: 'tidewater_record_spool_free_bytes{instance="e2"}', values: "2000000000x30" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"TidewaterRecording.*",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="TidewaterRecordingStoreFailing"}', value: 1 }
+          - { labels: '{alertname="TidewaterRecordingSpaceLow"}', value: 1 }
+      - expr: count by (instance) (ALERTS{alertname=~"TidewaterRecording.*",alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{instance="e1"}', value: 4 }
