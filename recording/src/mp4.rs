@@ -142,12 +142,11 @@ impl Track {
             self.end += i128::from(duration);
             bytes = bytes.checked_add(size)?;
         }
-        // A sample lasts through a gap, so that the tracks stay in step.
-        if let Ok(gap) = u32::try_from(gap) {
-            let stretched = self.samples.get_mut(first.saturating_sub(1))?;
-            stretched.duration = stretched.duration.checked_add(gap)?;
-            self.end += i128::from(gap);
-        }
+        // The sample before lasts until this chunk starts, so that the tracks stay in step.
+        let before = self.samples.get_mut(first.saturating_sub(1))?;
+        let duration = (i128::from(before.duration) + gap).max(1);
+        self.end += duration - i128::from(before.duration);
+        before.duration = duration.try_into().ok()?;
         self.chunks.push((offset, (self.samples.len() - first).try_into().ok()?));
         Some(bytes)
     }

@@ -1,6 +1,12 @@
-//! Packs, names and playlists.
+//! Packs, names, playlists and MP4 files.
 
 use bytes::Bytes;
+use media::codec::Codec;
+use media::fmp4;
+use media::frame::Frame;
+use media::manifest::{Config, PartNumber, TrackTimes};
+use media::track::{Params, Track, TrackId};
+use mp4_atom::{Decode as _, Ftyp, Moov};
 use proptest::prelude::*;
 use recording::names::{ClipId, Object};
 use recording::pack::{self, Digest, Segment};
@@ -80,4 +86,29 @@ fn clip_starts_at_a_key_frame() {
     let segments = [0, 1, 2, 3, 4].map(|msn| Segment { independent: msn != 2, ..segment(msn, 5) });
     let clip = ClipId { broadcast: 5, start_ms: START_MS + 2_500, duration_ms: 1_000 };
     assert_eq!(playlist::clip(&segments, clip), Ok(&segments[1..4]));
+}
+
+/// As when a publisher returns before its held picture has ended.
+#[test]
+fn mp4_shortens_a_sample_that_overlaps() -> anyhow::Result<()> {
+    let params = Params::Audio { sample_rate: 48_000, channels: 2, frame_samples: 1024 };
+    let (id, config) = (TrackId::Audio, Bytes::from_static(&[0x11, 0x90]));
+    let config = Config {
+        id: 1,
+        tracks: vec![Track { id, codec: Codec::Aac, timescale: 48_000, config, params }],
+    };
+    let at = |ticks| TrackTimes { video: None, audio: Some(ticks) };
+    let mut segments = Vec::new();
+    for (msn, dts) in [(1, 48_000), (2, 72_000)] {
+        let frame = Frame { track: id, dts, cts: 0, key: true, payload: "x".into() };
+        segments.push((
+            segment(msn, 5),
+            fmp4::part(&config, PartNumber(msn), at(dts), at(dts + 48_000), &[frame])?,
+        ));
+    }
+    let file = recording::mp4::remux(&fmp4::init(&config)?, &segments)?.concat();
+    let mut rest = &file[..];
+    Ftyp::decode(&mut rest)?;
+    assert_eq!(Moov::decode(&mut rest)?.trak[0].mdia.mdhd.duration, 72_000);
+    Ok(())
 }
