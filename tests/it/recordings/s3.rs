@@ -47,7 +47,10 @@ impl S3 {
         let create = async || {
             http::request(direct, "PUT", "/media", &[]).await.ok().filter(|made| made.status == 200)
         };
-        eventually("moto starts; make setup installs it", create).await?;
+        // Python takes long for its imports on a busy machine.
+        if eventually("moto starts", create).await.is_err() {
+            eventually("moto starts; make setup installs it", create).await?;
+        }
         let listener = TcpListener::bind((direct.ip(), 0)).await?;
         let (proxy, (fault, faults)) = (listener.local_addr()?, watch::channel(Fault::None));
         tokio::spawn(async move {
