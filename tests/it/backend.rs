@@ -12,7 +12,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
 /// A back-end that refuses publishers of `live/no`, and passes on what it is asked and told.
-async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
+pub(crate) async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
     json_server::start(|event| match event["name"].as_str() {
         Some("no") => (200, r#"{"allow":false,"reason":"not tonight"}"#),
         _ => (200, r#"{"allow":true}"#),
@@ -20,7 +20,7 @@ async fn backend() -> Result<(SocketAddr, mpsc::Receiver<(String, Value)>)> {
     .await
 }
 
-async fn command(ready: &Ready, args: &[&str]) -> Result<(Option<i32>, String, String)> {
+pub(crate) async fn command(ready: &Ready, args: &[&str]) -> Result<(Option<i32>, String, String)> {
     let admin = format!("admin.listen={}", ready.admin);
     Tidewater::command(&[args, &["--set", &admin]].concat()).await
 }
