@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use wire::RoomId;
 use wire::control::Network;
+use wire::room::model::json_text;
 
 use crate::AuthError;
 
@@ -144,6 +145,9 @@ pub struct Claims {
     /// Their level in the application, where it has such.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
+    /// Their profile in the application, shown with each of their messages: compact JSON, or empty.
+    #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    pub profile: String,
     /// Its end, in seconds since 1970.
     #[serde(rename = "exp", deserialize_with = "numeric_date")]
     pub expires_s: u64,
@@ -240,6 +244,7 @@ impl Claims {
             user: None,
             name: None,
             follows: false,
+            profile: String::new(),
             level: None,
             expires_s,
             not_before_s: None,

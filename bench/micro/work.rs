@@ -313,6 +313,7 @@ fn room_tick(name: &'static str, form: Form) -> Work {
         let user =
             User { id: format!("u{number}"), n: format!("Viewer {number}"), ..User::default() };
         let chat = Chat {
+            re: None,
             u: Some(user),
             x: "what a goal, did you see that? ".repeat(2),
             ..Chat::default()

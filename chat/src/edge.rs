@@ -51,6 +51,7 @@ use wire::{Region, RoomId};
 pub use self::handshake::{farewell, serve};
 use self::home_link::HomeConnector;
 pub use self::http_member::last_event;
+pub(crate) use self::identity::GUEST_MARK;
 use self::identity::Permissions;
 pub use self::join::JoinRejected;
 use self::load::LoadLevel;

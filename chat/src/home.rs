@@ -12,10 +12,12 @@
 //! events are kept.
 
 mod core;
+mod emotes;
 pub mod filter;
 mod host;
 pub mod ledger;
 mod metrics;
+mod records;
 mod task;
 mod word_list;
 
@@ -47,9 +49,10 @@ use wire::{NodeId, RoomId};
 pub use self::core::RetainedState;
 pub use self::core::RoomActivity;
 use self::core::{ModerationError, Rules};
+pub use self::emotes::EmotePattern;
 pub use self::host::{HomeRoom, Placement, RoomHost, StreamState};
 use self::metrics::Metrics;
-use self::task::{EDGE_QUEUE, INBOX, Input, Task};
+use self::task::{EDGE_QUEUE, EdgeLink, INBOX, Input, Task};
 pub use self::word_list::{ListError, ListStatus, read_list};
 
 /// Time limit for an edge to name its room.
@@ -68,6 +71,12 @@ pub struct Config {
     pub filter: Option<PathBuf>,
     /// Store of gifts and events.
     pub ledger: Option<ledger::Handle>,
+    /// Store of named counters and history.
+    pub data: Option<Arc<dyn ledger::RoomData>>,
+    /// Ways to write an emote.
+    pub emotes: Vec<EmotePattern>,
+    /// Application events above the lane of chat that a room takes in a second.
+    pub app_events_per_second: u32,
 }
 
 /// Reasons why a call about a room's interaction has no answer.
@@ -83,11 +92,16 @@ pub enum ChatError {
     /// It cannot be done, for the reason given.
     #[error("{0}")]
     Refused(&'static str),
+    /// An act is in force, and the control plane has not stored it yet.
+    #[error("in force, but not stored yet: the control plane does not take it; try again")]
+    NotStored,
 }
 
 /// All rooms ordered at this node.
 #[derive(Debug)]
 pub struct Sequencers {
+    cluster: cluster::Client,
+    data: Option<Arc<dyn ledger::RoomData>>,
     host: Arc<dyn RoomHost>,
     rooms: DashMap<RoomId, mpsc::Sender<Input>>,
     ledger: Option<ledger::Handle>,
@@ -109,12 +123,14 @@ impl Sequencers {
         config: Config,
         hooks: Option<Hooks>,
         host: Arc<dyn RoomHost>,
+        cluster: cluster::Client,
         registry: &Registry,
     ) -> Result<Arc<Self>, prometheus::Error> {
         let metrics = Arc::new(Metrics::register(registry)?);
         let reviews = hooks.as_ref().is_some_and(|hooks| hooks.wants(Kind::MessageReview));
-        let (open_gifts, shop) = (config.open_gifts, config.shop);
-        let rules = Rules { open_gifts, shop, reviews, ..Rules::default() };
+        let Config { open_gifts, shop, emotes, app_events_per_second, .. } = config;
+        let rules =
+            Rules { open_gifts, shop, reviews, emotes, app_events_per_second, ..Rules::default() };
         let rules = watch::Sender::new(rules);
         let list_status = watch::Sender::new(match &config.filter {
             Some(_) => ListStatus::Unfiltered("room.filter is not read yet".to_owned()),
@@ -125,6 +141,8 @@ impl Sequencers {
         };
         let list = config.filter.map(|file| AbortOnDropHandle::new(tokio::spawn(follow(file))));
         Ok(Arc::new(Self {
+            cluster,
+            data: config.data,
             host,
             rooms: DashMap::new(),
             ledger: config.ledger,
@@ -172,10 +190,15 @@ impl Sequencers {
     ) -> Result<(), ChatError> {
         let by = by.to_owned();
         let done = self.call(room, |answer| Input::Moderate(by, action, answer)).await?;
-        done.map_err(|undone| match undone {
+        let stored = done.map_err(|undone| match undone {
             ModerationError::Invalid(why) => ChatError::Refused(why),
             ModerationError::Busy => ChatError::Unavailable,
-        })
+        })?;
+        match stored.await {
+            Ok(Verdict::Done) => Ok(()),
+            Ok(_) => Err(ChatError::NotStored),
+            Err(_) => Err(ChatError::Unavailable),
+        }
     }
 
     /// Activity in a room; none unless its interaction is ordered here.
@@ -251,6 +274,7 @@ impl Sequencers {
     /// Serves one edge in one room until either side ends it.
     async fn serve_edge(
         self: Arc<Self>,
+        version: u16,
         mut sender: Sender,
         mut receiver: Receiver,
     ) -> Result<(), wire::Error> {
@@ -265,7 +289,7 @@ impl Sequencers {
         };
         let edge = self.next_edge.fetch_add(1, Ordering::Relaxed);
         let (queue, mut queued) = mpsc::channel(EDGE_QUEUE);
-        if inbox.send(Input::Enter(edge, enter, queue)).await.is_err() {
+        if inbox.send(Input::Enter(edge, enter, EdgeLink { queue, version })).await.is_err() {
             sender.write_message(&FromHome::Busy).await?;
             sender.finish();
             return Ok(());
@@ -311,7 +335,9 @@ impl Service for Sequencers {
         Box::pin(
             async move {
                 let served = match stream.both() {
-                    Ok((sender, receiver)) => self.serve_edge(sender, receiver).await,
+                    Ok((sender, receiver)) => {
+                        self.serve_edge(peer.version(), sender, receiver).await
+                    }
                     Err(error) => Err(error),
                 };
                 if let Err(error) = served {

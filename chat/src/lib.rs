@@ -8,5 +8,7 @@
 //! [`edge`] serves the members of an edge; [`home`] orders the messages of a room at its one home. Both sides speak the
 //! messages of [`wire::room`]. Knows no media.
 
+mod backlog;
 pub mod edge;
 pub mod home;
+mod second_count;

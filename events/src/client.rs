@@ -17,8 +17,9 @@ use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::events::{
-    BroadcastKey, Broadcasts, Cursor, Event, EventFilter, Gift, GiftRow, Id, MAX_BATCH,
-    PositionUpdate, Record, Refusal, Request, Response, Totals,
+    BroadcastKey, Broadcasts, CounterChange, CounterEntry, CounterResults, Cursor, Event,
+    EventFilter, Gift, GiftRow, HistoryCursor, Id, MAX_BATCH, Name, PositionUpdate, Record,
+    Refusal, Request, Response, StoredMessages, Totals,
 };
 use wire::{Epoch, Links, NodeId, RoomId};
 
@@ -198,6 +199,69 @@ impl Client {
     pub async fn totals(&self, filter: &EventFilter) -> Result<Totals, Refusal> {
         match self.request(Request::Totals(filter.clone()), QUERY_TIMEOUT).await? {
             Response::Totals(totals) => Ok(*totals),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Changes or reads the counters of a room. Returns after the commit has reached the disk.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn counters(
+        &self,
+        room: RoomId,
+        change: CounterChange,
+    ) -> Result<CounterResults, Refusal> {
+        let request = Request::Counters { room, change };
+        match self.request(request, LEDGER_TIMEOUT).await? {
+            Response::Counters(results) => Ok(results),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A page of the additions to a counter, in their order.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn counter_entries(
+        &self,
+        room: RoomId,
+        name: Name,
+        after: u64,
+        limit: u16,
+    ) -> Result<Vec<CounterEntry>, Refusal> {
+        let request = Request::CounterEntries { room, name, after, limit };
+        match self.request(request, QUERY_TIMEOUT).await? {
+            Response::CounterEntries(entries) => Ok(entries),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A page of a room's history.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn history(
+        &self,
+        room: RoomId,
+        before: Option<HistoryCursor>,
+        limit: u16,
+    ) -> Result<StoredMessages, Refusal> {
+        let request = Request::History { room, before, limit };
+        match self.request(request, LEDGER_TIMEOUT).await? {
+            Response::History(page) => Ok(page),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// The gift that used an order.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn order(&self, id: Id) -> Result<Option<Record>, Refusal> {
+        let request = Request::Order(id);
+        match self.request(request, QUERY_TIMEOUT).await? {
+            Response::Records(mut records) => Ok(records.pop()),
             _ => Err(unexpected()),
         }
     }

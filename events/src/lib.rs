@@ -16,11 +16,14 @@
 
 mod backup;
 mod client;
+mod counters;
 mod error;
 pub mod export;
+pub mod history;
 mod metrics;
 pub mod order;
 mod postgres;
+mod query;
 mod recorder;
 mod rows;
 mod schema;

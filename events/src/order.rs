@@ -14,6 +14,8 @@ use wire::events::Id;
 
 /// The longest order, in bytes of text.
 pub const MAX_ORDER_BYTES: usize = 2048;
+/// Seconds by which the shop's clock may be behind, as for tokens.
+const LEEWAY_S: u64 = 30;
 /// The shortest key, in bytes: that of the digest (RFC 2104 section 3).
 pub const MIN_KEY_BYTES: usize = 32;
 
@@ -50,7 +52,7 @@ pub struct ExpectedGift<'a> {
     pub count: u32,
 }
 
-/// Reasons why an order is refused: `bad_order` to the client, the text for the log.
+/// Reasons why an order is refused: `bad_order` to the client, with this text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OrderError {
@@ -119,7 +121,7 @@ impl ShopKey {
         if let Some((what, _)) = same.into_iter().find(|(_, same)| !same) {
             return Err(OrderError::Other(what));
         }
-        if order.exp <= now_s {
+        if order.exp.saturating_add(LEEWAY_S) <= now_s {
             return Err(OrderError::Expired);
         }
         if order.id.is_empty() || Id::new(order.id.as_str()).is_err() {
@@ -166,8 +168,8 @@ mod tests {
         let signed = ShopKey::new(SECRET).unwrap().sign(&order());
         // As `printf %s PAYLOAD | openssl dgst -sha256 -hmac KEY` has it.
         assert_eq!(signed, GOLDEN);
-        assert_eq!(check(&signed, 2, 999), Ok(order()));
-        assert_eq!(check(&signed, 2, 1000), Err(OrderError::Expired));
+        assert_eq!(check(&signed, 2, 1029), Ok(order()));
+        assert_eq!(check(&signed, 2, 1030), Err(OrderError::Expired));
         assert_eq!(check(&signed, 3, 999), Err(OrderError::Other("count")));
         let other = ShopKey::new(b"another key of at least 32 bytes ..").unwrap().sign(&order());
         assert_eq!(check(&other, 2, 999), Err(OrderError::BadSignature));

@@ -7,6 +7,7 @@
 mod backlog;
 mod conninfo;
 mod migration;
+mod queries;
 mod reader;
 mod server;
 mod statement;

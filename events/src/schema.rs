@@ -1,4 +1,4 @@
-//! The one schema of both stores: its migrations and every statement.
+//! The one schema of both stores: its migrations and the statements on gifts and events.
 //!
 //! In: nothing. Out: SQL that SQLite and PostgreSQL both read. Parameters are `$1`, `$2`, … and
 //! appear first in that order, because SQLite numbers them as it meets them. Numbers are BIGINT, text
@@ -105,6 +105,38 @@ CREATE TABLE gift_backlog (
 );
 INSERT INTO gift_backlog SELECT 0, COALESCE(MAX(id), 0) FROM gifts;
 CREATE INDEX gifts_reused ON gifts (id) WHERE reuse > 0;
+CREATE TABLE messages (
+    room TEXT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    pos BIGINT NOT NULL,
+    item_id TEXT NOT NULL,
+    user_id TEXT NOT NULL,
+    item TEXT NOT NULL,
+    PRIMARY KEY (room, at_ms, pos)
+);
+CREATE INDEX messages_item ON messages (room, item_id);
+CREATE INDEX messages_user ON messages (room, user_id);
+CREATE INDEX messages_time ON messages (at_ms);
+CREATE TABLE counters (
+    id {serial},
+    room TEXT NOT NULL,
+    name TEXT NOT NULL,
+    until_ms BIGINT NOT NULL,
+    state TEXT NOT NULL
+);
+CREATE INDEX counters_room ON counters (room, until_ms);
+CREATE INDEX counters_end ON counters (until_ms);
+CREATE TABLE counter_entries (
+    counter BIGINT NOT NULL,
+    number BIGINT NOT NULL,
+    user_id TEXT NOT NULL,
+    client_id TEXT NOT NULL,
+    choice TEXT NOT NULL,
+    amount BIGINT NOT NULL,
+    value BIGINT NOT NULL,
+    PRIMARY KEY (counter, number),
+    UNIQUE (counter, user_id, client_id)
+) {clustered};
 ",
 ];
 
@@ -163,6 +195,10 @@ pub(crate) const FIND_GIFT: &str = concat!(
     gift_columns!(),
     " FROM gifts WHERE room = $1 AND user_id = $2 AND client_id = $3 ORDER BY reuse DESC LIMIT 1"
 );
+
+/// The gift of an order. The second condition is that of the index.
+pub(crate) const FIND_ORDER: &str =
+    concat!("SELECT ", gift_columns!(), " FROM gifts WHERE order_id = $1 AND order_id <> ''");
 
 /// Gifts of a room without a place.
 pub(crate) const UNSEQUENCED: &str = concat!(

@@ -5,6 +5,7 @@
 //! closes the file; it is opened again when there is something to do, at most every
 //! [`REOPEN_PAUSE`], and what comes in between is refused at once.
 
+mod queries;
 mod reader;
 mod writer;
 

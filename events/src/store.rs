@@ -16,12 +16,13 @@ use wire::NodeId;
 use wire::events::{Gift, GiftRow, REPEAT_WINDOW_MS, Refusal, Request, Response};
 
 use crate::metrics::Metrics;
+use crate::query::Query;
 use crate::rows::{StoredGift, unsigned};
 use crate::write_queue::{Batch, Job, WriteSender, events_of, queues};
-use crate::{Error, Server, postgres, sqlite};
+use crate::{Error, Server, counters, history, postgres, sqlite};
 
-/// Exports and sums that wait for the reader; a further one is refused as unavailable.
-const QUERIES: usize = 16;
+/// Queries that wait for the reader; a further one is refused as unavailable.
+const QUERIES: usize = 256;
 /// Time for which an answer of the engine is waited for.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Milliseconds after which a refused request may be repeated.
@@ -126,9 +127,12 @@ impl Store {
         let closing = || Refusal::unavailable("the store is closing", RETRY_MS);
         let queues = self.shared.queues.read().clone().ok_or_else(closing)?;
         let queue = match &request {
-            Request::Export { .. } | Request::Totals(_) | Request::Broadcasts { .. } => {
-                queues.queries
-            }
+            Request::Export { .. }
+            | Request::Totals(_)
+            | Request::Broadcasts { .. }
+            | Request::CounterEntries { .. }
+            | Request::History { .. }
+            | Request::Order(_) => queues.queries,
             Request::StoreEvents(_) => queues.write_sender.events,
             _ => queues.write_sender.ledger,
         };
@@ -167,6 +171,13 @@ impl Context {
     /// Events from before this time are forgotten.
     pub(crate) fn events_since_ms(&self) -> Option<i64> {
         (!self.retention.is_zero()).then(|| unix_ms_before(self.retention))
+    }
+
+    /// Statements that delete a portion of old history and of ended counters.
+    pub(crate) fn room_prunes(&self) -> impl Iterator<Item = Query> + use<> {
+        // Not at once: a counter has not ended yet for a node whose clock is behind.
+        let counters = counters::prune(unix_ms_before(PRUNE_EVERY));
+        counters.into_iter().chain(self.events_since_ms().map(history::prune))
     }
 
     /// Fences from before this time are forgotten.

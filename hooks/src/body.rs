@@ -19,16 +19,20 @@ pub enum Format {
 
 /// The body of the request about `notification`, as JSON; the same each time it is sent.
 pub(crate) fn write(format: Format, notification: &Notification, node: &str) -> Vec<u8> {
-    let value = match format {
+    let mut value = match format {
         Format::Tidewater => tidewater(notification, node),
         Format::Srs => srs(&notification.event, node),
     };
+    if let Some(detail) = &notification.event.detail {
+        value["user"] = notification.event.user.as_str().into();
+        value["detail"] = detail.clone();
+    }
     value.to_string().into_bytes()
 }
 
 fn tidewater(notification: &Notification, node: &str) -> serde_json::Value {
     let Notification { event, id, at_s, .. } = notification;
-    let Event { kind, app, name, address, user, protocol, session, text, query: _ } = event;
+    let Event { kind, app, name, address, user, protocol, session, text, .. } = event;
     let mut value = json!({
         "event": kind.name(),
         "id": id,

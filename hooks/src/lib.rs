@@ -76,11 +76,15 @@ pub enum Kind {
     RoomEnd,
     /// A member sends a message: a decision.
     MessageReview,
+    /// A gift is in the ledger.
+    Gift,
+    /// A moderator or the application has moderated a room.
+    Moderation,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -88,6 +92,8 @@ impl Kind {
         Self::RoomStart,
         Self::RoomEnd,
         Self::MessageReview,
+        Self::Gift,
+        Self::Moderation,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -101,6 +107,8 @@ impl Kind {
             Self::RoomStart => "on_room_start",
             Self::RoomEnd => "on_room_end",
             Self::MessageReview => "on_message_review",
+            Self::Gift => "on_gift",
+            Self::Moderation => "on_moderation",
         }
     }
 
@@ -133,6 +141,8 @@ pub struct Event {
     /// The query the client brought, with what may be secret in it. Only sent in the form of SRS, whose
     /// back-ends check it there. Never logged.
     pub query: String,
+    /// Facts of a gift or of an act of moderation.
+    pub detail: Option<serde_json::Value>,
 }
 
 impl std::fmt::Debug for Event {
@@ -161,6 +171,7 @@ impl Event {
             session: String::new(),
             text: String::new(),
             query: String::new(),
+            detail: None,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! [`client`].
 
 mod certs;
+mod chat;
 mod client;
 mod cluster;
 mod disaster;

@@ -20,9 +20,11 @@ use events::{Client, ClientConfig, LedgerService, Metrics, Recorder, RecorderTas
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use wire::events::{
-    AddressClass, BroadcastShare, ClientInfo, ClientKind, Detail, Event, EventKind, GiftRow, Id,
-    MAX_PAGE, Name, Position, PositionUpdate, Refusal, TextError,
+    AddressClass, BroadcastShare, ClientInfo, ClientKind, CounterChange, CounterResults, Detail,
+    Event, EventKind, GiftRow, HistoryCursor, Id, MAX_PAGE, Name, Position, PositionUpdate,
+    Refusal, StoredMessages, TextError,
 };
+use wire::room::model::json_text;
 use wire::{Epoch, Links, NodeId, Region, RoomId, Service};
 
 use crate::assemble::Plan;
@@ -102,6 +104,12 @@ impl Ledger {
         Arc::new(LedgerAdapter { client, recorder, region: self.region.clone() })
     }
 
+    /// The handle on counters and history, for the same rooms.
+    #[must_use]
+    pub fn room_data(&self) -> Arc<dyn ledger::RoomData> {
+        Arc::new(RoomDataAdapter(self.client.clone()))
+    }
+
     /// The edge's record of members that join and leave.
     #[must_use]
     pub fn journal(&self) -> Arc<dyn chat::edge::PresenceLog> {
@@ -154,16 +162,33 @@ struct SignedOrders {
 }
 
 impl Shop for SignedOrders {
-    fn check(&self, gift: &Gift, now_unix_ms: u64) -> Option<Paid> {
+    fn check(&self, gift: &Gift, now_unix_ms: u64) -> Result<Paid, String> {
         let wanted =
             ExpectedGift { room: &gift.room, user: &gift.uid, gift: &gift.gift, count: gift.count };
-        match self.key.check(gift.order.as_deref()?, wanted, now_unix_ms / 1000) {
-            Ok(order) => Some(Paid { order: order.id, value: order.value }),
-            Err(error) => {
-                tracing::debug!(room = %gift.room, %error, "order refused");
-                None
-            }
-        }
+        let order =
+            self.key.check(gift.order.as_deref().unwrap_or_default(), wanted, now_unix_ms / 1000);
+        order
+            .map(|order| Paid { order: order.id, value: order.value })
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Counters and history as the origin uses them.
+#[derive(Debug)]
+struct RoomDataAdapter(Client);
+
+impl ledger::RoomData for RoomDataAdapter {
+    fn counters(&self, room: RoomId, change: CounterChange) -> Answer<'_, CounterResults> {
+        Box::pin(async move { self.0.counters(room, change).await.map_err(ledger_error) })
+    }
+
+    fn history(
+        &self,
+        room: RoomId,
+        before: Option<HistoryCursor>,
+        limit: u16,
+    ) -> Answer<'_, StoredMessages> {
+        Box::pin(async move { self.0.history(room, before, limit).await.map_err(ledger_error) })
     }
 }
 
@@ -197,6 +222,9 @@ struct Sender {
     /// The role.
     #[serde(default)]
     r: String,
+    /// The profile.
+    #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    p: String,
 }
 
 impl ledger::Ledger for LedgerAdapter {
@@ -261,9 +289,7 @@ impl ledger::Ledger for LedgerAdapter {
                 let share = BroadcastShare { generation, epoch, since_ms, peak, watched_s };
                 (EventKind::BROADCAST, serde_json::to_value(share).ok())
             }
-            Kind::Chat { id, text } => {
-                (EventKind::CHAT, Some(serde_json::json!({ "id": id, "text": text })))
-            }
+            Kind::Message(item) => events::history::event_of(&item),
             Kind::Moderation { by, action, target } => {
                 let detail = serde_json::json!({ "by": by, "action": action, "target": target });
                 (EventKind::MODERATION, Some(detail))
@@ -288,8 +314,8 @@ impl ledger::Ledger for LedgerAdapter {
 
 /// A gift as the ledger takes it.
 fn row(gift: Gift) -> Result<wire::events::Gift, TextError> {
-    let giver = Sender { n: gift.name, r: gift.role };
-    let giver = serde_json::to_string(&giver).expect("two strings always serialise");
+    let giver = Sender { n: gift.name, r: gift.role, p: gift.profile };
+    let giver = serde_json::to_string(&giver).expect("strings always serialise");
     Ok(wire::events::Gift {
         room: gift.room,
         user: Id::new(gift.uid)?,
@@ -315,6 +341,7 @@ fn committed_gift(row: GiftRow) -> Committed {
         uid: gift.user.into(),
         name: giver.n,
         role: giver.r,
+        profile: giver.p,
         cid: gift.client_id.into(),
         gift: gift.gift.into(),
         count: gift.count,
@@ -367,6 +394,7 @@ mod tests {
             uid: "u".into(),
             name: "Mei \"the\" 1st".into(),
             role: "host".into(),
+            profile: "[1]".into(),
             cid: "c".into(),
             gift: "rose".into(),
             count: 2,

@@ -26,7 +26,10 @@ use wire::{
         MAX_ROOMS, MAX_WARNINGS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState,
         StreamInfo, TargetStatus, ViewerStats, Warning, clip,
     },
-    room::User,
+    room::{
+        User,
+        relay::{APPS_SINCE, OLDER_HOME},
+    },
     service::Serving,
 };
 
@@ -259,7 +262,11 @@ impl NodeApi {
         for _ in 0..MAX_HOPS {
             let known = client.nodes().borrow().get(&home).map(|node| node.spec.addr);
             let addr = known.ok_or(Error::Unavailable("the room's home is not in the cluster"))?;
-            match self.request_within(&home, addr, request.clone(), ROOM_REQUEST_TIMEOUT).await? {
+            let request = match self.wire_version(&home, addr).await? {
+                APPS_SINCE.. => request.clone(),
+                _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
+            };
+            match self.request_within(&home, addr, request, ROOM_REQUEST_TIMEOUT).await? {
                 NodeResponse::OtherHome { home: next } => home = next,
                 found @ (NodeResponse::Posted { .. }
                 | NodeResponse::Moderated
@@ -360,6 +367,19 @@ impl NodeApi {
     }
 }
 
+/// A request about a room for a home of wire version 2; none if it has no such thing.
+fn for_version_2(request: NodeRequest) -> Option<NodeRequest> {
+    Some(match request {
+        NodeRequest::PostMessage { room, cid, user, what } => {
+            NodeRequest::PostMessage { room, cid, user, what: what.for_version_2()? }
+        }
+        NodeRequest::Moderate { room, by, act } => {
+            NodeRequest::Moderate { room, by, act: act.for_version_2()? }
+        }
+        other => other,
+    })
+}
+
 /// An origin that may become the home of a room that has none.
 fn any_origin(client: &Client) -> Option<NodeId> {
     let nodes = client.nodes().borrow().clone();
@@ -433,7 +453,12 @@ impl Inner {
                 self.idempotency_call(request)
             }
             NodeRequest::Backup => return self.send_backup(&mut sender).await,
-            request => self.answer_for_room(request).await,
+            request => match self.answer_for_room(request).await {
+                NodeResponse::Posted { verdict } if peer.version() < APPS_SINCE => {
+                    NodeResponse::Posted { verdict: verdict.for_version_2() }
+                }
+                response => response,
+            },
         };
         sender.write_message(&response).await?;
         sender.finish();

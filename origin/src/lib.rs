@@ -171,6 +171,7 @@ impl Origin {
             config.rooms,
             config.hooks.clone(),
             Arc::new(ChatHost(Arc::clone(&rooms))),
+            client.clone(),
             registry,
         )?;
         let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), room_metrics));

@@ -35,7 +35,7 @@ impl Token {
         Self(claims)
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Claims)) -> Self {
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut Claims)) -> Self {
         change(&mut self.0);
         self
     }
@@ -156,7 +156,7 @@ async fn expired_token_closes_the_connection() -> Result<()> {
     ensure!(not_theirs["code"] == "unauthorised", "{not_theirs}");
     let newer = Token::new(Role::Member, "u10").signed();
     let renewed = stays.ask(&json!({"t": "token", "c": "t2", "token": newer})).await?;
-    ensure!(renewed == json!({"t": "ok", "c": "t2"}), "{renewed}");
+    ensure!(renewed["t"] == "ok" && renewed["until"].as_u64() > Some(now_s() * 1000), "{renewed}");
     let Closed(code, reason) = ends.closed().await?;
     ensure!(code == 4003 && reason.contains("expired"), "{code} {reason}");
     let after = stays.say("c1", "still here").await?;

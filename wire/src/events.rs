@@ -10,6 +10,8 @@
 //!
 //! Does not store anything: the events crate does.
 
+mod counter;
+mod history;
 mod kind;
 mod text;
 
@@ -17,6 +19,11 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::counter::{
+    Adder, Addition, Counter, CounterChange, CounterEntry, CounterRefusal, CounterResults,
+    CounterRules, MAX_COUNTER_TTL_S, MAX_COUNTER_VALUE, MAX_COUNTERS,
+};
+pub use self::history::{HistoryCursor, StoredMessages};
 pub use self::kind::{AddressClass, ClientKind, EventKind};
 pub use self::text::{BoundedText, TextError};
 use crate::{Epoch, NodeId, Region, RoomId};
@@ -317,6 +324,35 @@ pub enum Request {
         /// At most so many.
         limit: u16,
     },
+    /// Changes the counters of a room: [`Response::Counters`], only after it is on the disk.
+    Counters {
+        /// The room.
+        room: RoomId,
+        /// The change.
+        change: CounterChange,
+    },
+    /// Additions to a counter in their order: [`Response::CounterEntries`].
+    CounterEntries {
+        /// The room.
+        room: RoomId,
+        /// The counter.
+        name: Name,
+        /// After the entry of this number; 0 for all.
+        after: u64,
+        /// At most so many.
+        limit: u16,
+    },
+    /// Messages of a room that were not deleted: [`Response::History`].
+    History {
+        /// The room.
+        room: RoomId,
+        /// End of the page; none for the newest.
+        before: Option<HistoryCursor>,
+        /// At most so many.
+        limit: u16,
+    },
+    /// The gift that used an order: [`Response::Records`], with one or none.
+    Order(Id),
 }
 
 /// Answers.
@@ -340,6 +376,12 @@ pub enum Response {
     Totals(Box<Totals>),
     /// Broadcasts; a page that is not full is the last.
     Broadcasts(Box<Broadcasts>),
+    /// Counters after a change.
+    Counters(CounterResults),
+    /// Additions to a counter; a page that is not full is the last.
+    CounterEntries(Vec<CounterEntry>),
+    /// A page of history.
+    History(StoredMessages),
 }
 
 /// Reasons why there is no answer.
@@ -386,6 +428,18 @@ impl Refusal {
 }
 
 impl Request {
+    /// The first wire version whose nodes can read it.
+    #[must_use]
+    pub fn since(&self) -> u16 {
+        match self {
+            Self::Counters { .. }
+            | Self::CounterEntries { .. }
+            | Self::History { .. }
+            | Self::Order(_) => crate::room::relay::APPS_SINCE,
+            _ => 1,
+        }
+    }
+
     /// Checks what the types cannot: numbers and lengths of lists.
     ///
     /// # Errors
@@ -394,6 +448,7 @@ impl Request {
         let invalid = |what: String| Err(Refusal::Invalid(what));
         match self {
             Self::Commit(gift) => gift.check(),
+            Self::Counters { change, .. } => change.check().map_err(Refusal::Invalid),
             Self::SetPositions(updates) if updates.len() > MAX_BATCH => {
                 invalid(format!("{} marks at once; {MAX_BATCH} are the most", updates.len()))
             }
@@ -402,6 +457,8 @@ impl Request {
             }
             Self::TakeOver { limit, .. }
             | Self::Export { limit, .. }
+            | Self::CounterEntries { limit, .. }
+            | Self::History { limit, .. }
             | Self::Broadcasts { limit, .. }
                 if !(1..=MAX_PAGE).contains(limit) =>
             {

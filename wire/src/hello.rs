@@ -19,7 +19,7 @@ pub const ALPN: &[u8] = b"tidewater/1";
 ///
 /// * 1: hello, control, watch, subscribe, fetch, contribute, raft, segment.
 /// * 2: audiences by kind, what rooms are made of, the standing of pushes.
-/// * 3: warnings about pushes, and what let them in.
+/// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
 pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 3 };
 
 /// Longest hello frame, in bytes. Several times what this build sends, for later fields.

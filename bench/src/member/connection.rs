@@ -251,7 +251,7 @@ impl Connection {
         }
         let c = format!("{:x}c{number}", member.stage.run);
         self.ask(c.clone(), due, Some(number));
-        self.say(member, &Client::Chat(Say { c, x: text, pts: None }));
+        self.say(member, &Client::Chat(Say { c, x: text, ..Say::default() }));
     }
 
     fn ask(&mut self, cid: String, due: u64, number: Option<u64>) {
@@ -388,7 +388,11 @@ impl Connection {
                 room.refused.count(&refused.code);
                 (refused.c.unwrap_or_default(), false)
             }
-            Server::Welcome(_) | Server::B(_) | Server::Bye(_) | Server::Who(_) => return,
+            Server::Welcome(_)
+            | Server::B(_)
+            | Server::Bye(_)
+            | Server::Who(_)
+            | Server::History(_) => return,
         };
         let (cid, placed) = answered;
         let Some(at) = self.asked.iter().position(|asked| asked.cid == cid) else { return };

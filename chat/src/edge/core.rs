@@ -12,7 +12,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use rand::rngs::SmallRng;
 use wire::Epoch;
-use wire::room::model::{Batch, Limits, Mode, People, Position, State, Stats, Value, Welcome};
+use wire::room::model::{
+    Batch, CounterValue, CounterValues, Limits, Mode, People, Position, State, Stats, Value,
+    Welcome,
+};
 use wire::room::relay::{Counters, EdgePast, FromHome, MAX_LISTED, ModerationTarget, RoomState};
 use wire::room::text::MAX_MESSAGE;
 use wire::room::{Body, Census, Item, Ring, Role, User};
@@ -22,6 +25,7 @@ use super::RoomPace;
 use super::message_limits::{CHAT_MS, CHAT_RATE, MessageLimits};
 use super::moderation_queue::ModerationQueue;
 use super::sampler::{Sampler, Selection, Tier};
+use crate::backlog::{self, Backlog};
 
 /// Time for which a member that left is still counted: a phone that changes its network reconnects.
 const LEAVE_GRACE_MS: u64 = 15_000;
@@ -37,6 +41,8 @@ const SOME_LISTED: usize = 50;
 const STATS_EVERY_MS: u64 = 1_000;
 /// See [`STATS_EVERY_MS`].
 const MANY: u64 = 1_000;
+/// Least interval between two updates of named counters.
+const COUNTERS_EVERY_MS: u64 = 500;
 
 /// Result of a join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +80,8 @@ pub(crate) struct TickContent {
     pub(crate) for_moderators: Vec<Item>,
     /// Messages that are shown as part of another.
     pub(crate) merged: u32,
+    /// Items for single users.
+    pub(crate) direct: HashMap<String, Vec<Item>>,
 }
 
 #[derive(Debug)]
@@ -99,6 +107,12 @@ pub(crate) struct Core {
     /// The epoch is to be told with the next batch.
     epoch_is_news: bool,
     last_tick_ms: Option<u64>,
+    backlog: Backlog,
+    /// Items of the next tick for single users; the home limits their rate.
+    direct: HashMap<String, Vec<Item>>,
+    counters: CounterValues,
+    counters_are_news: bool,
+    next_counters_ms: u64,
 }
 
 #[derive(Debug)]
@@ -131,6 +145,11 @@ impl Core {
             remove: Vec::new(),
             epoch_is_news: false,
             last_tick_ms: None,
+            backlog: Backlog::default(),
+            direct: HashMap::new(),
+            counters: CounterValues::default(),
+            counters_are_news: false,
+            next_counters_ms: 0,
         }
     }
 
@@ -151,6 +170,11 @@ impl Core {
         self.ring.all().iter().map(|item| item.encode_shared()).collect()
     }
 
+    /// The backlog, for a new home.
+    pub(crate) fn backlog(&self) -> Vec<Bytes> {
+        self.backlog.encode()
+    }
+
     /// Takes what the home says about the room.
     pub(crate) fn apply(&mut self, now_ms: u64, message: FromHome) {
         match message {
@@ -159,13 +183,23 @@ impl Core {
                 self.state = state;
             }
             FromHome::Items(items) => {
-                for item in items.iter().filter_map(|bytes| Item::decode_shared(bytes).ok()) {
-                    let item = Arc::new(item);
+                for item in backlog::decode(&items) {
                     if self.ring.push(now_ms, &item) {
-                        self.apply_item(&item);
-                        self.sampler.push(item);
+                        self.apply_item(item);
                     }
                 }
+            }
+            FromHome::Backlog(items) => {
+                self.backlog = Backlog::default();
+                backlog::decode(&items).for_each(|item| self.backlog.push(&item));
+            }
+            FromHome::NamedCounters(counters) => {
+                let values = counters
+                    .into_iter()
+                    .map(|c| (c.name, CounterValue { v: c.value, by: c.options }));
+                let counters = CounterValues { all: values.collect() };
+                self.counters_are_news |= counters != self.counters;
+                self.counters = counters;
             }
             FromHome::Ambient(items) => {
                 for item in items.iter().filter_map(|bytes| Item::decode_shared(bytes).ok()) {
@@ -199,17 +233,26 @@ impl Core {
         });
         if !continues {
             self.ring = Ring::starting_at(floor);
+            self.backlog = Backlog::default();
         }
         self.epoch_is_news = self.epoch_is_news || self.epoch.is_some_and(|known| known != epoch);
         self.epoch = Some(epoch);
         self.lineage = lineage;
     }
 
-    fn apply_item(&mut self, item: &Item) {
+    fn apply_item(&mut self, item: Arc<Item>) {
         match &item.body {
             Some(Body::Set(set)) => drop(self.state.set(set)),
             Some(Body::Stream(stream)) => self.state.live = stream.s != "ended",
             _ => {}
+        }
+        self.backlog.push(&item);
+        match item.recipient() {
+            Some(uid) if self.is_connected(uid) => {
+                self.direct.entry(uid.to_owned()).or_default().push(Item::clone(&item));
+            }
+            Some(_) => {}
+            None => self.sampler.push(item),
         }
     }
 
@@ -281,6 +324,10 @@ impl Core {
         self.members.get(uid).is_some_and(|person| person.sockets > 0)
     }
 
+    pub(crate) fn has_connections(&self) -> bool {
+        self.members.values().any(|person| person.sockets > 0)
+    }
+
     /// Ends a connection of the user.
     pub(crate) fn disconnect(&mut self, now_ms: u64, uid: &str) {
         if let Some(person) = self.members.get_mut(uid) {
@@ -347,7 +394,9 @@ impl Core {
             users.select_nth_unstable_by_key(SOME_LISTED, rank);
             users.truncate(SOME_LISTED);
         }
-        Some(users.into_iter().map(|user| user.encode_to_vec().into()).collect())
+        // With profiles far fewer would fit the list.
+        let listed = users.into_iter().map(|user| User { p: String::new(), ..user.clone() });
+        Some(listed.map(|user| user.encode_to_vec().into()).collect())
     }
 
     /// The answer to a request for the list of members.
@@ -381,6 +430,12 @@ impl Core {
             || self.moderation.has_new()
             || self.epoch_is_news
             || self.stats_are_due(now_ms)
+            || !self.direct.is_empty()
+            || self.counters_are_due(now_ms)
+    }
+
+    fn counters_are_due(&self, now_ms: u64) -> bool {
+        self.counters_are_news && now_ms >= self.next_counters_ms
     }
 
     fn stats_are_due(&self, now_ms: u64) -> bool {
@@ -417,7 +472,12 @@ impl Core {
         let o = self.sampler.lowest_pending().map_or(self.ring.head(), |owed| owed - 1);
         let (remove, for_moderators) =
             (std::mem::take(&mut self.remove), self.moderation.take_new());
-        TickContent { batch: Batch { o, m, s, d, e }, remove, for_moderators, merged }
+        let n = self.counters_are_due(now_ms).then(|| {
+            (self.counters_are_news, self.next_counters_ms) = (false, now_ms + COUNTERS_EVERY_MS);
+            self.counters.clone()
+        });
+        let direct = std::mem::take(&mut self.direct);
+        TickContent { batch: Batch { o, m, s, d, e, n }, direct, remove, for_moderators, merged }
     }
 
     /// The answer to a hello.
@@ -437,8 +497,9 @@ impl Core {
             (Some(_), Some(_)) => ResumeOutcome::Recovered,
             (Some(_), None) => ResumeOutcome::Lost,
         };
-        let state = missed.is_none().then(|| self.snapshot(now_ms));
-        let missed = missed.unwrap_or_default();
+        let state = missed.is_none().then(|| self.snapshot(now_ms, now_unix_ms, &user.id));
+        let mut missed = missed.unwrap_or_default();
+        missed.items.retain(|item| item.is_visible_to(&user.id, now_unix_ms));
         let chat_ms = if user.r() >= Role::Mod { CHAT_MS / 10 } else { CHAT_MS };
         let welcome = Welcome {
             sid,
@@ -455,6 +516,7 @@ impl Core {
             s: Some(self.stats),
             may: Vec::new(),
             until: None,
+            n: (!self.counters.all.is_empty()).then(|| self.counters.clone()),
         };
         (welcome, resumed)
     }
@@ -467,9 +529,9 @@ impl Core {
         holds.then_some(position.o)
     }
 
-    fn snapshot(&self, now_ms: u64) -> State {
-        let (chat, paid) = self.ring.snapshot(now_ms);
-        let own = |items: Vec<Arc<Item>>| items.into_iter().map(Arc::unwrap_or_clone).collect();
+    fn snapshot(&self, now_ms: u64, now_unix_ms: u64, uid: &str) -> State {
+        let paid = self.ring.gifts(now_ms).into_iter().map(Arc::unwrap_or_clone).collect();
+        let (chat, app) = (self.backlog.chat(), self.backlog.events(uid, now_unix_ms));
         let mode = serde_json::from_str::<Mode>(self.state.get("mode")).unwrap_or_default();
         let pin = Some(self.state.get("pin").to_owned()).filter(|pin| !pin.is_empty());
         let others = self
@@ -478,7 +540,7 @@ impl Core {
             .iter()
             .filter(|(key, value, _)| key != "mode" && key != "pin" && !value.is_empty());
         let kv = others.map(|(k, v, ver)| (k.clone(), Value { v: v.clone(), ver: *ver })).collect();
-        State { live: self.state.live, mode: Some(mode), pin, kv, chat: own(chat), paid: own(paid) }
+        State { live: self.state.live, mode: Some(mode), pin, kv, chat, paid, app }
     }
 }
 

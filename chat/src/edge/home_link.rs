@@ -35,6 +35,8 @@ pub struct HomeLink {
     pub from: mpsc::Receiver<FromHome>,
     /// Messages to the home.
     pub to: mpsc::Sender<ToHome>,
+    /// The wire version spoken with it.
+    pub version: u16,
 }
 
 /// Reasons why there is no link.
@@ -103,7 +105,7 @@ impl ClusterHomes {
         &self,
         node: &NodeId,
         enter: &EnterRoom,
-    ) -> Result<(Sender, Receiver, FromHome), HomeUnavailable> {
+    ) -> Result<(Sender, Receiver, FromHome, u16), HomeUnavailable> {
         let address = self.client.nodes().borrow().get(node).map(|info| info.spec.addr);
         let address = address.ok_or(HomeUnavailable::Temporarily)?;
         let dialled = async {
@@ -111,7 +113,7 @@ impl ClusterHomes {
             let (mut sender, mut receiver) = peer.open_bi(StreamKind::RoomEvents).await?;
             sender.write_message(enter).await?;
             let first = receiver.read_response(MAX_MESSAGE_BYTES, ANSWER_TIMEOUT).await?;
-            Ok::<_, wire::Error>((sender, receiver, first))
+            Ok::<_, wire::Error>((sender, receiver, first, peer.version()))
         };
         dialled.await.map_err(|error| {
             debug!(room = %enter.room, home = %node, %error, "home not reached");
@@ -122,14 +124,16 @@ impl ClusterHomes {
     async fn open(self, enter: EnterRoom) -> Result<HomeLink, HomeUnavailable> {
         let mut node = self.find(&enter).await?;
         for _ in 0..MAX_HINTS {
-            let (sender, receiver, first) = self.dial(&node, &enter).await?;
+            let (sender, receiver, first, version) = self.dial(&node, &enter).await?;
             match first {
                 FromHome::NotHome { hint: Some(home) } if home != node => node = home,
                 FromHome::NotHome { .. } | FromHome::Busy => {
                     return Err(HomeUnavailable::Temporarily);
                 }
                 FromHome::NoRoom => return Err(HomeUnavailable::NotOpen),
-                first => return Ok(self.start_link(enter.room, node, sender, receiver, first)),
+                first => {
+                    return Ok(self.start_link(enter.room, node, sender, receiver, first, version));
+                }
             }
         }
         Err(HomeUnavailable::Temporarily)
@@ -142,6 +146,7 @@ impl ClusterHomes {
         sender: Sender,
         receiver: Receiver,
         first: FromHome,
+        version: u16,
     ) -> HomeLink {
         let (from_home, from) = mpsc::channel(FROM_QUEUE);
         let (to, to_home) = mpsc::channel(TO_QUEUE);
@@ -157,7 +162,7 @@ impl ClusterHomes {
                 () = moved => debug!(%room, "room moved to another home"),
             }
         });
-        HomeLink { from, to }
+        HomeLink { from, to, version }
     }
 
     /// Resolves when placement names another home.

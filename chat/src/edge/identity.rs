@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use auth::{Access, AuthError, Capability, Claims, Credentials, Role as TokenRole, SKEW_S, Scope};
 use wire::RoomId;
+use wire::room::model::MAX_PROFILE_BYTES;
 use wire::room::{Role, User, text};
 
 /// The longest secret of a guest, in bytes.
@@ -17,7 +18,7 @@ const MIN_SECRET: usize = 16;
 /// The longest id of a token's user, in bytes: that of a ledger's column.
 const MAX_USER: usize = 128;
 /// First character of guests' ids.
-const GUEST_MARK: char = '~';
+pub(crate) const GUEST_MARK: char = '~';
 
 /// Rights of a member, and their end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +67,8 @@ pub(crate) enum IdentityError {
     NoGuests,
     #[error("the token's sub must have 1 to {MAX_USER} bytes and not begin with {GUEST_MARK}")]
     BadUser,
+    #[error("the token's profile must have at most {MAX_PROFILE_BYTES} bytes")]
+    BadProfile,
     #[error("guest: a secret has {MIN_SECRET} to {MAX_SECRET} bytes")]
     BadSecret,
 }
@@ -128,6 +131,9 @@ pub(crate) fn identify(
         Credentials { token: Some(token), query: "", from: credentials.from },
         now_s,
     )?;
+    if claims.profile.len() > MAX_PROFILE_BYTES {
+        return Err(IdentityError::BadProfile);
+    }
     let permissions = Permissions::of(&claims, room, allow_guests);
     let name = claims.name.as_deref().and_then(text::name);
     let user = match &claims.user {
@@ -142,7 +148,11 @@ pub(crate) fn identify(
         }
     };
     let (r, lv, follows) = (role(claims.role).into(), claims.level, claims.follows);
-    Ok(Known { user: User { r, lv, follows, ..user }, permissions, claims: Some(claims) })
+    Ok(Known {
+        user: User { r, lv, follows, p: claims.profile.clone(), ..user },
+        permissions,
+        claims: Some(claims),
+    })
 }
 
 /// The id of a guest is derived from its secret, so that no other client can take it.

@@ -439,7 +439,8 @@ impl Member {
             Some(Known { user, permissions, claims }) => {
                 (self.user, self.permissions) = (Arc::new(user), permissions);
                 self.grant = ctx.room.grant(claims);
-                self.answer(ctx, &Server::Ok(Accepted { c, ..Accepted::default() }))
+                let until = permissions.until_s.map(|until| until.saturating_mul(1000));
+                self.answer(ctx, &Server::Ok(Accepted { c, until, ..Accepted::default() }))
             }
             None => self.refuse(ctx, c, Code::Unauthorised, None),
         }

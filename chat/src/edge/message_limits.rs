@@ -2,6 +2,8 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use crate::second_count::SecondCount;
+
 /// Milliseconds between two messages.
 pub(crate) const CHAT_MS: u32 = 1_000;
 /// Messages in [`RATE_MS`].
@@ -12,6 +14,8 @@ const RATE_MS: u64 = 10_000;
 const SAME_MS: u64 = 30_000;
 /// Gifts a second.
 const GIFTS_PER_SECOND: u32 = 10;
+/// Application events, additions to counters and pages of history in a second, together.
+const REQUESTS_PER_SECOND: u32 = 10;
 /// Likes in one frame; those beyond count nothing.
 pub(crate) const MAX_LIKES: u32 = 50;
 /// Milliseconds between two frames of likes; those that come sooner count nothing.
@@ -54,8 +58,9 @@ impl UplinkLimit {
 pub(crate) struct MessageLimits {
     /// Times of the last accepted messages; 0 where there were fewer.
     chats_ms: [u64; CHAT_RATE as usize],
-    /// Text, client id and time of the last message.
-    last: Option<(u64, u64, u64)>,
+    /// Hashes of their texts and client ids.
+    texts: [(u64, u64); CHAT_RATE as usize],
+    requests: SecondCount,
     gifts: SecondCount,
     moderations: SecondCount,
     likes_ms: u64,
@@ -72,7 +77,7 @@ pub(crate) enum MessageRejected {
 }
 
 impl MessageLimits {
-    /// Takes a message. One with the client id of the last is a repetition, which the home knows.
+    /// Takes a message. A repetition, and the last client id with another text, are for the home to answer.
     pub(crate) fn chat(
         &mut self,
         now_ms: u64,
@@ -83,7 +88,9 @@ impl MessageLimits {
         // Time begins above zero, which stands for never.
         let now_ms = now_ms + RATE_MS;
         let (cid, text) = (hash(cid), hash(text));
-        if self.last.is_some_and(|(_, last, _)| last == cid) {
+        if self.texts.contains(&(text, cid))
+            || self.texts.last().is_some_and(|(_, last)| *last == cid)
+        {
             return Ok(());
         }
         let factor = if trusted { TRUSTED_FACTOR } else { 1 };
@@ -96,8 +103,8 @@ impl MessageLimits {
                 u32::try_from(free - now_ms).unwrap_or(u32::MAX),
             ));
         }
-        if let Some((same, _, at)) = self.last
-            && same == text
+        if let Some((_, at)) =
+            self.texts.iter().zip(self.chats_ms).rfind(|((same, _), _)| *same == text)
             && !trusted
             && now_ms < at + SAME_MS
         {
@@ -107,18 +114,24 @@ impl MessageLimits {
         }
         self.chats_ms.rotate_left(1);
         self.chats_ms[CHAT_RATE as usize - 1] = now_ms;
-        self.last = Some((text, cid, now_ms));
+        self.texts.rotate_left(1);
+        self.texts[CHAT_RATE as usize - 1] = (text, cid);
         Ok(())
     }
 
     /// Takes a gift.
     pub(crate) fn gift(&mut self, now_ms: u64) -> Result<(), MessageRejected> {
-        self.gifts.charge(GIFTS_PER_SECOND, now_ms)
+        charge(&mut self.gifts, GIFTS_PER_SECOND, now_ms)
+    }
+
+    /// Takes an application event, an addition to a counter or a request for history.
+    pub(crate) fn request(&mut self, now_ms: u64) -> Result<(), MessageRejected> {
+        charge(&mut self.requests, REQUESTS_PER_SECOND, now_ms)
     }
 
     /// Takes an act of a moderator.
     pub(crate) fn moderation(&mut self, now_ms: u64) -> Result<(), MessageRejected> {
-        self.moderations.charge(MODERATIONS_PER_SECOND, now_ms)
+        charge(&mut self.moderations, MODERATIONS_PER_SECOND, now_ms)
     }
 
     /// Charges a request for the list of members.
@@ -143,24 +156,8 @@ impl MessageLimits {
     }
 }
 
-/// Messages of one kind in the current second.
-#[derive(Debug, Clone, Copy, Default)]
-struct SecondCount {
-    second: u64,
-    count: u32,
-}
-
-impl SecondCount {
-    fn charge(&mut self, limit: u32, now_ms: u64) -> Result<(), MessageRejected> {
-        if self.second != now_ms / 1000 {
-            *self = Self { second: now_ms / 1000, count: 0 };
-        }
-        if self.count >= limit {
-            return Err(MessageRejected::TooFrequent(1000));
-        }
-        self.count += 1;
-        Ok(())
-    }
+fn charge(count: &mut SecondCount, limit: u32, now_ms: u64) -> Result<(), MessageRejected> {
+    count.take(limit, now_ms).then_some(()).ok_or(MessageRejected::TooFrequent(1000))
 }
 
 fn hash(text: &str) -> u64 {
@@ -188,6 +185,15 @@ mod tests {
         assert_eq!(user.chat(2_000, false, "c", "x"), Err(MessageRejected::Repeated(28_000)));
         assert_eq!(user.chat(30_000, false, "c", "x"), Ok(()));
         assert_eq!(user.chat(30_100, true, "d", "x"), Ok(()), "moderators may more");
+    }
+
+    #[test]
+    fn alternating_texts_are_repetitions() {
+        let mut user = MessageLimits::default();
+        assert_eq!(user.chat(0, false, "a", "x"), Ok(()));
+        assert_eq!(user.chat(2_000, false, "b", "y"), Ok(()));
+        assert_eq!(user.chat(4_000, false, "c", "x"), Err(MessageRejected::Repeated(26_000)));
+        assert_eq!(user.chat(4_000, false, "a", "x"), Ok(()), "the first one, sent again");
     }
 
     #[test]

@@ -13,7 +13,7 @@ const MAX_ID: usize = 128;
 
 /// The act; none if the frame does not say one.
 pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction> {
-    let Moderate { a, ids, uid, s, net, mode, k, v, .. } = said;
+    let Moderate { a, ids, uid, s, net, mode, k, v, ttl, .. } = said;
     let ids = || {
         let good = (1..=MAX_IDS).contains(&ids.len()) && ids.iter().all(|id| is_id(id));
         good.then(|| ids.clone())
@@ -38,10 +38,10 @@ pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction
         "kick" => uid.map(|uid| ModerationAction::Kick(ModerationTarget::User(uid))),
         "mode" => mode.map(ModerationAction::Mode),
         "pin" => text::pinned(&v.unwrap_or_default())
-            .map(|text| ModerationAction::Set("pin".into(), text)),
+            .map(|text| ModerationAction::set("pin".into(), text, ttl)),
         "set" => {
             let key = k.filter(|key| is_id(key) && key != "mode" && key != "pin")?;
-            Some(ModerationAction::Set(key, v.unwrap_or_default()))
+            Some(ModerationAction::set(key, v.unwrap_or_default(), ttl))
         }
         _ => None,
     }

@@ -15,14 +15,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use wire::RoomId;
 use wire::events::EventKind;
-use wire::room::model::{Position, Say, Welcome};
-use wire::room::relay::{MessageContent, ModerationAction};
+use wire::room::model::{Emit, History, Position, Say, Welcome};
+use wire::room::relay::{AppEvent, MessageContent, ModerationAction};
 use wire::room::{Client, Code, Role, Server, User, text};
 
 use super::core::Core;
 use super::identity::{Known, MemberCredentials, Permissions, identify};
 use super::message_limits::{MessageLimits, MessageRejected};
-use super::room_task::RoomRequest;
+use super::room_task::{RoomRequest, explained_refusal};
 use super::shard::Shards;
 use super::tick::Window;
 use super::{ChatRooms, ClientSource, moderation};
@@ -31,14 +31,26 @@ use super::{ChatRooms, ClientSource, moderation};
 const REQUEST_QUEUE: usize = 1024;
 /// The longest client id, in bytes.
 const MAX_CID: usize = 64;
+/// Items on a page of history; a member that asks for more gets these.
+const MAX_HISTORY: u16 = 50;
 
 /// A member's request to the room's home.
 #[derive(Debug)]
 pub(super) enum RoomAction {
-    /// To send a message or a gift.
+    /// To send something, or to read history.
     Send(MessageContent),
     /// To moderate.
     Moderate(ModerationAction),
+}
+
+impl RoomAction {
+    /// The same for a home of wire version 2; none if it has no such thing.
+    pub(super) fn for_version_2(self) -> Option<Self> {
+        match self {
+            Self::Send(content) => content.for_version_2().map(Self::Send),
+            Self::Moderate(action) => action.for_version_2().map(Self::Moderate),
+        }
+    }
 }
 
 /// The decision about a member's message.
@@ -119,7 +131,8 @@ impl ChatRoom {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.shards.members() == 0
+        // Members without a WebSocket are on no shard.
+        self.shards.members() == 0 && !self.core.lock().has_connections()
     }
 
     /// The answer to a hello, and the number of the first tick after it.
@@ -190,6 +203,17 @@ impl ChatRoom {
                 Ok(()) => Decision::Reply(Server::Who(self.core.lock().member_list(request.c))),
                 Err(ms) => Decision::Reject(request.c, Code::RateLimited, Some(ms)),
             },
+            Client::App(event) if !permissions.chat => unauthorised(event.c),
+            Client::App(Emit { c, k, d, ttl, to }) => {
+                let event = AppEvent { kind: k, data: d, ttl_s: ttl, to, ..AppEvent::default() };
+                self.forward(user, c, MessageContent::App(event))
+            }
+            Client::Count(count) if !permissions.chat => unauthorised(count.c),
+            Client::Count(count) => {
+                let (option, amount) = (count.opt.unwrap_or_default(), count.n.unwrap_or(1).into());
+                self.forward(user, count.c, MessageContent::Count { name: count.k, option, amount })
+            }
+            Client::History(request) => self.decide_history(user, request),
             Client::Token(renewal) => Decision::RenewToken(renewal.c, renewal.token),
         };
         match decision {
@@ -202,17 +226,46 @@ impl ChatRoom {
         }
     }
 
+    fn forward(&self, user: &User, cid: String, content: MessageContent) -> Decision {
+        match self.charge(user, MessageLimits::request) {
+            Ok(()) => Decision::Forward(cid, RoomAction::Send(content)),
+            Err(ms) => Decision::Reject(cid, Code::RateLimited, Some(ms)),
+        }
+    }
+
+    fn decide_history(&self, user: &User, request: History) -> Decision {
+        let wanted = request.n.and_then(|n| u16::try_from(n).ok());
+        let limit = wanted.unwrap_or(MAX_HISTORY).clamp(1, MAX_HISTORY);
+        match request.before.as_deref().map(str::parse).transpose() {
+            Ok(before) => self.forward(user, request.c, MessageContent::History { before, limit }),
+            Err(why) => self.bad_request(request.c, why),
+        }
+    }
+
+    fn bad_request(&self, cid: String, why: &str) -> Decision {
+        self.shared.metrics.refuse(Code::BadRequest);
+        Decision::Reply(explained_refusal(cid, Code::BadRequest, why))
+    }
+
     fn decide_chat(&self, user: &User, chat: Say) -> Decision {
+        if chat.re.as_deref().is_some_and(|id| !text::is_identifier(id)) {
+            return self.bad_request(chat.c, "re is the id of a message");
+        }
         let text = match text::message(&chat.x) {
             Ok(text) => text,
-            Err(code) => return Decision::Reject(chat.c, code, None),
+            Err(code) => {
+                return match text::normalise(&chat.x) {
+                    Ok(_) => Decision::Reject(chat.c, code, None),
+                    Err(why) => self.bad_request(chat.c, &why.to_string()),
+                };
+            }
         };
         let (now_ms, trusted) = (self.now_ms(), user.r() >= Role::Mod);
         let mut core = self.core.lock();
         let limits = core.message_limits(&user.id);
         match limits.map_or(Ok(()), |limits| limits.chat(now_ms, trusted, &chat.c, &text)) {
             Ok(()) => {
-                let content = MessageContent::Chat { text, pts: chat.pts };
+                let content = MessageContent::chat(text, chat.pts, chat.re);
                 Decision::Forward(chat.c, RoomAction::Send(content))
             }
             Err(MessageRejected::TooFrequent(ms)) => {

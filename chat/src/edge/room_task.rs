@@ -15,8 +15,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, info};
 use wire::events::EventKind;
-use wire::room::model::{Accepted, Held, Refused};
-use wire::room::relay::{EnterRoom, FromHome, MemberMessage, MessageContent, ToHome, Verdict};
+use wire::room::model::{Accepted, Held, HistoryPage, Refused};
+use wire::room::relay::{
+    APPS_SINCE, EnterRoom, FromHome, MemberMessage, MessageContent, OLDER_HOME, ToHome, Verdict,
+};
 use wire::room::{Code, Item, Role, Server, User};
 
 use super::ClientSource;
@@ -25,6 +27,7 @@ use super::message_limits::UplinkLimit;
 use super::room::{ChatRoom, Phase, RoomAction};
 use super::shard::ShardMessage;
 use super::tick::Tick;
+use crate::backlog;
 
 /// Requests of members that wait for their answer; beyond, they are told `unavailable`.
 const MAX_PENDING: usize = 4096;
@@ -126,7 +129,7 @@ impl RoomTask {
                 () = abort.cancelled() => break,
                 message = from_home(&mut self.link) => match message {
                     Some(message) => self.handle(message).await,
-                    None => self.disconnected(),
+                    None => self.disconnected().await,
                 },
                 entered = entering(&mut self.entering) => self.entered(entered),
                 request = self.requests.recv() => match request {
@@ -196,20 +199,41 @@ impl RoomTask {
         self.pause_ms = (self.pause_ms * 2).min(MAX_PAUSE_MS);
     }
 
-    fn disconnected(&mut self) {
+    async fn disconnected(&mut self) {
         debug!(room = %self.room.id, "link to home lost");
         self.link = None;
         self.retry_after(FIRST_PAUSE_MS);
+        // Their answers cannot come any more.
+        self.fail_pending(Duration::ZERO).await;
+    }
+
+    /// Answers requests `unavailable` that have waited so long.
+    async fn fail_pending(&mut self, waited: Duration) {
+        let late = self.pending.iter().filter(|(_, pending)| pending.since.elapsed() >= waited);
+        for request in late.map(|(&request, _)| request).collect::<Vec<_>>() {
+            let verdict = Verdict::Refused { code: Code::Unavailable, retry_ms: Some(RETRY_MS) };
+            self.answer(request, verdict).await;
+        }
+    }
+
+    fn has_older_home(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.version < APPS_SINCE)
     }
 
     async fn handle(&mut self, message: FromHome) {
         match message {
             FromHome::RequestHistory => {
+                if !self.has_older_home() {
+                    let backlog = self.room.core.lock().backlog();
+                    self.send(ToHome::Backlog(backlog));
+                }
                 let items = self.room.core.lock().history();
                 self.send(ToHome::History { items });
             }
             FromHome::Result { request, verdict } => self.answer(request, verdict).await,
-            FromHome::NotHome { .. } | FromHome::NoRoom | FromHome::Busy => self.disconnected(),
+            FromHome::NotHome { .. } | FromHome::NoRoom | FromHome::Busy => {
+                self.disconnected().await;
+            }
             message => {
                 let is_whole = matches!(message, FromHome::Counters(_));
                 self.has_entered |= matches!(message, FromHome::Entered { .. });
@@ -242,19 +266,33 @@ impl RoomTask {
                     None => drop(self.delivery_probe.get_or_insert((offset, pending.since))),
                 }
                 let f = self.room.core.lock().fanout().to_owned();
-                Server::Ok(Accepted { c, id, o: Some(offset), f })
+                Server::Ok(Accepted { c, id, o: Some(offset), f, ..Accepted::default() })
             }
             Verdict::Local { item } => match Item::decode_shared(&item) {
                 Ok(item) => {
                     let id = item.id.clone();
                     self.room.core.lock().show(item);
-                    Server::Ok(Accepted { c, id, o: None, f: "local".into() })
+                    Server::Ok(Accepted {
+                        c,
+                        id,
+                        o: None,
+                        f: "local".into(),
+                        ..Accepted::default()
+                    })
                 }
                 Err(_) => refusal(c, Code::Unavailable, Some(RETRY_MS)),
             },
             Verdict::Held => Server::Held(Held { c }),
             Verdict::Done => Server::Ok(Accepted { c, ..Accepted::default() }),
             Verdict::Refused { code, retry_ms } => refusal(c, code, retry_ms),
+            Verdict::Invalid { code, why } => explained_refusal(c, code, &why),
+            Verdict::Counted { value } => {
+                Server::Ok(Accepted { c, v: Some(value), ..Accepted::default() })
+            }
+            Verdict::History { items, next } => {
+                let m = backlog::decode(&items).map(Arc::unwrap_or_clone).collect();
+                Server::History(HistoryPage { c, m, next: next.map(|next| next.to_string()) })
+            }
         };
         reply(pending.reply_to, answer).await;
     }
@@ -269,8 +307,16 @@ impl RoomTask {
                 self.retry_at = self.retry_at.map(|_| Instant::now());
             }
             RoomRequest::Forward { reply_to, user, source, cid, action } => {
-                if matches!(action, RoomAction::Send(MessageContent::Chat { .. }))
-                    && user.r() < Role::Mod
+                let action =
+                    if self.has_older_home() { action.for_version_2() } else { Some(action) };
+                let Some(action) = action else {
+                    return reply(reply_to, explained_refusal(cid, Code::Unavailable, OLDER_HOME))
+                        .await;
+                };
+                if !matches!(
+                    action,
+                    RoomAction::Send(MessageContent::Gift { .. }) | RoomAction::Moderate(_)
+                ) && user.r() < Role::Mod
                 {
                     let (now_ms, share) =
                         (self.room.now_ms(), self.room.core.lock().member_share());
@@ -371,17 +417,7 @@ impl RoomTask {
         if likes != self.likes_reported && self.send(ToHome::Likes { total: likes }) {
             self.likes_reported = likes;
         }
-        let is_late = |pending: &PendingRequest| pending.since.elapsed() >= ANSWER_TIMEOUT;
-        let late: Vec<u64> = self
-            .pending
-            .iter()
-            .filter(|(_, pending)| is_late(pending))
-            .map(|(&request, _)| request)
-            .collect();
-        for request in late {
-            let verdict = Verdict::Refused { code: Code::Unavailable, retry_ms: Some(RETRY_MS) };
-            self.answer(request, verdict).await;
-        }
+        self.fail_pending(ANSWER_TIMEOUT).await;
         self.empty_since_ms = match self.room.is_empty() {
             true => Some(self.empty_since_ms.unwrap_or(now_ms)),
             false => None,
@@ -394,6 +430,12 @@ impl RoomTask {
 /// A refusal as members read it.
 pub(super) fn refusal(cid: String, code: Code, retry_ms: Option<u32>) -> Server {
     Server::Err(Refused { c: Some(cid), code: code.label().to_owned(), retry_ms, why: None })
+}
+
+/// A refusal with its cause.
+pub(super) fn explained_refusal(cid: String, code: Code, why: &str) -> Server {
+    let (code, why) = (code.label().to_owned(), Some(why.to_owned()));
+    Server::Err(Refused { c: Some(cid), code, retry_ms: None, why })
 }
 
 async fn reply(reply_to: ReplyTo, answer: Server) {

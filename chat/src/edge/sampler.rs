@@ -244,7 +244,7 @@ impl Sampler {
             let mut seen = std::collections::HashSet::new();
             let (mut shown, mut over) = (Vec::new(), 0_u32);
             for (_, item) in keyed {
-                let is_first = seen.insert(item.author().unwrap_or_default().to_owned());
+                let is_first = item.author().is_none_or(|uid| seen.insert(uid.to_owned()));
                 if is_first && shown.len() < charge {
                     shown.push(item);
                 } else {
@@ -303,11 +303,8 @@ impl Sampler {
 
     /// Removes a deleted item that was not shown yet.
     fn take_back(&mut self, item: &Item) {
-        let is_gone = |known: &Item| match &item.body {
-            Some(Body::Del(del)) => del.ids.contains(&known.id),
-            Some(Body::Clear(clear)) => known.author() == Some(clear.uid.as_str()),
-            _ => false,
-        };
+        let is_gone = |known: &Item| item.deletes(known);
+        self.money.retain(|known| matches!(known.body, Some(Body::Gift(_))) || !is_gone(known));
         self.chat.retain(|known| !is_gone(known));
         self.trusted.retain(|known| !is_gone(known));
         for repeats_recent_text in self.recent_texts.values_mut() {
@@ -352,7 +349,10 @@ fn merge(items: Vec<Arc<Item>>) -> Vec<Arc<Item>> {
     }
     let mut out = Vec::with_capacity(counts.len());
     for item in items.into_iter().rev() {
-        let Some(Body::Chat(chat)) = &item.body else { continue };
+        let Some(Body::Chat(chat)) = &item.body else {
+            out.push(item);
+            continue;
+        };
         match counts.remove(&chat.x) {
             Some(1) => out.push(item),
             Some(n) => out.push(counted(&item, n)),

@@ -4,14 +4,14 @@
 //! full or lean (without chat and arrivals, which `d` counts), plain or deflated. [`Window`] keeps the
 //! last ticks, into which members have cursors.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use tokio::time::Instant;
 use wire::room::model::{Batch, Form};
 use wire::room::relay::ModerationTarget;
-use wire::room::{Lane, Server};
+use wire::room::{Item, Lane, Server};
 
 use super::core::TickContent;
 use transport::websocket::deflate::deflated;
@@ -43,23 +43,44 @@ pub(crate) struct Tick {
     frames: [OnceLock<Bytes>; 8],
     /// Items for moderators alone, by form, deflation.
     for_moderators: Option<Box<(Batch, [OnceLock<Bytes>; 4])>>,
+    /// Items for single users.
+    direct: HashMap<String, Vec<Item>>,
 }
 
 impl Tick {
     pub(crate) fn new(at: Instant, made: TickContent) -> Self {
-        let TickContent { batch, remove, for_moderators, merged: _ } = made;
+        let TickContent { batch, remove, for_moderators, direct, merged: _ } = made;
         let bytes = prost::Message::encoded_len(&batch);
         let for_moderators = (!for_moderators.is_empty()).then(|| {
             let batch = Batch { o: batch.o, m: for_moderators, ..Batch::default() };
             Box::new((batch, Default::default()))
         });
-        Self { at, batch, bytes, remove, frames: Default::default(), for_moderators }
+        Self { at, batch, bytes, remove, frames: Default::default(), for_moderators, direct }
     }
 
-    /// Whether it has nothing for members that do not moderate.
-    pub(crate) fn is_for_moderators(&self) -> bool {
-        let Batch { m, s, d, e, o: _ } = &self.batch;
-        self.for_moderators.is_some() && m.is_empty() && s.is_none() && d.is_empty() && e.is_none()
+    /// Whether all its items are for moderators or single users.
+    pub(crate) fn is_private(&self) -> bool {
+        let Batch { m, s, d, e, n, o: _ } = &self.batch;
+        (self.for_moderators.is_some() || self.has_direct())
+            && m.is_empty()
+            && s.is_none()
+            && d.is_empty()
+            && e.is_none()
+            && n.is_none()
+    }
+
+    /// Whether it has items for single users.
+    pub(crate) fn has_direct(&self) -> bool {
+        !self.direct.is_empty()
+    }
+
+    /// The batch of a user that has items of its own in this tick.
+    pub(crate) fn batch_of(&self, uid: &str) -> Option<Batch> {
+        let own = self.direct.get(uid)?;
+        let mut batch = self.batch.clone();
+        batch.m.extend_from_slice(own);
+        batch.m.sort_by_key(|item| item.o.unwrap_or(u64::MAX));
+        Some(batch)
     }
 
     /// Additional items for moderators, as a frame.
@@ -82,8 +103,8 @@ impl Tick {
     }
 
     /// The tick as a JSON payload, for an event stream; with what only moderators are sent, for one.
-    pub(crate) fn json(&self, moderates: bool) -> Vec<u8> {
-        let mut batch = self.batch.clone();
+    pub(crate) fn json(&self, uid: &str, moderates: bool) -> Vec<u8> {
+        let mut batch = self.batch_of(uid).unwrap_or_else(|| self.batch.clone());
         if let Some(for_moderators) = self.for_moderators.as_ref().filter(|_| moderates) {
             batch.m.extend(for_moderators.0.m.iter().cloned());
         }

@@ -5,10 +5,14 @@
 //! the one before that is known ([`finish_recovery`]), so that a position stays good for as long as the ring
 //! reaches back to it.
 
+mod app_events;
 mod chat;
+mod counters;
 mod counts;
 mod gifts;
+mod keys;
 mod moderation;
+mod persistence;
 mod recovery;
 mod review;
 #[cfg(test)]
@@ -20,7 +24,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use wire::events::{AddressClass, ClientInfo};
+use wire::events::{AddressClass, ClientInfo, CounterChange, HistoryCursor};
 use wire::room::model::base36;
 use wire::room::relay::{
     EdgePast, EnterRoom, FromHome, MAX_LINEAGE, MemberMessage, MessageContent, RoomState, ToHome,
@@ -29,23 +33,33 @@ use wire::room::relay::{
 use wire::room::{Body, Code, Item, Ring, User};
 use wire::{Epoch, RoomId};
 
+use self::counters::NamedCounters;
 use self::counts::AudienceCounts;
 pub use self::counts::RoomActivity;
 use self::gifts::Gifts;
 pub(crate) use self::moderation::ModerationError;
+use self::persistence::Persistence;
 use self::recovery::Recovery;
 pub(crate) use self::review::AuthoredMessage;
 use self::review::Reviews;
+use super::EmotePattern;
 use super::filter::Filter;
 use super::ledger::{Committed, EventKind, Gift, LedgerError, Place, Shop};
+use super::records::{Entry, Name};
+use crate::backlog::{self, Backlog};
+use crate::second_count::SecondCount;
 
 /// Users whose last message is remembered for slow mode, and the address it came from for moderators. Beyond, the
 /// oldest is forgotten.
 const MAX_SPEAKERS: usize = 20_000;
 /// Client ids whose fate is remembered, so that the same again is the same. Beyond, the oldest goes.
 const MAX_CIDS: usize = 20_000;
-/// The longest client id, in bytes.
-const MAX_CID_BYTES: usize = 64;
+/// The longest client id, in bytes: the API takes longer ones than edges do.
+const MAX_CID_BYTES: usize = 128;
+/// The longest id of a user, in bytes.
+const MAX_USER_BYTES: usize = 128;
+/// Pages of history that the members of one room read in a second; more are refused for a moment.
+const MAX_PAGES_PER_SECOND: u32 = 20;
 /// Askers of one thing that are answered; a client has no reason to ask more often meanwhile.
 const MAX_WAITERS: usize = 8;
 /// Edges that may carry one room.
@@ -85,6 +99,14 @@ pub(crate) enum Output {
     Note(String, ClientInfo, EventKind),
     /// Something was counted.
     Count(Count),
+    /// Set or remove a record of the room's state, and say what came of it.
+    Store(Name, Option<Entry>),
+    /// Have the ledger change the named counters, and say what came of it.
+    Counters(CounterChange),
+    /// Answer a request with a page of history.
+    History { edge: EdgeId, request: u64, before: Option<HistoryCursor>, limit: u16 },
+    /// Tell the application's back-end of a gift, by its item's id.
+    Given(String, Gift),
 }
 
 /// Kinds of counts.
@@ -111,6 +133,10 @@ pub(crate) struct Rules {
     pub(crate) filter: Arc<Filter>,
     /// Whether the application's back-end reviews messages.
     pub(crate) reviews: bool,
+    /// Ways to write an emote.
+    pub(crate) emotes: Vec<EmotePattern>,
+    /// Application events above the lane of chat that a room takes in a second.
+    pub(crate) app_events_per_second: u32,
 }
 
 /// State of a room's interaction that outlives its last member, as long as the room is open: bans stay in force,
@@ -121,6 +147,8 @@ pub struct RetainedState {
     lineage: Vec<(Epoch, u64)>,
     state: RoomState,
     tally: Vec<(u64, u64)>,
+    persistence: Persistence,
+    backlog: Backlog,
 }
 
 /// One room's order.
@@ -144,9 +172,15 @@ pub(crate) struct Core {
     last_spoke_ms: Recent<String, u64>,
     /// From where users spoke last.
     addresses: Recent<String, IpAddr>,
-    /// The second in which moderators acted last, and how often they did.
-    acts: (u64, u32),
-    cids: Recent<(String, String), Verdict>,
+    acts: SecondCount,
+    app_events: SecondCount,
+    direct_events: SecondCount,
+    history_pages: SecondCount,
+    /// Digest and result of messages, by user and client id.
+    cids: Recent<(String, String), (u64, Verdict)>,
+    persistence: Persistence,
+    backlog: Backlog,
+    counters: NamedCounters,
 }
 
 impl Core {
@@ -168,7 +202,13 @@ impl Core {
             next_local: 0,
             last_spoke_ms: Recent::new(MAX_SPEAKERS),
             addresses: Recent::new(MAX_SPEAKERS),
-            acts: (0, 0),
+            acts: SecondCount::default(),
+            app_events: SecondCount::default(),
+            direct_events: SecondCount::default(),
+            history_pages: SecondCount::default(),
+            persistence: Persistence::default(),
+            backlog: Backlog::default(),
+            counters: NamedCounters::default(),
             cids: Recent::new(MAX_CIDS),
         }
     }
@@ -181,6 +221,8 @@ impl Core {
             lineage,
             state,
             tally: self.counts.reported().tally,
+            persistence: self.persistence.retained(),
+            backlog: self.backlog.clone(),
         }
     }
 
@@ -188,8 +230,25 @@ impl Core {
     pub(crate) fn restore(&mut self, now: Now, retained: RetainedState) {
         self.ring = Ring::starting_at(retained.head);
         (self.lineage, self.state) = (retained.lineage, retained.state);
+        (self.persistence, self.backlog) = (retained.persistence, retained.backlog);
         self.counts.unite(&retained.tally);
         self.counts.begin_above(now.unix_ms / 1000);
+    }
+
+    /// Takes the newest page of the stored history.
+    pub(crate) fn load_history(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
+        // The ring has deletions that may not be stored yet.
+        self.backlog.merge(backlog::decode(items).chain(self.ring.all()));
+        if self.recovery.is_none() {
+            out.push(Output::All(FromHome::Backlog(self.backlog.encode())));
+        }
+    }
+
+    /// Begins the wait for edges anew: none was heard while the stored state was read.
+    pub(crate) fn restart_recovery(&mut self, now: Now) {
+        if self.recovery.is_some() {
+            self.recovery = Some(Recovery::new(now));
+        }
     }
 
     /// New settings.
@@ -267,13 +326,20 @@ impl Core {
                 self.handle_message(now, edge, message, client_info, out);
             }
             ToHome::Moderate { request, user, action } => {
-                let verdict = self.moderate_as(now, &user, action, out);
-                out.push(answer(edge, request, verdict));
+                match self.moderate_as(now, &user, action, out) {
+                    Verdict::Done => self.acknowledge(now, edge, request, out),
+                    refusal => out.push(answer(edge, request, refusal)),
+                }
             }
             ToHome::Members { users } => self.counts.named(edge, users),
             ToHome::Likes { total } => self.counts.likes(edge, total),
             ToHome::Presence { census, .. } => self.counts.present(now, edge, census),
             ToHome::MemberJoined { user } => self.counts.member_joined(now, &user, out),
+            ToHome::Backlog(items) => {
+                if let Some(recovery) = &mut self.recovery {
+                    recovery.backlog(edge, &items);
+                }
+            }
             ToHome::History { items } => {
                 if let Some(recovery) = &mut self.recovery {
                     recovery.history(edge, &items);
@@ -295,6 +361,11 @@ impl Core {
         if self.state.sanctions.len() != was {
             out.push(Output::All(FromHome::State(self.state.clone())));
         }
+        if self.recovery.is_none() {
+            self.expire_keys(now, out);
+            self.counters.poll(now, out);
+        }
+        self.save(now, out);
         self.counts.poll(now, out);
     }
 
@@ -334,16 +405,36 @@ impl Core {
             self.addresses.insert(user.id.clone(), message.address.to_canonical());
         }
         let message = AuthoredMessage { user, message, client_info };
-        let verdict = match message.message.content {
-            MessageContent::Chat { .. } => self.chat(now, edge, message, out),
+        let verdict = match &message.message.content {
+            MessageContent::App(event) => Some(self.app_event(now, edge, &message, event, out)),
+            MessageContent::Count { .. } | MessageContent::SetCounter { .. } => {
+                self.change_counter(now, edge, message, out)
+            }
+            &MessageContent::History { before, limit } => {
+                let is_free = self.history_pages.take(MAX_PAGES_PER_SECOND, now.ms);
+                out.extend(is_free.then_some(Output::History { edge, request, before, limit }));
+                (!is_free).then(|| refused(Code::RateLimited, Some(1000)))
+            }
+            MessageContent::Chat { .. } | MessageContent::Reply { .. } => {
+                self.chat(now, edge, message, out)
+            }
             MessageContent::Gift { .. } => self.handle_gift(now, edge, &message, out),
         };
         if let Some(verdict) = verdict {
-            if let Verdict::Refused { code, .. } = &verdict {
-                out.push(Output::Count(Count::Refused(*code)));
-            }
-            out.push(answer(edge, request, verdict));
+            self.answer_all(vec![(edge, request)], verdict, out);
         }
+    }
+
+    /// The answer to a message whose client id was used before.
+    fn repetition(&self, message: &AuthoredMessage) -> Option<Verdict> {
+        let (digest, verdict) = self.cids.get(&message.key())?;
+        Some(if *digest == message.digest() { verdict.clone() } else { reused_id() })
+    }
+
+    /// Keeps the result of a message for its repetitions.
+    fn remember(&mut self, message: &AuthoredMessage, verdict: Verdict) -> Verdict {
+        self.cids.insert(message.key(), (message.digest(), verdict.clone()));
+        verdict
     }
 
     /// Gives something its place and tells all edges.
@@ -354,14 +445,25 @@ impl Core {
         body: Body,
         out: &mut Vec<Output>,
     ) -> Verdict {
+        placed(&self.append(now, id, body, out))
+    }
+
+    fn append(
+        &mut self,
+        now: Now,
+        id: Option<String>,
+        body: Body,
+        out: &mut Vec<Output>,
+    ) -> Arc<Item> {
         let offset = self.ring.head() + 1;
         let id = id.unwrap_or_else(|| format!("{}-{offset}", base36(self.epoch.0)));
-        let item = Item { body: Some(body), id: id.clone(), o: Some(offset), ts: now.unix_ms };
+        let item = Item { body: Some(body), id, o: Some(offset), ts: now.unix_ms };
         out.push(Output::Count(Count::Placed(item.lane())));
         let item = Arc::new(item);
         self.ring.push(now.ms, &item);
+        self.backlog.push(&item);
         out.push(Output::All(FromHome::Items(vec![item.encode_shared()])));
-        Verdict::Placed { id, offset }
+        item
     }
 
     fn entered(&self) -> FromHome {
@@ -397,6 +499,8 @@ impl Core {
         if !held.is_empty() {
             out.push(Output::To(edge, FromHome::Ambient(held)));
         }
+        out.push(Output::To(edge, FromHome::Backlog(self.backlog.encode())));
+        out.extend(self.counters.report().map(|values| Output::To(edge, values)));
         out.push(Output::To(edge, FromHome::Counters(self.counts.reported())));
         out.push(Output::To(edge, self.counts.member_list()));
     }
@@ -453,4 +557,12 @@ fn answer(edge: EdgeId, request: u64, verdict: Verdict) -> Output {
 
 fn refused(code: Code, retry_ms: Option<u32>) -> Verdict {
     Verdict::Refused { code, retry_ms }
+}
+
+fn placed(item: &Item) -> Verdict {
+    Verdict::Placed { id: item.id.clone(), offset: item.o.unwrap_or_default() }
+}
+
+fn reused_id() -> Verdict {
+    Verdict::invalid(Code::Duplicate, "this client id was used for another message")
 }

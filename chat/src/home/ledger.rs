@@ -13,7 +13,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use wire::events::ClientInfo;
+use wire::events::{ClientInfo, CounterChange, CounterResults, HistoryCursor, StoredMessages};
+use wire::room::Item;
 use wire::{Epoch, RoomId};
 
 /// A pending answer of the ledger.
@@ -54,10 +55,33 @@ pub trait Ledger: Debug + Send + Sync + 'static {
     fn note(&self, event: Event);
 }
 
+/// Store of the named counters and the history of rooms.
+pub trait RoomData: Debug + Send + Sync + 'static {
+    /// Changes or reads the counters of a room. Resolves after the change has reached the disk.
+    ///
+    /// # Errors
+    /// [`LedgerError`]; the same change may be repeated.
+    fn counters(&self, room: RoomId, change: CounterChange) -> Answer<'_, CounterResults>;
+
+    /// A page of a room's messages.
+    ///
+    /// # Errors
+    /// [`LedgerError`].
+    fn history(
+        &self,
+        room: RoomId,
+        before: Option<HistoryCursor>,
+        limit: u16,
+    ) -> Answer<'_, StoredMessages>;
+}
+
 /// Verifier that distinguishes a shop's orders from forged ones.
 pub trait Shop: Debug + Send + Sync + 'static {
-    /// Content of the order that came with this gift; none if it is no order for this gift, or no longer.
-    fn check(&self, gift: &Gift, now_unix_ms: u64) -> Option<Paid>;
+    /// Content of the order that came with this gift.
+    ///
+    /// # Errors
+    /// The reason why it is no order for this gift, or no longer.
+    fn check(&self, gift: &Gift, now_unix_ms: u64) -> Result<Paid, String>;
 }
 
 /// Content of a shop's order.
@@ -89,6 +113,8 @@ pub struct Gift {
     pub name: String,
     /// The giver's role, as the protocol writes it.
     pub role: String,
+    /// The giver's profile: JSON, or empty.
+    pub profile: String,
     /// The client's id of this gift: the same again is the same gift.
     pub cid: String,
     /// Kind of the gift.
@@ -150,7 +176,7 @@ pub enum LedgerError {
 }
 
 /// Something that happened in a room.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Event {
     /// When, in milliseconds since 1970.
     pub at_unix_ms: u64,
@@ -180,7 +206,7 @@ pub struct AudienceStats {
 }
 
 /// Kinds of events.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum EventKind {
     /// A member came.
@@ -204,13 +230,8 @@ pub enum EventKind {
         /// Its audience here.
         audience: AudienceStats,
     },
-    /// Something was said and has its place in the order.
-    Chat {
-        /// The item's id.
-        id: String,
-        /// The text.
-        text: String,
-    },
+    /// A message or an application event has its place in the order.
+    Message(Arc<Item>),
     /// A moderator acted.
     Moderation {
         /// The user that acted.

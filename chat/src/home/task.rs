@@ -4,6 +4,8 @@
 //! messages to edges, each encoded once however many edges it goes to. An edge that does not take its
 //! messages is let go: it comes again with its position and lacks nothing.
 
+mod storage;
+
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,20 +14,26 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use hooks::Review;
+use serde_json::json;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use tracing::{debug, info, warn};
 use wire::RoomId;
-use wire::events::ClientInfo;
-use wire::room::relay::{EnterRoom, FromHome, MemberMessage, ModerationAction, ToHome, Verdict};
+use wire::events::{ClientInfo, CounterResults};
+use wire::room::Code;
+use wire::room::relay::{
+    APPS_SINCE, EnterRoom, FromHome, MemberMessage, ModerationAction, ToHome, Verdict,
+};
 
 use super::core::{
     API, AuthoredMessage, Core, EdgeId, ModerationError, Now, Output, RoomActivity, Rules,
 };
 use super::host::{HomeRoom, Placement, StreamState};
 use super::ledger::{Committed, Event, EventKind, Gift, LedgerError};
+use super::records::{Entry, Written};
 use super::{Sequencers, as_message};
+use crate::second_count::SecondCount;
 
 /// Inputs of one room before their senders wait.
 pub(super) const INBOX: usize = 1024;
@@ -40,21 +48,40 @@ const NO_LEDGER_RETRY: Duration = Duration::from_secs(30);
 
 /// Input of a room's task.
 pub(super) enum Input {
-    Enter(EdgeId, EnterRoom, mpsc::Sender<Bytes>),
+    Enter(EdgeId, EnterRoom, EdgeLink),
     Message(EdgeId, ToHome),
     Leave(EdgeId),
     /// A message through the API.
     Post(Box<MemberMessage>, oneshot::Sender<Verdict>),
-    Moderate(String, ModerationAction, oneshot::Sender<Result<(), ModerationError>>),
+    /// An act through the API; its verdict follows when it is stored.
+    Moderate(
+        String,
+        ModerationAction,
+        oneshot::Sender<Result<oneshot::Receiver<Verdict>, ModerationError>>,
+    ),
     Activity(oneshot::Sender<RoomActivity>),
 }
 
-/// The ledger's answer about a gift.
+/// The way to an edge.
+pub(super) struct EdgeLink {
+    pub(super) queue: mpsc::Sender<Bytes>,
+    /// The wire version spoken with it.
+    pub(super) version: u16,
+}
+
+/// An answer of the ledger, the control plane or the application.
 enum Answered {
     Committed(Gift, Result<Committed, LedgerError>),
     Found(Gift, Result<Option<Committed>, LedgerError>),
     /// The application's verdict on a message.
     Reviewed(u64, Review),
+    Records(Vec<Entry>),
+    Written(Written),
+    Counted(Result<CounterResults, LedgerError>),
+    /// The newest page of history.
+    Backlog(Vec<Bytes>),
+    /// The answer to a request of an edge.
+    Request(EdgeId, u64, Verdict),
 }
 
 pub(super) struct Task {
@@ -63,7 +90,7 @@ pub(super) struct Task {
     room: Arc<dyn HomeRoom>,
     core: Core,
     inbox: mpsc::Receiver<Input>,
-    edges: HashMap<EdgeId, mpsc::Sender<Bytes>>,
+    edges: HashMap<EdgeId, EdgeLink>,
     posts: HashMap<u64, oneshot::Sender<Verdict>>,
     next_post: u64,
     commits: JoinSet<Option<Answered>>,
@@ -73,6 +100,7 @@ pub(super) struct Task {
     /// Since when no edge has been here.
     empty_since: Option<Instant>,
     out: Vec<Output>,
+    logged_orders: SecondCount,
 }
 
 impl Task {
@@ -106,11 +134,13 @@ impl Task {
             started,
             empty_since: Some(started),
             out: Vec::new(),
+            logged_orders: SecondCount::default(),
         }
     }
 
     pub(super) async fn run(mut self) {
         self.room.hold(true).await;
+        self.load().await;
         self.recover_gifts();
         let mut changes = self.room.stream_changes();
         self.follow_stream();
@@ -127,18 +157,8 @@ impl Task {
                     None => break,
                 },
                 Some(answered) = self.commits.join_next(), if !self.commits.is_empty() => {
-                    let now = now(self.started);
-                    match answered {
-                        Ok(Some(Answered::Committed(gift, result))) => {
-                            self.core.committed(now, &gift, result, &mut self.out);
-                        }
-                        Ok(Some(Answered::Found(gift, result))) => {
-                            self.core.found(now, &gift, result, &mut self.out);
-                        }
-                        Ok(Some(Answered::Reviewed(number, word))) => {
-                            self.core.reviewed(now, number, word, &mut self.out);
-                        }
-                        _ => {}
+                    if let Ok(Some(answered)) = answered {
+                        self.answered(answered);
                     }
                 }
                 changed = changes.next(), if !closed.is_cancelled() => {
@@ -165,7 +185,9 @@ impl Task {
                 () = until(settles) => self.core.poll(now(self.started), &mut self.out),
             }
             self.execute();
-            if self.empty_since.is_some_and(|since| since.elapsed() >= IDLE) {
+            if self.empty_since.is_some_and(|since| since.elapsed() >= IDLE)
+                && !self.core.has_unsaved()
+            {
                 debug!(room = %self.id, "chat room without members closed");
                 break;
             }
@@ -173,6 +195,30 @@ impl Task {
         *self.room.retained().lock() = Some(self.core.retained());
         self.shared.remove(&self.id, &mut self.inbox);
         self.room.hold(false).await;
+    }
+
+    fn answered(&mut self, answered: Answered) {
+        let (now, out) = (now(self.started), &mut self.out);
+        match answered {
+            Answered::Committed(gift, result) => self.core.committed(now, &gift, result, out),
+            Answered::Found(gift, result) => self.core.found(now, &gift, result, out),
+            Answered::Reviewed(number, word) => self.core.reviewed(now, number, word, out),
+            Answered::Records(entries) => self.core.load(now, entries, out),
+            Answered::Written(written) => self.core.written(now, written, out),
+            Answered::Counted(result) => self.core.counted(now, result, out),
+            Answered::Backlog(items) => self.core.load_history(&items, out),
+            Answered::Request(edge, request, verdict) => {
+                out.push(Output::To(edge, FromHome::Result { request, verdict }));
+            }
+        }
+    }
+
+    /// Numbers a request of the API, which keeps a room without members open.
+    fn register(&mut self, answer: oneshot::Sender<Verdict>) -> u64 {
+        self.empty_since = self.empty_since.map(|_| Instant::now());
+        self.next_post += 1;
+        self.posts.insert(self.next_post, answer);
+        self.next_post
     }
 
     fn input(&mut self, input: Input) {
@@ -186,13 +232,16 @@ impl Task {
             Input::Message(edge, message) => self.core.handle(now, edge, message, &mut self.out),
             Input::Leave(edge) => self.leave(edge),
             Input::Post(mut message, answer) => {
-                self.next_post += 1;
-                message.request = self.next_post;
-                self.posts.insert(self.next_post, answer);
+                message.request = self.register(answer);
                 self.core.handle(now, API, ToHome::Message(*message), &mut self.out);
             }
             Input::Moderate(by, moderate, answer) => {
-                let done = self.core.moderate(now, &by, moderate, &mut self.out);
+                let done = self.core.moderate(now, &by, moderate, &mut self.out).map(|()| {
+                    let (verdict, stored) = oneshot::channel();
+                    let request = self.register(verdict);
+                    self.core.acknowledge(now, API, request, &mut self.out);
+                    stored
+                });
                 // The caller may have hung up.
                 let _ = answer.send(done);
             }
@@ -212,17 +261,25 @@ impl Task {
 
     fn execute(&mut self) {
         for output in std::mem::take(&mut self.out) {
+            self.log_refused_order(&output);
             match output {
                 Output::To(API, FromHome::Result { request, verdict }) => {
                     if let Some(answer) = self.posts.remove(&request) {
                         let _ = answer.send(verdict);
                     }
                 }
-                Output::To(edge, message) => self.send(edge, encode(&message)),
+                Output::To(edge, message) => self.send(&[edge], &message),
                 Output::All(message) => {
-                    let bytes = encode(&message);
-                    let edges: Vec<_> = self.edges.keys().copied().collect();
-                    edges.into_iter().for_each(|edge| self.send(edge, bytes.clone()));
+                    self.send(&Vec::from_iter(self.edges.keys().copied()), &message);
+                }
+                Output::Store(name, entry) => self.store(name, entry),
+                Output::Counters(change) => self.change_counters(change),
+                Output::History { edge, request, before, limit } => {
+                    self.read_page(edge, request, before, limit);
+                }
+                Output::Given(id, Gift { uid, cid, gift, count, value, order, .. }) => {
+                    let detail = || json!({"id": id, "gift": gift, "count": count, "value": value, "order": order, "client_id": cid});
+                    self.notify(hooks::Kind::Gift, &uid, detail);
                 }
                 Output::Commit(gift) => self.commit(gift),
                 Output::Find(gift) => self.find(gift),
@@ -243,13 +300,40 @@ impl Task {
         }
     }
 
-    fn send(&mut self, edge: EdgeId, bytes: Bytes) {
-        let Some(queue) = self.edges.get(&edge) else { return };
-        if queue.try_send(bytes).is_err() {
-            debug!(room = %self.id, edge, "edge does not take its messages; disconnected");
-            self.shared.metrics.lagged();
-            self.leave(edge);
+    fn send(&mut self, edges: &[EdgeId], message: &FromHome) {
+        let (mut current, mut older) = (None, None);
+        for &edge in edges {
+            let Some(link) = self.edges.get(&edge) else { continue };
+            let bytes = match link.version {
+                APPS_SINCE.. => current.get_or_insert_with(|| Some(encode(message))),
+                _ => older
+                    .get_or_insert_with(|| message.clone().for_version_2().as_ref().map(encode)),
+            };
+            if bytes.clone().is_some_and(|bytes| link.queue.try_send(bytes).is_err()) {
+                debug!(room = %self.id, edge, "edge does not take its messages; disconnected");
+                self.shared.metrics.lagged();
+                self.leave(edge);
+            }
         }
+    }
+
+    /// One line a second at most: members can cause them.
+    fn log_refused_order(&mut self, output: &Output) {
+        if let Output::To(_, FromHome::Result { verdict, .. }) = output
+            && let Verdict::Invalid { code: Code::BadOrder, why } = verdict
+            && self.logged_orders.take(1, now(self.started).ms)
+        {
+            info!(room = %self.id, why, "order refused");
+        }
+    }
+
+    /// Tells the application's back-end, if it wants to know.
+    fn notify(&self, kind: hooks::Kind, user: &str, detail: impl FnOnce() -> serde_json::Value) {
+        let Some(hooks) = self.shared.hooks.as_ref().filter(|hooks| hooks.wants(kind)) else {
+            return;
+        };
+        let event = hooks::Event::new(kind, self.id.app(), self.id.name());
+        hooks.notify(hooks::Event { user: user.to_owned(), detail: Some(detail()), ..event });
     }
 
     fn commit(&mut self, gift: Gift) {
@@ -318,9 +402,19 @@ impl Task {
     }
 
     fn note(&self, uid: String, client_info: &ClientInfo, kind: EventKind) {
+        if let EventKind::Moderation { by, action, target } = &kind {
+            self.notify(
+                hooks::Kind::Moderation,
+                by,
+                || json!({"action": action, "target": target}),
+            );
+        }
         let Some(ledger) = &self.shared.ledger else { return };
         let room = self.id.clone();
-        let at_unix_ms = now(self.started).unix_ms;
+        let at_unix_ms = match &kind {
+            EventKind::Message(item) => item.ts,
+            _ => now(self.started).unix_ms,
+        };
         let is_known = client_info.region != wire::Region::default();
         let region = if is_known { client_info.region.as_str().to_owned() } else { String::new() };
         let (client, address) = (client_info.client.name(), client_info.address.name());

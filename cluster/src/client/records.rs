@@ -33,6 +33,22 @@ impl Client {
         value: Option<RecordValue>,
         most: u16,
     ) -> Result<(), Error> {
+        self.set_record_until(room, kind, id, value, NEVER_EXPIRES, most).await
+    }
+
+    /// As [`Self::set_record`], for a record whose last second is `until_unix_s`.
+    ///
+    /// # Errors
+    /// As [`Self::set_record`].
+    pub async fn set_record_until(
+        &self,
+        room: &RoomId,
+        kind: RecordKind,
+        id: &str,
+        value: Option<RecordValue>,
+        until_unix_s: u64,
+        most: u16,
+    ) -> Result<(), Error> {
         if let Some(node) = self.node_without_records() {
             return Err(Refusal::Conflict(format!(
                 "control node {node} runs an older release that does not support this; upgrade it first"
@@ -40,7 +56,6 @@ impl Client {
             .into());
         }
         let (room, id) = (room.clone(), id.to_owned());
-        let until_unix_s = NEVER_EXPIRES;
         let request = Request::SetRecord { room, kind, id, value, until_unix_s, most };
         self.request_done(request, "set record").await
     }
@@ -75,7 +90,8 @@ impl Client {
     }
 
     /// A control node of a release that could not even read a request about records.
-    fn node_without_records(&self) -> Option<wire::NodeId> {
+    #[must_use]
+    pub fn node_without_records(&self) -> Option<wire::NodeId> {
         let nodes = self.shared.nodes.borrow();
         let is_older = |node: &&wire::control::NodeInfo| {
             node.spec.roles.has(Roles::CONTROL)

@@ -20,7 +20,7 @@ use super::{Changes, State};
 use crate::command::{CLOCK_START_UNIX_S, RECORDS_FORMAT};
 
 /// Most bytes in the records of one room; a further record is refused.
-pub const MAX_ROOM_RECORD_BYTES: usize = 256 * 1024;
+pub const MAX_ROOM_RECORD_BYTES: usize = 3 * 1024 * 1024;
 /// Most bytes in all records; a further one is refused as overloaded. Every control node holds them.
 pub const MAX_RECORDS_BYTES: usize = 64 * 1024 * 1024;
 /// Memory that a record takes besides its id and value, in bytes.

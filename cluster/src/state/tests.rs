@@ -381,7 +381,7 @@ fn room_records_are_kept_within_limits() {
     machine.run(set_record(0, "b", None, 0)).unwrap();
     machine.run(set_record(0, "d", Some(b"d"), NEVER_EXPIRES)).unwrap();
     assert_eq!(ids(&machine, 0), "acd");
-    for (id, bytes) in [("", 1), (&*"i".repeat(65), 1), ("x", 4097)] {
+    for (id, bytes) in [("", 1), (&*"i".repeat(161), 1), ("x", 4225)] {
         let refused = machine.run(set_record(1, id, Some(&vec![0; bytes]), NEVER_EXPIRES));
         assert!(matches!(refused, Err(Refusal::Invalid(_))), "{refused:?}");
     }
@@ -401,10 +401,10 @@ fn records_of_a_room_are_bounded_in_bytes() {
         let id = i.to_string();
         machine.run(Command::SetRecord { room, kind, id, value, until_unix_s, most: u16::MAX })
     };
-    let stored = (0..100).take_while(|i| put(*i).is_ok()).count();
-    assert_eq!(stored, 62);
+    let stored = (0..1000).take_while(|i| put(*i).is_ok()).count();
+    assert_eq!(stored, 755);
     put(0).unwrap();
-    assert!(matches!(put(99), Err(Refusal::Conflict(_))));
+    assert!(matches!(put(999), Err(Refusal::Conflict(_))));
 }
 
 #[test]

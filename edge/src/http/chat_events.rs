@@ -115,7 +115,8 @@ pub(crate) async fn post(app: &App, caller: &Caller<'_>, room: &RoomId, body: In
             return open(app, caller, room, hello).await;
         }
         (Ok(None | Some(Client::Hello(_) | Client::Pong(_) | Client::Token(_))), _) => {
-            let allowed = "send a hello of version 1, a chat, a like, a gift, a mod or a who";
+            let allowed =
+                "send a hello of version 1, or chat, like, gift, app, count, history, mod or who";
             return reply::bad_request(allowed);
         }
         (Ok(Some(message)), Ok(sender)) => (message, sender),
@@ -140,7 +141,10 @@ fn answer_reply(answer: Option<Server>) -> Reply {
         Some(Server::Err(error)) => match error.code.as_str() {
             "rate_limited" | "slow_mode" | "duplicate" => StatusCode::TOO_MANY_REQUESTS,
             "unavailable" => StatusCode::SERVICE_UNAVAILABLE,
-            "bad_request" | "too_long" | "unknown_gift" | "bad_order" => StatusCode::BAD_REQUEST,
+            "bad_request" | "too_long" | "unknown_gift" | "bad_order" | "unknown_counter" => {
+                StatusCode::BAD_REQUEST
+            }
+            "exhausted" => StatusCode::CONFLICT,
             _ => StatusCode::FORBIDDEN,
         },
         Some(_) => StatusCode::OK,

@@ -24,6 +24,8 @@ pub(super) struct LedgerStream {
     outbox: mpsc::Sender<RequestFrame>,
     pending: Arc<Pending>,
     next: AtomicU64,
+    /// The wire version spoken with the node.
+    version: u16,
     _tasks: [AbortOnDropHandle<()>; 2],
 }
 
@@ -46,7 +48,13 @@ impl LedgerStream {
         let writing = tokio::spawn(write(sender, inbox, Arc::clone(&pending)));
         let reading = tokio::spawn(read(receiver, Arc::clone(&pending)));
         let tasks = [writing, reading].map(AbortOnDropHandle::new);
-        Ok(Self { outbox, pending, next: AtomicU64::new(1), _tasks: tasks })
+        Ok(Self {
+            outbox,
+            pending,
+            next: AtomicU64::new(1),
+            version: peer.version(),
+            _tasks: tasks,
+        })
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -56,6 +64,10 @@ impl LedgerStream {
     /// Sends a request and waits for its response; `None` if the stream ends first. Dropping the future forgets the
     /// request.
     pub(super) async fn request(&self, request: Request) -> Option<Result<Response, Refusal>> {
+        if request.since() > self.version {
+            let why = "the ledger node runs an older release";
+            return Some(Err(Refusal::unavailable(why, crate::store::RETRY_MS)));
+        }
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (reply, response) = oneshot::channel();
         self.pending.requests.lock().insert(id, reply);

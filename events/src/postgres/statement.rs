@@ -23,6 +23,12 @@ impl Value for &str {
     }
 }
 
+impl Value for String {
+    fn sql_type(&self) -> Type {
+        Type::TEXT
+    }
+}
+
 impl Value for Vec<&str> {
     fn sql_type(&self) -> Type {
         Type::TEXT_ARRAY

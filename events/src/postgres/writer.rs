@@ -15,7 +15,8 @@ use wire::events::{Event, Gift, PositionUpdate, Refusal, Request, Response};
 use wire::{Epoch, NodeId, RoomId};
 
 use super::statement::{self, Value};
-use super::{ManagedConnection, STATEMENT_TIMEOUT, backlog, chain};
+use super::{ManagedConnection, STATEMENT_TIMEOUT, backlog, chain, queries};
+use crate::history;
 use crate::rows::{self, StoredGift, signed, unsigned};
 use crate::schema;
 use crate::store::{Context, PRUNE_BATCH, PRUNE_EVERY, RETRY_MS, is_repeat_of, new_gift, unix_ms};
@@ -186,6 +187,9 @@ async fn write(client: &mut Client, batch: &Batch) -> Result<(Responses, Respons
     backlog::add(&transaction, sums::stored(ledger.iter().flatten().flatten())).await?;
     transaction.commit().await?;
     for (at, job) in batch.ledger.iter().enumerate() {
+        if let Request::Counters { room, change } = &job.request {
+            ledger[at] = Some(Ok(queries::change_counters(client, room, change, now_ms).await?));
+        }
         if let Request::TakeOver { room, epoch, after, limit } = &job.request {
             let transaction = client.transaction().await?;
             let rows = take_over(&transaction, room, *epoch, *after, *limit, now_ms).await?;
@@ -373,6 +377,7 @@ async fn insert_event(
         statement::execute(transaction, schema::INSERT_EVENT, &values).await
     });
     try_join_all(inserting).await?;
+    queries::execute(transaction, events.iter().flat_map(history::changes).collect()).await?;
     for (room, [generation, epoch, since, until, peak, watched]) in
         events.iter().filter_map(rows::broadcast_share)
     {
@@ -394,6 +399,7 @@ async fn prune(connection: &mut ManagedConnection, context: &Context) -> bool {
             statement::execute(client, schema::PRUNE_BROADCASTS, &[&since_ms]).await?;
         }
         statement::execute(client, schema::PRUNE_FENCES, &[&Context::fences_since_ms()]).await?;
+        forgotten += queries::execute(client, context.room_prunes().collect()).await?;
         Ok::<_, tokio_postgres::Error>(forgotten)
     };
     match timeout(STATEMENT_TIMEOUT, pruning).await {

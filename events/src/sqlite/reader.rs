@@ -82,7 +82,7 @@ fn read(connection: &Connection, request: &Request) -> Result<Result<Response, R
             Response::Broadcasts(Box::new(broadcasts(connection, filter, after.as_ref(), *limit)?))
         }
         Request::Totals(filter) => Response::Totals(Box::new(totals(connection, filter)?)),
-        _ => return Ok(Err(Refusal::Invalid("request is not handled by the reader".to_owned()))),
+        _ => return super::queries::read(connection, request),
     }))
 }
 

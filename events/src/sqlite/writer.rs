@@ -12,7 +12,8 @@ use wire::NodeId;
 use wire::events::{Event, Gift, PositionUpdate, Refusal, Request, Response};
 use wire::{Epoch, RoomId};
 
-use super::File;
+use super::{File, queries};
+use crate::history;
 use crate::rows::{self, StoredGift, signed, unsigned};
 use crate::schema;
 use crate::store::{Context, PRUNE_BATCH, PRUNE_EVERY, RETRY_MS, is_repeat_of, new_gift, unix_ms};
@@ -125,6 +126,9 @@ fn transact(connection: &mut Connection, batch: &Batch) -> Result<(Responses, Re
                 let key = [room.as_str(), user.as_str(), client_id.as_str()];
                 let found = find(&transaction, key)?.filter(|found| is_repeat_of(found, now_ms));
                 Ok(Response::Rows(found.into_iter().map(|found| found.row).collect()))
+            }
+            Request::Counters { room, change } => {
+                Ok(queries::change_counters(&transaction, room, change, now_ms)?)
             }
             _ => Err(Refusal::Invalid("request is not handled by the writer".to_owned())),
         });
@@ -282,6 +286,7 @@ fn insert_event(
         detail.as_str(),
         from.as_str(),
     ])?;
+    queries::execute(transaction, history::changes(event))?;
     if let Some((room, [generation, epoch, since, until, peak, watched])) =
         rows::broadcast_share(event)
     {
@@ -332,7 +337,8 @@ fn prune(file: &mut File, context: &Context) -> bool {
         connection
             .execute(schema::PRUNE_FENCES, [Context::fences_since_ms()])
             .map_err(|error| error.to_string())?;
-        Ok(forgotten)
+        let of_rooms = queries::execute(connection, context.room_prunes());
+        Ok(forgotten + of_rooms.map_err(|error| error.to_string())?)
     });
     match pruned {
         Ok(forgotten) => i64::try_from(forgotten).is_ok_and(|count| count >= PRUNE_BATCH),

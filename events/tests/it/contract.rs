@@ -100,6 +100,7 @@ pub(crate) async fn keeps_its_promises(store: &Store) {
     concurrent_repeats_are_one_gift(store).await;
     what_is_kept_is_exported_in_order(store).await;
     a_broadcast_is_one_whatever_homes_it_had(store).await;
+    crate::rooms::check(store).await;
 }
 
 async fn a_gift_is_one_gift(store: &Store) {

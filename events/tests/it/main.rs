@@ -7,5 +7,6 @@ mod contract;
 mod deployments;
 mod kill;
 mod postgres;
+mod rooms;
 mod sqlite;
 mod sums;

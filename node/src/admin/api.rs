@@ -8,6 +8,7 @@
 
 mod cluster;
 mod condition;
+mod counters;
 mod events;
 mod keys;
 mod messages;
@@ -57,6 +58,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/api/v1/openapi.json", get(openapi))
         .merge(cluster::routes())
         .merge(events::routes())
+        .merge(counters::routes())
         .merge(talk::routes())
         .merge(tokens::routes())
         .merge(messages::routes())
@@ -257,7 +259,11 @@ fn normalise(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(normalise);
+            // Data and profiles of applications are opaque.
+            let ours = fields
+                .iter_mut()
+                .filter(|(name, _)| !["d", "p", "profile"].contains(&name.as_str()));
+            ours.for_each(|(_, field)| normalise(field));
         }
         Value::Array(items) => items.iter_mut().for_each(normalise),
         Value::Number(number) => {

@@ -27,6 +27,7 @@ pub const CODES: &[&str] = &[
     "room_empty",
     "unknown_key",
     "unknown_node",
+    "unknown_order",
     "unknown_target",
     "method_not_allowed",
     "conflict",

@@ -179,7 +179,7 @@ pub const ROUTES: &[Route] = &[
         "/api/v1/rooms/{app}/{name}/messages",
         Rooms,
         ("Message", 200, "Said"),
-        "Say something in a room, or give a gift, in the name of a user",
+        "Send a message, a gift or an application event to a room, or add to a counter",
     ),
     post(
         "/api/v1/rooms/{app}/{name}/moderation",
@@ -193,6 +193,32 @@ pub const ROUTES: &[Route] = &[
         "What goes on among a room's members",
     ),
     get("/api/v1/rooms/{app}/{name}/members", "Members", "Who is in a room; of a large one some"),
+    list(
+        "/api/v1/rooms/{app}/{name}/history",
+        "History",
+        &["before: before_message", "limit: limit"],
+        "Messages and events of a room, newest page first",
+    ),
+    get("/api/v1/rooms/{app}/{name}/counters", "Counters", "Named counters of a room"),
+    get("/api/v1/rooms/{app}/{name}/counters/{id}", "Counter", "One named counter"),
+    Route {
+        method: "put",
+        scope: Rooms,
+        body: "NewCounter?",
+        ..get(
+            "/api/v1/rooms/{app}/{name}/counters/{id}",
+            "Counter",
+            "Create a counter, or change its rules",
+        )
+    },
+    delete("/api/v1/rooms/{app}/{name}/counters/{id}", Rooms, "Remove a counter with its entries"),
+    list(
+        "/api/v1/rooms/{app}/{name}/counters/{id}/entries",
+        "CounterEntries",
+        &["after: level", "limit: limit"],
+        "Additions to a counter, in their order",
+    ),
+    get("/api/v1/orders/{id}", "Event", "The gift that used an order"),
     list(
         "/api/v1/keys",
         "Keys",
@@ -399,6 +425,8 @@ fn parameters(route: &Route) -> Vec<Value> {
         let kind = match name {
             "app" => "app",
             "name" => "part",
+            _ if route.path.contains("/counters/") => "identifier",
+            _ if route.path.contains("/orders/") => "id",
             _ if route.path.contains("/nodes/") => "node",
             _ if route.path.contains("/targets/") => "part",
             _ => "key",

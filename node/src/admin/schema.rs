@@ -117,6 +117,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
         &[
             "user?: user",
             "name?: text",
+            "profile?: any",
             "role?: member_role",
             "ttl_s?: lifetime",
             "push_ttl_s?: lifetime",
@@ -167,8 +168,41 @@ const OBJECTS: &[(&str, &[&str])] = &[
         &["room: room", "until_unix_s?: integer", "since_unix_s: integer", "reason?: string"],
     ),
     ("AllForbidden", &["forbidden: [Forbidden]", "next: string|null"]),
-    ("User", &["id: user", "n?: string", "r?: user_role", "lv?: level", "follows?: boolean"]),
-    ("Said", &["t: string", "c: string", "id?: string", "o?: integer"]),
+    (
+        "User",
+        &["id: user", "n?: string", "r?: user_role", "lv?: level", "follows?: boolean", "p?: any"],
+    ),
+    ("Said", &["t: string", "c: string", "id?: string", "o?: integer", "v?: integer"]),
+    ("History", &["messages: [{any}]", "next: string|null"]),
+    ("Counters", &["counters: [Counter]"]),
+    (
+        "Counter",
+        &[
+            "name: identifier",
+            "value: integer",
+            "options: {integer}",
+            "entries: integer",
+            "open_to: adder",
+            "once: boolean",
+            "max: integer|null",
+            "until_unix_ms: integer",
+        ],
+    ),
+    (
+        "NewCounter",
+        &[
+            "open_to?: adder",
+            "once?: boolean",
+            "max?: stamp",
+            "options?: [identifier]",
+            "ttl?: lifetime",
+        ],
+    ),
+    ("CounterEntries", &["entries: [CounterEntry]", "next: integer|null"]),
+    (
+        "CounterEntry",
+        &["number: integer", "user: string", "option: string", "amount: offset", "value: integer"],
+    ),
     (
         "Interaction",
         &[
@@ -225,6 +259,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
             "role: role",
             "user?: user|null",
             "name?: text|null",
+            "profile?: any",
             "expires_unix_s: time",
         ],
     ),
@@ -413,6 +448,11 @@ fn scalar(kind: &str) -> Value {
         "key" => like("^[0-9a-f]{16}$".to_owned()),
         "token_id" => like("^[0-9a-f]{32}$".to_owned()),
         "address" => like(r"^[a-z0-9.-]{1,60}:[0-9]{1,4}$".to_owned()),
+        "identifier" => like("^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$".to_owned()),
+        "adder" => one_of(&["api", "members", "guests"]),
+        "lane" => number(0, 3),
+        "amount" => json!({"type": "integer", "minimum": -MAX_EXACT.cast_signed(), "maximum": MAX_EXACT}),
+        "before_message" => like("^[0-9]{1,15}-[0-9]{1,15}$".to_owned()),
         "after_event" => like("^[0-9]{1,15}[eg][0-9]{1,15}$".to_owned()),
         "after_broadcast" => like(format!("^[0-9]{{1,15}}-[0-9]{{1,15}}-{NOT_RESERVED}{PART}/{PART}$")),
         "after_revocation" => like("^[tr](?:[2-7][0-9a-e]){1,40}$".to_owned()),
@@ -439,40 +479,34 @@ fn scalar(kind: &str) -> Value {
     }
 }
 
-/// Messages of an application, by `t`: a chat message or a gift.
+/// An alternative of a body, which the field `tag` names.
+fn variant(name: &str, tag: &str, value: &str, fields: &[&str]) -> (String, Value) {
+    let mut variant = object(fields, true);
+    variant["properties"][tag] = json!({"const": value});
+    if let Some(required) = variant["required"].as_array_mut() {
+        required.push(json!(tag));
+    }
+    (name.to_owned(), variant)
+}
+
+/// Messages of an application, by `t`.
 fn messages() -> Vec<(String, Value)> {
-    let one = |name: &str, t: &str, required: &[&str], fields: Value| {
-        let mut properties =
-            json!({"t": {"const": t}, "c": schema("id|null"), "u": schema("User")});
-        if let (Some(all), Value::Object(fields)) = (properties.as_object_mut(), fields) {
-            all.extend(fields);
-        }
-        let required: Vec<&str> = ["t", "u"].iter().chain(required).copied().collect();
-        let variant = json!({"type": "object", "required": required, "properties": properties});
-        (name.to_owned(), variant)
-    };
-    let number = schema("stamp|null");
+    let one = |name, t, fields: &[&str]| variant(name, "t", t, &[&["c?: id"], fields].concat());
     vec![
-        one("ChatMessage", "chat", &["x"], json!({"x": scalar("string"), "pts": number})),
+        one("ChatMessage", "chat", &["u: User", "x: string", "pts?: stamp", "re?: identifier"]),
+        one("GiftMessage", "gift", &["u: User", "g: id", "n?: level", "order?: id"]),
         one(
-            "GiftMessage",
-            "gift",
-            &["g"],
-            json!({"g": scalar("id"), "n": schema("level|null"), "order": schema("id|null")}),
+            "AppMessage",
+            "app",
+            &["k: identifier", "d?: any", "lane?: lane", "ttl?: lifetime", "to?: user"],
         ),
+        one("CountMessage", "count", &["u?: User", "k: identifier", "n?: amount", "opt?: string"]),
     ]
 }
 
 /// Acts of a moderator, by `action`.
 fn moderation() -> Vec<(String, Value)> {
-    let one = |name: &str, action: &str, fields: &[&str]| {
-        let mut variant = object(fields, true);
-        variant["properties"]["action"] = json!({"const": action});
-        if let Some(required) = variant["required"].as_array_mut() {
-            required.push(json!("action"));
-        }
-        (name.to_owned(), variant)
-    };
+    let one = |name: &str, action: &str, fields: &[&str]| variant(name, "action", action, fields);
     let mode: &[&str] = &[
         "slow_s?: level",
         "followers?: boolean",
@@ -485,8 +519,8 @@ fn moderation() -> Vec<(String, Value)> {
         one("ApproveMessages", "approve", &["ids: [string]"]),
         one("RejectMessages", "reject", &["ids: [string]"]),
         one("ClearUser", "clear", &["user: string"]),
-        one("PinText", "pin", &["text: string"]),
-        one("SetState", "set", &["key: string", "value: string"]),
+        one("PinText", "pin", &["text: string", "ttl?: level"]),
+        one("SetState", "set", &["key: string", "value: string", "ttl?: level"]),
         one("SetMode", "mode", mode),
     ];
     for (on, whom) in [("User", "user: some"), ("Address", "address: ip")] {

@@ -98,7 +98,13 @@ pub(super) fn named(error: origin::Error, config: &Config) -> anyhow::Error {
 }
 
 fn chat_config(config: &Config, ledger: &Ledger) -> chat::home::Config {
-    let (open_gifts, filter) = (config.room.open_gifts, config.room.filter.clone());
-    let (ledger, shop) = (Some(ledger.handle()), ledger::shop(config));
-    chat::home::Config { open_gifts, shop, filter, ledger }
+    chat::home::Config {
+        open_gifts: config.room.open_gifts,
+        shop: ledger::shop(config),
+        filter: config.room.filter.clone(),
+        ledger: Some(ledger.handle()),
+        data: Some(ledger.room_data()),
+        emotes: config.room.emotes.to_vec(),
+        app_events_per_second: *config.room.app_events_per_second,
+    }
 }

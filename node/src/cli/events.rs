@@ -49,6 +49,13 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+    /// Show the gift that used an order of a shop
+    Order {
+        /// The shop's id of the order
+        id: String,
+        #[command(flatten)]
+        ask: Ask,
+    },
     /// Copy the SQLite store of this machine to a new file, also while it is written
     Backup {
         /// The new file
@@ -78,6 +85,11 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Totals { since, until, room, ask } => {
             let query = query(since.as_deref(), until.as_deref(), room.as_ref())?;
             totals(&Client::new(&ask, sources)?, &query, ask.json)
+        }
+        Command::Order { id, ask } => {
+            let path = format!("/api/v1/orders/{}", super::token::escaped(&id));
+            println!("{}", Client::new(&ask, sources)?.get::<serde_json::Value>(&path)?);
+            Ok(())
         }
         Command::Backup { file, config, store } => {
             let sources = Sources { file: config, ..sources };

@@ -102,6 +102,8 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+    #[command(flatten)]
+    Chat(super::chat::Command),
 }
 
 /// Orders of `room list`.
@@ -185,6 +187,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             }
             Ok(())
         }
+        Command::Chat(command) => super::chat::execute(command, sources),
         Command::Show { room, ask } => show(&room, &ask, sources),
     }
 }

@@ -31,6 +31,9 @@ pub(super) enum Command {
         /// The name to show
         #[arg(long)]
         name: Option<String>,
+        /// The profile to show with each message, up to 512 bytes
+        #[arg(long, value_name = "JSON", value_parser = super::chat::json_value)]
+        profile: Option<serde_json::Value>,
         /// Lifetime, as in 90s, 10m, 24h
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
         ttl: Duration,
@@ -229,7 +232,7 @@ fn revoked(ask: &Ask, sources: Sources) -> anyhow::Result<()> {
 }
 
 /// Text as part of a query (RFC 3986 section 2.1).
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     text.bytes().fold(String::new(), |mut out, byte| {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             out.push(char::from(byte));
@@ -241,12 +244,21 @@ fn escaped(text: &str) -> String {
 }
 
 fn create(command: Command, sources: Sources) -> anyhow::Result<()> {
-    let Command::Create { room, role, user, name, ttl, ask } = command else { return Ok(()) };
+    let Command::Create { room, role, user, name, profile, ttl, ask } = command else {
+        return Ok(());
+    };
+    let profile = profile.map(|json| json.to_string()).unwrap_or_default();
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let role =
         role.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned());
-    let body =
-        NewToken { room, role, user, name, expires_unix_s: now_s.saturating_add(ttl.as_secs()) };
+    let body = NewToken {
+        room,
+        role,
+        user,
+        name,
+        profile,
+        expires_unix_s: now_s.saturating_add(ttl.as_secs()),
+    };
     let made: CreatedToken = Client::new(&ask, sources)?.post("/api/v1/tokens", &body)?;
     if ask.json {
         println!("{}", serde_json::to_string(&made)?);

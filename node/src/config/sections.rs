@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 
+use chat::home::EmotePattern;
 use wire::{NodeId, Region, control::Network};
 
 use super::{
@@ -210,6 +211,10 @@ sections! {
         /// Maximum of messages a second shown to each member; 0 decides by the size of the room, from 200 in small
         /// rooms to 18 in the largest.
         chat_per_second: Number<0, 1_000> = "0",
+        /// Maximum of application events a second in one room, in the lanes above chat.
+        app_events_per_second: Number<1, 400> = "50",
+        /// Ways to write an emote, for the mode that allows nothing else; `*` stands for its name.
+        emotes: List<EmotePattern> = r#"[":*:", "[*]"]"#,
         /// Accepts gifts without a shop order.
         open_gifts: bool = "false",
         /// Maximum of guests in rooms from one address, except loopback; 0 is no limit.

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// Longest id of a record, in bytes.
-pub const MAX_RECORD_ID_BYTES: usize = 64;
+pub const MAX_RECORD_ID_BYTES: usize = 160;
 /// Longest value of a record, in bytes.
-pub const MAX_RECORD_BYTES: usize = 4096;
+pub const MAX_RECORD_BYTES: usize = 4224;
 
 /// The reader of a record. Numbers are never given twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -23,6 +23,8 @@ impl RecordKind {
     pub const TARGET: Self = Self(1);
     /// A server that the room's stream is pulled from.
     pub const SOURCE: Self = Self(2);
+    /// A ban, mute, mode or key of the room's chat.
+    pub const CHAT: Self = Self(8);
 }
 
 /// The value of a record, opaque to the control plane.

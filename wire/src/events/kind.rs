@@ -25,9 +25,10 @@ impl EventKind {
     pub const ROOM_END: Self = Self(8);
     pub const AUDIT: Self = Self(9);
     pub const BROADCAST: Self = Self(10);
+    pub const APP: Self = Self(11);
 
     /// Every kind this build knows, in the order of their numbers.
-    pub const NAMES: [&'static str; 11] = [
+    pub const NAMES: [&'static str; 12] = [
         "join",
         "leave",
         "publish",
@@ -39,6 +40,7 @@ impl EventKind {
         "room_end",
         "audit",
         "broadcast",
+        "app",
     ];
 
     /// Its name; `other` for one this build does not know.

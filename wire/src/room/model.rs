@@ -33,6 +33,10 @@ pub struct User {
     #[prost(bool, tag = "5")]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
+    /// The application's profile of the user: JSON of up to [`MAX_PROFILE_BYTES`], or empty.
+    #[prost(string, tag = "6")]
+    #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    pub p: String,
 }
 
 /// Rights of a member.
@@ -119,7 +123,7 @@ pub fn base36(mut number: u64) -> String {
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub struct Item {
     /// What.
-    #[prost(oneof = "Body", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(oneof = "Body", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
     #[serde(flatten)]
     pub body: Option<Body>,
     /// Unique in the room, opaque. An item seen twice has the same.
@@ -162,6 +166,9 @@ pub enum Body {
     /// A message that waits for review: only moderators receive it.
     #[prost(message, tag = "17")]
     Wait(Chat),
+    /// An application event.
+    #[prost(message, tag = "18")]
+    App(App),
 }
 
 /// See [`Body::Chat`].
@@ -182,6 +189,10 @@ pub struct Chat {
     #[prost(uint32, optional, tag = "4")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub n: Option<u32>,
+    /// Id of the message that it replies to.
+    #[prost(string, optional, tag = "5")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub re: Option<String>,
 }
 
 /// See [`Body::Gift`].
@@ -307,6 +318,9 @@ pub enum Server {
     /// The members: the answer to [`Client::Who`].
     #[prost(message, tag = "8")]
     Who(People),
+    /// Older messages: the answer to [`Client::History`].
+    #[prost(message, tag = "9")]
+    History(HistoryPage),
 }
 
 /// A frame without fields.
@@ -367,6 +381,10 @@ pub struct Welcome {
     #[prost(uint64, optional, tag = "14")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
+    /// Named counters, if the room has any.
+    #[prost(message, optional, tag = "15")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub n: Option<CounterValues>,
 }
 
 /// Messages that a member may send.
@@ -409,6 +427,10 @@ pub struct State {
     #[prost(message, repeated, tag = "6")]
     #[serde(default)]
     pub paid: Vec<Item>,
+    /// Application events within their time to live.
+    #[prost(message, repeated, tag = "7")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub app: Vec<Item>,
 }
 
 /// A value of the room's state.
@@ -440,6 +462,14 @@ pub struct Accepted {
     #[prost(string, tag = "4")]
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub f: String,
+    /// Of an addition to a counter: the counter's value right after it.
+    #[prost(uint64, optional, tag = "5")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub v: Option<u64>,
+    /// Of a new token: its end, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "6")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<u64>,
 }
 
 /// See [`Server::Who`].
@@ -479,7 +509,7 @@ pub struct Refused {
     #[prost(uint32, optional, tag = "3")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_ms: Option<u32>,
-    /// The fault of a frame that cannot be read, for developers.
+    /// The cause, for developers.
     #[prost(string, optional, tag = "4")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
@@ -507,6 +537,10 @@ pub struct Batch {
     #[prost(string, optional, tag = "5")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub e: Option<String>,
+    /// All named counters, when one has changed.
+    #[prost(message, optional, tag = "6")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub n: Option<CounterValues>,
 }
 
 /// A room's counters.
@@ -549,11 +583,15 @@ fn counts<'de, D: Deserializer<'de>>(d: D) -> Result<BTreeMap<u32, u32>, D::Erro
     parsed.collect::<Result<_, _>>().map_err(serde::de::Error::custom)
 }
 
+mod app;
 mod client;
 mod codec;
 mod lane;
 
-pub use client::{Client, Give, Hello, Like, Moderate, Renew, Say, Who};
+pub use app::{
+    App, CounterValue, CounterValues, HistoryPage, MAX_DATA_BYTES, MAX_PROFILE_BYTES, json_text,
+};
+pub use client::{Client, Count, Emit, Give, Hello, History, Like, Moderate, Renew, Say, Who};
 pub use codec::{BadFrame, Form, client_id, read_hello};
 pub use lane::{Code, Lane};
 

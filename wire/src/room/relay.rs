@@ -5,22 +5,26 @@
 //! that a node passes on fields it does not know. They come in the order of their offsets, and an answer comes
 //! after the item it is about.
 //!
-//! Encoded by position: a new variant goes to the end of its enum, a field is never added or moved.
+//! Encoded by position: a new variant goes to the end of its enum, a field is never added or moved. `compat` has what
+//! nodes of the release before are sent in place of new variants.
+
+mod compat;
 
 use std::net::IpAddr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::compat::{APPS_SINCE, OLDER_HOME};
 use super::census::Census;
 use super::model::{Code, Mode, Set};
-use crate::events::ClientInfo;
+use crate::events::{ClientInfo, Counter, CounterRules, HistoryCursor};
 use crate::{Epoch, NodeId, RoomId};
 
 /// The longest message either way: a whole ring.
 pub const MAX_MESSAGE_BYTES: usize = 2 << 20;
-/// The longest [`EnterRoom`].
-pub const MAX_ENTER_BYTES: usize = 64 << 10;
+/// The longest [`EnterRoom`]: it has the room's state.
+pub const MAX_ENTER_BYTES: usize = MAX_MESSAGE_BYTES;
 /// Most edges whose likes are told apart; those beyond are added up under 0.
 pub const MAX_TALLY: usize = 1024;
 /// Old epochs whose positions can be resumed.
@@ -174,6 +178,8 @@ pub enum ToHome {
         /// The Protobuf forms of [`super::model::User`].
         users: Vec<Bytes>,
     },
+    /// The edge's items for new members; sent before [`Self::History`].
+    Backlog(Vec<Bytes>),
 }
 
 /// Acts of a moderator, or of the application behind the API, upon a room.
@@ -199,6 +205,26 @@ pub enum ModerationAction {
     Approve(Vec<String>),
     /// Throws held messages away, by their ids.
     Reject(Vec<String>),
+    /// Sets a key of the state for a time.
+    SetFor {
+        /// The key.
+        key: String,
+        /// Its value.
+        value: String,
+        /// Seconds until it is removed.
+        ttl_s: u32,
+    },
+}
+
+impl ModerationAction {
+    /// Sets a key, for a time or until it is removed.
+    #[must_use]
+    pub fn set(key: String, value: String, ttl_s: Option<u32>) -> Self {
+        match ttl_s {
+            Some(ttl_s) => Self::SetFor { key, value, ttl_s },
+            None => Self::Set(key, value),
+        }
+    }
 }
 
 /// A message or gift of a member.
@@ -216,7 +242,7 @@ pub struct MemberMessage {
     pub content: MessageContent,
 }
 
-/// Messages and gifts.
+/// Content of a request to the home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MessageContent {
     /// A message.
@@ -235,6 +261,66 @@ pub enum MessageContent {
         /// The shop's order.
         order: Option<String>,
     },
+    /// A message that replies to another.
+    Reply {
+        /// Plain text, checked by the edge.
+        text: String,
+        /// Stream time, in milliseconds.
+        pts: Option<u64>,
+        /// Id of the other message.
+        to: String,
+    },
+    /// An application event.
+    App(AppEvent),
+    /// An addition to a named counter.
+    Count {
+        /// The counter.
+        name: String,
+        /// The option, or empty.
+        option: String,
+        /// The amount.
+        amount: i64,
+    },
+    /// Creates, changes or, without rules, removes a named counter. Of the API alone.
+    SetCounter {
+        /// The counter.
+        name: String,
+        /// Its rules.
+        rules: Option<CounterRules>,
+    },
+    /// A request for older messages.
+    History {
+        /// End of the page; none for the newest.
+        before: Option<HistoryCursor>,
+        /// Most items.
+        limit: u16,
+    },
+}
+
+impl MessageContent {
+    /// A message, which may reply to another.
+    #[must_use]
+    pub fn chat(text: String, pts: Option<u64>, reply_to: Option<String>) -> Self {
+        match reply_to {
+            Some(to) => Self::Reply { text, pts, to },
+            None => Self::Chat { text, pts },
+        }
+    }
+}
+
+/// An application event as it is sent; the home checks it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppEvent {
+    /// Its kind.
+    pub kind: String,
+    /// Its data: JSON, or empty.
+    pub data: String,
+    /// The number of its lane; that of a member's event follows from its role.
+    pub lane: u32,
+    /// Seconds for which new members receive it, too.
+    pub ttl_s: Option<u32>,
+    /// The only user that receives it.
+    pub to: Option<String>,
 }
 
 /// Messages of a home.
@@ -288,6 +374,10 @@ pub enum FromHome {
         /// The Protobuf forms of [`super::model::User`].
         users: Vec<Bytes>,
     },
+    /// Items for new members: the last messages, and events within their time to live.
+    Backlog(Vec<Bytes>),
+    /// All named counters.
+    NamedCounters(Vec<Counter>),
 }
 
 /// Result of a message.
@@ -316,6 +406,42 @@ pub enum Verdict {
     },
     /// It is done, and is no item.
     Done,
+    /// It was refused, with a cause.
+    Invalid {
+        /// The kind of refusal.
+        code: Code,
+        /// The cause, for developers.
+        why: String,
+    },
+    /// The addition is stored.
+    Counted {
+        /// The counter's value right after it.
+        value: u64,
+    },
+    /// A page of history.
+    History {
+        /// The items, oldest first.
+        items: Vec<Bytes>,
+        /// End of the next page, if there may be one.
+        next: Option<HistoryCursor>,
+    },
+}
+
+impl Verdict {
+    /// A refusal with its cause.
+    #[must_use]
+    pub fn invalid(code: Code, why: impl Into<String>) -> Self {
+        Self::Invalid { code, why: why.into() }
+    }
+
+    /// The code, if it is a refusal.
+    #[must_use]
+    pub fn code(&self) -> Option<Code> {
+        match self {
+            Self::Refused { code, .. } | Self::Invalid { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
 }
 
 /// A room's counters.
@@ -452,6 +578,23 @@ mod tests {
         assert_eq!(act(ModerationAction::Reject(vec![])), "060201090900");
         assert_eq!(hex(&ToHome::Members { users: vec![user.clone()] }), "07010109");
         assert_eq!(hex(&FromHome::Members { users: vec![user.clone()] }), "0b010109");
+    }
+
+    #[test]
+    fn messages_of_applications_have_these_bytes() {
+        let event =
+            AppEvent { kind: "k".into(), data: "1".into(), lane: 2, ttl_s: Some(3), to: None };
+        assert_eq!(hex(&MessageContent::chat("x".into(), None, Some("i".into()))), "020178000169");
+        assert_eq!(hex(&MessageContent::App(event)), "03016b013102010300");
+        let count = MessageContent::Count { name: "k".into(), option: String::new(), amount: -1 };
+        assert_eq!(hex(&count), "04016b0001");
+        assert_eq!(hex(&MessageContent::History { before: None, limit: 9 }), "060009");
+        assert_eq!(hex(&ModerationAction::set("k".into(), "v".into(), Some(3))), "0a016b017603");
+        assert_eq!(hex(&Verdict::invalid(Code::Exhausted, "x")), "050e0178");
+        assert_eq!(hex(&Verdict::Counted { value: 7 }), "0607");
+        assert_eq!(hex(&ToHome::Backlog(vec![])), "0800");
+        assert_eq!(hex(&FromHome::Backlog(vec![])), "0c00");
+        assert_eq!(hex(&FromHome::NamedCounters(vec![])), "0d00");
     }
 
     #[test]

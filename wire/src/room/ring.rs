@@ -1,7 +1,7 @@
-//! The recent past of a room, by which members resume, newcomers see what was said, and a new home
+//! The recent past of a room, by which members resume, newcomers see recent gifts, and a new home
 //! takes over from an old one. The same rules hold at a home and at an edge.
 //!
-//! In: items in the order of their offsets. Out: what came after an offset, and a snapshot. Bounded:
+//! In: items in the order of their offsets. Out: what came after an offset, and the gifts. Bounded:
 //! [`MAX_ITEMS`] messages and [`MAX_ITEMS`] of what matters more, for [`KEPT_MS`]; gifts for
 //! [`PAID_MS`]. What is over leaves, and positions before it cannot be resumed.
 
@@ -12,14 +12,14 @@ use super::model::{Body, Item, Lane};
 
 /// Items kept of chat, of gifts, and of the rest, each.
 pub const MAX_ITEMS: usize = 300;
+/// Bytes kept of each of the three, so that a ring fits one message between nodes.
+const MAX_BYTES: usize = 640 << 10;
 /// Time for which items are kept, in milliseconds.
 pub const KEPT_MS: u64 = 60_000;
 /// Time for which gifts are kept for new members, in milliseconds.
 pub const PAID_MS: u64 = 600_000;
 /// Messages a resumed member is sent at most; the rest is counted.
 pub const MAX_RESUMED_CHAT: usize = 100;
-/// Messages a newcomer is shown.
-pub const SNAPSHOT_CHAT: usize = 50;
 
 /// See the module.
 #[derive(Debug, Clone, Default)]
@@ -35,7 +35,14 @@ pub struct Ring {
 #[derive(Debug, Clone)]
 struct Kept {
     at_ms: u64,
+    bytes: usize,
     item: Arc<Item>,
+}
+
+impl Kept {
+    fn new(at_ms: u64, item: &Arc<Item>) -> Self {
+        Self { at_ms, bytes: prost::Message::encoded_len(&**item), item: Arc::clone(item) }
+    }
 }
 
 /// Items that a resumed member missed.
@@ -80,14 +87,10 @@ impl Ring {
             self.floor = offset - 1;
         }
         self.head = offset;
-        match &item.body {
-            Some(Body::Del(del)) => self.forget(|kept| del.ids.contains(&kept.id)),
-            Some(Body::Clear(clear)) => self.forget(|kept| {
-                kept.lane() != Lane::Money && kept.author() == Some(clear.uid.as_str())
-            }),
-            _ => {}
+        if matches!(item.body, Some(Body::Del(_) | Body::Clear(_))) {
+            self.forget(|kept| item.deletes(kept));
         }
-        self.queues[queue(item.lane())].push_back(Kept { at_ms: now_ms, item: Arc::clone(item) });
+        self.queues[queue(item.lane())].push_back(Kept::new(now_ms, item));
         self.expire(now_ms);
         true
     }
@@ -96,10 +99,14 @@ impl Ring {
     pub fn expire(&mut self, now_ms: u64) {
         for (index, queue) in self.queues.iter_mut().enumerate() {
             let kept_ms = if index == queue_of_gifts() { PAID_MS } else { KEPT_MS };
+            let mut bytes: usize = queue.iter().map(|kept| kept.bytes).sum();
             while let Some(first) = queue.front()
-                && (queue.len() > MAX_ITEMS || first.at_ms.saturating_add(kept_ms) <= now_ms)
+                && (queue.len() > MAX_ITEMS
+                    || bytes > MAX_BYTES
+                    || first.at_ms.saturating_add(kept_ms) <= now_ms)
             {
                 self.floor = self.floor.max(first.item.o.unwrap_or_default());
+                bytes -= first.bytes;
                 queue.pop_front();
             }
         }
@@ -137,18 +144,18 @@ impl Ring {
         found
     }
 
-    /// The newest messages and all gifts, each oldest first.
+    /// The gifts of the last [`PAID_MS`], oldest first.
     #[must_use]
-    pub fn snapshot(&self, now_ms: u64) -> (Vec<Arc<Item>>, Vec<Arc<Item>>) {
-        let is_chat = |kept: &&Kept| matches!(kept.item.body, Some(Body::Chat(_)));
-        let mut chat: Vec<_> =
-            self.queues[0].iter().chain(&self.queues[1]).filter(is_chat).collect();
-        chat.sort_by_key(|kept| kept.item.o);
-        let from = chat.len().saturating_sub(SNAPSHOT_CHAT);
-        let chat = chat.split_off(from).into_iter().map(|kept| Arc::clone(&kept.item)).collect();
+    pub fn gifts(&self, now_ms: u64) -> Vec<Arc<Item>> {
         let recent = |kept: &&Kept| kept.at_ms.saturating_add(PAID_MS) > now_ms;
-        let paid = self.queues[queue_of_gifts()].iter().filter(recent);
-        (chat, paid.map(|kept| Arc::clone(&kept.item)).collect())
+        let paid = self.queues[queue_of_gifts()].iter().filter(recent).map(|kept| &kept.item);
+        paid.filter(|item| matches!(item.body, Some(Body::Gift(_)))).cloned().collect()
+    }
+
+    /// The item with this id.
+    #[must_use]
+    pub fn find(&self, id: &str) -> Option<&Arc<Item>> {
+        self.queues.iter().flatten().map(|kept| &kept.item).find(|item| item.id == id)
     }
 
     /// All of it, oldest first.
@@ -168,7 +175,7 @@ impl Ring {
         }
         for item in other {
             let Some(offset) = item.o.filter(|&offset| offset <= head) else { continue };
-            let kept = Kept { at_ms: now_ms, item: Arc::clone(item) };
+            let kept = Kept::new(now_ms, item);
             by_offset.entry(offset).or_insert(kept);
         }
         // Items between two stretches that do not touch are missing.
@@ -253,7 +260,7 @@ mod tests {
         assert_eq!((ring.floor(), ring.head()), (700, 1000));
         ring.expire(KEPT_MS + 1);
         assert_eq!((offsets(&ring.all()), ring.floor()), (vec![1], 1000));
-        assert_eq!(offsets(&ring.snapshot(PAID_MS - 1).1), [1]);
+        assert_eq!(offsets(&ring.gifts(PAID_MS - 1)), [1]);
         ring.expire(PAID_MS);
         assert!(ring.all().is_empty());
     }
@@ -264,7 +271,6 @@ mod tests {
         (1..=6).for_each(|o| assert!(ring.push(0, &chat(o))));
         ring.push(0, &item(7, Body::Del(Del { ids: vec!["i2".into()] })));
         ring.push(0, &item(8, Body::Clear(Clear { uid: "u0".into() })));
-        assert_eq!(offsets(&ring.snapshot(0).0), [1, 4, 5]);
         assert_eq!(offsets(&ring.after(0).unwrap().items), [1, 4, 5, 7, 8]);
     }
 

@@ -6,6 +6,7 @@
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
+use unicode_segmentation::UnicodeSegmentation;
 
 use super::Code;
 
@@ -60,10 +61,27 @@ pub fn message(text: &str) -> Result<String, Code> {
     Ok(text)
 }
 
-/// A name of up to [`MAX_NAME`] code points; none if it cannot be shown.
+/// A name, cut at a grapheme to [`MAX_NAME`] code points; none if it cannot be shown.
 #[must_use]
 pub fn name(text: &str) -> Option<String> {
-    normalise(text).ok().filter(|text| text.chars().count() <= MAX_NAME)
+    let mut length = 0;
+    let fits = |grapheme: &&str| {
+        length += grapheme.chars().count();
+        length <= MAX_NAME
+    };
+    let cut: String = normalise(text).ok()?.graphemes(true).take_while(fits).collect();
+    normalise(&cut).ok()
+}
+
+/// Form of the names that an application gives, as refusals describe it.
+pub const IDENTIFIER: &str = "1 to 64 of A-Z a-z 0-9 . _ -, a letter or digit first";
+
+/// Whether a text can name a kind of event, a counter or an option: see [`IDENTIFIER`].
+#[must_use]
+pub fn is_identifier(text: &str) -> bool {
+    text.len() <= 64
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
 }
 
 /// A text to pin, of up to [`MAX_PINNED`] code points; empty unpins, none if it cannot be shown.
@@ -240,7 +258,9 @@ mod tests {
         assert_eq!(message(&"中".repeat(200)), Ok("中".repeat(200)));
         assert_eq!(message(&"中".repeat(201)), Err(Code::TooLong));
         assert_eq!(message(&format!("{}\u{2069}", "x".repeat(200))), Ok("x".repeat(200)));
-        assert!(name(&"x".repeat(24)).is_some() && name(&"x".repeat(25)).is_none());
+        assert_eq!(name(&"x".repeat(25)), Some("x".repeat(24)));
+        let family = format!("{}👨\u{200d}👩\u{200d}👧", "x".repeat(21));
+        assert_eq!(name(&family), Some("x".repeat(21)), "a grapheme is not split");
         assert!(pinned(&"x".repeat(500)).is_some() && pinned(&"x".repeat(501)).is_none());
     }
 }

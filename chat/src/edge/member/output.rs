@@ -10,10 +10,11 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use wire::room::Server;
 
 use super::{MAX_LAG, Member, SentCounts, ServeContext};
 use crate::edge::metrics::CloseReason;
-use crate::edge::tick::{Encoding, LeftWindow, Tick, Window};
+use crate::edge::tick::{Encoding, LeftWindow, Tick, Window, framed};
 use transport::socket::Transport;
 
 /// Ticks that a member may be behind before it is sent the lean form.
@@ -56,7 +57,7 @@ impl MemberSocket {
         sent: &mut SentCounts,
     ) -> TickSent {
         let Transport::Tcp(tcp) = &self.io else { return TickSent::Skipped };
-        if !self.is_plain || self.cursor != number || tick.is_for_moderators() {
+        if !self.is_plain || self.cursor != number || tick.is_private() || tick.has_direct() {
             return TickSent::Skipped;
         }
         let frame = tick.frame(self.encoding, false);
@@ -173,7 +174,10 @@ impl Member {
                 return Err(LeftWindow);
             }
             ctx.socket.cursor += 1;
-            if !tick.is_for_moderators() {
+            if let Some(batch) = tick.batch_of(&self.user.id) {
+                self.out.push_back(framed(&Server::B(batch), ctx.socket.encoding));
+                ctx.sent.frames += 1;
+            } else if !tick.is_private() {
                 self.out.push_back(tick.frame(ctx.socket.encoding, self.lean).clone());
                 ctx.sent.frames += 1;
                 ctx.sent.lean_frames += u64::from(self.lean);

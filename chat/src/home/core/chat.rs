@@ -3,12 +3,15 @@
 //! In: messages of members. Out: their place, a refusal, or a question: the application's back-end may want to see
 //! them first, and moderators may want time to ([`super::review`]).
 
+use std::sync::Arc;
+
 use wire::room::model::{Chat, Mode, base36};
 use wire::room::relay::{MemberMessage, MessageContent, Sanction, Verdict};
 use wire::room::{Body, Code, Item, Role, User};
 
 use super::review::AuthoredMessage;
-use super::{API, Core, Count, EdgeId, Now, Output, refused};
+use super::{API, Core, Count, EdgeId, Now, Output, placed, refused};
+use crate::home::emotes::is_emotes;
 use crate::home::ledger::EventKind;
 
 /// Messages a room orders per second; those beyond are shown on the sender's edge alone.
@@ -31,11 +34,11 @@ impl Core {
         message: AuthoredMessage,
         out: &mut Vec<Output>,
     ) -> Option<Verdict> {
-        let (user, key) = (&message.user, message.key());
-        if let Some(known) = self.cids.get(&key) {
-            return Some(known.clone());
+        let user = &message.user;
+        if let Some(known) = self.repetition(&message) {
+            return Some(known);
         }
-        if let Some(request) = self.reviews.join_waiting(&key, (edge, message.message.request)) {
+        if let Some(request) = self.reviews.join_waiting(&message, edge) {
             return request;
         }
         let trusted = user.r() >= Role::Mod;
@@ -78,9 +81,9 @@ impl Core {
         message: AuthoredMessage,
         out: &mut Vec<Output>,
     ) -> Verdict {
-        let (trusted, key) = (message.user.r() >= Role::Mod, message.key());
+        let trusted = message.user.r() >= Role::Mod;
         let verdict = if trusted || self.take_capacity(now) {
-            self.publish(now, message, out)
+            self.publish(now, &message, out)
         } else {
             out.push(Output::Count(Count::Local));
             self.next_local += 1;
@@ -89,27 +92,24 @@ impl Core {
             let item = Item { body, id, o: None, ts: now.unix_ms };
             Verdict::Local { item: item.encode_shared() }
         };
-        self.cids.insert(key, verdict.clone());
-        verdict
+        self.remember(&message, verdict)
     }
 
     /// Gives a message its place, however many there are.
     pub(super) fn publish(
         &mut self,
         now: Now,
-        message: AuthoredMessage,
+        message: &AuthoredMessage,
         out: &mut Vec<Output>,
     ) -> Verdict {
-        let verdict = self.place(now, None, Body::Chat(message.chat()), out);
-        if let Verdict::Placed { id, .. } = &verdict {
-            let kind = EventKind::Chat { id: id.clone(), text: message.text().to_owned() };
-            out.push(Output::Note(message.user.id.clone(), message.client_info, kind));
-        }
+        let item = self.append(now, None, Body::Chat(message.chat()), out);
+        let verdict = placed(&item);
+        out.push(message.note(item));
         verdict
     }
 
     /// Takes one message from the bucket, if there is one.
-    fn take_capacity(&mut self, now: Now) -> bool {
+    pub(super) fn take_capacity(&mut self, now: Now) -> bool {
         let now_us = now.ms.saturating_mul(1000);
         let cost_us = 1_000_000 / MAX_PER_SECOND;
         let from = self.busy_until_us.max(now_us);
@@ -144,7 +144,7 @@ impl Core {
         if is_stranger || (mode.followers && !user.follows) || user.lv.unwrap_or(0) < self.level() {
             return refusal;
         }
-        if (mode.emotes && !is_emotes(text)) || (mode.links && has_link(text)) {
+        if (mode.emotes && !is_emotes(text, &self.rules.emotes)) || (mode.links && has_link(text)) {
             return refusal;
         }
         let slow_ms = u64::from(mode.slow_s) * 1000;
@@ -178,29 +178,42 @@ impl AuthoredMessage {
     /// The text.
     pub(crate) fn text(&self) -> &str {
         match &self.message.content {
-            MessageContent::Chat { text, .. } => text,
-            MessageContent::Gift { .. } => "",
+            MessageContent::Chat { text, .. } | MessageContent::Reply { text, .. } => text,
+            _ => "",
         }
+    }
+
+    /// A hash of user, client id and content; the same in every build.
+    pub(super) fn digest(&self) -> u64 {
+        let content = match &self.message.content {
+            MessageContent::App(event) => {
+                [&event.kind, &event.data, event.to.as_deref().unwrap_or("")]
+            }
+            _ => ["", self.text(), ""],
+        };
+        let mut hash = sha1_smol::Sha1::new();
+        for part in [self.user.id.as_str(), &self.message.cid].into_iter().chain(content) {
+            hash.update(part.as_bytes());
+            // No text has this byte.
+            hash.update(&[0xff]);
+        }
+        hash.digest().bytes().first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+
+    /// The event that records its item.
+    pub(super) fn note(&self, item: Arc<Item>) -> Output {
+        Output::Note(self.user.id.clone(), self.client_info.clone(), EventKind::Message(item))
     }
 
     /// As members are shown it.
     pub(super) fn chat(&self) -> Chat {
-        let pts = match self.message.content {
-            MessageContent::Chat { pts, .. } => pts,
-            MessageContent::Gift { .. } => None,
+        let (pts, re) = match &self.message.content {
+            MessageContent::Chat { pts, .. } => (*pts, None),
+            MessageContent::Reply { pts, to, .. } => (*pts, Some(to.clone())),
+            _ => (None, None),
         };
-        Chat { u: Some(self.user.clone()), x: self.text().to_owned(), pts, n: None }
+        Chat { u: Some(self.user.clone()), x: self.text().to_owned(), pts, n: None, re }
     }
-}
-
-/// Whether a text is nothing but emotes: `:names:`, pictographs and spaces.
-pub(super) fn is_emotes(text: &str) -> bool {
-    let is_name = |word: &str| {
-        let inner = word.strip_prefix(':').and_then(|w| w.strip_suffix(':')).unwrap_or_default();
-        !inner.is_empty() && inner.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-    };
-    let is_picture = |c: char| matches!(c, '\u{2190}'..='\u{2bff}' | '\u{1f000}'..='\u{1faff}' | '\u{200d}' | '\u{fe0f}');
-    text.split_whitespace().all(|word| is_name(word) || word.chars().all(is_picture))
 }
 
 /// Whether a text names an address that people could follow.

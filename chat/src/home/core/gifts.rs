@@ -113,6 +113,7 @@ impl Core {
             uid: user.id.clone(),
             name: user.n.clone(),
             role: role_name(user.r()).to_owned(),
+            profile: user.p.clone(),
             cid: message.cid.clone(),
             gift: gift.clone(),
             count,
@@ -123,7 +124,7 @@ impl Core {
         };
         let is_closed = edge != super::API && order.is_none() && !self.rules.open_gifts;
         if is_closed {
-            return Some(refused(Code::BadOrder, None));
+            return Some(Verdict::invalid(Code::BadOrder, "the gift has no order"));
         }
         let sanctioned = self.sanctioned(now, user, message);
         let refusal = sanctioned.or_else(|| self.check_order(now, edge, &mut request));
@@ -159,17 +160,17 @@ impl Core {
             // The application behind the API sells by itself; its order numbers are taken as they are.
             _ if edge == super::API => None,
             (Some(_), Some(shop)) => match shop.check(request, now.unix_ms) {
-                Some(paid) => {
+                Ok(paid) => {
                     (request.order, request.value) = (Some(paid.order), paid.value);
                     None
                 }
-                None => Some(refused(Code::BadOrder, None)),
+                Err(why) => Some(Verdict::invalid(Code::BadOrder, why)),
             },
             _ if self.rules.open_gifts => {
                 request.order = None;
                 None
             }
-            _ => Some(refused(Code::BadOrder, None)),
+            _ => Some(Verdict::invalid(Code::BadOrder, "room.shop_key is not set")),
         }
     }
 
@@ -194,8 +195,8 @@ impl Core {
     }
 
     pub(super) fn answer_all(&self, waiters: Waiters, verdict: Verdict, out: &mut Vec<Output>) {
-        if let Verdict::Refused { code, .. } = &verdict {
-            out.push(Output::Count(Count::Refused(*code)));
+        if let Some(code) = verdict.code() {
+            out.push(Output::Count(Count::Refused(code)));
         }
         for (edge, request) in waiters {
             out.push(answer(edge, request, verdict.clone()));
@@ -216,7 +217,7 @@ impl Core {
             Err(LedgerError::Unavailable { retry_after }) => unavailable(retry_after),
             // The next home answers.
             Err(LedgerError::Stale { .. }) => refused(Code::Unavailable, Some(RETRY_MS)),
-            Err(_) => refused(Code::BadOrder, None),
+            Err(error) => Verdict::invalid(Code::BadOrder, error.to_string()),
         };
         let key = (request.uid.clone(), request.cid.clone());
         let waiters = self.gifts.pending.remove(&key).unwrap_or_default();
@@ -241,6 +242,7 @@ impl Core {
         let user = User {
             id: gift.uid.clone(),
             n: gift.name.clone(),
+            p: gift.profile.clone(),
             r: role_named(&gift.role).into(),
             ..User::default()
         };
@@ -249,6 +251,7 @@ impl Core {
             None => (None, gift.count),
         };
         let end = combo.is_some().then_some(COMBO_MS as u32);
+        out.push(Output::Given(id.clone(), gift.clone()));
         let body = Body::Gift(model::Gift { u: Some(user), g: gift.gift, n, combo, end });
         let verdict = self.place(now, Some(id), body, out);
         if let Verdict::Placed { offset, .. } = verdict {

@@ -3,22 +3,17 @@
 use bytes::Bytes;
 use prost::Message as _;
 use wire::events::ClientInfo;
-use wire::room::model::{Chat, Clear, Del, Set, Stream};
+use wire::room::model::{Chat, Clear, Del, Stream};
 use wire::room::relay::{FromHome, ModerationAction, ModerationTarget, Sanction, Verdict};
 use wire::room::{Body, Code, Role, User};
 
-use super::{Core, Count, Now, Output, refused};
+use super::{Core, Count, MAX_USER_BYTES, Now, Output, refused};
 use crate::home::StreamState;
 use crate::home::ledger::EventKind;
+use crate::home::records::Name;
 
-/// Sanctions of one room; beyond, the one that ends first is dropped.
+/// Sanctions of one room; beyond, a further one is refused.
 const MAX_SANCTIONS: usize = 10_000;
-/// Keys of a room's state.
-const MAX_KEYS: usize = 64;
-/// The longest key and value, in bytes.
-const MAX_KEY_BYTES: usize = 64;
-/// See [`MAX_KEY_BYTES`].
-const MAX_VALUE_BYTES: usize = 4096;
 /// Items taken back at once.
 const MAX_IDS: usize = 100;
 
@@ -48,13 +43,13 @@ impl Core {
             out.push(Output::Count(Count::Refused(Code::Forbidden)));
             return refused(Code::Forbidden, None);
         }
-        let code = match self.moderate(now, &user.id, moderate, out) {
+        let refusal = match self.moderate(now, &user.id, moderate, out) {
             Ok(()) => return Verdict::Done,
-            Err(ModerationError::Invalid(_)) => Code::BadRequest,
-            Err(ModerationError::Busy) => Code::RateLimited,
+            Err(ModerationError::Invalid(why)) => Verdict::invalid(Code::BadRequest, why),
+            Err(ModerationError::Busy) => refused(Code::RateLimited, Some(1000)),
         };
-        out.push(Output::Count(Count::Refused(code)));
-        refused(code, (code == Code::RateLimited).then_some(1000))
+        out.extend(refusal.code().map(|code| Output::Count(Count::Refused(code))));
+        refusal
     }
 
     /// Whether an act is upon a member that this moderator has no power over: the host, other moderators.
@@ -89,17 +84,16 @@ impl Core {
         moderate: ModerationAction,
         out: &mut Vec<Output>,
     ) -> Result<(), ModerationError> {
-        let second = now.ms / 1000;
-        if self.acts.0 != second {
-            self.acts = (second, 0);
-        }
         // Before its past is found the room's order does not go on.
-        if self.recovery.is_some() || self.acts.1 >= MAX_ACTS_PER_SECOND {
+        if self.recovery.is_some()
+            || self.persistence.is_full()
+            || !self.acts.take(MAX_ACTS_PER_SECOND, now.ms)
+        {
             return Err(ModerationError::Busy);
         }
+        self.persistence.has_changed = false;
         let (action, target) =
             self.perform(now, moderate, out).map_err(ModerationError::Invalid)?;
-        self.acts.1 += 1;
         let kind = EventKind::Moderation { by: by.to_owned(), action: action.to_owned(), target };
         out.push(Output::Note(by.to_owned(), ClientInfo::default(), kind));
         Ok(())
@@ -135,18 +129,19 @@ impl Core {
             }) if self.counts.role_of(&uid) == Role::Host => {
                 return Err("the host of a room is not muted or banned in it; revoke its token");
             }
-            ModerationAction::Sanction(sanction) => self.apply_sanctions(vec![sanction], out),
+            ModerationAction::Sanction(sanction) => self.apply_sanctions(vec![sanction], out)?,
             ModerationAction::SanctionWithAddress(sanction) => {
                 let address = self
                     .address_of(&sanction.target)
                     .map(|target| Sanction { target, ..sanction.clone() });
-                self.apply_sanctions(std::iter::once(sanction).chain(address).collect(), out)
+                self.apply_sanctions(std::iter::once(sanction).chain(address).collect(), out)?
             }
             ModerationAction::Pardon(target) => {
                 let address = self.address_of(&target);
-                let meant =
-                    |known: &ModerationTarget| *known == target || Some(known) == address.as_ref();
-                self.state.sanctions.retain(|sanction| !meant(&sanction.target));
+                for lifted in address.into_iter().chain([target.clone()]).filter(is_valid) {
+                    self.state.sanctions.retain(|sanction| sanction.target != lifted);
+                    self.mark_removed(now, Name::Sanction(lifted));
+                }
                 out.push(Output::All(FromHome::State(self.state.clone())));
                 ("pardon", target_name(&target))
             }
@@ -157,11 +152,15 @@ impl Core {
             }
             ModerationAction::Mode(mode) => {
                 let text = serde_json::to_string(&mode).unwrap_or_default();
-                self.set(now, "mode", text.clone(), out)?;
+                self.set(now, "mode", text.clone(), None, out)?;
                 ("mode", text)
             }
             ModerationAction::Set(key, value) => {
-                self.set(now, &key, value, out)?;
+                self.set(now, &key, value, None, out)?;
+                ("set", key)
+            }
+            ModerationAction::SetFor { key, value, ttl_s } => {
+                self.set(now, &key, value, Some(ttl_s), out)?;
                 ("set", key)
             }
             ModerationAction::Approve(ids) => ("approve", self.decide(now, &ids, true, out)?),
@@ -174,7 +173,17 @@ impl Core {
         &mut self,
         sanctions: Vec<Sanction>,
         out: &mut Vec<Output>,
-    ) -> (&'static str, String) {
+    ) -> Result<(&'static str, String), &'static str> {
+        if !sanctions.iter().all(|sanction| is_valid(&sanction.target)) {
+            return Err("a user's id has up to 128 bytes");
+        }
+        let stays = |known: &Sanction| sanctions.iter().all(|new| new.target != known.target);
+        if self.state.sanctions.iter().filter(|known| stays(known)).count() + sanctions.len()
+            > MAX_SANCTIONS
+        {
+            return Err("the room has 10000 bans and mutes already; pardon some");
+        }
+        self.state.sanctions.retain(stays);
         let banned: Vec<ModerationTarget> =
             sanctions.iter().filter(|s| s.ban).map(|s| s.target.clone()).collect();
         let action = if banned.is_empty() { "mute" } else { "ban" };
@@ -182,9 +191,12 @@ impl Core {
         if !banned.is_empty() {
             out.push(Output::All(FromHome::Remove(banned)));
         }
-        sanctions.into_iter().for_each(|sanction| self.sanction(sanction));
+        for sanction in sanctions {
+            self.persistence.mark(Name::Sanction(sanction.target.clone()));
+            self.state.sanctions.push(sanction);
+        }
         out.push(Output::All(FromHome::State(self.state.clone())));
-        (action, targets.join(" "))
+        Ok((action, targets.join(" ")))
     }
 
     /// The address a user spoke from last.
@@ -205,43 +217,10 @@ impl Core {
             self.place(now, None, Body::Stream(Stream { s: state.as_str().to_owned() }), out);
         }
     }
+}
 
-    fn set(
-        &mut self,
-        now: Now,
-        key: &str,
-        value: String,
-        out: &mut Vec<Output>,
-    ) -> Result<(), &'static str> {
-        if key.is_empty() || key.len() > MAX_KEY_BYTES || value.len() > MAX_VALUE_BYTES {
-            return Err("a key has 1 to 64 bytes, a value up to 4096");
-        }
-        let known = self.state.keys.iter().find(|(known, ..)| known == key);
-        if known.is_none() && self.state.keys.len() >= MAX_KEYS {
-            return Err("the room has 64 keys already");
-        }
-        let ver = known.map_or(1, |(_, _, ver)| ver + 1);
-        let set = Set { k: key.to_owned(), v: value, ver };
-        self.state.set(&set);
-        out.push(Output::All(FromHome::State(self.state.clone())));
-        self.place(now, None, Body::Set(set), out);
-        Ok(())
-    }
-
-    fn sanction(&mut self, sanction: Sanction) {
-        let sanctions = &mut self.state.sanctions;
-        sanctions.retain(|known| known.target != sanction.target);
-        if sanctions.len() >= MAX_SANCTIONS {
-            let first = sanctions
-                .iter()
-                .enumerate()
-                .min_by_key(|(_, s)| s.until_unix_ms.unwrap_or(u64::MAX));
-            if let Some((at, _)) = first {
-                sanctions.swap_remove(at);
-            }
-        }
-        sanctions.push(sanction);
-    }
+fn is_valid(target: &ModerationTarget) -> bool {
+    !matches!(target, ModerationTarget::User(uid) if uid.len() > MAX_USER_BYTES)
 }
 
 fn target_name(target: &ModerationTarget) -> String {

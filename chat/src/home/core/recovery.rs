@@ -13,6 +13,7 @@ use wire::room::relay::{EdgePast, MemberMessage};
 use wire::room::{Item, Ring};
 
 use super::{Core, EdgeId, Now, Output};
+use crate::backlog;
 
 /// Time for which edges are waited for.
 pub(crate) const RECOVERY_MS: u64 = 500;
@@ -30,6 +31,7 @@ pub(super) struct Recovery {
 struct Found {
     past: Option<EdgePast>,
     items: Vec<Arc<Item>>,
+    backlog: Vec<Arc<Item>>,
     answered: bool,
 }
 
@@ -60,9 +62,14 @@ impl Recovery {
 
     pub(super) fn history(&mut self, edge: EdgeId, items: &[Bytes]) {
         let Some(found) = self.edges.get_mut(&edge) else { return };
-        found.items =
-            items.iter().filter_map(|item| Item::decode_shared(item).ok().map(Arc::new)).collect();
+        found.items = backlog::decode(items).filter(|item| !item.is_placeholder()).collect();
         found.answered = true;
+    }
+
+    pub(super) fn backlog(&mut self, edge: EdgeId, items: &[Bytes]) {
+        if let Some(found) = self.edges.get_mut(&edge) {
+            found.backlog = backlog::decode(items).collect();
+        }
     }
 
     /// Keeps what was said for later; false if too much waits.
@@ -85,20 +92,27 @@ impl Core {
     pub(super) fn finish_recovery(&mut self, now: Now, out: &mut Vec<Output>) {
         let Some(recovery) = self.recovery.take() else { return };
         let Recovery { edges, waiting, .. } = recovery;
-        let pasts =
-            || edges.values().filter(|found| found.answered).filter_map(|f| f.past.as_ref());
-        if let Some(newest) = pasts().map(|past| past.epoch).max() {
-            self.unite(now, &edges, newest);
+        let pasts = edges
+            .values()
+            .filter(|found| found.answered)
+            .filter_map(|f| Some((f, f.past.as_ref()?)));
+        let newest = pasts.max_by_key(|(found, past)| (past.epoch, past.head, found.backlog.len()));
+        if let Some((found, past)) = newest {
+            self.lineage.clone_from(&past.lineage);
+            self.unite(now, &edges, past.epoch);
+            self.inherit(past.epoch, &past.state);
+            self.backlog.merge(found.backlog.iter().cloned().chain(self.ring.all()));
         }
-        let mut version = 0;
         for past in edges.values().filter_map(|found| found.past.as_ref()) {
             self.counts.unite(&past.tally);
-            version = version.max(past.head);
         }
         // Versions of counters are not in the past; wall time is above any of them.
         self.counts.begin_above(now.unix_ms / 1000);
         for (edge, found) in &edges {
             self.admit(*edge, found.past.as_ref(), out);
+        }
+        if let Some((_, past)) = newest {
+            self.announce_keys(now, &past.state, out);
         }
         for (edge, message, client_info) in waiting {
             self.handle_message(now, edge, message, client_info, out);
@@ -106,7 +120,6 @@ impl Core {
     }
 
     fn unite(&mut self, now: Now, edges: &BTreeMap<EdgeId, Found>, newest: wire::Epoch) {
-        let mut head = 0;
         for found in edges.values().filter(|found| found.answered) {
             let Some(past) = found.past.as_ref().filter(|past| past.epoch == newest) else {
                 continue;
@@ -116,15 +129,6 @@ impl Core {
                 self.ring.unite(now.ms, &found.items, past.floor, past.head);
             } else {
                 self.ring.unite(now.ms, &found.items, past.floor, past.head);
-            }
-            if past.head >= head {
-                head = past.head;
-                self.lineage.clone_from(&past.lineage);
-                self.state.sanctions.clone_from(&past.state.sanctions);
-            }
-            for (k, v, ver) in &past.state.keys {
-                let set = wire::room::model::Set { k: k.clone(), v: v.clone(), ver: *ver };
-                self.state.set(&set);
             }
         }
         self.close_epoch(newest, self.ring.head());

@@ -67,14 +67,18 @@ impl Reviews {
     /// The same message again while it waits: Some(None) is answered with the first.
     pub(super) fn join_waiting(
         &mut self,
-        key: &(String, String),
-        asker: (EdgeId, u64),
+        message: &AuthoredMessage,
+        edge: EdgeId,
     ) -> Option<Option<Verdict>> {
-        let request = self.request.iter_mut().find(|request| request.message.key() == *key)?;
+        let key = message.key();
+        let request = self.request.iter_mut().find(|request| request.message.key() == key)?;
+        if request.message.text() != message.text() {
+            return Some(Some(super::reused_id()));
+        }
         if request.waiters.len() >= MAX_WAITERS {
             return Some(Some(refused(Code::Unavailable, Some(1000))));
         }
-        request.waiters.push(asker);
+        request.waiters.push((edge, message.message.request));
         Some(None)
     }
 
@@ -139,11 +143,7 @@ impl Core {
                 (Some(refusal), _) => refusal,
                 (None, Review::Allow) => self.accept_or_delay(now, message, out),
                 (None, Review::Hold) => self.hold(now, message, None, out),
-                (None, Review::Deny) => {
-                    let (key, refusal) = (message.key(), refused(Code::Filtered, None));
-                    self.cids.insert(key, refusal.clone());
-                    refusal
-                }
+                (None, Review::Deny) => self.remember(&message, refused(Code::Filtered, None)),
             };
             self.answer_all(waiters, verdict, out);
         }
@@ -167,7 +167,7 @@ impl Core {
         let item = Item { body, id: id.clone(), o: None, ts: now.unix_ms }.encode_shared();
         out.push(Output::Count(Count::HeldMessage));
         out.push(Output::All(FromHome::Ambient(vec![item.clone()])));
-        self.cids.insert(message.key(), Verdict::Held);
+        self.remember(&message, Verdict::Held);
         let (until_ms, passes) = (passes_ms.unwrap_or(now.ms + HELD_MS), passes_ms.is_some());
         self.reviews.held.push_back(HeldMessage { id, message, item, until_ms, passes });
         Verdict::Held
@@ -219,7 +219,7 @@ impl Core {
             let HeldMessage { message, .. } = &held;
             if is_accepted(&held) && self.sanctioned(now, &message.user, &message.message).is_none()
             {
-                self.publish(now, held.message, out);
+                self.publish(now, message, out);
             }
         }
     }

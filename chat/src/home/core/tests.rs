@@ -7,11 +7,13 @@ use wire::room::model::{Mode, Stats};
 use wire::room::relay::{Counters, ModerationAction, ModerationTarget, Sanction};
 use wire::room::{Census, Lane, Role};
 
-use super::chat::{BURST, MAX_PER_SECOND, has_link, is_emotes};
+use super::chat::{BURST, MAX_PER_SECOND, has_link};
 use super::recovery::RECOVERY_MS;
 use super::*;
+use crate::home::emotes::is_emotes;
 use crate::home::ledger::Paid;
 
+mod state;
 mod waiting;
 
 const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
@@ -25,7 +27,9 @@ fn room() -> RoomId {
 }
 
 fn core(rules: Rules) -> Core {
-    Core::new(at(0), room(), Epoch(5), false, rules)
+    let mut core = Core::new(at(0), room(), Epoch(5), false, rules);
+    core.load(at(0), Vec::new(), &mut Vec::new());
+    core
 }
 
 fn enter(past: Option<EdgePast>) -> EnterRoom {
@@ -76,7 +80,7 @@ fn items(out: &[Output]) -> Vec<Item> {
 
 fn code(out: &[Output]) -> Option<Code> {
     match verdicts(out).as_slice() {
-        [Verdict::Refused { code, .. }] => Some(*code),
+        [verdict] => verdict.code(),
         _ => None,
     }
 }
@@ -84,6 +88,7 @@ fn code(out: &[Output]) -> Option<Code> {
 fn send(core: &mut Core, ms: u64, message: ToHome) -> Vec<Output> {
     let mut out = Vec::new();
     core.handle(at(ms), 1, message, &mut out);
+    state::store(core, ms, &mut out, &mut HashMap::new());
     out
 }
 
@@ -100,6 +105,7 @@ fn messages_are_placed_before_acknowledgement() {
     let join_waiting = send(&mut core, 2, chat(10, "u", "c1", "hi"));
     assert_eq!(verdicts(&join_waiting), verdicts(&out), "the same client id is the same message");
     assert!(items(&join_waiting).is_empty());
+    assert_eq!(code(&send(&mut core, 2, chat(10, "u", "c1", "ho"))), Some(Code::Duplicate));
     let other = send(&mut core, 2, chat(11, "v", "c1", "hi"));
     assert_eq!(verdicts(&other), [&Verdict::Placed { id: "5-2".into(), offset: 2 }]);
 }
@@ -171,7 +177,10 @@ fn modes_filter_or_sanctions_refuse_chat() {
 
 #[test]
 fn emotes_differ_from_links() {
-    for emotes in [":wave:", "🎉🎉 :heart_2:", "👨‍👩‍👧"] {
+    let patterns = [":*:", "[*]"].map(|pattern| pattern.parse().unwrap());
+    let is_emotes = |text| is_emotes(text, &patterns);
+    assert!(!is_emotes("[buy it now]"));
+    for emotes in ["[rose][玫瑰]", ":wave:", "🎉🎉 :heart_2:", "👨‍👩‍👧"] {
         assert!(is_emotes(emotes), "{emotes}");
     }
     assert!(!is_emotes("hi :wave:") && !is_emotes("::"));
@@ -270,9 +279,9 @@ fn closed_gifts_need_an_order() {
 struct GoodUntil(u64);
 
 impl Shop for GoodUntil {
-    fn check(&self, gift: &Gift, now_unix_ms: u64) -> Option<Paid> {
-        let order = gift.order.clone().filter(|order| order != "forged")?;
-        (now_unix_ms < self.0).then_some(Paid { order, value: 7 })
+    fn check(&self, gift: &Gift, now_unix_ms: u64) -> Result<Paid, String> {
+        let order = gift.order.clone().filter(|order| order != "forged").ok_or("forged")?;
+        (now_unix_ms < self.0).then_some(Paid { order, value: 7 }).ok_or("expired".to_owned())
     }
 }
 

@@ -5,12 +5,12 @@
 
 use axum::{
     Json, Router,
-    extract::{Query, State, rejection::QueryRejection},
+    extract::{Path, Query, State, rejection::QueryRejection},
     routing::get,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use wire::events::{Cursor, EventFilter, MAX_PAGE, Refusal, Totals};
+use wire::events::{Cursor, EventFilter, Id, MAX_PAGE, Refusal, Totals};
 
 use super::{ApiResult, room_id};
 use crate::{
@@ -20,7 +20,10 @@ use crate::{
 
 /// The routes, unguarded.
 pub(super) fn routes() -> Router<AdminState> {
-    Router::new().route("/api/v1/events", get(page)).route("/api/v1/events/totals", get(totals))
+    Router::new()
+        .route("/api/v1/events", get(page))
+        .route("/api/v1/events/totals", get(totals))
+        .route("/api/v1/orders/{id}", get(order))
 }
 
 /// `?since=…&until=…&room=…&after=…&limit=…`
@@ -104,14 +107,23 @@ async fn totals(
     Ok(Json(Sums { rows, count, value, unsequenced, duplicates, by_gift: by_gift.collect() }))
 }
 
-pub(super) fn event_query(
-    query: Result<Query<EventQuery>, QueryRejection>,
-) -> ApiResult<EventQuery> {
+async fn order(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<Json<Value>> {
+    let unknown = || Problem::not_found("no gift has used this order").with_code("unknown_order");
+    let found = state.events.order(Id::new(id).map_err(|_| unknown())?).await;
+    let record = found.map_err(|refusal| problem(&refusal))?.ok_or_else(unknown)?;
+    Ok(Json(::events::export::object(&record)))
+}
+
+pub(super) fn event_query<T>(query: Result<Query<T>, QueryRejection>) -> ApiResult<T> {
     query.map(|Query(query)| query).map_err(|error| Problem::bad_request(error.body_text()))
 }
 
 pub(super) fn limit(query: &EventQuery) -> ApiResult<u16> {
-    let limit = query.limit.unwrap_or(MAX_PAGE);
+    page_limit(query.limit)
+}
+
+pub(super) fn page_limit(limit: Option<u16>) -> ApiResult<u16> {
+    let limit = limit.unwrap_or(MAX_PAGE);
     match limit {
         1..=MAX_PAGE => Ok(limit),
         _ => Err(Problem::bad_request(format!("limit must be from 1 to {MAX_PAGE}"))),

@@ -43,6 +43,7 @@ async fn open(
     let room = room_of(&app, &name)?;
     let wanted: view::RoomWanted = optional_json(&headers, &body)?;
     tokens::check_holder(wanted.user.as_deref(), wanted.name.as_deref())?;
+    tokens::check_profile(&wanted.profile)?;
     let lifetimes = [wanted.ttl_s, wanted.push_ttl_s];
     if lifetimes.iter().flatten().any(|ttl| !(1..=tokens::MAX_LIFETIME.as_secs()).contains(ttl)) {
         return Err(Problem::bad_request("ttl_s, push_ttl_s: from a second to a year"));
@@ -102,7 +103,7 @@ fn add_push(
         opened.push_expires_unix_s = None;
     } else if auth.token_secret.is_some() {
         let (user, name) = (wanted.user.clone(), wanted.name.clone());
-        let holder = Holder { role: Role::Publisher, user, name };
+        let holder = Holder { role: Role::Publisher, user, name, profile: String::new() };
         let made = sign_token(config, Scope::Room(room.clone()), holder, until_s)?;
         opened.push_url = Some(format!("{url}?token={}", made.token));
     } else if opened.push_url_tx.is_some() {
@@ -143,7 +144,7 @@ fn add_play(
     };
     opened.expires_unix_s = Some(until_s);
     if auth.token_secret.is_some() {
-        let holder = Holder { role, user: wanted.user, name: wanted.name };
+        let holder = Holder { role, user: wanted.user, name: wanted.name, profile: wanted.profile };
         let made = sign_token(config, Scope::Room(room.clone()), holder, until_s)?;
         let query =
             if auth.allow_guests { String::new() } else { format!("?token={}", made.token) };

@@ -49,8 +49,8 @@ enum Moderation {
     Pardon { user: Option<String>, address: Option<IpAddr> },
     Kick { user: Option<String>, address: Option<IpAddr> },
     Mode(Mode),
-    Pin { text: String },
-    Set { key: String, value: String },
+    Pin { text: String, ttl: Option<u32> },
+    Set { key: String, value: String, ttl: Option<u32> },
 }
 
 /// Activity of a room's members.
@@ -172,15 +172,15 @@ fn act(moderation: Moderation) -> ApiResult<ModerationAction> {
         Moderation::Pardon { user, address } => ModerationAction::Pardon(target(user, address)?),
         Moderation::Kick { user, address } => ModerationAction::Kick(target(user, address)?),
         Moderation::Mode(mode) => ModerationAction::Mode(mode),
-        Moderation::Pin { text } => match text::normalise(&text) {
-            Ok(text) => ModerationAction::Set("pin".to_owned(), text),
+        Moderation::Pin { text, ttl } => match text::normalise(&text) {
+            Ok(text) => ModerationAction::set("pin".to_owned(), text, ttl),
             Err(BadText::Empty) => ModerationAction::Set("pin".to_owned(), String::new()),
             Err(bad) => return Err(Problem::unprocessable(format!("bad_request: {bad}"))),
         },
         Moderation::Set { key, .. } if key == "mode" || key == "pin" => {
             return Err(Problem::bad_request("mode and pin have actions of their own"));
         }
-        Moderation::Set { key, value } => ModerationAction::Set(key, value),
+        Moderation::Set { key, value, ttl } => ModerationAction::set(key, value, ttl),
     })
 }
 

@@ -14,6 +14,7 @@ use axum::{
 use http::{HeaderMap, StatusCode};
 use tokio::time::timeout;
 use wire::RoomId;
+use wire::room::model::MAX_PROFILE_BYTES;
 
 use super::{ApiResult, Page, control, json, limit, next_page, page};
 use crate::admin::{AdminState, audit::Subject, problem::Problem, view};
@@ -40,6 +41,8 @@ pub(super) struct Holder {
     pub(super) role: Role,
     pub(super) user: Option<String>,
     pub(super) name: Option<String>,
+    /// JSON, or empty.
+    pub(super) profile: String,
 }
 
 async fn create(
@@ -50,7 +53,9 @@ async fn create(
     let new: view::NewToken = json(&headers, &body)?;
     let scope = Scope::try_from(new.room).map_err(Problem::bad_request)?;
     check_holder(new.user.as_deref(), new.name.as_deref())?;
-    let holder = Holder { role: role(&new.role)?, user: new.user, name: new.name };
+    check_profile(&new.profile)?;
+    let holder =
+        Holder { role: role(&new.role)?, user: new.user, name: new.name, profile: new.profile };
     let config = state.config.borrow().clone();
     let made = sign_token(&config, scope, holder, new.expires_unix_s)?;
     let subject = Subject(format!("token {}", made.id));
@@ -189,6 +194,7 @@ pub(super) fn sign_token(
         capabilities: None,
         user: holder.user,
         name: holder.name,
+        profile: holder.profile,
         issued_s: Some(now_s),
         id: Some(id.clone()),
         issuer: config.auth.issuer.clone(),
@@ -220,4 +226,12 @@ pub(super) fn role(text: &str) -> ApiResult<Role> {
         let forms = "it is guest, member, mod, host or publisher";
         Problem::bad_request(format!("role: {text:?}; {forms}"))
     })
+}
+
+/// Checks the size of a user's profile.
+pub(super) fn check_profile(json: &str) -> ApiResult<()> {
+    match json.len() {
+        0..=MAX_PROFILE_BYTES => Ok(()),
+        _ => Err(Problem::unprocessable(format!("profile: at most {MAX_PROFILE_BYTES} bytes"))),
+    }
 }

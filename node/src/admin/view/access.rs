@@ -1,6 +1,7 @@
 //! The JSON of access: keys, tokens, what an app hands out, revocations.
 
 use serde::{Deserialize, Serialize};
+use wire::room::model::json_text;
 
 /// `POST /api/v1/keys`: what to make.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +95,9 @@ pub struct NewToken {
     pub name: Option<String>,
     /// Its end, in seconds since 1970.
     pub expires_unix_s: u64,
+    /// The profile to show with each message: JSON, or empty.
+    #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    pub profile: String,
 }
 
 /// `POST /api/v1/admin-tokens`: a caller of this API, and its scopes.
@@ -169,6 +173,9 @@ pub struct RoomWanted {
     /// Whether the room shall have its home now, before the first push or member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
+    /// The profile to show with each message: JSON, or empty.
+    #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    pub profile: String,
 }
 
 /// The answer to `PUT /api/v1/rooms/{app}/{name}`: everything an app hands out.

@@ -5,7 +5,7 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use super::{Empty, Mode, Position};
+use super::{Empty, Mode, Position, json_text};
 
 /// Messages of a member: one frame.
 #[derive(Clone, PartialEq, prost::Oneof, Serialize, Deserialize)]
@@ -35,6 +35,15 @@ pub enum Client {
     /// Asks for the members.
     #[prost(message, tag = "8")]
     Who(Who),
+    /// An application event.
+    #[prost(message, tag = "9")]
+    App(Emit),
+    /// Adds to a named counter.
+    #[prost(message, tag = "10")]
+    Count(Count),
+    /// Asks for older messages.
+    #[prost(message, tag = "11")]
+    History(History),
 }
 
 /// See [`Client::Hello`].
@@ -85,6 +94,10 @@ pub struct Say {
     #[prost(uint64, optional, tag = "3")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pts: Option<u64>,
+    /// Id of the message that it replies to.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub re: Option<String>,
 }
 
 /// See [`Client::Like`].
@@ -150,6 +163,10 @@ pub struct Moderate {
     #[prost(string, optional, tag = "9")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub v: Option<String>,
+    /// Of `set` and `pin`: seconds after which the value is removed.
+    #[prost(uint32, optional, tag = "10")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<u32>,
 }
 
 /// See [`Client::Token`].
@@ -169,4 +186,62 @@ pub struct Who {
     /// The client's id of it.
     #[prost(string, tag = "1")]
     pub c: String,
+}
+
+/// See [`Client::App`].
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+pub struct Emit {
+    /// The client's id of it.
+    #[prost(string, tag = "1")]
+    pub c: String,
+    /// Its kind.
+    #[prost(string, tag = "2")]
+    pub k: String,
+    /// Its data: JSON, or empty.
+    #[prost(string, tag = "3")]
+    #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    pub d: String,
+    /// Of moderators: seconds for which new members receive it, too.
+    #[prost(uint32, optional, tag = "4")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<u32>,
+    /// Of moderators: the only user that receives it.
+    #[prost(string, optional, tag = "5")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+}
+
+/// See [`Client::Count`].
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+pub struct Count {
+    /// The client's id of it.
+    #[prost(string, tag = "1")]
+    pub c: String,
+    /// The counter.
+    #[prost(string, tag = "2")]
+    pub k: String,
+    /// The amount; 1 without it.
+    #[prost(uint32, optional, tag = "3")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub n: Option<u32>,
+    /// The option, of a counter that has options.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opt: Option<String>,
+}
+
+/// See [`Client::History`].
+#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
+pub struct History {
+    /// The client's id of it.
+    #[prost(string, tag = "1")]
+    pub c: String,
+    /// `ts-o` of the oldest item that the client has; the newest page without it.
+    #[prost(string, optional, tag = "2")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
+    /// Most items.
+    #[prost(uint32, optional, tag = "3")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub n: Option<u32>,
 }

@@ -53,6 +53,7 @@ impl Item {
                 Some(Role::Mod | Role::Host) => Lane::Trusted,
                 _ => Lane::Chat,
             },
+            Some(Body::App(app)) => Lane::ALL[app.lane.min(Lane::Chat.number()) as usize],
             Some(Body::Wait(_)) => Lane::Chat,
             Some(Body::Join(_)) => Lane::Ambient,
             Some(Body::Del(_) | Body::Clear(_) | Body::Set(_) | Body::Stream(_)) | None => {
@@ -67,9 +68,47 @@ impl Item {
         let user = match &self.body {
             Some(Body::Chat(chat) | Body::Wait(chat)) => chat.u.as_ref(),
             Some(Body::Gift(gift)) => gift.u.as_ref(),
+            Some(Body::App(app)) => app.u.as_ref(),
             _ => None,
         };
         user.map(|user| user.id.as_str())
+    }
+
+    /// The only user that receives it, if it is a direct message.
+    #[must_use]
+    pub fn recipient(&self) -> Option<&str> {
+        match &self.body {
+            Some(Body::App(app)) => app.to.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// End of its time to live, in milliseconds since 1970.
+    #[must_use]
+    pub fn until_unix_ms(&self) -> Option<u64> {
+        match &self.body {
+            Some(Body::App(app)) => app.until,
+            _ => None,
+        }
+    }
+
+    /// Whether a user may be sent it now.
+    #[must_use]
+    pub fn is_visible_to(&self, uid: &str, now_unix_ms: u64) -> bool {
+        self.recipient().is_none_or(|to| to == uid)
+            && self.until_unix_ms().is_none_or(|until| until > now_unix_ms)
+    }
+
+    /// Whether it deletes another item. Clearing a user leaves its gifts.
+    #[must_use]
+    pub fn deletes(&self, other: &Self) -> bool {
+        match &self.body {
+            Some(Body::Del(del)) => del.ids.contains(&other.id),
+            Some(Body::Clear(clear)) => {
+                other.lane() != Lane::Money && other.author() == Some(clear.uid.as_str())
+            }
+            _ => false,
+        }
     }
 }
 
@@ -91,11 +130,13 @@ pub enum Code {
     UnknownGift,
     BadOrder,
     Unavailable,
+    UnknownCounter,
+    Exhausted,
 }
 
 impl Code {
     /// All of them.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::BadRequest,
         Self::Unauthorised,
         Self::Forbidden,
@@ -109,6 +150,8 @@ impl Code {
         Self::UnknownGift,
         Self::BadOrder,
         Self::Unavailable,
+        Self::UnknownCounter,
+        Self::Exhausted,
     ];
 
     /// As the protocol writes it.
@@ -128,6 +171,8 @@ impl Code {
             Self::UnknownGift => "unknown_gift",
             Self::BadOrder => "bad_order",
             Self::Unavailable => "unavailable",
+            Self::UnknownCounter => "unknown_counter",
+            Self::Exhausted => "exhausted",
         }
     }
 }

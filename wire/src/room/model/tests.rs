@@ -12,16 +12,28 @@ fn number() -> impl Strategy<Value = u64> {
     0..(1_u64 << 53)
 }
 
+fn json() -> impl Strategy<Value = String> {
+    let object = (text(), number()).prop_map(|(k, n)| serde_json::json!({ k: [n] }).to_string());
+    prop_oneof![Just(String::new()), object]
+}
+
+fn counters() -> impl Strategy<Value = Option<CounterValues>> {
+    let by = prop::collection::btree_map(text(), number(), 0..3);
+    let value = (number(), by).prop_map(|(v, by)| CounterValue { v, by });
+    let all = prop::collection::btree_map(text(), value, 0..3);
+    prop::option::of(all.prop_map(|all| CounterValues { all }))
+}
+
 fn user() -> impl Strategy<Value = User> {
-    (text(), text(), 0..4_i32, prop::option::of(any::<u32>()), any::<bool>())
-        .prop_map(|(id, n, r, lv, follows)| User { id, n, r, lv, follows })
+    (text(), text(), 0..4_i32, prop::option::of(any::<u32>()), any::<bool>(), json())
+        .prop_map(|(id, n, r, lv, follows, p)| User { id, n, r, lv, follows, p })
 }
 
 fn body() -> impl Strategy<Value = Body> {
     let user = || prop::option::of(user());
     prop_oneof![
         (user(), text(), prop::option::of(number()), prop::option::of(any::<u32>()))
-            .prop_map(|(u, x, pts, n)| Body::Chat(Chat { u, x, pts, n })),
+            .prop_map(|(u, x, pts, n)| Body::Chat(Chat { u, re: n.map(|_| x.clone()), x, pts, n })),
         (user(), text(), any::<u32>(), prop::option::of(text()), prop::option::of(any::<u32>()))
             .prop_map(|(u, g, n, combo, end)| Body::Gift(Gift { u, g, n, combo, end })),
         (user(), prop::option::of(any::<u32>())).prop_map(|(u, n)| Body::Join(Join { u, n })),
@@ -29,7 +41,9 @@ fn body() -> impl Strategy<Value = Body> {
         text().prop_map(|uid| Body::Clear(Clear { uid })),
         (text(), text(), number()).prop_map(|(k, v, ver)| Body::Set(Set { k, v, ver })),
         text().prop_map(|s| Body::Stream(Stream { s })),
-        (user(), text()).prop_map(|(u, x)| Body::Wait(Chat { u, x, pts: None, n: None })),
+        (user(), text()).prop_map(|(u, x)| Body::Wait(Chat { u, x, ..Chat::default() })),
+        (user(), text(), json(), 0..4_u32, prop::option::of(number()), prop::option::of(text()))
+            .prop_map(|(u, k, d, lane, until, to)| Body::App(App { u, k, d, lane, until, to })),
     ]
 }
 
@@ -70,7 +84,7 @@ fn state() -> impl Strategy<Value = State> {
     (any::<bool>(), mode, prop::option::of(text()), kv, items(), items()).prop_map(
         |(live, mode, pin, kv, chat, paid)| {
             let mode = live.then_some(mode);
-            State { live, mode, pin, kv, chat, paid }
+            State { live, mode, pin, kv, app: chat.clone(), chat, paid }
         },
     )
 }
@@ -106,10 +120,13 @@ fn server() -> impl Strategy<Value = Server> {
                     s,
                     may: vec!["chat".into()],
                     until: recovered.then_some(9),
+                    n: None,
                 }))
             }),
         (text(), text(), prop::option::of(number()), text())
-            .prop_map(|(c, id, o, f)| Server::Ok(Accepted { c, id, o, f })),
+            .prop_map(|(c, id, o, f)| Server::Ok(Accepted { c, id, o, f, v: o, until: o })),
+        (text(), items(), prop::option::of(text()))
+            .prop_map(|(c, m, next)| Server::History(HistoryPage { c, m, next })),
         (text(), prop::collection::vec(user(), 0..3), number())
             .prop_map(|(c, u, on)| Server::Who(People { c, u, on })),
         text().prop_map(|c| Server::Held(Held { c })),
@@ -125,9 +142,9 @@ fn server() -> impl Strategy<Value = Server> {
                 retry_ms,
                 why
             })),
-        (number(), items(), stats(), counts()).prop_map(|(o, m, s, d)| {
+        (number(), items(), stats(), counts(), counters()).prop_map(|(o, m, s, d, n)| {
             let e = m.first().map(|item| item.id.clone());
-            Server::B(Batch { o, m, s, d, e })
+            Server::B(Batch { o, m, s, d, e, n })
         }),
         Just(Server::Ping(Empty {})),
         (any::<u32>(), prop::option::of(any::<u32>()), prop::collection::vec(text(), 0..3))
@@ -149,7 +166,7 @@ fn moderate() -> impl Strategy<Value = Client> {
                 Some((uid, s, net)) => (Some(uid), Some(s), Some(net)),
                 None => (None, None, None),
             };
-            Client::Mod(Moderate { c, a, ids, uid, s, net, mode, k, v })
+            Client::Mod(Moderate { c, a, ids, uid, s, net, mode, k, v, ttl: s })
         })
 }
 
@@ -168,9 +185,16 @@ fn client() -> impl Strategy<Value = Client> {
         text().prop_map(|c| Client::Who(Who { c })),
         (text(), text(), prop::option::of(number())).prop_map(|(c, x, pts)| Client::Chat(Say {
             c,
+            re: pts.map(|_| x.clone()),
             x,
             pts
         })),
+        (text(), text(), json(), any::<Option<u32>>(), prop::option::of(text()))
+            .prop_map(|(c, k, d, ttl, to)| Client::App(Emit { c, k, d, ttl, to })),
+        (text(), text(), any::<Option<u32>>(), prop::option::of(text()))
+            .prop_map(|(c, k, n, opt)| Client::Count(Count { c, k, n, opt })),
+        (text(), prop::option::of(text()), any::<Option<u32>>())
+            .prop_map(|(c, before, n)| Client::History(History { c, before, n })),
         any::<u32>().prop_map(|n| Client::Like(Like { n })),
         (text(), text(), any::<u32>(), prop::option::of(text()))
             .prop_map(|(c, g, n, auth)| Client::Gift(Give { c, g, n, auth })),
@@ -281,7 +305,10 @@ fn unknown_kinds_are_skipped() {
 
 #[test]
 fn the_examples_of_the_page_are_frames() {
-    let page = include_str!("../../../../docs/rooms.md");
+    let page = concat!(
+        include_str!("../../../../docs/rooms.md"),
+        include_str!("../../../../docs/app-events.md")
+    );
     let mut found = (0, 0);
     for block in page.split("```json ").skip(1) {
         let (side, rest) = block.split_once('\n').unwrap();

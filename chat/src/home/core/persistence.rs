@@ -1,0 +1,229 @@
+//! Keeps the room's state and its records alike.
+//!
+//! A change is in force at once, is written one record at a time, and is acknowledged when it is stored. A new home
+//! begins with the records and adds what only edges have: changes that an earlier home could not store.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+
+use wire::Epoch;
+use wire::room::Code;
+use wire::room::model::Set;
+use wire::room::relay::{FromHome, RoomState, Verdict};
+
+use super::{Core, EdgeId, Now, Output, answer, refused};
+use crate::home::records::{Entry, LastRemoval, Name, Written};
+
+/// Time for which an act waits for its records; then it is answered `unavailable`, and stays in force.
+pub(super) const STORE_TIMEOUT_MS: u64 = 5_000;
+/// Pause after a failed write.
+const RETRY_MS: u32 = 1_000;
+/// Records that wait to be written; beyond, acts are refused.
+const MAX_UNSAVED: usize = 20_000;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Persistence {
+    pub(super) last_removal: LastRemoval,
+    /// Ends of keys, in milliseconds since 1970.
+    pub(super) key_ends: BTreeMap<String, u64>,
+    /// Whether the current act has changed a record.
+    pub(super) has_changed: bool,
+    is_loaded: bool,
+    is_unsupported: bool,
+    /// The epoch of the edges' state, if it came before the records.
+    inherited: Option<Epoch>,
+    unsaved: VecDeque<Name>,
+    /// Whether the first of `unsaved` is being written.
+    is_writing: bool,
+    next_write_ms: u64,
+    waiters: Vec<Waiter>,
+}
+
+#[derive(Debug, Clone)]
+struct Waiter {
+    edge: EdgeId,
+    request: u64,
+    writes_left: usize,
+    until_ms: u64,
+}
+
+impl Persistence {
+    /// Notes that a record has to be written.
+    pub(super) fn mark(&mut self, name: Name) {
+        self.has_changed = true;
+        if !self.unsaved.iter().skip(usize::from(self.is_writing)).any(|known| *known == name) {
+            self.unsaved.push_back(name);
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.unsaved.len() >= MAX_UNSAVED
+    }
+
+    /// The same for the room's next task at this home.
+    pub(super) fn retained(&self) -> Self {
+        Self {
+            is_loaded: false,
+            is_writing: false,
+            next_write_ms: 0,
+            waiters: Vec::new(),
+            ..self.clone()
+        }
+    }
+}
+
+impl Core {
+    /// Whether changes would be lost if the room closed now.
+    pub(crate) fn has_unsaved(&self) -> bool {
+        !self.persistence.unsaved.is_empty() && !self.persistence.is_unsupported
+    }
+
+    /// Takes the room's records. Changes that were made before they came stay.
+    pub(crate) fn load(&mut self, now: Now, entries: Vec<Entry>, out: &mut Vec<Output>) {
+        let before = self.state.clone();
+        let changed: HashSet<_> = self.persistence.unsaved.iter().cloned().collect();
+        let has_key = |key: &String| changed.contains(&Name::Key(key.clone()));
+        self.state.keys.retain(|(key, ..)| has_key(key));
+        self.state.sanctions.retain(|s| changed.contains(&Name::Sanction(s.target.clone())));
+        for entry in entries {
+            match entry {
+                Entry::Key { key, value, version, until_unix_ms } if !has_key(&key) => {
+                    self.persistence.key_ends.extend(until_unix_ms.map(|end| (key.clone(), end)));
+                    self.state.keys.push((key, value, version));
+                }
+                Entry::Sanction(s) if !changed.contains(&Name::Sanction(s.target.clone())) => {
+                    self.state.sanctions.push(s);
+                }
+                Entry::LastRemoval(stored) => {
+                    let removal = &mut self.persistence.last_removal;
+                    removal.epoch = removal.epoch.max(stored.epoch);
+                    removal.version = removal.version.max(stored.version);
+                }
+                _ => {}
+            }
+        }
+        self.persistence.is_loaded = true;
+        if let Some(epoch) = self.persistence.inherited.take() {
+            self.inherit(epoch, &before);
+        }
+        if self.recovery.is_none() && self.state != before {
+            out.push(Output::All(FromHome::State(self.state.clone())));
+            self.announce_keys(now, &before, out);
+            self.expire_keys(now, out);
+        }
+    }
+
+    /// Adds the state that edges have from the home under `epoch`.
+    pub(super) fn inherit(&mut self, epoch: Epoch, state: &RoomState) {
+        if self.persistence.last_removal.epoch >= epoch.0 {
+            return;
+        }
+        let mut added = Vec::new();
+        for (k, v, ver) in state.keys.iter().cloned() {
+            if self.state.set(&Set { k: k.clone(), v, ver }) {
+                self.persistence.key_ends.remove(&k);
+                added.push(Name::Key(k));
+            }
+        }
+        self.drop_empty_keys();
+        let known: HashSet<_> = self.state.sanctions.iter().map(|s| s.target.clone()).collect();
+        for sanction in state.sanctions.iter().filter(|s| !known.contains(&s.target)) {
+            self.state.sanctions.push(sanction.clone());
+            added.push(Name::Sanction(sanction.target.clone()));
+        }
+        match self.persistence.is_loaded {
+            true => self.persistence.unsaved.extend(added),
+            false => self.persistence.inherited = Some(epoch),
+        }
+    }
+
+    /// Notes that a record has to be removed.
+    pub(super) fn mark_removed(&mut self, now: Now, name: Name) {
+        if self.persistence.is_unsupported && !self.persistence.is_writing {
+            // It was never stored.
+            return self.persistence.unsaved.retain(|known| *known != name);
+        }
+        let removal = &mut self.persistence.last_removal;
+        (removal.epoch, removal.at_unix_ms) = (self.epoch.0, now.unix_ms);
+        self.persistence.mark(Name::LastRemoval);
+        self.persistence.mark(name);
+    }
+
+    /// Answers the act that was just performed, once its changes are stored.
+    pub(crate) fn acknowledge(
+        &mut self,
+        now: Now,
+        edge: EdgeId,
+        request: u64,
+        out: &mut Vec<Output>,
+    ) {
+        if !self.persistence.has_changed || !self.has_unsaved() {
+            return out.push(answer(edge, request, Verdict::Done));
+        }
+        let (writes_left, until_ms) = (self.persistence.unsaved.len(), now.ms + STORE_TIMEOUT_MS);
+        self.persistence.waiters.push(Waiter { edge, request, writes_left, until_ms });
+        self.save(now, out);
+    }
+
+    /// Begins the next write, and answers acts that have waited too long.
+    pub(super) fn save(&mut self, now: Now, out: &mut Vec<Output>) {
+        let persistence = &mut self.persistence;
+        for late in persistence.waiters.extract_if(.., |waiter| waiter.until_ms <= now.ms) {
+            out.push(answer(late.edge, late.request, refused(Code::Unavailable, Some(RETRY_MS))));
+        }
+        if persistence.is_loaded
+            && !persistence.is_writing
+            && now.ms >= persistence.next_write_ms
+            && let Some(name) = persistence.unsaved.front().cloned()
+        {
+            persistence.is_writing = true;
+            let entry = self.entry(&name);
+            out.push(Output::Store(name, entry));
+        }
+    }
+
+    /// Takes the result of a write.
+    pub(crate) fn written(&mut self, now: Now, written: Written, out: &mut Vec<Output>) {
+        let persistence = &mut self.persistence;
+        let Persistence { unsaved, waiters, .. } = persistence;
+        match written {
+            Written::Stored => {
+                unsaved.pop_front();
+                waiters.iter_mut().for_each(|waiter| waiter.writes_left -= 1);
+            }
+            Written::Unsupported => waiters.iter_mut().for_each(|waiter| waiter.writes_left = 0),
+            Written::Refused => {
+                // Removals behind it make room.
+                unsaved.rotate_left(1);
+                waiters.iter_mut().for_each(|waiter| waiter.until_ms = 0);
+            }
+            Written::Unavailable => {}
+        }
+        let done = waiters.extract_if(.., |waiter| waiter.writes_left == 0);
+        out.extend(done.map(|waiter| answer(waiter.edge, waiter.request, Verdict::Done)));
+        persistence.is_writing = false;
+        persistence.is_unsupported = written == Written::Unsupported;
+        if written != Written::Stored {
+            persistence.next_write_ms = now.ms + u64::from(RETRY_MS);
+        }
+        self.save(now, out);
+    }
+
+    fn entry(&self, name: &Name) -> Option<Entry> {
+        match name {
+            Name::Key(name) => {
+                let (key, value, version) =
+                    self.state.keys.iter().find(|(key, ..)| key == name)?.clone();
+                let until_unix_ms = self.persistence.key_ends.get(name).copied();
+                Some(Entry::Key { key, value, version, until_unix_ms })
+            }
+            Name::Sanction(target) => self
+                .state
+                .sanctions
+                .iter()
+                .find(|s| s.target == *target)
+                .cloned()
+                .map(Entry::Sanction),
+            Name::LastRemoval => Some(Entry::LastRemoval(self.persistence.last_removal)),
+        }
+    }
+}

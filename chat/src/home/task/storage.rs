@@ -1,0 +1,112 @@
+//! Reads and writes of a room's task: records at the control plane, counters and history at the ledger.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::debug;
+use wire::events::{CounterChange, HistoryCursor, StoredMessages};
+use wire::room::Code;
+use wire::room::relay::Verdict;
+
+use super::{Answered, EdgeId, LedgerError, NO_LEDGER_RETRY, Task, now};
+use crate::home::records::{self, Entry, Name};
+
+/// Time for which a room waits for its bans and keys; then it opens, and they follow.
+const RECORDS_WAIT: Duration = Duration::from_secs(3);
+/// The same for its counters and last messages.
+const LEDGER_WAIT: Duration = Duration::from_millis(300);
+/// Pause after a failed read.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Attempts to read the last messages. Later ones could bring back what was deleted meanwhile.
+const BACKLOG_ATTEMPTS: usize = 10;
+/// Stored items among which the backlog is looked for.
+const BACKLOG_ITEMS: u16 = 300;
+
+const NO_LEDGER: LedgerError = LedgerError::Unavailable { retry_after: NO_LEDGER_RETRY };
+
+impl Task {
+    /// Reads what is stored of the room, before the first edge is let in.
+    pub(super) async fn load(&mut self) {
+        self.read_records();
+        self.read_backlog();
+        self.core.read_counters(&mut self.out);
+        self.execute();
+        let (since, mut wait) = (Instant::now(), RECORDS_WAIT);
+        while let Ok(Some(answered)) = timeout_at(since + wait, self.commits.join_next()).await {
+            let Ok(Some(answered)) = answered else { continue };
+            if matches!(answered, Answered::Records(_)) {
+                wait = LEDGER_WAIT;
+            }
+            self.answered(answered);
+        }
+        self.execute();
+        self.core.restart_recovery(now(self.started));
+    }
+
+    fn read_records(&mut self) {
+        let (client, room, epoch) =
+            (self.shared.cluster.clone(), self.id.clone(), self.room.epoch());
+        self.commits.spawn(async move {
+            loop {
+                match records::read(&client, &room, epoch).await {
+                    Ok(entries) => return Some(Answered::Records(entries)),
+                    Err(error) => debug!(%room, %error, "room state not read yet"),
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        });
+    }
+
+    fn read_backlog(&mut self) {
+        let (data, room) = (self.shared.data.clone(), self.id.clone());
+        self.commits.spawn(async move {
+            for _ in 0..BACKLOG_ATTEMPTS {
+                match data.as_ref()?.history(room.clone(), None, BACKLOG_ITEMS).await {
+                    Ok(page) => return Some(Answered::Backlog(page.items)),
+                    Err(error) => debug!(%room, %error, "room history not read yet"),
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+            None
+        });
+    }
+
+    pub(super) fn store(&mut self, name: Name, entry: Option<Entry>) {
+        let (client, room, epoch) =
+            (self.shared.cluster.clone(), self.id.clone(), self.room.epoch());
+        self.commits.spawn(async move {
+            Some(Answered::Written(records::write(&client, &room, epoch, &name, entry).await))
+        });
+    }
+
+    pub(super) fn change_counters(&mut self, change: CounterChange) {
+        let (data, room) = (self.shared.data.clone(), self.id.clone());
+        self.commits.spawn(async move {
+            Some(Answered::Counted(match data {
+                Some(data) => data.counters(room, change).await,
+                None => Err(NO_LEDGER),
+            }))
+        });
+    }
+
+    pub(super) fn read_page(
+        &mut self,
+        edge: EdgeId,
+        request: u64,
+        before: Option<HistoryCursor>,
+        limit: u16,
+    ) {
+        let (data, room) = (self.shared.data.clone(), self.id.clone());
+        self.commits.spawn(async move {
+            let page = match data {
+                Some(data) => data.history(room, before, limit).await,
+                None => Err(NO_LEDGER),
+            };
+            let verdict = match page {
+                Ok(StoredMessages { items, next }) => Verdict::History { items, next },
+                Err(_) => Verdict::Refused { code: Code::Unavailable, retry_ms: Some(1000) },
+            };
+            Some(Answered::Request(edge, request, verdict))
+        });
+    }
+}

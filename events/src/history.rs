@@ -1,0 +1,115 @@
+//! The history of rooms: messages and application events as members saw them, without the deleted ones. Pure.
+//!
+//! In: events as they are stored. Out: statements that keep the table `messages`, and pages of it. The events
+//! themselves stay as they are, for audits.
+
+use serde_json::{Map, Value};
+use wire::RoomId;
+use wire::events::{Detail, Event, EventKind, HistoryCursor, StoredMessages};
+use wire::room::{Body, Item};
+
+use crate::query::Query;
+use crate::rows::{BadRow, Columns};
+use crate::store::PRUNE_BATCH;
+
+const INSERT: &str = "INSERT INTO messages VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING";
+const DELETE: &str = "DELETE FROM messages WHERE room = $1 AND item_id = $2";
+const CLEAR: &str = "DELETE FROM messages WHERE room = $1 AND user_id = $2 AND +at_ms <= $3";
+const PAGE: &str = "
+SELECT item FROM messages WHERE room = $1 AND (at_ms, pos) < ($2, $3) ORDER BY at_ms DESC, pos DESC LIMIT $4";
+const PRUNE: &str = "
+DELETE FROM messages WHERE (room, at_ms, pos) IN
+    (SELECT room, at_ms, pos FROM messages WHERE at_ms < $1 LIMIT $2)";
+
+/// Kind and detail of the event that records a message or an application event: the item's fields, its `x` as `text`.
+#[must_use]
+pub fn event_of(item: &Item) -> (EventKind, Option<Value>) {
+    let is_app = matches!(item.body, Some(Body::App(_)));
+    let kind = if is_app { EventKind::APP } else { EventKind::CHAT };
+    let Ok(Value::Object(mut fields)) = serde_json::to_value(item) else { return (kind, None) };
+    fields.retain(|name, _| name != "t" && name != "ts");
+    rename(&mut fields, "x", "text");
+    let mut detail = Value::Object(fields);
+    if Detail::new(detail.to_string()).is_err()
+        && let Some(id) = item.author()
+    {
+        // The content matters more than name and profile.
+        detail["u"] = serde_json::json!({ "id": id });
+    }
+    (kind, Some(detail))
+}
+
+/// The statements by which an event changes the history.
+pub(crate) fn changes(event: &Event) -> Vec<Query> {
+    let changes = match event.kind {
+        EventKind::CHAT | EventKind::APP => insertion(event).map(|query| vec![query]),
+        EventKind::MODERATION => deletions(event),
+        _ => None,
+    };
+    changes.unwrap_or_default()
+}
+
+fn insertion(event: &Event) -> Option<Query> {
+    let mut fields: Map<String, Value> = serde_json::from_str(event.detail.as_str()).ok()?;
+    rename(&mut fields, "text", "x");
+    fields.insert("t".to_owned(), event.kind.name().into());
+    fields.insert("ts".to_owned(), event.at_unix_ms.into());
+    let json = Value::Object(fields).to_string();
+    let item: Item = serde_json::from_str(&json).ok()?;
+    let place =
+        Query::new(INSERT).text(event.room.as_ref()?.as_str()).unsigned(item.ts).unsigned(item.o?);
+    Some(place.text(storable(&item.id)?).text(event.user.as_str()).text(&json))
+}
+
+fn deletions(event: &Event) -> Option<Vec<Query>> {
+    let detail: Value = serde_json::from_str(event.detail.as_str()).ok()?;
+    let (room, target) = (event.room.as_ref()?.as_str(), detail["target"].as_str()?);
+    match detail["action"].as_str()? {
+        "delete" => {
+            let ids = target.split(' ').filter_map(storable);
+            Some(ids.map(|id| Query::new(DELETE).text(room).text(id)).collect())
+        }
+        "clear" => Some(vec![
+            Query::new(CLEAR).text(room).text(storable(target)?).unsigned(event.at_unix_ms),
+        ]),
+        _ => None,
+    }
+}
+
+/// An id that can be in the table. PostgreSQL fails a whole transaction over a NUL.
+fn storable(id: &str) -> Option<&str> {
+    (!id.is_empty() && !id.contains('\0')).then_some(id)
+}
+
+fn rename(fields: &mut Map<String, Value>, from: &str, to: &str) {
+    if let Some(value) = fields.remove(from) {
+        fields.insert(to.to_owned(), value);
+    }
+}
+
+/// Selects the items before a place, newest first, for [`item`].
+pub(crate) fn select(room: &RoomId, before: Option<HistoryCursor>, limit: u16) -> Query {
+    let before = before.unwrap_or(HistoryCursor { at_unix_ms: u64::MAX, offset: 0 });
+    Query::new(PAGE)
+        .text(room.as_str())
+        .unsigned(before.at_unix_ms)
+        .unsigned(before.offset)
+        .number(limit.into())
+}
+
+pub(crate) fn item(row: &impl Columns) -> Result<Item, BadRow> {
+    crate::rows::json(row, 0)
+}
+
+/// The page of selected items.
+pub(crate) fn page(items: &[Item], limit: u16) -> StoredMessages {
+    let oldest = items.last().filter(|_| items.len() == usize::from(limit));
+    let next =
+        oldest.map(|item| HistoryCursor { at_unix_ms: item.ts, offset: item.o.unwrap_or(0) });
+    StoredMessages { items: items.iter().rev().map(Item::encode_shared).collect(), next }
+}
+
+/// Deletes a portion of the items from before a time.
+pub(crate) fn prune(since_ms: i64) -> Query {
+    Query::new(PRUNE).number(since_ms).number(PRUNE_BATCH)
+}

@@ -1,0 +1,48 @@
+//! Statements with their parameters, which either engine runs: logic that is written with them exists once.
+
+use rusqlite::types::ToSqlOutput;
+
+use crate::rows::signed;
+
+/// A statement and its parameters, by the rules of [`crate::schema`].
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) sql: &'static str,
+    pub(crate) parameters: Vec<Parameter>,
+}
+
+/// A parameter.
+#[derive(Debug)]
+pub(crate) enum Parameter {
+    Number(i64),
+    Text(String),
+}
+
+impl Query {
+    pub(crate) fn new(sql: &'static str) -> Self {
+        Self { sql, parameters: Vec::new() }
+    }
+
+    pub(crate) fn text(mut self, text: &str) -> Self {
+        self.parameters.push(Parameter::Text(text.to_owned()));
+        self
+    }
+
+    pub(crate) fn number(mut self, number: i64) -> Self {
+        self.parameters.push(Parameter::Number(number));
+        self
+    }
+
+    pub(crate) fn unsigned(self, number: u64) -> Self {
+        self.number(signed(number))
+    }
+}
+
+impl rusqlite::ToSql for Parameter {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        match self {
+            Self::Number(number) => number.to_sql(),
+            Self::Text(text) => text.to_sql(),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Messages for nodes of wire version 2, which end a stream at a variant that they do not know.
+
+use bytes::Bytes;
+
+use super::{FromHome, MessageContent, ModerationAction, Verdict};
+use crate::room::model::{Body, Del, Item};
+
+/// The first wire version with application events, named counters, history and replies.
+pub const APPS_SINCE: u16 = 3;
+/// Cause of the refusal of a request that such a home cannot read.
+pub const OLDER_HOME: &str = "the room's home runs an older release";
+
+impl MessageContent {
+    /// The content for a home of wire version 2; none if it has no such thing.
+    #[must_use]
+    pub fn for_version_2(self) -> Option<Self> {
+        match self {
+            Self::Chat { .. } | Self::Gift { .. } => Some(self),
+            Self::Reply { text, pts, .. } => Some(Self::Chat { text, pts }),
+            _ => None,
+        }
+    }
+}
+
+impl ModerationAction {
+    /// The action for a home of wire version 2; none if it has no such thing.
+    #[must_use]
+    pub fn for_version_2(self) -> Option<Self> {
+        (!matches!(self, Self::SetFor { .. })).then_some(self)
+    }
+}
+
+impl Verdict {
+    /// The answer to a node of wire version 2.
+    #[must_use]
+    pub fn for_version_2(self) -> Self {
+        match self {
+            Self::Invalid { code, .. } => Self::Refused { code, retry_ms: None },
+            other => other,
+        }
+    }
+}
+
+impl FromHome {
+    /// The message for an edge of wire version 2; none if it is not sent.
+    #[must_use]
+    pub fn for_version_2(self) -> Option<Self> {
+        Some(match self {
+            Self::Backlog(_) | Self::NamedCounters(_) => return None,
+            Self::Items(items) => Self::Items(items.into_iter().map(without_event).collect()),
+            Self::Result { request, verdict } => {
+                Self::Result { request, verdict: verdict.for_version_2() }
+            }
+            other => other,
+        })
+    }
+}
+
+impl Item {
+    /// Whether it stands in for an application event at an edge of wire version 2.
+    #[must_use]
+    pub fn is_placeholder(&self) -> bool {
+        matches!(&self.body, Some(Body::Del(del)) if del.ids.is_empty())
+    }
+}
+
+/// Replaces an application event by a deletion of nothing: a gap in the offsets would end all resumes.
+fn without_event(bytes: Bytes) -> Bytes {
+    match Item::decode_shared(&bytes) {
+        Ok(item @ Item { body: Some(Body::App(_)), .. }) => {
+            Item { body: Some(Body::Del(Del::default())), ..item }.encode_shared()
+        }
+        _ => bytes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::room::model::{App, Code};
+
+    #[test]
+    fn older_edges_get_only_known_variants() {
+        let event =
+            Item { body: Some(Body::App(App::default())), id: "a".into(), o: Some(7), ts: 1 };
+        let sent = FromHome::Items(vec![event.encode_shared()]).for_version_2();
+        let Some(FromHome::Items(items)) = sent else { panic!("{sent:?}") };
+        let item = Item::decode_shared(&items[0]).unwrap();
+        assert!(item.is_placeholder() && item.o == Some(7));
+        assert_eq!(FromHome::Backlog(items).for_version_2(), None);
+        let plain = Verdict::Refused { code: Code::BadOrder, retry_ms: None };
+        assert_eq!(Verdict::invalid(Code::BadOrder, "expired").for_version_2(), plain);
+    }
+}
