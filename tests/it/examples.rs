@@ -91,6 +91,7 @@ async fn start(data: &Path) -> Result<(Tidewater, Ready, Backend)> {
         format!("room.shop_key={SHOP_KEY}"),
         format!("auth.token_secret={TOKEN_SECRET}"),
         "hooks.allow_private=true".to_owned(),
+        "hooks.events=on_publish,on_unpublish,on_room_end,on_gift,on_moderation".to_owned(),
         "room.open_gifts=false".to_owned(),
         "auth.publish=key".to_owned(),
         "auth.allow_guests=false".to_owned(),
@@ -112,7 +113,7 @@ async fn web_page_uses_all_features() -> Result<()> {
     backend.listed(&text(&opened, "/room")?).await?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../web/e2e/example.mjs");
     let page = format!("http://{}", backend.address);
-    tool::run("node", &[script, &page], Duration::from_secs(100)).await?;
+    tool::run("node", &[script, &page, &host], Duration::from_secs(100)).await?;
     pushing.abort();
     node.kill().await
 }
@@ -154,9 +155,15 @@ async fn example_back_end_works() -> Result<()> {
     let given = member.ask(&gift("g1", &order)).await?;
     ensure!(given["t"] == "ok", "{given}");
     let again = member.ask(&gift("g2", &order)).await?;
-    ensure!(again["t"] == "err", "an order is good for one gift: {again}");
+    ensure!(again["why"] == "the order was used for another gift", "{again}");
     let dear = json!({"room": room, "gift": "rocket", "count": 1});
     ensure!(backend.ask("/orders", &session, &dear).await?.0 == 402);
+
+    // The back-end hears of gifts and mutes by webhook, and answers the member directly.
+    member.item(|item| item["d"]["text"] == "Thank you for 2 × rose").await?;
+    let mute = json!({"action": "mute", "user": guest["id"]});
+    http::post(ready.admin, &format!("/api/v1/rooms/{room}/moderation"), &mute).await?;
+    member.item(|item| item["d"]["text"] == "A moderator has muted you").await?;
 
     // The back-end believes the cluster alone, and it decides about publishers.
     let forged = json!({"event": "on_unpublish", "room": room});

@@ -10,6 +10,7 @@ import { createHmac, randomUUID, timingSafeEqual } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { pathToFileURL } from 'node:url';
+import { Activities, Refused } from './activities.mjs';
 
 /** What a gift costs, in your smallest unit. A Map: an object also has `toString` and `__proto__`. */
 const PRICES = new Map([['rose', 10], ['rocket', 5000]]);
@@ -19,7 +20,7 @@ const WELCOME_COINS = 1000;
 const SESSION_S = 30 * 86_400;
 const ORDER_S = 300;
 /** A gift sent in the last moment may reach the ledger this much after its order has expired, in seconds. */
-const LEDGER_DELAY_S = 30;
+const LEDGER_DELAY_S = 60;
 /** Webhooks older than this are repeats of somebody who listened. */
 const HOOK_AGE_S = 300;
 const MAX_BODY_BYTES = 64 * 1024;
@@ -29,6 +30,8 @@ const PAGE_FILES = new Map([
   ['/', ['index.html', 'text/html']],
   ['/live.css', ['live.css', 'text/css']],
   ['/live.js', ['live.js', 'text/javascript']],
+  ['/hls.js', ['hls.js', 'text/javascript']],
+  ['/player.js', ['player.js', 'text/javascript']],
   ['/room.js', ['room.js', 'text/javascript']],
 ]);
 
@@ -64,19 +67,21 @@ export function isFromTidewater(secret, header, body) {
   return parts.some(([key, tag]) => key === 'v1' && same(expected, Buffer.from(tag ?? '', 'hex')));
 }
 
-class Refused extends Error {
-  constructor(status, message) {
-    super(message);
-    this.status = status;
-  }
-}
-
 /** The back-end as a request handler. */
 export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
   const live = new Map(); // room → { since, session, node } of its push
   const wallets = new Map(); // user → coins
   const titles = new Map(); // room → what its host calls it
   const orders = new Map(); // id → an order that is paid, and not yet known to be used
+  const activities = new Activities(tidewater, credit);
+
+  /** Changes a wallet, and returns what is in it then. */
+  function credit(user, amount) {
+    const coins = wallets.get(user) ?? 0;
+    if (coins + amount < 0) throw new Refused(402, `that costs ${-amount}, and you have ${coins}`);
+    wallets.set(user, coins + amount);
+    return coins + amount;
+  }
 
   /** Asks Tidewater. Its errors are problem documents, whose detail says what to do. */
   async function tidewater(method, path, body) {
@@ -84,7 +89,7 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
     if (apiToken) headers.authorization = `Bearer ${apiToken}`;
     const answer = await fetch(new URL(path, api), { method, headers, body: JSON.stringify(body) });
     const json = answer.status === 204 ? null : await answer.json();
-    if (!answer.ok) throw new Refused(502, `Tidewater: ${json.detail}`);
+    if (!answer.ok) throw new Refused(502, `Tidewater: ${json.detail}`, json.code);
     return json;
   }
 
@@ -96,15 +101,9 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
   }
 
   /** Whether the ledger has a gift for an order. */
-  async function isUsed({ id, room, exp }) {
-    const span = new URLSearchParams({ room, since: (exp - ORDER_S) * 1000, until: (exp + LEDGER_DELAY_S) * 1000 });
-    for (let next = null; ; ) {
-      if (next !== null) span.set('after', next);
-      const page = await tidewater('GET', `/api/v1/events?${span}`);
-      if (page.events.some((event) => event.type === 'gift' && event.detail.order === id)) return true;
-      next = page.next ?? null;
-      if (next === null) return false;
-    }
+  function isUsed({ id }) {
+    const unknown = (error) => (error.code === 'unknown_order' ? false : Promise.reject(error));
+    return tidewater('GET', `/api/v1/orders/${id}`).then(() => true, unknown);
   }
 
   /** Gives coins back for orders that have expired without a gift. Before that the gift may still be sent. */
@@ -113,7 +112,7 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
     for (const order of expired) {
       const used = await isUsed(order);
       // Two calls at once find the same order: the first to take it off the list pays.
-      if (orders.delete(order.id) && !used) wallets.set(user, (wallets.get(user) ?? 0) + order.value);
+      if (orders.delete(order.id) && !used) credit(user, order.value);
     }
   }
 
@@ -153,13 +152,21 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
       const { id } = user(request);
       const price = PRICES.get(gift);
       if (price === undefined || !Number.isInteger(count) || count < 1) throw new Refused(400, 'no such gift');
-      const [coins, value] = [wallets.get(id) ?? 0, price * count];
-      if (value > coins) throw new Refused(402, `that costs ${value}, and you have ${coins}`);
-      wallets.set(id, coins - value);
+      const value = price * count;
+      const coins = credit(id, -value);
       const order = { id: randomUUID(), room, user: id, gift, count, value, exp: now() + ORDER_S };
       orders.set(order.id, order);
-      return { order: sign(shopKey, order), coins: coins - value };
+      return { order: sign(shopKey, order), coins };
     },
+
+    /** Starts a poll, a product card, a red packet or a lucky draw in the caller's own room. */
+    'POST /activities': async (request, wanted) => {
+      const { id } = user(request);
+      return activities.start(`live/${id}`, id, wanted);
+    },
+
+    /** Buys one of the product on a card. */
+    'POST /buy': async (request, { id }) => activities.buy(user(request).id, id),
 
     /** What the caller may spend, with the coins of gifts that were refused or never sent. */
     'GET /wallet': async (request) => {
@@ -184,6 +191,16 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
         // on the list takes the room off it.
         case 'on_unpublish':
           if (live.get(event.room)?.session === event.session) live.delete(event.room);
+          break;
+        case 'on_gift': {
+          const { id, order, count, gift } = event.detail;
+          orders.delete(order);
+          activities.notice(event.room, id, `Thank you for ${count} × ${gift}`, event.user).catch(console.error);
+          break;
+        }
+        case 'on_moderation':
+          if (event.detail.action !== 'mute') break;
+          activities.notice(event.room, event.id, 'A moderator has muted you', event.detail.target.split(' ')[0]).catch(console.error);
           break;
         case 'on_room_end':
           if (live.get(event.room)?.node === event.node) live.delete(event.room);

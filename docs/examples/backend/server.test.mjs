@@ -8,7 +8,7 @@ import { after, before, mock, test } from 'node:test';
 import { backend, isFromTidewater, open } from './server.mjs';
 
 const [hookSecret, shopKey, sessionKey] = ['hook', 'shop', 'session'];
-/** Gifts in the ledger. */
+/** Orders of the gifts in the ledger. */
 const ledger = [];
 let tidewater, shop;
 
@@ -18,14 +18,12 @@ async function listen(handler) {
   return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close() };
 }
 
-/** Answers as Tidewater's API does: one event a page, and opened rooms. */
+/** Answers as Tidewater's API does: used orders, and opened rooms. */
 function api(request, response) {
-  const url = new URL(request.url, 'http://tidewater');
-  const at = Number(url.searchParams.get('after') ?? 0);
-  const next = at + 1 < ledger.length ? String(at + 1) : null;
-  const page = { events: ledger.slice(at, at + 1), next };
-  response.setHeader('content-type', 'application/json');
-  response.end(JSON.stringify(url.pathname === '/api/v1/events' ? page : { push_url: 'rtmp://…' }));
+  const [, order] = request.url.split('/api/v1/orders/');
+  const isUnknown = order !== undefined && !ledger.includes(order);
+  response.writeHead(isUnknown ? 404 : 200, { 'content-type': 'application/json' });
+  response.end(JSON.stringify(isUnknown ? { code: 'unknown_order' } : { push_url: 'rtmp://…' }));
 }
 
 before(async () => {
@@ -71,7 +69,7 @@ test('coins of a refused gift come back once', async () => {
   const session = await login();
   const buy = async () => open(shopKey, (await call('POST', '/orders', session, { room: 'live/a', gift: 'rose', count: 2 })).order);
   const [used] = [await buy(), await buy()];
-  ledger.push({ type: 'chat', detail: { id: 'c' } }, { type: 'gift', detail: { order: used.id } });
+  ledger.push(used.id);
   assert.equal((await call('GET', '/wallet', session)).coins, 960, 'both may still be given');
   mock.timers.enable({ apis: ['Date'], now: Date.now() + 400_000 });
   try {

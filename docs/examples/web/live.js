@@ -1,25 +1,24 @@
 // @ts-check
 /**
- * A live room in a web page: the stream, and chat, gifts and likes below it. Open it with `?room=live/…`; without a
+ * A live room in a web page: the stream, and cards, chat, gifts and likes below it. Open it with `?room=live/…`; without a
  * room it lists who is live.
  *
  * What is played and who may talk comes from the app's own back-end (docs/examples/backend), which also serves this
  * page. Names and messages are set as text, never as HTML, so that none of them can run a script.
  */
-import { RoomClient, reasonOf } from './room.js';
+import { play } from './player.js';
+import { RoomClient, followNetwork, reasonOf } from './room.js';
 
 /** Lines kept on the screen. */
 const MAX_LINES = 100;
-/** Pause before the back-end or the stream is asked for again. */
+/** Pause before the back-end is asked again. */
 const RETRY_MS = 5000;
 /** Reasons for people why something was not taken. @type {Record<string, string>} */
 const WHY = {
-  slow_mode: 'Not so fast', rate_limited: 'Not so fast', duplicate: 'You said that already', filtered: 'Some words are not welcome',
+  slow_mode: 'Not so fast', rate_limited: 'Not so fast', duplicate: 'You did that already', filtered: 'Some words are not welcome',
   muted: 'You are muted', forbidden: 'You may not talk here', too_long: 'That is too long', bad_order: 'The gift was not paid',
+  exhausted: 'All gone', unauthorised: 'That is closed', unknown_counter: 'That is over',
 };
-
-/** hls.js, from a script of its own. @type {{ Hls: any }} */
-const { Hls } = /** @type {any} */ (window);
 
 /** @param {string} id */
 const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -49,25 +48,42 @@ async function ask(path, data) {
   return json;
 }
 
-/** Plays a stream. When it has gone, it may be back in a moment, under a new URL.
- * @param {string} room @param {string} url */
-function play(room, url) {
-  const video = /** @type {HTMLVideoElement} */ (element('video'));
-  const again = () => setTimeout(() => ask('/enter', { room }).then((entered) => play(room, entered.play.hls), again), RETRY_MS);
-  if (!Hls?.isSupported()) {
-    // iPhones play HLS by themselves.
-    video.onerror = again;
-    video.src = url;
-    return;
+/** @param {{ ok: boolean, code?: string }} answer */
+function explain({ ok, code = '' }) {
+  if (!ok && code !== 'held') write('notice', WHY[code] ?? 'Try again in a moment');
+}
+
+/** The room's named counters. @type {Record<string, { v: number, by?: Record<string, number> }>} */
+let counters = {};
+/** One for each button of a card: writes its count. @type {(() => void)[]} */
+let labels = [];
+
+/** Shows the keys `card.…` of the room. @param {InstanceType<typeof RoomClient>} client @param {Map<string, string>} keys */
+function showCards(client, keys) {
+  labels = [];
+  element('cards').replaceChildren();
+  for (const [key, value] of keys) {
+    if (!key.startsWith('card.')) continue;
+    /** @type {import('../backend/activities.mjs').Card} */
+    const { id, kind, title, max, buttons } = JSON.parse(value);
+    const card = element('cards').appendChild(document.createElement('fieldset'));
+    card.className = kind;
+    card.appendChild(document.createElement('legend')).textContent = title;
+    for (const { label, option } of buttons) {
+      const button = card.appendChild(document.createElement('button'));
+      button.onclick = () => (kind === 'product' ? buy(id) : client.count(id, option).then(explain));
+      labels.push(() => {
+        const count = (option === undefined ? counters[id]?.v : counters[id]?.by?.[option]) ?? 0;
+        button.textContent = `${label} · ${max === undefined ? count : `${max - count} left`}`;
+      });
+    }
   }
-  const player = new Hls();
-  player.on(Hls.Events.ERROR, (/** @type {string} */ _, /** @type {{ fatal: boolean }} */ { fatal }) => {
-    if (!fatal) return;
-    player.destroy();
-    again();
-  });
-  player.loadSource(url);
-  player.attachMedia(video);
+  labels.forEach((update) => update());
+}
+
+/** @param {string} id */
+function buy(id) {
+  return ask('/buy', { id }).then(({ coins }) => write('coins', `· ${coins} coins left`), (error) => write('notice', error.message));
 }
 
 /** Lines on the screen by id, the oldest first. @type {Map<string, { line: HTMLElement, uid?: string }>} */
@@ -84,13 +100,15 @@ function show(items) {
   for (const item of items) {
     if (item.t === 'del') item.ids.forEach(remove);
     if (item.t === 'clear') for (const [id, { uid }] of lines) if (uid === item.uid) remove(id);
-    if (item.t !== 'chat' && item.t !== 'gift') continue;
+    // Only events of the back-end have no user.
+    const isNotice = item.t === 'app' && item.k === 'notice' && item.u === undefined;
+    if (item.t !== 'chat' && item.t !== 'gift' && !isNotice) continue;
     // Gifts in a row are one line, which counts on.
     const id = item.combo ?? item.id;
     remove(id);
     const [line, name] = [document.createElement('li'), document.createElement('b')];
-    name.textContent = item.u?.n ?? 'Guest';
-    line.append(name, item.t === 'chat' ? `: ${item.x}` : ` gives ${item.n} × ${item.g}`);
+    name.textContent = isNotice ? 'Shop' : (item.u?.n ?? 'Guest');
+    line.append(name, item.t !== 'gift' ? `: ${item.x ?? item.d.text}` : ` gives ${item.n} × ${item.g}`);
     element('lines').append(line);
     lines.set(id, { line, uid: item.u?.id });
     if (lines.size > MAX_LINES) remove([...lines.keys()][0] ?? '');
@@ -100,12 +118,24 @@ function show(items) {
 
 /** @param {string} room @param {{ ws: string, token: string }} entered */
 function connect(room, { ws, token }) {
+  const edge = ws.replace(/^ws/, 'http').replace(/\/ws$/, '');
+  const player = play(element('video'), { edge, room, token });
+  /** @type {InstanceType<typeof RoomClient>} */
   const client = new RoomClient({
-    edges: [ws.replace(/^ws/, 'http').replace(/\/ws$/, '')],
+    edges: [edge],
     room,
     token,
-    renew: async () => (await ask('/enter', { room })).token,
+    async renew() {
+      const entered = await ask('/enter', { room });
+      player.setToken(entered.token);
+      return entered.token;
+    },
     events: {
+      keys: (/** @type {Map<string, string>} */ keys) => showCards(client, keys),
+      namedCounters(/** @type {typeof counters} */ all) {
+        counters = all;
+        labels.forEach((update) => update());
+      },
       welcome(/** @type {any} */ { state }) {
         write('notice', '');
         if (!state) return;
@@ -124,6 +154,7 @@ function connect(room, { ws, token }) {
       },
     },
   });
+  followNetwork(client);
   client.start();
   return client;
 }
@@ -131,9 +162,6 @@ function connect(room, { ws, token }) {
 /** Lets the viewer talk, like and give. @param {string} room @param {ReturnType<typeof connect>} client */
 function listen(room, client) {
   const input = /** @type {HTMLInputElement} */ (element('text'));
-  const explain = (/** @type {{ ok: boolean, code?: string }} */ { ok, code = '' }) => {
-    if (!ok && code !== 'held') write('notice', WHY[code] ?? 'Try again in a moment');
-  };
   element('chat').onsubmit = async (event) => {
     event.preventDefault();
     const text = input.value.trim();
@@ -158,7 +186,6 @@ async function enter(room) {
   try {
     const entered = await ask('/enter', { room });
     write('title', entered.title);
-    play(room, entered.play.hls);
     listen(room, connect(room, entered));
   } catch (error) {
     write('notice', `${error}. Trying again in ${RETRY_MS / 1000} s.`);

@@ -2,11 +2,18 @@
 /** Reads a frame; null if the text is none. */
 function readFrame(text) {
 	try {
-		const frame = JSON.parse(text, (_key, value) => value ?? void 0);
+		const frame = JSON.parse(text);
+		dropNulls(frame);
 		return typeof frame === "object" && frame !== null && "t" in frame && typeof frame.t === "string" ? frame : null;
 	} catch {
 		return null;
 	}
+}
+/** Data and profiles of applications stay as they are. */
+function dropNulls(value) {
+	if (typeof value !== "object" || value === null) return;
+	for (const [key, field] of Object.entries(value)) if (field === null) Reflect.deleteProperty(value, key);
+	else if (key !== "d" && key !== "p") dropNulls(field);
 }
 // src/talk/http-socket.ts
 /**
@@ -190,6 +197,15 @@ var TOO_SOON = [
 	"unavailable"
 ];
 var MAX_PAUSE_MS = 1e4;
+/** Kinds that every home recognises again: they are repeated while the room moves, too. */
+var REPEATABLE = [
+	"gift",
+	"count",
+	"app",
+	"history"
+];
+/** Repetitions of one frame after refusals; then the refusal is its answer. */
+var MAX_RETRIES = 20;
 var Outbox = class {
 	transmit;
 	waiting = /* @__PURE__ */ new Map();
@@ -214,7 +230,9 @@ var Outbox = class {
 		return new Promise((done) => {
 			this.waiting.set(frame.c, {
 				text,
-				done
+				done,
+				isRepeatable: REPEATABLE.includes(frame["t"]),
+				retries: 0
 			});
 			if (this.backlog.length > 0) this.backlog.push(frame.c);
 			else if (this.isConnected) this.transmit(text);
@@ -236,7 +254,10 @@ var Outbox = class {
 		if (waiting === void 0 || typeof c !== "string") return;
 		const answer = answerOf(frame);
 		const isLate = this.backlog[0] === c;
-		if (isLate && !answer.ok && TOO_SOON.includes(answer.code) && (answer.retryMs ?? Infinity) <= MAX_PAUSE_MS) {
+		if (!answer.ok && TOO_SOON.includes(answer.code) && (answer.retryMs ?? Infinity) <= MAX_PAUSE_MS && (isLate || waiting.isRepeatable) && waiting.retries < MAX_RETRIES) {
+			waiting.retries += 1;
+			if (!this.backlog.includes(c)) this.backlog.push(c);
+			if (this.backlog[0] !== c) return;
 			clearTimeout(this.pause);
 			this.pause = setTimeout(() => this.sendNext(), answer.retryMs);
 			return;
@@ -261,20 +282,24 @@ var Outbox = class {
 	}
 };
 function answerOf(frame) {
-	if (frame.t === "ok") return {
-		ok: true,
-		id: String(frame["id"] ?? ""),
-		fanout: String(frame["f"] ?? "")
-	};
 	if (frame.t === "held") return {
 		ok: false,
 		code: "held"
 	};
-	const retryMs = frame["retry_ms"];
-	return {
+	const { id = "", f: fanout = "", v: value, m: items, next, until, code = "unavailable", retry_ms: retryMs, why } = frame;
+	return frame.t === "err" ? {
 		ok: false,
-		code: String(frame["code"] ?? "unavailable"),
-		...typeof retryMs === "number" ? { retryMs } : {}
+		code,
+		retryMs,
+		why
+	} : {
+		ok: true,
+		id,
+		fanout,
+		value,
+		items,
+		next,
+		until
 	};
 }
 /** A frame as text, without halves of emoji, which `slice` leaves behind and JSON cannot carry. */
@@ -334,7 +359,7 @@ var Route = class {
 };
 // src/talk/client.ts
 /**
-* A client of a room: chat, likes, gifts and presence (docs/rooms.md).
+* A client of a room: chat, likes, gifts, presence, application events and counters (docs/rooms.md).
 *
 * In: what the application says, frames of the server. Out: events. It resumes where it left off, comes
 * again with full jitter, drops what it has seen, sends likes at most once a second, and brings a newer token
@@ -361,6 +386,8 @@ var PONG_GRACE_MS = 15e3;
 var CHECK_EVERY_MS = 5e3;
 /** A newer token is asked for so long before the one in use ends. */
 var RENEW_AHEAD_MS = 6e4;
+/** Least pause between two requests for a token. */
+var MIN_RENEW_MS = 2e3;
 /** A timer's longest time: 2^31 - 1. */
 var MAX_TIMER_MS = 2147483647;
 /** Newer tokens in a row that did not open the room. */
@@ -407,6 +434,8 @@ var RoomClient = class {
 	retry = null;
 	token;
 	sid;
+	name;
+	keys = /* @__PURE__ */ new Map();
 	heartbeatMs = 25e3;
 	/** How far the server's clock is ahead of this one. */
 	aheadMs = 0;
@@ -419,6 +448,7 @@ var RoomClient = class {
 		this.options = options;
 		this.edges = options.edges;
 		this.token = options.token;
+		this.name = options.name;
 		this.random = options.random ?? Math.random;
 	}
 	/** Connects, and stays connected until `close`. */
@@ -441,7 +471,7 @@ var RoomClient = class {
 		if (this.retry !== null) {
 			clearTimeout(this.retry.timer);
 			this.retry.run();
-		} else if (isNetworkNew || Date.now() - this.heardAt > this.heartbeatMs + CHECK_EVERY_MS) this.connect();
+		} else if (isNetworkNew || this.silenceMs() > this.heartbeatMs + CHECK_EVERY_MS) this.connect();
 	}
 	/** Moderates, if the member may. */
 	moderate(act) {
@@ -452,13 +482,50 @@ var RoomClient = class {
 		});
 	}
 	/** Says something; resolves with what became of it, after a reconnect if need be. */
-	chat(text, pts) {
+	chat(text, pts, replyTo) {
 		return this.send({
 			t: "chat",
 			c: this.newId(),
 			x: text,
-			...pts === void 0 ? {} : { pts }
+			pts,
+			re: replyTo
 		});
+	}
+	/** Sends an application event of a kind that the room allows. `to` and `ttl` (seconds) are for moderators. */
+	emit(kind, data, { to, ttl } = {}) {
+		return this.send({
+			t: "app",
+			c: this.newId(),
+			k: kind,
+			d: data,
+			to,
+			ttl
+		});
+	}
+	/** Adds to a named counter: a vote, a claim, a tap. */
+	count(name, option, amount) {
+		return this.send({
+			t: "count",
+			c: this.newId(),
+			k: name,
+			opt: option,
+			n: amount
+		});
+	}
+	/** Reads up to 50 stored items before an item, or before the `next` of another page. */
+	history(before, limit) {
+		const place = typeof before === "object" ? `${before.ts}-${before.o ?? 0}` : before;
+		return this.send({
+			t: "history",
+			c: this.newId(),
+			before: place,
+			n: limit
+		});
+	}
+	/** Changes a guest's name. */
+	rename(name) {
+		this.name = name;
+		this.wake(true);
 	}
 	/** Gives something. */
 	gift(gift, count, order) {
@@ -574,8 +641,8 @@ var RoomClient = class {
 		socket?.close();
 	}
 	sayHello() {
-		const { room, guest, name } = this.options;
-		const { token, sid } = this;
+		const { room, guest } = this.options;
+		const { token, sid, name } = this;
 		const hello = {
 			t: "hello",
 			v: 1,
@@ -594,7 +661,7 @@ var RoomClient = class {
 		clearTimeout(this.check);
 		this.heardAt = Date.now();
 		const look = () => {
-			if (Date.now() - this.heardAt >= ms) {
+			if (this.silenceMs() >= ms) {
 				this.lost(SILENT);
 				return;
 			}
@@ -603,9 +670,17 @@ var RoomClient = class {
 		};
 		this.check = setTimeout(look, CHECK_EVERY_MS);
 	}
+	/** Time since the last frame; a clock that was set back counts as well. */
+	silenceMs() {
+		return Math.abs(Date.now() - this.heardAt);
+	}
 	receive(text) {
 		const frame = readFrame(text);
 		if (frame === null) return;
+		if (this.inRoomSince !== null && this.silenceMs() > this.heartbeatMs + PONG_GRACE_MS) {
+			this.connect();
+			return;
+		}
 		this.heardAt = Date.now();
 		switch (frame.t) {
 			case "welcome":
@@ -615,6 +690,7 @@ var RoomClient = class {
 				this.batch(frame);
 				break;
 			case "ok":
+			case "history":
 			case "held":
 			case "err":
 				this.outbox.answered(frame);
@@ -656,23 +732,43 @@ var RoomClient = class {
 			for (const item of known) this.remember(item.id);
 			this.options.events.welcome?.(welcome);
 		}
-		this.tell(welcome.m ?? [], welcome.d);
-		this.count(welcome.s);
+		if (state !== void 0) this.resetKeys(state);
+		this.tell([...state?.app ?? [], ...welcome.m ?? []], welcome.d);
+		this.tellCounters(welcome.s);
+		this.options.events.namedCounters?.(welcome.n ?? {});
 		this.outbox.connected();
 	}
-	batch({ o, e, m, d, s }) {
+	batch({ o, e, m, d, s, n }) {
 		const epoch = e ?? this.position?.e;
 		this.position = epoch === void 0 ? null : {
 			e: epoch,
 			o
 		};
 		this.tell(m ?? [], d);
-		this.count(s);
+		this.tellCounters(s);
+		if (n !== void 0) this.options.events.namedCounters?.(n);
 	}
 	tell(items, leftOut = {}) {
 		const news = items.filter((item) => this.remember(item.id) || item.combo !== void 0);
 		const over = Object.entries(leftOut).filter(([lane]) => lane !== AMBIENT).reduce((sum, [, count]) => sum + Number(count), 0);
 		if (news.length > 0 || over > 0) this.options.events.items?.(news, over);
+		const changes = news.filter((item) => item.t === "set");
+		if (changes.length > 0) this.changeKeys(changes);
+	}
+	resetKeys({ kv = {}, pin = "", mode = {} }) {
+		this.keys = new Map(Object.entries(kv).map(([key, { v }]) => [key, v]));
+		this.changeKeys([{
+			k: "pin",
+			v: pin
+		}, {
+			k: "mode",
+			v: JSON.stringify(mode)
+		}]);
+	}
+	changeKeys(changes) {
+		for (const { k = "", v = "" } of changes) if (v === "") this.keys.delete(k);
+		else this.keys.set(k, v);
+		this.options.events.keys?.(new Map(this.keys));
 	}
 	/** Whether it is news. */
 	remember(id) {
@@ -684,7 +780,7 @@ var RoomClient = class {
 		}
 		return true;
 	}
-	count(counters) {
+	tellCounters(counters) {
 		if (counters === void 0 || this.counters !== null && counters.v < this.counters.v) return;
 		this.counters = counters;
 		this.options.events.counters?.(counters);
@@ -746,18 +842,25 @@ var RoomClient = class {
 		clearTimeout(this.renewal);
 		const { renew } = this.options;
 		if (until === void 0 || renew === void 0) return;
-		const delay = Math.max(0, until - this.now() - RENEW_AHEAD_MS);
-		this.renewal = setTimeout(() => {
-			renew().then((token) => {
-				if (token === null || this.closedForGood) return;
-				this.token = token;
-				if (this.inRoomSince !== null) this.send({
-					t: "token",
-					c: this.newId(),
-					token
-				});
-			}, () => void 0);
-		}, Math.min(delay, MAX_TIMER_MS));
+		const leftMs = until - this.now();
+		const delay = Math.max(leftMs - RENEW_AHEAD_MS, leftMs / 3, MIN_RENEW_MS);
+		this.renewal = setTimeout(() => void this.renewNow(renew, until), Math.min(delay, MAX_TIMER_MS));
+	}
+	async renewNow(renew, until) {
+		const { socket } = this;
+		const token = await renew().catch(() => null);
+		this.token = token ?? this.token;
+		if (this.socket !== socket) return;
+		if (token !== null && this.route.way === "http") {
+			this.connect();
+			return;
+		}
+		const answer = token === null ? null : await this.send({
+			t: "token",
+			c: this.newId(),
+			token
+		});
+		if (this.socket === socket) this.renewBefore(answer?.ok === true ? answer.until : until);
 	}
 	newId() {
 		const part = () => Math.floor(this.random() * 4294967296).toString(36);
@@ -803,4 +906,19 @@ function reasonOf({ until, code, way, isOffline }) {
 	if (way === "http" && WHY[code] === void 0) return "The chat connection does not get through. Trying another way.";
 	return WHY[code] ?? "The chat connection was lost.";
 }
-export { RoomClient, reasonOf };
+// src/talk/web-page.ts
+/** Reconnects at once when the browser changes its network or wakes up. The result stops that. */
+function followNetwork(client) {
+	const lifetime = new AbortController();
+	const on = (target, name, listener) => {
+		target.addEventListener(name, listener);
+		lifetime.signal.addEventListener("abort", () => target.removeEventListener(name, listener));
+	};
+	on(window, "online", () => client.wake(true));
+	on(window, "pageshow", () => client.wake());
+	on(document, "visibilitychange", () => {
+		if (!document.hidden) client.wake();
+	});
+	return () => lifetime.abort();
+}
+export { RoomClient, followNetwork, reasonOf };

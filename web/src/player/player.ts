@@ -30,7 +30,7 @@ export interface PlayerEvents {
 
 export class Player {
   private readonly supervisor = new Supervisor();
-  private readonly urls: Endpoints;
+  private urls: Endpoints;
   private readonly fps = new CounterMeter(FPS_WINDOW_MS);
   private readonly lifetime = new AbortController();
   private timer: ReturnType<typeof setInterval> | undefined;
@@ -48,7 +48,7 @@ export class Player {
   constructor(
     readonly video: HTMLVideoElement,
     readonly room: Room,
-    origin: string,
+    private readonly origin: string,
     private readonly abilities: Abilities,
     private chosen: Protocol,
     private readonly events: PlayerEvents,
@@ -86,6 +86,12 @@ export class Player {
     clearInterval(this.timer);
     this.lifetime.abort();
     this.detach();
+  }
+
+  /** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
+  setToken(token: string): void {
+    this.urls = endpoints(this.room, this.origin, token);
+    if (this.state.name !== 'paused') this.run(this.supervisor.start(performance.now()));
   }
 
   setProtocol(protocol: Protocol): void {

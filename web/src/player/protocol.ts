@@ -27,7 +27,7 @@ interface Wording {
 const WORDING: Record<Protocol, Wording> = {
   llhls: { label: 'LL-HLS', detail: 'Low latency: under a second behind' },
   hls: { label: 'HLS', detail: 'Classic: steady, seconds behind' },
-  flv: { label: 'HTTP-FLV', detail: 'Lowest latency: one long download' },
+  flv: { label: 'HTTP-FLV', detail: 'Lowest latency: one long download, in up to five tabs' },
   wsflv: { label: 'WS-FLV', detail: 'Lowest latency: over a WebSocket' },
 };
 

@@ -127,7 +127,7 @@ test('an unreadable message costs no connection', async () => {
   welcome();
   const answer = client.chat('x');
   last().say({ ...server.unreadable, c: last().sent[1]!['c'] });
-  expect(await answer).toEqual<Answer>({ ok: false, code: 'bad_request' });
+  expect(await answer).toEqual<Answer>({ ok: false, code: 'bad_request', why: server.unreadable.why });
   expect(lost).toEqual([]);
 });
 
@@ -319,4 +319,38 @@ test('pauses are fully jittered and bounded', () => {
   expect([0, 1, 4].map((attempt) => retryDelayMs(attempt, 0.999))).toEqual([499.5, 999, 7992]);
   expect(retryDelayMs(100, 1)).toBe(30_000);
   expect(retryDelayMs(3, 0)).toBe(0);
+});
+
+test('every token is renewed, by the clock of the server', async () => {
+  client.close();
+  const renew = vi.fn(() => Promise.resolve('next'));
+  start({ token: 'one', renew });
+  const serverNow = (): number => Date.now() + 86_400_000;
+  welcome({ now: serverNow(), until: serverNow() + 90_000 });
+  for (const round of [1, 2, 3]) {
+    await vi.advanceTimersByTimeAsync(30_000);
+    expect(renew).toHaveBeenCalledTimes(round);
+    last().say({ t: 'ok', c: last().sent.at(-1)?.['c'], until: serverNow() + 90_000 });
+  }
+});
+
+test('a clock that is set back is corrected', () => {
+  const now = Date.now();
+  welcome({ now });
+  vi.setSystemTime(now - 3_600_000);
+  last().say({ t: 'ping' });
+  expect(sockets).toHaveLength(2);
+  welcome({ now });
+  expect(client.now()).toBe(now);
+});
+
+test('a claim is repeated while the room moves', async () => {
+  welcome();
+  const answer = client.count('packet');
+  const sent = last().sent.pop();
+  last().say({ t: 'err', c: sent?.['c'], code: 'unavailable', retry_ms: 1000 });
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(last().sent.at(-1)).toEqual(sent);
+  last().say({ t: 'ok', c: sent?.['c'], v: 7 });
+  expect(await answer).toMatchObject({ ok: true, value: 7 });
 });

@@ -1,5 +1,5 @@
 /**
- * A client of a room: chat, likes, gifts and presence (docs/rooms.md).
+ * A client of a room: chat, likes, gifts, presence, application events and counters (docs/rooms.md).
  *
  * In: what the application says, frames of the server. Out: events. It resumes where it left off, comes
  * again with full jitter, drops what it has seen, sends likes at most once a second, and brings a newer token
@@ -7,13 +7,13 @@
  * `route.ts` says so and `http-socket.ts` takes their place. It names no global but timers: in a mini program
  * `open` and `post` wrap functions of `wx`.
  */
-import { readFrame, type Act, type Batch, type Counters, type Frame, type Item, type Position, type Welcome, type WelcomeFrame } from './frames';
+import { readFrame, type Act, type Batch, type Counters, type Frame, type Item, type NamedCounters, type Position, type RoomState, type Welcome, type WelcomeFrame } from './frames';
 import { openByHttp, postByFetch, type Post } from './http-socket';
 import { Outbox, encode, type Answer } from './outbox';
 import { Route, type Way } from './route';
 
-export type { Act, Counters, Item, Mode, Position, User, Welcome } from './frames';
-export type { Answer } from './outbox';
+export type { Act, Counters, Item, Mode, NamedCounters, Position, RoomState, User, Welcome } from './frames';
+export type { Accepted, Answer, Refused } from './outbox';
 
 /** What the client tells the application. */
 export interface Events {
@@ -22,6 +22,10 @@ export interface Events {
   /** Items not told before, oldest first. */
   items?(items: readonly Item[], leftOut: number): void;
   counters?(counters: Counters): void;
+  /** All keys of the room, `pin` and `mode` among them: on joining, and when one changes. */
+  keys?(keys: ReadonlyMap<string, string>): void;
+  /** All named counters: on joining, and when one changes. */
+  namedCounters?(counters: NamedCounters): void;
   /** The connection is lost. It is tried again in so many milliseconds, or never, and by this way. */
   lost?(retryInMs: number | null, code: number, way: Way): void;
 }
@@ -77,6 +81,8 @@ const PONG_GRACE_MS = 15_000;
 const CHECK_EVERY_MS = 5_000;
 /** A newer token is asked for so long before the one in use ends. */
 const RENEW_AHEAD_MS = 60_000;
+/** Least pause between two requests for a token. */
+const MIN_RENEW_MS = 2_000;
 /** A timer's longest time: 2^31 - 1. */
 const MAX_TIMER_MS = 2_147_483_647;
 /** Newer tokens in a row that did not open the room. */
@@ -117,6 +123,8 @@ export class RoomClient {
   private retry: { readonly timer: Timer; readonly run: () => void; readonly isBidden: boolean } | null = null;
   private token: string | undefined;
   private sid: string | undefined;
+  private name: string | undefined;
+  private keys = new Map<string, string>();
   private heartbeatMs = 25_000;
   /** How far the server's clock is ahead of this one. */
   private aheadMs = 0;
@@ -129,6 +137,7 @@ export class RoomClient {
   constructor(private readonly options: Options) {
     this.edges = options.edges;
     this.token = options.token;
+    this.name = options.name;
     this.random = options.random ?? Math.random;
   }
 
@@ -154,7 +163,7 @@ export class RoomClient {
     if (this.retry !== null) {
       clearTimeout(this.retry.timer);
       this.retry.run();
-    } else if (isNetworkNew || Date.now() - this.heardAt > this.heartbeatMs + CHECK_EVERY_MS) {
+    } else if (isNetworkNew || this.silenceMs() > this.heartbeatMs + CHECK_EVERY_MS) {
       this.connect();
     }
   }
@@ -165,8 +174,30 @@ export class RoomClient {
   }
 
   /** Says something; resolves with what became of it, after a reconnect if need be. */
-  chat(text: string, pts?: number): Promise<Answer> {
-    return this.send({ t: 'chat', c: this.newId(), x: text, ...(pts === undefined ? {} : { pts }) });
+  chat(text: string, pts?: number, replyTo?: string): Promise<Answer> {
+    return this.send({ t: 'chat', c: this.newId(), x: text, pts, re: replyTo });
+  }
+
+  /** Sends an application event of a kind that the room allows. `to` and `ttl` (seconds) are for moderators. */
+  emit(kind: string, data?: unknown, { to, ttl }: { readonly to?: string; readonly ttl?: number } = {}): Promise<Answer> {
+    return this.send({ t: 'app', c: this.newId(), k: kind, d: data, to, ttl });
+  }
+
+  /** Adds to a named counter: a vote, a claim, a tap. */
+  count(name: string, option?: string, amount?: number): Promise<Answer> {
+    return this.send({ t: 'count', c: this.newId(), k: name, opt: option, n: amount });
+  }
+
+  /** Reads up to 50 stored items before an item, or before the `next` of another page. */
+  history(before?: Item | string, limit?: number): Promise<Answer> {
+    const place = typeof before === 'object' ? `${before.ts}-${before.o ?? 0}` : before;
+    return this.send({ t: 'history', c: this.newId(), before: place, n: limit });
+  }
+
+  /** Changes a guest's name. */
+  rename(name: string): void {
+    this.name = name;
+    this.wake(true);
   }
 
   /** Gives something. */
@@ -279,8 +310,8 @@ export class RoomClient {
   }
 
   private sayHello(): void {
-    const { room, guest, name } = this.options;
-    const { token, sid } = this;
+    const { room, guest } = this.options;
+    const { token, sid, name } = this;
     const hello = { t: 'hello', v: 1, room, guest, n: name, token, cap: ['combo', 'pts'], pos: this.position ?? undefined, sid };
     this.socket?.send(encode(hello));
   }
@@ -290,7 +321,7 @@ export class RoomClient {
     clearTimeout(this.check);
     this.heardAt = Date.now();
     const look = (): void => {
-      if (Date.now() - this.heardAt >= ms) {
+      if (this.silenceMs() >= ms) {
         this.lost(SILENT);
         return;
       }
@@ -301,9 +332,19 @@ export class RoomClient {
     this.check = setTimeout(look, CHECK_EVERY_MS);
   }
 
+  /** Time since the last frame; a clock that was set back counts as well. */
+  private silenceMs(): number {
+    return Math.abs(Date.now() - this.heardAt);
+  }
+
   private receive(text: string): void {
     const frame = readFrame(text);
     if (frame === null) return;
+    if (this.inRoomSince !== null && this.silenceMs() > this.heartbeatMs + PONG_GRACE_MS) {
+      // The clock was set, or the device slept: a new welcome says the server's time.
+      this.connect();
+      return;
+    }
     this.heardAt = Date.now();
     switch (frame.t) {
       case 'welcome':
@@ -313,6 +354,7 @@ export class RoomClient {
         this.batch(frame as unknown as Batch);
         break;
       case 'ok':
+      case 'history':
       case 'held':
       case 'err':
         this.outbox.answered(frame);
@@ -353,16 +395,19 @@ export class RoomClient {
       for (const item of known) this.remember(item.id);
       this.options.events.welcome?.(welcome);
     }
-    this.tell(welcome.m ?? [], welcome.d);
-    this.count(welcome.s);
+    if (state !== undefined) this.resetKeys(state);
+    this.tell([...(state?.app ?? []), ...(welcome.m ?? [])], welcome.d);
+    this.tellCounters(welcome.s);
+    this.options.events.namedCounters?.(welcome.n ?? {});
     this.outbox.connected();
   }
 
-  private batch({ o, e, m, d, s }: Batch): void {
+  private batch({ o, e, m, d, s, n }: Batch): void {
     const epoch = e ?? this.position?.e;
     this.position = epoch === undefined ? null : { e: epoch, o };
     this.tell(m ?? [], d);
-    this.count(s);
+    this.tellCounters(s);
+    if (n !== undefined) this.options.events.namedCounters?.(n);
   }
 
   private tell(items: readonly Item[], leftOut: Readonly<Record<string, number>> = {}): void {
@@ -370,6 +415,21 @@ export class RoomClient {
     const said = Object.entries(leftOut).filter(([lane]) => lane !== AMBIENT);
     const over = said.reduce((sum, [, count]) => sum + Number(count), 0);
     if (news.length > 0 || over > 0) this.options.events.items?.(news, over);
+    const changes = news.filter((item) => item.t === 'set');
+    if (changes.length > 0) this.changeKeys(changes);
+  }
+
+  private resetKeys({ kv = {}, pin = '', mode = {} }: RoomState): void {
+    this.keys = new Map(Object.entries(kv).map(([key, { v }]) => [key, v]));
+    this.changeKeys([{ k: 'pin', v: pin }, { k: 'mode', v: JSON.stringify(mode) }]);
+  }
+
+  private changeKeys(changes: readonly Pick<Item, 'k' | 'v'>[]): void {
+    for (const { k = '', v = '' } of changes) {
+      if (v === '') this.keys.delete(k);
+      else this.keys.set(k, v);
+    }
+    this.options.events.keys?.(new Map(this.keys));
   }
 
   /** Whether it is news. */
@@ -383,7 +443,7 @@ export class RoomClient {
     return true;
   }
 
-  private count(counters: Counters | undefined): void {
+  private tellCounters(counters: Counters | undefined): void {
     if (counters === undefined || (this.counters !== null && counters.v < this.counters.v)) return;
     this.counters = counters;
     this.options.events.counters?.(counters);
@@ -451,17 +511,24 @@ export class RoomClient {
     clearTimeout(this.renewal);
     const { renew } = this.options;
     if (until === undefined || renew === undefined) return;
-    const delay = Math.max(0, until - this.now() - RENEW_AHEAD_MS);
-    this.renewal = setTimeout(() => {
-      void renew().then(
-        (token) => {
-          if (token === null || this.closedForGood) return;
-          this.token = token;
-          if (this.inRoomSince !== null) void this.send({ t: 'token', c: this.newId(), token });
-        },
-        () => undefined, // the connection ends with its token, and is asked for again then
-      );
-    }, Math.min(delay, MAX_TIMER_MS));
+    const leftMs = until - this.now();
+    const delay = Math.max(leftMs - RENEW_AHEAD_MS, leftMs / 3, MIN_RENEW_MS);
+    this.renewal = setTimeout(() => void this.renewNow(renew, until), Math.min(delay, MAX_TIMER_MS));
+  }
+
+  private async renewNow(renew: () => Promise<string | null>, until: number): Promise<void> {
+    const { socket } = this;
+    const token = await renew().catch(() => null);
+    this.token = token ?? this.token;
+    // The welcome of another connection has set its own time.
+    if (this.socket !== socket) return;
+    if (token !== null && this.route.way === 'http') {
+      // An event stream ends with the token that opened it.
+      this.connect();
+      return;
+    }
+    const answer = token === null ? null : await this.send({ t: 'token', c: this.newId(), token });
+    if (this.socket === socket) this.renewBefore(answer?.ok === true ? answer.until : until);
   }
 
   private newId(): string {

@@ -11,11 +11,13 @@ export interface User {
   readonly r?: 'guest' | 'member' | 'mod' | 'host';
   readonly lv?: number;
   readonly follows?: boolean;
+  /** The `profile` of its token. */
+  readonly p?: unknown;
 }
 
 /** Something that happened in the room; `t` says what. */
 export interface Item {
-  readonly t: 'chat' | 'gift' | 'join' | 'del' | 'clear' | 'set' | 'stream' | 'wait';
+  readonly t: 'chat' | 'gift' | 'join' | 'del' | 'clear' | 'set' | 'stream' | 'wait' | 'app';
   readonly id: string;
   readonly o?: number;
   readonly ts: number;
@@ -30,6 +32,26 @@ export interface Item {
   readonly k?: string;
   readonly v?: string;
   readonly s?: string;
+  /** Of a message: the id of the one it replies to. */
+  readonly re?: string;
+  /** Of an application event: its data, its only recipient, and its end on the server's clock. */
+  readonly d?: unknown;
+  readonly to?: string;
+  readonly until?: number;
+}
+
+/** Named counters: the sum of each, and its sums by option. */
+export type NamedCounters = Readonly<Record<string, { readonly v: number; readonly by?: Readonly<Record<string, number>> }>>;
+
+/** A room as a new member is shown it. */
+export interface RoomState {
+  readonly live: boolean;
+  readonly mode?: Mode;
+  readonly pin?: string;
+  readonly kv?: Readonly<Record<string, { readonly v: string; readonly ver: number }>>;
+  readonly chat: readonly Item[];
+  readonly paid: readonly Item[];
+  readonly app?: readonly Item[];
 }
 
 export interface Counters {
@@ -54,7 +76,7 @@ export interface Welcome {
   readonly recovered: boolean;
   readonly lim?: { readonly chat_ms: number; readonly len: number; readonly rate: number };
   /** The room anew; absent when all that was missed comes as items. */
-  readonly state?: { readonly live: boolean; readonly pin?: string; readonly chat: readonly Item[]; readonly paid: readonly Item[] };
+  readonly state?: RoomState;
 }
 
 /** The fields of a welcome that only the client needs. */
@@ -66,6 +88,7 @@ export interface WelcomeFrame extends Welcome {
   readonly d?: Readonly<Record<string, number>>;
   readonly edges?: readonly string[];
   readonly s?: Counters;
+  readonly n?: NamedCounters;
 }
 
 export interface Batch {
@@ -74,6 +97,7 @@ export interface Batch {
   readonly m?: readonly Item[];
   readonly d?: Readonly<Record<string, number>>;
   readonly s?: Counters;
+  readonly n?: NamedCounters;
 }
 
 /** Restrictions on messages; each holds when it is set. */
@@ -93,8 +117,8 @@ export type Act =
   | { readonly a: 'mute' | 'ban'; readonly uid: string; readonly s?: number; readonly net?: boolean }
   | { readonly a: 'mode'; readonly mode: Mode }
   /** An empty text unpins. */
-  | { readonly a: 'pin'; readonly v: string }
-  | { readonly a: 'set'; readonly k: string; readonly v: string };
+  | { readonly a: 'pin'; readonly v: string; readonly ttl?: number }
+  | { readonly a: 'set'; readonly k: string; readonly v: string; readonly ttl?: number };
 
 /** A frame of the server: `t` says of which kind. */
 export interface Frame {
@@ -105,9 +129,19 @@ export interface Frame {
 /** Reads a frame; null if the text is none. */
 export function readFrame(text: string): Frame | null {
   try {
-    const frame: unknown = JSON.parse(text, (_key, value: unknown) => value ?? undefined);
+    const frame: unknown = JSON.parse(text);
+    dropNulls(frame);
     return typeof frame === 'object' && frame !== null && 't' in frame && typeof frame.t === 'string' ? (frame as Frame) : null;
   } catch {
     return null;
+  }
+}
+
+/** Data and profiles of applications stay as they are. */
+function dropNulls(value: unknown): void {
+  if (typeof value !== 'object' || value === null) return;
+  for (const [key, field] of Object.entries(value)) {
+    if (field === null) Reflect.deleteProperty(value, key);
+    else if (key !== 'd' && key !== 'p') dropNulls(field);
   }
 }

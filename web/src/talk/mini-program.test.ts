@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import simulate from 'miniprogram-simulate';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
-import { MINI_PROGRAM, WEB_PAGE, bundle } from '../../examples.mjs';
+import { MINI_PROGRAM, WEB_PAGE, WEB_PLAYER, bundle } from '../../examples.mjs';
 import { postsOf, type RequestOptions, type RequestTask, type SocketTask } from './mini-program';
 import server from './server-frames.json';
 
@@ -69,6 +69,8 @@ beforeEach(() => {
   [tasks, toasts, orders] = [[], [], []];
   Object.assign((globalThis as unknown as { wx: object }).wx, {
     request: backEnd,
+    onNetworkStatusChange: vi.fn(),
+    offNetworkStatusChange: vi.fn(),
     showToast: ({ title }: { title: string }) => toasts.push(title),
     connectSocket: ({ url }: { url: string }) => {
       const task = new Task(url);
@@ -97,11 +99,11 @@ async function inRoom() {
   return { ...opened, task };
 }
 
-test.each([MINI_PROGRAM, WEB_PAGE])('$folder/room.js is made of these sources', async (example) => {
+test.each([MINI_PROGRAM, WEB_PAGE, WEB_PLAYER])('$folder/$file is made of these sources', async (example) => {
   const folder = mkdtempSync(join(tmpdir(), 'room-'));
   await bundle(example, folder);
-  const made = readFileSync(join(folder, 'room.js'), 'utf8');
-  expect(readFileSync(join(example.folder, 'room.js'), 'utf8') === made, 'run npm run examples').toBe(true);
+  const made = readFileSync(join(folder, example.file), 'utf8');
+  expect(readFileSync(join(example.folder, example.file), 'utf8') === made, 'run npm run examples').toBe(true);
 });
 
 test('the page plays the room, and shows what is said and given', async () => {
@@ -185,4 +187,16 @@ test('it comes again after an error, and plays again after a loss', async () => 
   expect(page.data['src']).toBe(src);
   page.detach();
   expect(vi.getTimerCount()).toBe(0);
+});
+
+test('a poll is shown, counted and removed', async () => {
+  const { find, text, task } = await inRoom();
+  const set = (o: number, v: string): object => ({ t: 'b', o, m: [{ t: 'set', id: `k-${o}`, o, ts: 0, k: 'card.p1', v }] });
+  const card = { id: 'p1', kind: 'poll', title: 'Which tea?', buttons: [{ label: 'Green', option: '0' }] };
+  task.say({ ...set(1, JSON.stringify(card)), n: { p1: { v: 3, by: { 0: 3 } } } });
+  expect(text()).toContain('Green · 3');
+  find('.choice').dispatchEvent('tap');
+  await vi.waitFor(() => expect(task.sent.at(-1)).toMatchObject({ t: 'count', k: 'p1', opt: '0' }));
+  task.say(set(2, ''));
+  expect(text()).not.toContain('Which tea?');
 });

@@ -7,7 +7,8 @@
 import { PROTOCOL, type Socket, type SocketEvents } from './client';
 import type { Post } from './http-socket';
 
-export { RoomClient, type Answer, type Item, type Options } from './client';
+export { RoomClient } from './client';
+export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export { reasonOf } from './pause';
 
 /** A `SocketTask` of WeChat, as far as it is needed. */

@@ -5,12 +5,31 @@
  * for each. After a reconnect they are sent again one by one, in order, under the same ids: for the server
  * each is the same frame, whether it had come or not. A refusal for being too soon then says how long to wait.
  */
-import type { Frame } from './frames';
+import type { Frame, Item } from './frames';
 
 /** What became of something sent. */
-export type Answer =
-  | { readonly ok: true; readonly id: string; readonly fanout: string }
-  | { readonly ok: false; readonly code: string; readonly retryMs?: number };
+export type Answer = Accepted | Refused;
+
+export interface Accepted {
+  readonly ok: true;
+  readonly id: string;
+  readonly fanout: string;
+  /** Of `count`: the counter's value right after the addition. */
+  readonly value?: number;
+  /** Of `history`: the page, oldest first, and the `before` of the next one. */
+  readonly items?: readonly Item[];
+  readonly next?: string;
+  /** Of a new token: its end on the server's clock. */
+  readonly until?: number;
+}
+
+export interface Refused {
+  readonly ok: false;
+  readonly code: string;
+  readonly retryMs?: number;
+  /** The cause, for developers. */
+  readonly why?: string;
+}
 
 /** Frames waited for; beyond, sending is refused here. */
 const MAX_WAITING = 64;
@@ -19,10 +38,16 @@ const MAX_FRAME_BYTES = 4096;
 /** Refusals after which a frame that was delayed is sent again, if it is for no longer than this. */
 const TOO_SOON: readonly string[] = ['rate_limited', 'slow_mode', 'unavailable'];
 const MAX_PAUSE_MS = 10_000;
+/** Kinds that every home recognises again: they are repeated while the room moves, too. */
+const REPEATABLE: readonly unknown[] = ['gift', 'count', 'app', 'history'];
+/** Repetitions of one frame after refusals; then the refusal is its answer. */
+const MAX_RETRIES = 20;
 
 interface Waiting {
   readonly text: string;
   readonly done: (answer: Answer) => void;
+  readonly isRepeatable: boolean;
+  retries: number;
 }
 
 export class Outbox {
@@ -40,7 +65,7 @@ export class Outbox {
     if (byteLength(text) > MAX_FRAME_BYTES) return Promise.resolve({ ok: false, code: 'too_long' });
     if (this.waiting.size >= MAX_WAITING) return Promise.resolve({ ok: false, code: 'unavailable' });
     return new Promise((done) => {
-      this.waiting.set(frame.c, { text, done });
+      this.waiting.set(frame.c, { text, done, isRepeatable: REPEATABLE.includes(frame['t']), retries: 0 });
       if (this.backlog.length > 0) this.backlog.push(frame.c);
       else if (this.isConnected) this.transmit(text);
     });
@@ -64,7 +89,11 @@ export class Outbox {
     if (waiting === undefined || typeof c !== 'string') return;
     const answer = answerOf(frame);
     const isLate = this.backlog[0] === c;
-    if (isLate && !answer.ok && TOO_SOON.includes(answer.code) && (answer.retryMs ?? Infinity) <= MAX_PAUSE_MS) {
+    const isBrief = !answer.ok && TOO_SOON.includes(answer.code) && (answer.retryMs ?? Infinity) <= MAX_PAUSE_MS;
+    if (isBrief && (isLate || waiting.isRepeatable) && waiting.retries < MAX_RETRIES) {
+      waiting.retries += 1;
+      if (!this.backlog.includes(c)) this.backlog.push(c);
+      if (this.backlog[0] !== c) return;
       clearTimeout(this.pause);
       this.pause = setTimeout(() => this.sendNext(), answer.retryMs);
       return;
@@ -89,10 +118,9 @@ export class Outbox {
 }
 
 function answerOf(frame: Frame): Answer {
-  if (frame.t === 'ok') return { ok: true, id: String(frame['id'] ?? ''), fanout: String(frame['f'] ?? '') };
   if (frame.t === 'held') return { ok: false, code: 'held' };
-  const retryMs = frame['retry_ms'];
-  return { ok: false, code: String(frame['code'] ?? 'unavailable'), ...(typeof retryMs === 'number' ? { retryMs } : {}) };
+  const { id = '', f: fanout = '', v: value, m: items, next, until, code = 'unavailable', retry_ms: retryMs, why } = frame;
+  return (frame.t === 'err' ? { ok: false, code, retryMs, why } : { ok: true, id, fanout, value, items, next, until }) as Answer;
 }
 
 /** A frame as text, without halves of emoji, which `slice` leaves behind and JSON cannot carry. */

@@ -1,3 +1,21 @@
-/** The room client as web pages import it: `npm run examples` makes one file of it for `docs/examples/web`. */
+/** The room client as web pages import it: the main entry of the package `tidewater-client`. */
+import type { RoomClient } from './client';
+
 export { RoomClient } from './client';
+export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export { reasonOf } from './pause';
+
+/** Reconnects at once when the browser changes its network or wakes up. The result stops that. */
+export function followNetwork(client: RoomClient): () => void {
+  const lifetime = new AbortController();
+  const on = (target: EventTarget, name: string, listener: () => void): void => {
+    target.addEventListener(name, listener);
+    lifetime.signal.addEventListener('abort', () => target.removeEventListener(name, listener));
+  };
+  on(window, 'online', () => client.wake(true));
+  on(window, 'pageshow', () => client.wake());
+  on(document, 'visibilitychange', () => {
+    if (!document.hidden) client.wake();
+  });
+  return () => lifetime.abort();
+}

@@ -3,11 +3,18 @@ Object.defineProperty(exports, Symbol.toStringTag, { value: "Module" });
 /** Reads a frame; null if the text is none. */
 function readFrame(text) {
 	try {
-		const frame = JSON.parse(text, (_key, value) => value !== null && value !== void 0 ? value : void 0);
+		const frame = JSON.parse(text);
+		dropNulls(frame);
 		return typeof frame === "object" && frame !== null && "t" in frame && typeof frame.t === "string" ? frame : null;
 	} catch (_unused) {
 		return null;
 	}
+}
+/** Data and profiles of applications stay as they are. */
+function dropNulls(value) {
+	if (typeof value !== "object" || value === null) return;
+	for (const [key, field] of Object.entries(value)) if (field === null) Reflect.deleteProperty(value, key);
+	else if (key !== "d" && key !== "p") dropNulls(field);
 }
 // \0@oxc-project+runtime@0.156.0/helpers/esm/typeof.js
 function _typeof(o) {
@@ -234,6 +241,15 @@ var TOO_SOON = [
 	"unavailable"
 ];
 var MAX_PAUSE_MS = 1e4;
+/** Kinds that every home recognises again: they are repeated while the room moves, too. */
+var REPEATABLE = [
+	"gift",
+	"count",
+	"app",
+	"history"
+];
+/** Repetitions of one frame after refusals; then the refusal is its answer. */
+var MAX_RETRIES = 20;
 var Outbox = class {
 	constructor(transmit) {
 		_defineProperty(this, "transmit", void 0);
@@ -262,7 +278,9 @@ var Outbox = class {
 		return new Promise((done) => {
 			this.waiting.set(frame.c, {
 				text,
-				done
+				done,
+				isRepeatable: REPEATABLE.includes(frame["t"]),
+				retries: 0
 			});
 			if (this.backlog.length > 0) this.backlog.push(frame.c);
 			else if (this.isConnected) this.transmit(text);
@@ -285,7 +303,10 @@ var Outbox = class {
 		if (waiting === void 0 || typeof c !== "string") return;
 		const answer = answerOf(frame);
 		const isLate = this.backlog[0] === c;
-		if (isLate && !answer.ok && TOO_SOON.includes(answer.code) && ((_answer$retryMs = answer.retryMs) !== null && _answer$retryMs !== void 0 ? _answer$retryMs : Infinity) <= MAX_PAUSE_MS) {
+		if (!answer.ok && TOO_SOON.includes(answer.code) && ((_answer$retryMs = answer.retryMs) !== null && _answer$retryMs !== void 0 ? _answer$retryMs : Infinity) <= MAX_PAUSE_MS && (isLate || waiting.isRepeatable) && waiting.retries < MAX_RETRIES) {
+			waiting.retries += 1;
+			if (!this.backlog.includes(c)) this.backlog.push(c);
+			if (this.backlog[0] !== c) return;
 			clearTimeout(this.pause);
 			this.pause = setTimeout(() => this.sendNext(), answer.retryMs);
 			return;
@@ -311,21 +332,24 @@ var Outbox = class {
 	}
 };
 function answerOf(frame) {
-	var _frame$id, _frame$f, _frame$code;
-	if (frame.t === "ok") return {
-		ok: true,
-		id: String((_frame$id = frame["id"]) !== null && _frame$id !== void 0 ? _frame$id : ""),
-		fanout: String((_frame$f = frame["f"]) !== null && _frame$f !== void 0 ? _frame$f : "")
-	};
 	if (frame.t === "held") return {
 		ok: false,
 		code: "held"
 	};
-	const retryMs = frame["retry_ms"];
-	return {
+	const { id = "", f: fanout = "", v: value, m: items, next, until, code = "unavailable", retry_ms: retryMs, why } = frame;
+	return frame.t === "err" ? {
 		ok: false,
-		code: String((_frame$code = frame["code"]) !== null && _frame$code !== void 0 ? _frame$code : "unavailable"),
-		...typeof retryMs === "number" ? { retryMs } : {}
+		code,
+		retryMs,
+		why
+	} : {
+		ok: true,
+		id,
+		fanout,
+		value,
+		items,
+		next,
+		until
 	};
 }
 /** A frame as text, without halves of emoji, which `slice` leaves behind and JSON cannot carry. */
@@ -387,7 +411,7 @@ var Route = class {
 };
 // src/talk/client.ts
 /**
-* A client of a room: chat, likes, gifts and presence (docs/rooms.md).
+* A client of a room: chat, likes, gifts, presence, application events and counters (docs/rooms.md).
 *
 * In: what the application says, frames of the server. Out: events. It resumes where it left off, comes
 * again with full jitter, drops what it has seen, sends likes at most once a second, and brings a newer token
@@ -414,6 +438,8 @@ var PONG_GRACE_MS = 15e3;
 var CHECK_EVERY_MS = 5e3;
 /** A newer token is asked for so long before the one in use ends. */
 var RENEW_AHEAD_MS = 6e4;
+/** Least pause between two requests for a token. */
+var MIN_RENEW_MS = 2e3;
 /** A timer's longest time: 2^31 - 1. */
 var MAX_TIMER_MS = 2147483647;
 /** Newer tokens in a row that did not open the room. */
@@ -470,6 +496,8 @@ var RoomClient = class {
 		);
 		_defineProperty(this, "token", void 0);
 		_defineProperty(this, "sid", void 0);
+		_defineProperty(this, "name", void 0);
+		_defineProperty(this, "keys", /* @__PURE__ */ new Map());
 		_defineProperty(this, "heartbeatMs", 25e3);
 		_defineProperty(
 			this,
@@ -488,6 +516,7 @@ var RoomClient = class {
 		this.options = options;
 		this.edges = options.edges;
 		this.token = options.token;
+		this.name = options.name;
 		this.random = (_options$random = options.random) !== null && _options$random !== void 0 ? _options$random : Math.random;
 	}
 	/** Connects, and stays connected until `close`. */
@@ -511,7 +540,7 @@ var RoomClient = class {
 		if (this.retry !== null) {
 			clearTimeout(this.retry.timer);
 			this.retry.run();
-		} else if (isNetworkNew || Date.now() - this.heardAt > this.heartbeatMs + CHECK_EVERY_MS) this.connect();
+		} else if (isNetworkNew || this.silenceMs() > this.heartbeatMs + CHECK_EVERY_MS) this.connect();
 	}
 	/** Moderates, if the member may. */
 	moderate(act) {
@@ -522,13 +551,51 @@ var RoomClient = class {
 		});
 	}
 	/** Says something; resolves with what became of it, after a reconnect if need be. */
-	chat(text, pts) {
+	chat(text, pts, replyTo) {
 		return this.send({
 			t: "chat",
 			c: this.newId(),
 			x: text,
-			...pts === void 0 ? {} : { pts }
+			pts,
+			re: replyTo
 		});
+	}
+	/** Sends an application event of a kind that the room allows. `to` and `ttl` (seconds) are for moderators. */
+	emit(kind, data, { to, ttl } = {}) {
+		return this.send({
+			t: "app",
+			c: this.newId(),
+			k: kind,
+			d: data,
+			to,
+			ttl
+		});
+	}
+	/** Adds to a named counter: a vote, a claim, a tap. */
+	count(name, option, amount) {
+		return this.send({
+			t: "count",
+			c: this.newId(),
+			k: name,
+			opt: option,
+			n: amount
+		});
+	}
+	/** Reads up to 50 stored items before an item, or before the `next` of another page. */
+	history(before, limit) {
+		var _before$o;
+		const place = typeof before === "object" ? `${before.ts}-${(_before$o = before.o) !== null && _before$o !== void 0 ? _before$o : 0}` : before;
+		return this.send({
+			t: "history",
+			c: this.newId(),
+			before: place,
+			n: limit
+		});
+	}
+	/** Changes a guest's name. */
+	rename(name) {
+		this.name = name;
+		this.wake(true);
 	}
 	/** Gives something. */
 	gift(gift, count, order) {
@@ -649,8 +716,8 @@ var RoomClient = class {
 	}
 	sayHello() {
 		var _this$position, _this$socket3;
-		const { room, guest, name } = this.options;
-		const { token, sid } = this;
+		const { room, guest } = this.options;
+		const { token, sid, name } = this;
 		const hello = {
 			t: "hello",
 			v: 1,
@@ -670,7 +737,7 @@ var RoomClient = class {
 		this.heardAt = Date.now();
 		const look = () => {
 			var _this$socket4;
-			if (Date.now() - this.heardAt >= ms) {
+			if (this.silenceMs() >= ms) {
 				this.lost(SILENT);
 				return;
 			}
@@ -679,9 +746,17 @@ var RoomClient = class {
 		};
 		this.check = setTimeout(look, CHECK_EVERY_MS);
 	}
+	/** Time since the last frame; a clock that was set back counts as well. */
+	silenceMs() {
+		return Math.abs(Date.now() - this.heardAt);
+	}
 	receive(text) {
 		const frame = readFrame(text);
 		if (frame === null) return;
+		if (this.inRoomSince !== null && this.silenceMs() > this.heartbeatMs + PONG_GRACE_MS) {
+			this.connect();
+			return;
+		}
 		this.heardAt = Date.now();
 		switch (frame.t) {
 			case "welcome":
@@ -691,6 +766,7 @@ var RoomClient = class {
 				this.batch(frame);
 				break;
 			case "ok":
+			case "history":
 			case "held":
 			case "err":
 				this.outbox.answered(frame);
@@ -703,7 +779,7 @@ var RoomClient = class {
 		}
 	}
 	welcomed(welcome) {
-		var _welcome$pos$o, _welcome$pos, _welcome$pos2, _welcome$hb, _welcome$m;
+		var _welcome$pos$o, _welcome$pos, _welcome$pos2, _welcome$hb, _state$app, _welcome$m, _this$options$events$3, _this$options$events3, _welcome$n;
 		[this.attempt, this.renewals] = [0, 0];
 		this.inRoomSince = Date.now();
 		const hasForgotten = this.position !== null && ((_welcome$pos$o = (_welcome$pos = welcome.pos) === null || _welcome$pos === void 0 ? void 0 : _welcome$pos.o) !== null && _welcome$pos$o !== void 0 ? _welcome$pos$o : 0) < this.position.o;
@@ -737,25 +813,46 @@ var RoomClient = class {
 			for (const item of known) this.remember(item.id);
 			(_this$options$events$2 = (_this$options$events2 = this.options.events).welcome) === null || _this$options$events$2 === void 0 || _this$options$events$2.call(_this$options$events2, welcome);
 		}
-		this.tell((_welcome$m = welcome.m) !== null && _welcome$m !== void 0 ? _welcome$m : [], welcome.d);
-		this.count(welcome.s);
+		if (state !== void 0) this.resetKeys(state);
+		this.tell([...(_state$app = state === null || state === void 0 ? void 0 : state.app) !== null && _state$app !== void 0 ? _state$app : [], ...(_welcome$m = welcome.m) !== null && _welcome$m !== void 0 ? _welcome$m : []], welcome.d);
+		this.tellCounters(welcome.s);
+		(_this$options$events$3 = (_this$options$events3 = this.options.events).namedCounters) === null || _this$options$events$3 === void 0 || _this$options$events$3.call(_this$options$events3, (_welcome$n = welcome.n) !== null && _welcome$n !== void 0 ? _welcome$n : {});
 		this.outbox.connected();
 	}
-	batch({ o, e, m, d, s }) {
-		var _this$position2;
+	batch({ o, e, m, d, s, n }) {
+		var _this$position2, _this$options$events$4, _this$options$events4;
 		const epoch = e !== null && e !== void 0 ? e : (_this$position2 = this.position) === null || _this$position2 === void 0 ? void 0 : _this$position2.e;
 		this.position = epoch === void 0 ? null : {
 			e: epoch,
 			o
 		};
 		this.tell(m !== null && m !== void 0 ? m : [], d);
-		this.count(s);
+		this.tellCounters(s);
+		if (n !== void 0) (_this$options$events$4 = (_this$options$events4 = this.options.events).namedCounters) === null || _this$options$events$4 === void 0 || _this$options$events$4.call(_this$options$events4, n);
 	}
 	tell(items, leftOut = {}) {
-		var _this$options$events$3, _this$options$events3;
+		var _this$options$events$5, _this$options$events5;
 		const news = items.filter((item) => this.remember(item.id) || item.combo !== void 0);
 		const over = Object.entries(leftOut).filter(([lane]) => lane !== AMBIENT).reduce((sum, [, count]) => sum + Number(count), 0);
-		if (news.length > 0 || over > 0) (_this$options$events$3 = (_this$options$events3 = this.options.events).items) === null || _this$options$events$3 === void 0 || _this$options$events$3.call(_this$options$events3, news, over);
+		if (news.length > 0 || over > 0) (_this$options$events$5 = (_this$options$events5 = this.options.events).items) === null || _this$options$events$5 === void 0 || _this$options$events$5.call(_this$options$events5, news, over);
+		const changes = news.filter((item) => item.t === "set");
+		if (changes.length > 0) this.changeKeys(changes);
+	}
+	resetKeys({ kv = {}, pin = "", mode = {} }) {
+		this.keys = new Map(Object.entries(kv).map(([key, { v }]) => [key, v]));
+		this.changeKeys([{
+			k: "pin",
+			v: pin
+		}, {
+			k: "mode",
+			v: JSON.stringify(mode)
+		}]);
+	}
+	changeKeys(changes) {
+		var _this$options$events$6, _this$options$events6;
+		for (const { k = "", v = "" } of changes) if (v === "") this.keys.delete(k);
+		else this.keys.set(k, v);
+		(_this$options$events$6 = (_this$options$events6 = this.options.events).keys) === null || _this$options$events$6 === void 0 || _this$options$events$6.call(_this$options$events6, new Map(this.keys));
 	}
 	/** Whether it is news. */
 	remember(id) {
@@ -767,11 +864,11 @@ var RoomClient = class {
 		}
 		return true;
 	}
-	count(counters) {
-		var _this$options$events$4, _this$options$events4;
+	tellCounters(counters) {
+		var _this$options$events$7, _this$options$events7;
 		if (counters === void 0 || this.counters !== null && counters.v < this.counters.v) return;
 		this.counters = counters;
-		(_this$options$events$4 = (_this$options$events4 = this.options.events).counters) === null || _this$options$events$4 === void 0 || _this$options$events$4.call(_this$options$events4, counters);
+		(_this$options$events$7 = (_this$options$events7 = this.options.events).counters) === null || _this$options$events$7 === void 0 || _this$options$events$7.call(_this$options$events7, counters);
 	}
 	bidden(frame) {
 		const { after_ms: afterMs, edges } = frame;
@@ -790,10 +887,10 @@ var RoomClient = class {
 			return;
 		}
 		if (FINAL_CODES.includes(code)) {
-			var _this$options$events$5, _this$options$events5;
+			var _this$options$events$8, _this$options$events8;
 			this.closedForGood = true;
 			this.outbox.end();
-			(_this$options$events$5 = (_this$options$events5 = this.options.events).lost) === null || _this$options$events$5 === void 0 || _this$options$events$5.call(_this$options$events5, null, code, this.route.way);
+			(_this$options$events$8 = (_this$options$events8 = this.options.events).lost) === null || _this$options$events$8 === void 0 || _this$options$events$8.call(_this$options$events8, null, code, this.route.way);
 			return;
 		}
 		if (!(livedMs !== null && code === ABNORMAL$1 && this.byeAfterMs === null)) this.edge += 1;
@@ -815,7 +912,7 @@ var RoomClient = class {
 	}
 	/** Runs the next try after a pause, which the server names or which grows. */
 	later(code, run) {
-		var _this$byeAfterMs, _PAUSES_MS$code, _this$options$events$6, _this$options$events6;
+		var _this$byeAfterMs, _PAUSES_MS$code, _this$options$events$9, _this$options$events9;
 		const delay = (_this$byeAfterMs = this.byeAfterMs) !== null && _this$byeAfterMs !== void 0 ? _this$byeAfterMs : ((_PAUSES_MS$code = PAUSES_MS[code]) !== null && _PAUSES_MS$code !== void 0 ? _PAUSES_MS$code : 0) + retryDelayMs(this.attempt, this.random());
 		const isBidden = this.byeAfterMs !== null;
 		this.byeAfterMs = null;
@@ -825,25 +922,32 @@ var RoomClient = class {
 			run,
 			isBidden
 		};
-		(_this$options$events$6 = (_this$options$events6 = this.options.events).lost) === null || _this$options$events$6 === void 0 || _this$options$events$6.call(_this$options$events6, delay, code, this.route.way);
+		(_this$options$events$9 = (_this$options$events9 = this.options.events).lost) === null || _this$options$events$9 === void 0 || _this$options$events$9.call(_this$options$events9, delay, code, this.route.way);
 	}
 	/** Has a newer token ready before the one in use ends. */
 	renewBefore(until) {
 		clearTimeout(this.renewal);
 		const { renew } = this.options;
 		if (until === void 0 || renew === void 0) return;
-		const delay = Math.max(0, until - this.now() - RENEW_AHEAD_MS);
-		this.renewal = setTimeout(() => {
-			renew().then((token) => {
-				if (token === null || this.closedForGood) return;
-				this.token = token;
-				if (this.inRoomSince !== null) this.send({
-					t: "token",
-					c: this.newId(),
-					token
-				});
-			}, () => void 0);
-		}, Math.min(delay, MAX_TIMER_MS));
+		const leftMs = until - this.now();
+		const delay = Math.max(leftMs - RENEW_AHEAD_MS, leftMs / 3, MIN_RENEW_MS);
+		this.renewal = setTimeout(() => void this.renewNow(renew, until), Math.min(delay, MAX_TIMER_MS));
+	}
+	async renewNow(renew, until) {
+		const { socket } = this;
+		const token = await renew().catch(() => null);
+		this.token = token !== null && token !== void 0 ? token : this.token;
+		if (this.socket !== socket) return;
+		if (token !== null && this.route.way === "http") {
+			this.connect();
+			return;
+		}
+		const answer = token === null ? null : await this.send({
+			t: "token",
+			c: this.newId(),
+			token
+		});
+		if (this.socket === socket) this.renewBefore((answer === null || answer === void 0 ? void 0 : answer.ok) === true ? answer.until : until);
 	}
 	newId() {
 		const part = () => Math.floor(this.random() * 4294967296).toString(36);

@@ -18,23 +18,35 @@ const REENTER_MS = 10000;
 
 /** Why something was not taken, for people. */
 const WHY = {
-  slow_mode: 'Not so fast', rate_limited: 'Not so fast', duplicate: 'You said that already', filtered: 'Some words are not welcome',
+  slow_mode: 'Not so fast', rate_limited: 'Not so fast', duplicate: 'You did that already', filtered: 'Some words are not welcome',
   muted: 'You are muted', forbidden: 'You may not talk here', too_long: 'That is too long', bad_order: 'The gift was not paid',
+  exhausted: 'All gone', unauthorised: 'That is closed', unknown_counter: 'That is over',
 };
 
 Component({
   properties: { room: String },
 
-  data: { title: '', src: '', online: 0, likes: 0, lines: [], last: '', draft: '', coins: null, pause: '' },
+  data: { title: '', src: '', online: 0, likes: 0, cards: [], lines: [], last: '', draft: '', coins: null, pause: '' },
 
   lifetimes: {
     attached() {
+      this.keys = new Map();
+      this.counters = {};
+      this.onNetwork = ({ isConnected }) => isConnected && this.client && this.client.wake(true);
+      wx.onNetworkStatusChange(this.onNetwork);
       this.enter();
     },
     detached() {
+      wx.offNetworkStatusChange(this.onNetwork);
       clearTimeout(this.replay);
       clearTimeout(this.again);
       this.client && this.client.close();
+    },
+  },
+
+  pageLifetimes: {
+    show() {
+      this.client && this.client.wake();
     },
   },
 
@@ -47,7 +59,11 @@ Component({
           edges: [ws.replace(/^ws/, 'http').replace(/\/ws$/, '')],
           room: this.data.room,
           token,
-          renew: async () => (await ask('/enter', { room: this.data.room })).token,
+          renew: async () => {
+            const entered = await ask('/enter', { room: this.data.room });
+            this.setData({ src: entered.play.flv });
+            return entered.token;
+          },
           open: socketsOf(wx),
           post: postsOf(wx),
           events: {
@@ -59,6 +75,8 @@ Component({
               this.show(state.chat);
             },
             items: (items) => this.show(items),
+            keys: (keys) => this.showCards(keys, this.counters),
+            namedCounters: (counters) => this.showCards(this.keys, counters),
             counters: ({ on, like }) => this.setData({ online: on, likes: like }),
             lost: (retryInMs, code, way) => {
               const until = retryInMs === null ? null : Date.now() + retryInMs;
@@ -79,6 +97,8 @@ Component({
       for (const item of items) {
         const line = { id: item.id, uid: item.u && item.u.id, name: (item.u && item.u.n) || 'Guest' };
         if (item.t === 'chat') lines = lines.concat({ ...line, text: item.x });
+        // Only events of the back-end have no user.
+        if (item.t === 'app' && item.k === 'notice' && !item.u) lines = lines.concat({ ...line, name: 'Shop', text: item.d.text });
         if (item.t === 'gift') {
           // Gifts in a row are one line, which counts on.
           const combo = item.combo || item.id;
@@ -90,6 +110,27 @@ Component({
       }
       lines = lines.slice(-MAX_LINES);
       this.setData({ lines, last: lines.length > 0 ? `line-${lines[lines.length - 1].id}` : '' });
+    },
+
+    /** Polls, products, red packets and draws: the keys `card.…` of the room, with their counters. */
+    showCards(keys, counters) {
+      Object.assign(this, { keys, counters });
+      const cards = [...keys].filter(([key]) => key.startsWith('card.')).map(([, value]) => JSON.parse(value));
+      for (const { id, max, buttons } of cards) {
+        const { v = 0, by = {} } = counters[id] || {};
+        for (const button of buttons) {
+          const count = button.option ? by[button.option] || 0 : v;
+          button.text = `${button.label} · ${max ? `${max - count} left` : count}`;
+        }
+      }
+      this.setData({ cards });
+    },
+
+    async onCard(event) {
+      const { card, button } = event.currentTarget.dataset;
+      const { id, kind, buttons } = this.data.cards[card];
+      if (kind === 'product') await ask('/buy', { id }).then(({ coins }) => this.setData({ coins }), (error) => this.say(error.message));
+      else this.explain(await this.client.count(id, buttons[button].option));
     },
 
     onDraft(event) {

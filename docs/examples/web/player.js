@@ -1,0 +1,1389 @@
+import Hls, { ErrorDetails, ErrorTypes, Events } from "./hls.js";
+// src/player/chaser.ts
+/** Faster than life while behind: 10 % is not heard as a change of pitch. */
+var CHASE_RATE = 1.1;
+/** What a stall adds to the target. */
+var STALL_STEP_S = .2;
+/** After so long without a stall the target comes down again, one step at a time. */
+var CALM_MS = 3e4;
+/** How much each calm period takes off. */
+var CALM_STEP_S = .1;
+/** The playback rate for this moment. */
+function chaseRate({ latencyS, targetS, aheadS }) {
+	return latencyS > targetS && aheadS > .3 ? CHASE_RATE : 1;
+}
+/** Whether to seek to the live edge rather than to chase it. */
+function shouldJump(latencyS, targetS) {
+	return latencyS > targetS + 5;
+}
+/**
+* One skip per start. hls.js starts at the beginning of a segment, up to a second before the target; inside
+* the buffer a skip is hardly seen in the first moments, while chasing would take ten times as long.
+*/
+var StartSkip = class {
+	startedMs = null;
+	done = false;
+	/** Seconds to go forward by now; 0 for none. */
+	skipS(nowMs, { latencyS, targetS, aheadS }) {
+		this.startedMs ??= nowMs;
+		if (this.done || nowMs - this.startedMs > 2e3) return 0;
+		const behindS = latencyS - targetS;
+		if (behindS < .15 || aheadS - behindS < .45) return 0;
+		this.done = true;
+		return behindS;
+	}
+};
+/**
+* The target latency: what the playlist asks for (PART-HOLD-BACK), plus what this viewer's network has
+* shown to need. A viewer who stalled once at 0.6 s would stall there again.
+*/
+var LatencyTarget = class {
+	extraS = 0;
+	changedMs = 0;
+	/** Seconds, for a hold-back of `holdBackS`. */
+	valueS(nowMs, holdBackS) {
+		while (this.extraS > 0 && nowMs - this.changedMs >= 3e4) {
+			this.extraS = Math.max(0, this.extraS - CALM_STEP_S);
+			this.changedMs += CALM_MS;
+		}
+		return holdBackS + this.extraS;
+	}
+	/** A stall began. */
+	stalled(nowMs) {
+		this.extraS = Math.min(2, this.extraS + STALL_STEP_S);
+		this.changedMs = nowMs;
+	}
+};
+// src/player/engine.ts
+var NO_FIGURES = {
+	latency: null,
+	edgeLatencyS: null,
+	targetS: null,
+	bitrateBps: null,
+	codecs: null,
+	rendition: null
+};
+// src/player/fault.ts
+/** The kind that an HTTP status stands for; status 0 is a request that got no answer. */
+function faultKindOfStatus(status) {
+	if (status === 404 || status === 410) return "not-found";
+	if (status === 401 || status === 403) return "denied";
+	if (status === 429 || status === 503) return "busy";
+	if (status === 0) return "network";
+	return "server";
+}
+// src/player/meter.ts
+/**
+* Rates over a short sliding window, for the overlay: bits per second of media, frames per second.
+*
+* In: amounts as they come. Out: an average over the last few seconds. Pure and bounded.
+*/
+/** Samples kept at most; at 5 parts a second it is about 12 s. */
+var MAX_SAMPLES = 64;
+/** Amount per second, over samples that each cover a span: bytes of a part over its duration. */
+var SpanMeter = class {
+	windowS;
+	samples = [];
+	/** Averages over the newest `windowS` seconds of spans. */
+	constructor(windowS) {
+		this.windowS = windowS;
+	}
+	add(amount, spanS) {
+		if (!(spanS > 0) || !(amount >= 0)) return;
+		this.samples.push({
+			amount,
+			spanS
+		});
+		let total = this.samples.reduce((sum, sample) => sum + sample.spanS, 0);
+		while (this.samples.length > 1 && (this.samples.length > MAX_SAMPLES || total - this.samples[0].spanS >= this.windowS)) total -= this.samples.shift().spanS;
+	}
+	/** Null until there is a sample. */
+	perSecond() {
+		const spanS = this.samples.reduce((sum, sample) => sum + sample.spanS, 0);
+		if (spanS === 0) return null;
+		return this.samples.reduce((sum, sample) => sum + sample.amount, 0) / spanS;
+	}
+};
+/** Growth per second of a counter that is read now and then: frames shown. */
+var CounterMeter = class {
+	windowMs;
+	readings = [];
+	constructor(windowMs) {
+		this.windowMs = windowMs;
+	}
+	read(nowMs, count) {
+		const last = this.readings.at(-1);
+		if (last !== void 0 && count < last.count) this.readings = [];
+		this.readings.push({
+			nowMs,
+			count
+		});
+		while (this.readings.length > 2 && (this.readings.length > MAX_SAMPLES || nowMs - this.readings[1].nowMs >= this.windowMs)) this.readings.shift();
+	}
+	perSecond() {
+		const first = this.readings[0];
+		const last = this.readings.at(-1);
+		if (first === void 0 || last === void 0 || last.nowMs - first.nowMs < 500) return null;
+		return (last.count - first.count) * 1e3 / (last.nowMs - first.nowMs);
+	}
+};
+// src/player/playhead.ts
+/**
+* Where the playhead is in what is buffered. Reads a media element's ranges; changes nothing.
+*/
+/** Ranges closer than this are one to a player, which steps over the gap. */
+var GAP_S = .1;
+/** Seconds buffered without a gap from `timeS` on. */
+function bufferedAheadS(ranges, timeS) {
+	let endS = null;
+	for (let i = 0; i < ranges.length; i++) {
+		const reached = endS ?? timeS;
+		if (ranges.start(i) <= reached + GAP_S && ranges.end(i) > reached) endS = ranges.end(i);
+	}
+	return endS === null ? 0 : endS - timeS;
+}
+/** The renditions in a multivariant playlist, in its order. */
+function readRenditions(text) {
+	const lines = text.split(/\r?\n/);
+	return lines.flatMap((line, index) => {
+		if (!line.startsWith("#EXT-X-STREAM-INF:")) return [];
+		const name = renditionOf(lines[index + 1] ?? "");
+		const height = /RESOLUTION=\d+x(\d+)/.exec(line)?.[1];
+		const bitrateBps = Number(/[:,]BANDWIDTH=(\d+)/.exec(line)?.[1] ?? 0);
+		return name === null ? [] : [{
+			name,
+			height: height === void 0 ? null : Number(height),
+			bitrateBps
+		}];
+	});
+}
+/** The name in a media playlist's URL; null if it is none of ours. */
+function renditionOf(url) {
+	return /\/([^/?]+)\.m3u8(\?|$)/.exec(url)?.[1] ?? null;
+}
+/** The media playlist of one rendition, by the URL of the multivariant playlist. */
+function playlistUrl(multivariantUrl, name) {
+	return multivariantUrl.replace(/\.m3u8(\?|$)/, `/${name}.m3u8$1`);
+}
+/** The FLV of one rendition, by that of the stream. */
+function flvUrl(url, quality) {
+	if (quality === null || quality === "main") return url;
+	return `${url}${url.includes("?") ? "&" : "?"}q=${quality}`;
+}
+// src/player/hls-engine.ts
+/**
+* LL-HLS and classic HLS by hls.js.
+*
+* In: a multivariant playlist URL and a video element. Out: pictures, figures, one fault or end. hls.js
+* loads and buffers; the distance to the live edge is ours (`chaser.ts`), because its own catch-up needs a
+* second in the buffer and so holds LL-HLS a second behind. Where MediaSource is missing it uses
+* ManagedMediaSource (iOS 17.1 and later).
+*/
+/** Seconds of media that the bitrate is averaged over. */
+var BITRATE_WINDOW_S = 4;
+/** Played media kept in the buffer; nobody rewinds here. */
+var BACK_BUFFER_S = 10;
+/** Media buffered ahead at most. */
+var AHEAD_BUFFER_S = 30;
+/**
+* A broadcast clock further from the playlist's edge than this is a clock set wrong, here or there; the
+* distance to the edge is shown then.
+*/
+var PLAUSIBLE_CLOCK_S = {
+	earlier: .2,
+	later: 10
+};
+/**
+* Inside one playlist or segment request hls.js retries by itself, so that an edge replaced under the same
+* URL is not seen at all: a refused connection (status 0) and 5xx, but never a 4xx, which is an answer.
+*/
+var REQUEST_RETRY = {
+	maxNumRetry: 4,
+	retryDelayMs: 250,
+	maxRetryDelayMs: 2e3,
+	shouldRetry: (config, count, _isTimeout, response, retry) => retry || count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0
+};
+var TIMEOUT_RETRY = {
+	maxNumRetry: 1,
+	retryDelayMs: 0,
+	maxRetryDelayMs: 0
+};
+/** A blocking playlist request is held for up to three target durations, which are at most 10 s. */
+var PLAYLIST_FIRST_BYTE_MS = 32e3;
+var SEGMENT_FIRST_BYTE_MS = 1e4;
+var CODEC_ERRORS = /* @__PURE__ */ new Set([
+	ErrorDetails.MANIFEST_INCOMPATIBLE_CODECS_ERROR,
+	ErrorDetails.BUFFER_ADD_CODEC_ERROR,
+	ErrorDetails.BUFFER_INCOMPATIBLE_CODECS_ERROR
+]);
+var PLAYLIST_ERRORS = /* @__PURE__ */ new Set([ErrorDetails.MANIFEST_LOAD_ERROR, ErrorDetails.LEVEL_LOAD_ERROR]);
+var HlsEngine = class {
+	video;
+	url;
+	lowLatency;
+	events;
+	library = "hls.js";
+	hls;
+	target = new LatencyTarget();
+	bitrate = new SpanMeter(BITRATE_WINDOW_S);
+	startSkip = new StartSkip();
+	over = false;
+	/** Whether hls.js can run in this browser. */
+	static isSupported() {
+		return Hls.isSupported();
+	}
+	constructor(video, url, lowLatency, quality, events) {
+		this.video = video;
+		this.url = url;
+		this.lowLatency = lowLatency;
+		this.events = events;
+		this.hls = new Hls(config(lowLatency));
+		this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
+		this.hls.on(Events.MANIFEST_PARSED, () => this.setQuality(quality));
+		this.hls.on(Events.FRAG_LOADED, (_event, data) => {
+			this.bitrate.add(data.payload.byteLength * 8, (data.part ?? data.frag).duration);
+		});
+		this.hls.on(Events.LEVEL_LOADED, (_event, data) => {
+			if (!data.details.live && !this.started()) this.finish(true);
+		});
+		this.video.addEventListener("ended", this.onEnded);
+	}
+	attach() {
+		this.hls.attachMedia(this.video);
+		this.hls.loadSource(this.url);
+	}
+	tick(nowMs) {
+		const edgeLatencyS = this.edgeLatencyS();
+		const targetS = this.targetS(nowMs);
+		if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
+		if (shouldJump(edgeLatencyS, targetS)) this.goLive();
+		if (!this.lowLatency) return;
+		const chase = {
+			latencyS: edgeLatencyS,
+			targetS,
+			aheadS: bufferedAheadS(this.video.buffered, this.video.currentTime)
+		};
+		const skipS = this.startSkip.skipS(nowMs, chase);
+		if (skipS > 0) this.video.currentTime += skipS;
+		this.setRate(chaseRate(chase));
+	}
+	stalled(nowMs) {
+		this.target.stalled(nowMs);
+	}
+	goLive() {
+		const edgeLatencyS = this.edgeLatencyS();
+		const position = this.hls.liveSyncPosition;
+		if (position === null || edgeLatencyS === null || position < this.video.currentTime + .5) return;
+		this.video.currentTime = position;
+	}
+	setQuality(quality) {
+		const known = this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
+		const level = quality === null ? -1 : known;
+		if (quality !== null && level < 0) return false;
+		this.hls.loadLevel = level;
+		return true;
+	}
+	figures(nowMs) {
+		if (!this.started()) return NO_FIGURES;
+		const edgeLatencyS = this.edgeLatencyS();
+		const level = this.hls.levels[Math.max(0, this.hls.currentLevel)];
+		const codecs = [level?.videoCodec, level?.audioCodec].filter((codec) => codec !== void 0).join(", ");
+		return {
+			latency: this.latency(edgeLatencyS),
+			edgeLatencyS,
+			targetS: this.targetS(nowMs),
+			bitrateBps: this.bitrate.perSecond(),
+			codecs: codecs === "" ? null : codecs,
+			rendition: renditionOf(level?.uri ?? "")
+		};
+	}
+	destroy() {
+		this.over = true;
+		this.video.removeEventListener("ended", this.onEnded);
+		this.hls.destroy();
+		this.setRate(1);
+	}
+	onEnded = () => this.finish(true);
+	started() {
+		return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
+	}
+	/** Computed anew rather than taken from hls.js, which refreshes its figure four times a second. */
+	edgeLatencyS() {
+		const details = this.hls.latestLevelDetails;
+		if (!details?.live) return null;
+		return details.edge + details.age - this.video.currentTime;
+	}
+	targetS(nowMs) {
+		const holdBackS = this.hls.targetLatency;
+		if (holdBackS === null) return null;
+		return this.lowLatency ? this.target.valueS(nowMs, holdBackS) : holdBackS;
+	}
+	latency(edgeLatencyS) {
+		if (edgeLatencyS === null) return null;
+		const playingDate = this.hls.playingDate;
+		if (playingDate !== null) {
+			const seconds = (Date.now() - playingDate.getTime()) / 1e3;
+			if (seconds > edgeLatencyS - PLAUSIBLE_CLOCK_S.earlier && seconds < edgeLatencyS + PLAUSIBLE_CLOCK_S.later) return {
+				seconds,
+				basis: "program-date-time"
+			};
+		}
+		return {
+			seconds: edgeLatencyS,
+			basis: "live-edge"
+		};
+	}
+	setRate(rate) {
+		if (this.video.playbackRate !== rate) this.video.playbackRate = rate;
+	}
+	onError(data) {
+		if (!data.fatal || this.over) return;
+		this.over = true;
+		this.events.fault(faultOf(data));
+	}
+	finish(certain) {
+		if (this.over) return;
+		this.over = true;
+		this.events.ended(certain);
+	}
+};
+function config(lowLatency) {
+	return {
+		lowLatencyMode: lowLatency,
+		enableWorker: false,
+		backBufferLength: BACK_BUFFER_S,
+		maxBufferLength: AHEAD_BUFFER_S,
+		maxLiveSyncPlaybackRate: 1,
+		liveSyncOnStallIncrease: lowLatency ? 0 : 1,
+		manifestLoadPolicy: { default: {
+			maxTimeToFirstByteMs: Infinity,
+			maxLoadTimeMs: 2e4,
+			timeoutRetry: null,
+			errorRetry: null
+		} },
+		playlistLoadPolicy: { default: {
+			maxTimeToFirstByteMs: PLAYLIST_FIRST_BYTE_MS,
+			maxLoadTimeMs: 4e4,
+			timeoutRetry: TIMEOUT_RETRY,
+			errorRetry: REQUEST_RETRY
+		} },
+		fragLoadPolicy: { default: {
+			maxTimeToFirstByteMs: SEGMENT_FIRST_BYTE_MS,
+			maxLoadTimeMs: 6e4,
+			timeoutRetry: TIMEOUT_RETRY,
+			errorRetry: REQUEST_RETRY
+		} }
+	};
+}
+function faultOf(data) {
+	const status = data.response?.code;
+	const detail = `${data.details}${status ? ` (HTTP ${status})` : ""}: ${data.error.message}`;
+	if (CODEC_ERRORS.has(data.details)) return {
+		kind: "codec",
+		detail
+	};
+	if (data.type === ErrorTypes.MEDIA_ERROR || data.type === ErrorTypes.MUX_ERROR) return {
+		kind: "decode",
+		detail
+	};
+	if (PLAYLIST_ERRORS.has(data.details)) return {
+		kind: faultKindOfStatus(status ?? 0),
+		detail
+	};
+	return {
+		kind: "network",
+		detail
+	};
+}
+// src/player/native-engine.ts
+/**
+* HLS by the browser itself, where hls.js cannot run: iPhones without ManagedMediaSource.
+*
+* In: a playlist URL and a video element. Out: pictures, one fault or end. The browser tells next to
+* nothing, so figures are few and any error is left to the supervisor's look-up to explain.
+*/
+/** Behind the end of what may be sought, where the browser itself likes to start. */
+var LIVE_MARGIN_S = 3;
+var NativeEngine = class {
+	video;
+	url;
+	events;
+	library = "native";
+	static isSupported(video) {
+		return video.canPlayType("application/vnd.apple.mpegurl") !== "";
+	}
+	constructor(video, url, events) {
+		this.video = video;
+		this.url = url;
+		this.events = events;
+	}
+	attach() {
+		this.video.addEventListener("error", this.onError);
+		this.video.addEventListener("ended", this.onEnded);
+		this.video.src = this.url;
+	}
+	tick() {}
+	stalled() {}
+	goLive() {
+		const end = this.seekableEndS();
+		if (end !== null && end - this.video.currentTime > 4) this.video.currentTime = end - LIVE_MARGIN_S;
+	}
+	setQuality() {
+		return false;
+	}
+	figures() {
+		const end = this.seekableEndS();
+		if (end === null) return NO_FIGURES;
+		const seconds = Math.max(0, end - this.video.currentTime);
+		return {
+			...NO_FIGURES,
+			latency: {
+				seconds,
+				basis: "live-edge"
+			},
+			edgeLatencyS: seconds
+		};
+	}
+	destroy() {
+		this.video.removeEventListener("error", this.onError);
+		this.video.removeEventListener("ended", this.onEnded);
+		this.video.removeAttribute("src");
+		this.video.load();
+	}
+	onError = () => {
+		this.events.fault({
+			kind: "network",
+			detail: this.video.error?.message || `media error ${this.video.error?.code}`
+		});
+	};
+	onEnded = () => this.events.ended(true);
+	seekableEndS() {
+		const { seekable } = this.video;
+		const end = seekable.length === 0 ? NaN : seekable.end(seekable.length - 1);
+		return Number.isFinite(end) ? end : null;
+	}
+};
+// src/player/abilities.ts
+/**
+* What this browser can play. Reads the environment once; loads no library it might not need.
+*/
+/** What every H.264 + AAC stream needs. */
+var BASELINE = "video/mp4; codecs=\"avc1.42E01E,mp4a.40.2\"";
+function detectAbilities(video) {
+	const scope = globalThis;
+	const mediaSource = scope.MediaSource ?? scope.ManagedMediaSource;
+	const canStream = typeof fetch === "function" && typeof ReadableStream === "function";
+	return {
+		hlsJs: HlsEngine.isSupported(),
+		nativeHls: NativeEngine.isSupported(video),
+		mpegtsJs: canStream && (mediaSource?.isTypeSupported(BASELINE) ?? false)
+	};
+}
+// src/player/lookup.ts
+/**
+* Asks the server how a room is doing.
+*
+* In: the room's multivariant playlist URL. Out: a {@link Verdict}. It reads the same playlists as the
+* players, so it needs nothing from the server that a viewer does not get, and tells apart what players
+* cannot: a room that is gone, one that ended, one whose publisher is silent, one whose player froze.
+*/
+/** The server may hold a request for a room that is just starting for 10 s. */
+var LOOKUP_TIMEOUT_MS = 15e3;
+/** Retry-After beyond this is not waited for. */
+var MAX_RETRY_AFTER_MS = 3e4;
+/** Looks the room up; never throws. */
+async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init)) {
+	const abort = new AbortController();
+	const timer = setTimeout(() => abort.abort(), LOOKUP_TIMEOUT_MS);
+	const init = {
+		cache: "no-store",
+		signal: abort.signal
+	};
+	try {
+		const multivariant = await fetcher(multivariantUrl, init);
+		if (!multivariant.ok) return verdictOfStatus(multivariant);
+		const mediaUrl = firstVariant(await multivariant.text(), multivariantUrl);
+		if (mediaUrl === null) return {
+			kind: "unreachable",
+			detail: "no stream in the multivariant playlist"
+		};
+		const media = await fetcher(mediaUrl, init);
+		if (!media.ok) return verdictOfStatus(media);
+		return readMediaPlaylist(await media.text());
+	} catch (error) {
+		return {
+			kind: "unreachable",
+			detail: error instanceof Error ? error.message : String(error)
+		};
+	} finally {
+		clearTimeout(timer);
+	}
+}
+/** The first variant of a multivariant playlist, absolute; null if there is none. */
+function firstVariant(text, baseUrl) {
+	const lines = text.split(/\r?\n/);
+	const tag = lines.findIndex((line) => line.startsWith("#EXT-X-STREAM-INF"));
+	if (tag < 0) return null;
+	const uri = lines.slice(tag + 1).find((line) => line.trim() !== "" && !line.startsWith("#"));
+	return uri === void 0 ? null : new URL(uri.trim(), baseUrl).href;
+}
+/** Reads a media playlist: over, or live with its newest part or segment as head. */
+function readMediaPlaylist(text) {
+	if (!text.startsWith("#EXTM3U")) return {
+		kind: "unreachable",
+		detail: "not a playlist"
+	};
+	const lines = text.split(/\r?\n/);
+	if (lines.includes("#EXT-X-ENDLIST")) return { kind: "ended" };
+	return {
+		kind: "live",
+		head: lines.filter((line) => line.startsWith("#EXT-X-PART:") || line !== "" && !line.startsWith("#")).at(-1) ?? ""
+	};
+}
+function verdictOfStatus(response) {
+	switch (faultKindOfStatus(response.status)) {
+		case "not-found": return { kind: "absent" };
+		case "denied": return { kind: "denied" };
+		case "busy": return {
+			kind: "busy",
+			retryAfterMs: retryAfterMs(response.headers.get("Retry-After"))
+		};
+		default: return {
+			kind: "unreachable",
+			detail: `HTTP ${response.status}`
+		};
+	}
+}
+function retryAfterMs(header) {
+	const seconds = Number(header ?? "1");
+	return Number.isFinite(seconds) && seconds > 0 ? Math.min(seconds * 1e3, MAX_RETRY_AFTER_MS) : 1e3;
+}
+// src/player/protocol.ts
+var DEFAULT_PROTOCOL = "llhls";
+/** Why `protocol` cannot be played here; null if it can. */
+function unavailable(protocol, abilities) {
+	if (protocol === "flv" || protocol === "wsflv") return abilities.mpegtsJs ? null : "This browser cannot play FLV";
+	return abilities.hlsJs || abilities.nativeHls ? null : "This browser cannot play HLS";
+}
+/**
+* Which player takes a protocol. hls.js goes first wherever it runs: Chromium also claims HLS for
+* itself and then plays it seven seconds behind. Native HLS is for iPhones without ManagedMediaSource.
+*/
+function engineFor(protocol, abilities) {
+	if (unavailable(protocol, abilities) !== null) return null;
+	if (protocol === "flv" || protocol === "wsflv") return "mpegts.js";
+	return abilities.hlsJs ? "hls.js" : "native";
+}
+// src/player/room.ts
+/** The app of a name typed without one. */
+var DEFAULT_APP = "live";
+/** First path parts that the server keeps for itself. */
+var RESERVED_APPS = /* @__PURE__ */ new Set([
+	"api",
+	"assets",
+	"console",
+	"healthz",
+	"metrics",
+	"readyz",
+	"route",
+	"sse",
+	"watch",
+	"ws"
+]);
+var PART = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+var RESERVED_ENDING = /\.(m3u8|flv)$/;
+/** Reads `app/name` or a bare `name`; null if the server would not take it. */
+function parseRoom(text) {
+	const parts = text.trim().split("/");
+	const [app, name] = parts.length === 1 ? [DEFAULT_APP, parts[0]] : [parts[0], parts[1]];
+	if (parts.length > 2 || !isPart(app) || !isPart(name) || RESERVED_APPS.has(app)) return null;
+	return {
+		app,
+		name
+	};
+}
+/** `app/name`. */
+function roomLabel(room) {
+	return `${room.app}/${room.name}`;
+}
+/** The room's streams on the server with this base URL, for the holder of a token. */
+function endpoints(room, server, token = null) {
+	const path = `/${room.app}/${room.name}`;
+	const socketServer = server.replace(/^http/, "ws");
+	const query = token === null ? "" : `?token=${encodeURIComponent(token)}`;
+	return {
+		hls: `${server}${path}.m3u8${query}`,
+		flv: `${server}${path}.flv${query}`,
+		wsflv: `${socketServer}${path}.flv${query}`
+	};
+}
+function isPart(part) {
+	return part !== void 0 && PART.test(part) && !RESERVED_ENDING.test(part);
+}
+/** No wait is longer. */
+var MAX_DELAY_MS = 8e3;
+/** Wait before retry number `attempt` (0 is the first); `random` in [0, 1). */
+function retryDelayMs(attempt, random) {
+	if (attempt <= 0) return random * 300;
+	return Math.min(MAX_DELAY_MS, 500 * 2 ** (attempt - 1)) * (.5 + random / 2);
+}
+/** A smaller step is no movement. */
+var MIN_STEP_S = .001;
+var AT_REST = {
+	advanced: false,
+	stillMs: 0,
+	stallBegan: false
+};
+var StallWatch = class {
+	last = null;
+	stillSinceMs = 0;
+	inStall = false;
+	count = 0;
+	finishedMs = 0;
+	currentMs = 0;
+	/** Whether the playhead stands still where it should move. */
+	get isStill() {
+		return this.last !== null && this.last.nowMs > this.stillSinceMs;
+	}
+	/** Stalls seen since the start. */
+	get stalls() {
+		return this.count;
+	}
+	/** Time spent in them. */
+	get stalledMs() {
+		return this.finishedMs + this.currentMs;
+	}
+	/**
+	* Takes one reading. `countable` says whether standing still counts as a stall of the viewer's: before
+	* the first picture it is start-up time.
+	*/
+	observe(nowMs, sample, countable) {
+		const last = this.last;
+		if (!sample.expected || last === null || nowMs - last.nowMs > 1500) {
+			this.rest();
+			if (sample.expected) this.last = {
+				nowMs,
+				timeS: sample.timeS
+			};
+			this.stillSinceMs = nowMs;
+			return AT_REST;
+		}
+		this.last = {
+			nowMs,
+			timeS: sample.timeS
+		};
+		if (!sample.seeking && Math.abs(sample.timeS - last.timeS) > MIN_STEP_S) {
+			this.endStall();
+			this.stillSinceMs = nowMs;
+			return {
+				advanced: sample.timeS > last.timeS,
+				stillMs: 0,
+				stallBegan: false
+			};
+		}
+		const stillMs = nowMs - this.stillSinceMs;
+		const stallBegan = countable && !this.inStall && stillMs >= 300;
+		if (stallBegan) {
+			this.inStall = true;
+			this.count += 1;
+		}
+		if (this.inStall) this.currentMs = stillMs;
+		return {
+			advanced: false,
+			stillMs,
+			stallBegan
+		};
+	}
+	/** Forgets the last reading: a new engine starts at a new time. */
+	rest() {
+		this.endStall();
+		this.last = null;
+	}
+	endStall() {
+		this.finishedMs += this.currentMs;
+		this.currentMs = 0;
+		this.inStall = false;
+	}
+};
+/** Between look-ups while the publisher is silent. */
+var WAITING_POLL_MS = 1e3;
+/** Between look-ups of a room that is offline or over: at first, after {@link PATIENT_AFTER_MS}, and unseen. */
+var OFFLINE_POLL_MS = 2e3;
+var PATIENT_POLL_MS = 5e3;
+var HIDDEN_POLL_MS = 15e3;
+var Supervisor = class {
+	random;
+	current = { name: "loading" };
+	watch = new StallWatch();
+	actions = [];
+	attached = false;
+	everPlayed = false;
+	visible = true;
+	enteredMs = 0;
+	attachedMs = 0;
+	attempt = 0;
+	reconnects = 0;
+	/** A look-up is under way whose answer this state waits for. */
+	lookingUp = false;
+	/** When the next look-up is due; null if none is. */
+	lookUpAtMs = null;
+	/** The playlist's head as first seen in this stall. */
+	suspectHead = null;
+	headMovedMs = null;
+	constructor(random = Math.random) {
+		this.random = random;
+	}
+	get state() {
+		return this.current;
+	}
+	get stalls() {
+		return this.watch.stalls;
+	}
+	get stalledMs() {
+		return this.watch.stalledMs;
+	}
+	/** How often the engine was dropped because of a fault. */
+	get reconnectCount() {
+		return this.reconnects;
+	}
+	/** Starts, or starts over because the viewer asked: retry, another protocol. */
+	start(nowMs) {
+		this.attempt = 0;
+		this.lookUpAtMs = null;
+		this.detach();
+		this.load(nowMs);
+		return this.take();
+	}
+	/** A reading of the playhead; also drives everything that is due by time. */
+	tick(nowMs, sample) {
+		const stallable = this.current.name === "playing";
+		const movement = this.watch.observe(nowMs, {
+			...sample,
+			expected: sample.expected && this.visible
+		}, stallable);
+		if (this.attached && movement.advanced) this.advanced(nowMs);
+		switch (this.current.name) {
+			case "playing":
+				this.judgeStall(movement.stillMs, nowMs);
+				if (nowMs - this.enteredMs >= 1e4 && movement.advanced) this.attempt = 0;
+				break;
+			case "loading":
+			case "reconnecting":
+				if (this.attached && this.visible && nowMs - this.attachedMs >= 12e3) this.reconnect(nowMs, {
+					kind: "network",
+					detail: "no picture in time"
+				});
+				break;
+			case "waiting":
+				if (this.headMovedMs !== null && nowMs - this.headMovedMs >= 3e3) this.reconnect(nowMs, {
+					kind: "frozen",
+					detail: "did not go on with its publisher"
+				});
+				break;
+			case "paused": if (this.attached && nowMs - this.enteredMs >= 3e4) this.detach();
+		}
+		if (this.lookUpAtMs !== null && nowMs >= this.lookUpAtMs) this.lookUp();
+		return this.take();
+	}
+	/** The engine gave up. */
+	fault(nowMs, fault) {
+		if (!this.attached) return [];
+		if (this.current.name === "paused") {
+			this.detach();
+			return this.take();
+		}
+		switch (fault.kind) {
+			case "not-found":
+				this.rest(nowMs, this.everPlayed ? "ended" : "offline");
+				break;
+			case "busy":
+				this.waitFor(nowMs, WAITING_POLL_MS);
+				break;
+			case "denied":
+			case "codec":
+			case "unsupported":
+				this.fail(nowMs, fault);
+				break;
+			case "decode":
+				if (this.attempt >= 3) this.fail(nowMs, fault);
+				else this.reconnect(nowMs, fault);
+				break;
+			default: this.reconnect(nowMs, fault);
+		}
+		return this.take();
+	}
+	/** The engine reached the end. `certain`: by an ENDLIST; otherwise a connection closed and the server decides. */
+	streamEnded(nowMs, certain) {
+		if (!this.attached) return [];
+		if (certain) this.rest(nowMs, "ended");
+		else this.reconnect(nowMs, {
+			kind: "network",
+			detail: "the server closed the stream"
+		});
+		return this.take();
+	}
+	/** The answer to a look-up; one that comes after the state it was asked in is ignored. */
+	verdict(nowMs, verdict) {
+		if (!this.lookingUp) return [];
+		this.lookingUp = false;
+		switch (this.current.name) {
+			case "playing":
+				this.verdictOnStall(nowMs, verdict);
+				break;
+			case "waiting":
+				this.verdictWhileWaiting(nowMs, verdict);
+				break;
+			case "reconnecting":
+				if (!this.attached) this.verdictBeforeAttach(nowMs, verdict);
+				break;
+			case "offline":
+			case "ended": this.verdictWhileResting(nowMs, verdict);
+		}
+		return this.take();
+	}
+	/** The viewer, or the browser, paused. */
+	pause(nowMs) {
+		const name = this.current.name;
+		if (name === "playing" || name === "loading" || this.attached && name === "waiting") this.enter(nowMs, { name: "paused" });
+		return this.take();
+	}
+	/** The viewer wants to see it. */
+	resume(nowMs) {
+		if (this.current.name !== "paused") return [];
+		if (this.attached) {
+			this.enter(nowMs, { name: "loading" });
+			this.attachedMs = nowMs;
+			this.actions.push("go-live", "play");
+		} else this.load(nowMs);
+		return this.take();
+	}
+	/** The page came into view or left it. */
+	visibility(nowMs, visible) {
+		if (visible === this.visible) return [];
+		this.visible = visible;
+		this.watch.rest();
+		if (!visible) return [];
+		this.attachedMs = nowMs;
+		if (this.current.name === "playing") this.actions.push("go-live");
+		return this.hurry();
+	}
+	/** The viewer is tired of waiting, or the network came back: whatever is due later is due now. */
+	hurry() {
+		if (this.lookUpAtMs !== null) this.lookUp();
+		return this.take();
+	}
+	take() {
+		const actions = this.actions;
+		this.actions = [];
+		return actions;
+	}
+	enter(nowMs, state) {
+		this.current = state;
+		this.enteredMs = nowMs;
+		this.lookingUp = false;
+		this.suspectHead = null;
+		this.headMovedMs = null;
+		this.lookUpAtMs = null;
+	}
+	attach(nowMs) {
+		this.attached = true;
+		this.attachedMs = nowMs;
+		this.lookUpAtMs = null;
+		this.watch.rest();
+		this.actions.push("attach");
+	}
+	detach() {
+		if (!this.attached) return;
+		this.attached = false;
+		this.watch.rest();
+		this.actions.push("detach");
+	}
+	lookUp() {
+		this.lookUpAtMs = null;
+		if (this.lookingUp) return;
+		this.lookingUp = true;
+		this.actions.push("look-up");
+	}
+	load(nowMs) {
+		this.enter(nowMs, { name: "loading" });
+		this.attach(nowMs);
+	}
+	advanced(nowMs) {
+		this.everPlayed = true;
+		const name = this.current.name;
+		if (name === "loading" || name === "reconnecting" || name === "waiting") this.enter(nowMs, { name: "playing" });
+	}
+	judgeStall(stillMs, nowMs) {
+		if (stillMs === 0) {
+			this.suspectHead = null;
+			return;
+		}
+		if (stillMs >= 6e3) {
+			this.reconnect(nowMs, {
+				kind: "network",
+				detail: "the server does not answer"
+			});
+			return;
+		}
+		if (stillMs >= (this.suspectHead === null ? 1500 : 3e3) && this.lookUpAtMs === null) this.lookUpAtMs = nowMs;
+	}
+	verdictOnStall(nowMs, verdict) {
+		if (!this.watch.isStill) return;
+		if (verdict.kind === "live" && this.suspectHead === null) this.suspectHead = verdict.head;
+		else if (verdict.kind === "live" && verdict.head === this.suspectHead) {
+			const head = verdict.head;
+			this.enter(nowMs, { name: "waiting" });
+			this.suspectHead = head;
+			this.lookUpAtMs = nowMs + WAITING_POLL_MS;
+		} else if (verdict.kind === "live") this.reconnect(nowMs, {
+			kind: "frozen",
+			detail: "time stood still while the stream went on"
+		});
+		else this.elsewise(nowMs, verdict);
+	}
+	verdictWhileWaiting(nowMs, verdict) {
+		if (verdict.kind === "busy") {
+			this.lookUpAtMs = nowMs + verdict.retryAfterMs;
+			return;
+		}
+		if (verdict.kind !== "live") {
+			this.elsewise(nowMs, verdict);
+			return;
+		}
+		if (!this.attached) {
+			this.load(nowMs);
+			return;
+		}
+		if (this.suspectHead === null) this.suspectHead = verdict.head;
+		else if (verdict.head !== this.suspectHead) this.headMovedMs ??= nowMs;
+		this.lookUpAtMs = nowMs + WAITING_POLL_MS;
+	}
+	verdictBeforeAttach(nowMs, verdict) {
+		if (verdict.kind === "live") this.attach(nowMs);
+		else this.elsewise(nowMs, verdict);
+	}
+	verdictWhileResting(nowMs, verdict) {
+		switch (verdict.kind) {
+			case "live":
+				this.attempt = 0;
+				this.load(nowMs);
+				break;
+			case "busy":
+				this.lookUpAtMs = nowMs + Math.max(verdict.retryAfterMs, WAITING_POLL_MS);
+				break;
+			case "denied":
+				this.elsewise(nowMs, verdict);
+				break;
+			case "ended":
+				if (this.current.name === "offline") this.enter(nowMs, { name: "ended" });
+				this.lookUpAtMs = nowMs + this.restPollMs(nowMs);
+				break;
+			default: this.lookUpAtMs = nowMs + this.restPollMs(nowMs);
+		}
+	}
+	/** What every verdict but "live" means, wherever it comes. */
+	elsewise(nowMs, verdict) {
+		switch (verdict.kind) {
+			case "ended":
+				this.rest(nowMs, "ended");
+				break;
+			case "absent":
+				this.rest(nowMs, this.everPlayed ? "ended" : "offline");
+				break;
+			case "busy":
+				this.waitFor(nowMs, verdict.retryAfterMs);
+				break;
+			case "denied":
+				this.fail(nowMs, {
+					kind: "denied",
+					detail: "the server refused"
+				});
+				break;
+			case "unreachable": this.reconnect(nowMs, {
+				kind: "network",
+				detail: verdict.detail
+			});
+		}
+	}
+	reconnect(nowMs, fault) {
+		this.detach();
+		this.enter(nowMs, {
+			name: "reconnecting",
+			fault,
+			attempt: this.attempt + 1
+		});
+		this.lookUpAtMs = nowMs + retryDelayMs(this.attempt, this.random());
+		this.attempt += 1;
+		this.reconnects += 1;
+	}
+	waitFor(nowMs, pollMs) {
+		this.detach();
+		this.enter(nowMs, { name: "waiting" });
+		this.lookUpAtMs = nowMs + pollMs;
+	}
+	rest(nowMs, name) {
+		this.detach();
+		this.enter(nowMs, { name });
+		this.lookUpAtMs = nowMs + this.restPollMs(nowMs);
+	}
+	fail(nowMs, fault) {
+		this.detach();
+		this.enter(nowMs, {
+			name: "failed",
+			fault
+		});
+	}
+	restPollMs(nowMs) {
+		if (!this.visible) return HIDDEN_POLL_MS;
+		return (nowMs - this.enteredMs < 6e4 ? OFFLINE_POLL_MS : PATIENT_POLL_MS) * (.9 + this.random() * .2);
+	}
+};
+// src/player/player.ts
+/**
+* The player: one video element, one room, one supervisor, and an engine at a time.
+*
+* In: the viewer's wishes from the page, events of element, document and network. Out: pictures, a change
+* notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
+* supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
+*/
+var FPS_WINDOW_MS = 2e3;
+var Player = class {
+	video;
+	room;
+	origin;
+	abilities;
+	chosen;
+	events;
+	wanted;
+	supervisor = new Supervisor();
+	urls;
+	fps = new CounterMeter(FPS_WINDOW_MS);
+	lifetime = new AbortController();
+	timer;
+	engine = null;
+	/** Tells an engine that is still being loaded that it is no longer wanted. */
+	attachment = 0;
+	lookUps = 0;
+	attachedMs = 0;
+	startupMs = null;
+	soundWasBlocked = false;
+	resumeWhenShown = false;
+	offered = [];
+	droppedBefore = {
+		dropped: 0,
+		frames: 0
+	};
+	constructor(video, room, origin, abilities, chosen, events, token = null, wanted = null) {
+		this.video = video;
+		this.room = room;
+		this.origin = origin;
+		this.abilities = abilities;
+		this.chosen = chosen;
+		this.events = events;
+		this.wanted = wanted;
+		this.urls = endpoints(room, origin, token);
+	}
+	get state() {
+		return this.supervisor.state;
+	}
+	get protocol() {
+		return this.chosen;
+	}
+	/** What the room offers, once that is known. */
+	get renditions() {
+		return this.offered;
+	}
+	get quality() {
+		return this.wanted;
+	}
+	/** Playing muted only because the browser would not allow sound without a tap. */
+	get soundBlocked() {
+		return this.soundWasBlocked && this.video.muted;
+	}
+	start() {
+		this.listen();
+		this.timer = setInterval(() => this.tick(), 100);
+		this.run(this.supervisor.start(performance.now()));
+	}
+	destroy() {
+		clearInterval(this.timer);
+		this.lifetime.abort();
+		this.detach();
+	}
+	/** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
+	setToken(token) {
+		this.urls = endpoints(this.room, this.origin, token);
+		if (this.state.name !== "paused") this.run(this.supervisor.start(performance.now()));
+	}
+	setProtocol(protocol) {
+		if (protocol === this.chosen) return;
+		this.chosen = protocol;
+		this.startupMs = null;
+		this.run(this.supervisor.start(performance.now()));
+	}
+	setQuality(quality) {
+		if (quality === this.wanted) return;
+		const isWhole = quality !== "audio" && this.wanted !== "audio";
+		this.wanted = quality;
+		if (isWhole && this.engine?.setQuality(quality)) return;
+		this.run(this.supervisor.start(performance.now()));
+	}
+	/** Tries at once whatever is being waited for, or starts over if nothing is. */
+	retry() {
+		const actions = this.supervisor.hurry();
+		this.run(actions.length > 0 ? actions : this.supervisor.start(performance.now()));
+	}
+	togglePlay() {
+		const name = this.state.name;
+		if (name === "paused") this.run(this.supervisor.resume(performance.now()));
+		else if (name === "failed") this.retry();
+		else this.pause();
+	}
+	pause() {
+		this.run(this.supervisor.pause(performance.now()));
+		if (this.state.name === "paused") this.video.pause();
+	}
+	goLive() {
+		if (this.state.name === "paused") this.run(this.supervisor.resume(performance.now()));
+		else this.engine?.goLive();
+	}
+	setMuted(muted) {
+		this.video.muted = muted;
+		if (!muted) {
+			this.soundWasBlocked = false;
+			if (this.video.volume === 0) this.video.volume = .5;
+		}
+	}
+	/** `volume` from 0 to 1; sets and unsets muting as people expect it to. */
+	setVolume(volume) {
+		this.video.volume = Math.min(1, Math.max(0, volume));
+		this.setMuted(this.video.volume === 0);
+	}
+	stats() {
+		const now = performance.now();
+		const { video, supervisor } = this;
+		const figures = this.engine?.figures(now) ?? NO_FIGURES;
+		const state = supervisor.state;
+		const fault = "fault" in state ? state.fault : null;
+		const quality = this.playback();
+		return {
+			room: roomLabel(this.room),
+			protocol: this.chosen,
+			engine: this.engine?.library ?? null,
+			state: state.name,
+			fault: fault === null ? null : `${fault.kind}: ${fault.detail}`,
+			currentTime: video.currentTime,
+			latency_s: figures.latency?.seconds ?? null,
+			latency_basis: figures.latency?.basis ?? null,
+			edge_latency_s: figures.edgeLatencyS,
+			target_latency_s: figures.targetS,
+			playback_rate: video.playbackRate,
+			buffer_s: bufferedAheadS(video.buffered, video.currentTime),
+			bitrate_bps: figures.bitrateBps,
+			width: video.videoWidth,
+			height: video.videoHeight,
+			fps: state.name === "playing" ? this.fps.perSecond() : null,
+			codecs: figures.codecs,
+			rendition: figures.rendition,
+			dropped: this.droppedBefore.dropped + quality.dropped,
+			frames: this.droppedBefore.frames + quality.frames,
+			stalls: supervisor.stalls,
+			stalled_s: supervisor.stalledMs / 1e3,
+			reconnects: supervisor.reconnectCount,
+			startup_ms: this.startupMs,
+			muted: video.muted,
+			volume: video.volume
+		};
+	}
+	listen() {
+		const { signal } = this.lifetime;
+		const { video, supervisor } = this;
+		const on = (target, name, listener) => target.addEventListener(name, listener, { signal });
+		on(video, "pause", () => this.onPause());
+		on(video, "play", () => {
+			if (this.state.name === "paused") this.run(supervisor.resume(performance.now()));
+		});
+		on(video, "volumechange", () => this.events.changed());
+		on(video, "error", () => this.onMediaError());
+		on(document, "visibilitychange", () => this.onVisibility());
+		on(window, "online", () => this.run(supervisor.hurry()));
+	}
+	/** A pause that nobody here asked for: media keys, picture-in-picture, a phone going to sleep. */
+	onPause() {
+		if (!this.video.paused || this.video.ended || this.engine === null) return;
+		if (this.state.name !== "playing" && this.state.name !== "waiting") return;
+		this.resumeWhenShown = document.hidden;
+		this.run(this.supervisor.pause(performance.now()));
+	}
+	onMediaError() {
+		const error = this.video.error;
+		if (error === null || this.engine === null || this.engine.library === "native") return;
+		const kind = error.code === MediaError.MEDIA_ERR_NETWORK ? "network" : "decode";
+		this.run(this.supervisor.fault(performance.now(), {
+			kind,
+			detail: error.message || `media error ${error.code}`
+		}));
+	}
+	onVisibility() {
+		this.run(this.supervisor.visibility(performance.now(), !document.hidden));
+		if (!document.hidden && this.resumeWhenShown) {
+			this.resumeWhenShown = false;
+			this.run(this.supervisor.resume(performance.now()));
+		}
+	}
+	tick() {
+		const now = performance.now();
+		const { video, supervisor } = this;
+		const before = supervisor.stalls;
+		this.run(supervisor.tick(now, {
+			timeS: video.currentTime,
+			expected: !video.paused && !video.ended,
+			seeking: video.seeking
+		}));
+		if (this.state.name === "playing") this.fps.read(now, this.playback().frames);
+		if (this.engine === null || document.hidden || video.paused) return;
+		if (supervisor.stalls > before) this.engine.stalled(now);
+		this.engine.tick(now);
+	}
+	/** Runs what the supervisor decided and tells the page if that changed its state. */
+	run(actions) {
+		for (const action of actions) this.perform(action);
+		this.notice();
+	}
+	shown = null;
+	notice() {
+		const state = this.supervisor.state;
+		if (state === this.shown) return;
+		this.shown = state;
+		if (state.name === "playing") {
+			this.startupMs ??= performance.now() - this.attachedMs;
+			this.learnRenditions();
+		}
+		this.events.changed();
+	}
+	/** Asks what else there is. Without an answer the stream itself is played as before. */
+	async learnRenditions() {
+		try {
+			const response = await fetch(this.urls.hls, { signal: this.lifetime.signal });
+			if (response.ok) this.offered = readRenditions(await response.text());
+		} catch {
+			return;
+		}
+		this.events.changed();
+	}
+	perform(action) {
+		switch (action) {
+			case "attach":
+				this.attach();
+				break;
+			case "detach":
+				this.detach();
+				break;
+			case "look-up":
+				this.askServer();
+				break;
+			case "go-live":
+				this.engine?.goLive();
+				break;
+			case "play": this.play();
+		}
+	}
+	async attach() {
+		const attachment = ++this.attachment;
+		if (this.startupMs === null) this.attachedMs = performance.now();
+		const isCurrent = () => attachment === this.attachment;
+		const events = {
+			fault: (fault) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.fault(performance.now(), fault))),
+			ended: (certain) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain)))
+		};
+		try {
+			const engine = await this.createEngine(events);
+			if (engine === null || !isCurrent()) return;
+			this.engine = engine;
+			engine.attach();
+			await this.play();
+		} catch (error) {
+			if (isCurrent()) events.fault({
+				kind: "network",
+				detail: `the player could not be loaded: ${String(error)}`
+			});
+		}
+	}
+	/** Throws if the code of an engine that is loaded on demand cannot be had. */
+	async createEngine(events) {
+		const { hls, flv, wsflv } = this.urls;
+		const quality = this.wanted;
+		switch (engineFor(this.chosen, this.abilities)) {
+			case "hls.js": {
+				const url = quality === "audio" ? playlistUrl(hls, quality) : hls;
+				return new HlsEngine(this.video, url, this.chosen === "llhls", quality, events);
+			}
+			case "native": return new NativeEngine(this.video, quality === null ? hls : playlistUrl(hls, quality), events);
+			case "mpegts.js": {
+				const { FlvEngine } = await import("./flv-engine");
+				return new FlvEngine(this.video, flvUrl(this.chosen === "flv" ? flv : wsflv, quality), events);
+			}
+			case null:
+				events.fault({
+					kind: "unsupported",
+					detail: `no player for ${this.chosen} in this browser`
+				});
+				return null;
+		}
+	}
+	detach() {
+		this.attachment += 1;
+		if (this.engine === null) return;
+		const quality = this.playback();
+		this.droppedBefore.dropped += quality.dropped;
+		this.droppedBefore.frames += quality.frames;
+		this.events.leaving();
+		this.engine.destroy();
+		this.engine = null;
+	}
+	async askServer() {
+		const question = ++this.lookUps;
+		const verdict = await lookUp(this.urls.hls);
+		if (question === this.lookUps) this.run(this.supervisor.verdict(performance.now(), verdict));
+	}
+	/** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */
+	async play() {
+		if (await this.tryToPlay()) return;
+		if (!this.video.muted) {
+			this.video.muted = true;
+			this.soundWasBlocked = true;
+			if (await this.tryToPlay()) return;
+		}
+		this.run(this.supervisor.pause(performance.now()));
+	}
+	/** False if the browser forbids it; any other failure shows by itself. */
+	async tryToPlay() {
+		try {
+			await this.video.play();
+			return true;
+		} catch (error) {
+			return !(error instanceof DOMException && error.name === "NotAllowedError");
+		}
+	}
+	playback() {
+		const quality = this.video.getVideoPlaybackQuality?.();
+		return {
+			dropped: quality?.droppedVideoFrames ?? 0,
+			frames: quality?.totalVideoFrames ?? 0
+		};
+	}
+};
+// src/player/index.ts
+/** The player as applications import it: `tidewater-client/player`. */
+/** Plays a room in a video element until `destroy`; waits for its stream and reconnects by itself. */
+function play(video, { edge, room, token, protocol = DEFAULT_PROTOCOL, changed = () => void 0 }) {
+	const parsed = parseRoom(room);
+	if (parsed === null) throw new Error(`${room} is no room: use app/name`);
+	const player = new Player(video, parsed, edge.replace(/\/$/, ""), detectAbilities(video), protocol, {
+		changed: () => changed(player),
+		leaving: () => void 0
+	}, token);
+	player.start();
+	return player;
+}
+export { Player, play };
