@@ -5,6 +5,7 @@
  * text is selected instead, ready for the keyboard.
  */
 import { make } from './element';
+import { t } from './language';
 
 const THANKS_MS = 1_600;
 
@@ -12,11 +13,11 @@ const THANKS_MS = 1_600;
 export function copyRow(label: string, text: string): HTMLLIElement {
   const row = make('li', 'copy-row');
   const value = make('code', 'copy-text', text);
-  const button = make('button', 'quiet small', 'Copy');
+  const button = make('button', 'quiet small', t('Copy'));
   button.type = 'button';
-  button.setAttribute('aria-label', `Copy: ${label}`);
+  button.setAttribute('aria-label', `${t('Copy')}: ${t(label)}`);
   button.addEventListener('click', () => void copyFrom(value, button));
-  row.append(make('span', 'copy-label', label), value, button);
+  row.append(make('span', 'copy-label', t(label)), value, button);
   return row;
 }
 
@@ -34,7 +35,7 @@ export async function copyText(text: string): Promise<boolean> {
 export function thank(button: HTMLButtonElement, thanks: string): void {
   const before = button.dataset['label'] ?? button.textContent ?? '';
   button.dataset['label'] = before;
-  button.textContent = thanks;
+  button.textContent = t(thanks);
   setTimeout(() => (button.textContent = before), THANKS_MS);
 }
 

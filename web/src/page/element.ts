@@ -21,3 +21,11 @@ export function make<K extends keyof HTMLElementTagNameMap>(tag: K, className = 
 export function setIcon(holder: Element, icon: string): void {
   holder.querySelector('use')?.setAttribute('href', `#i-${icon}`);
 }
+
+/** A new button that submits no form. */
+export function makeButton(className: string, text: string, onClick: () => void): HTMLButtonElement {
+  const button = make('button', className, text);
+  button.type = 'button';
+  button.addEventListener('click', onClick);
+  return button;
+}

@@ -34,6 +34,7 @@ const texts = (): string[] => [...document.querySelectorAll('.talk-what')].map((
 beforeEach(() => {
   vi.useFakeTimers();
   vi.stubGlobal('WebSocket', FakeWebSocket);
+  vi.stubGlobal('ResizeObserver', class { observe(): void {} });
   vi.stubGlobal('matchMedia', () => ({ matches: true }));
   document.documentElement.innerHTML = readFileSync(join(import.meta.dirname, '../../watch.html'), 'utf8');
   client = openPanel({ app: 'live', name: 'frames' }, 'https://e1.example', null, () => null);

@@ -2,27 +2,29 @@
  * The room beside the video: messages, a box to write into, likes, how many are here; and danmaku over it.
  *
  * In: what the room's client tells. Out: elements of the page, in which what people wrote is only ever
- * text. Only so many messages are kept: a page that is open for a day does not grow. Who may moderate
- * finds the acts beside each message (`moderation.ts`).
+ * text. The list is in `list.ts`, the box in `composer.ts`.
  */
 import './talk.css';
-import { byId, make } from '../page/element';
-import type { Room } from '../player/room';
-import { RoomClient, type Answer, type Item } from './client';
+import { byId, make, makeButton } from '../page/element';
+import { t } from '../page/language';
+import { store, stored } from '../page/storage';
+import { roomLabel, type Room } from '../player/room';
+import { Composer } from './composer';
 import { Danmaku } from './danmaku';
-import { Moderation } from './moderation';
+import { MessageList } from './list';
+import { actsOn } from './moderation';
 import { outlookOf, reasonOf, waitOf, type Pause } from './pause';
+import { setting } from './settings';
+import { RoomClient, followNetwork, type Act, type Answer, type Item, type Welcome } from './web-page';
 
-/** Messages kept in the list. */
-const MAX_LINES = 200;
 /** Characters of a message, where the server names no limit. */
 const MAX_LENGTH = 200;
 /** A connection that is back so soon is not worth a word. */
 const BLINK_MS = 1_000;
 /** Hearts in the air at once. */
 const MAX_HEARTS = 20;
-const SECRET_KEY = 'tidewater-guest';
-const NAME_KEY = 'tidewater-name';
+/** Gifts on offer, unless the room's key `gifts` lists others. */
+const GIFTS = 'rose,heart,rocket';
 
 const WHY: Readonly<Record<string, string>> = {
   rate_limited: 'Not so fast.',
@@ -37,7 +39,7 @@ const WHY: Readonly<Record<string, string>> = {
   held: 'A moderator will look at that.',
   bad_request: 'That cannot be shown.',
   unknown_gift: 'There is no such gift.',
-  bad_order: 'The gift was not paid.',
+  bad_order: 'Gifts for this room are bought in its app.',
   unavailable: 'The room cannot be reached now.',
 };
 
@@ -46,17 +48,17 @@ const MAX_AHEAD_MS = 30_000;
 
 /** Opens the panel of a room. `latencyS` says how far the picture is behind. */
 export function openPanel(room: Room, origin: string, token: string | null, latencyS: () => number | null): RoomClient {
-  const panel = new Panel(() => Math.round(client.now() - (latencyS() ?? 0) * 1000));
   const client = new RoomClient({
     edges: [origin],
-    room: `${room.app}/${room.name}`,
+    room: roomLabel(room),
     guest: secret(),
     ...(token === null ? {} : { token }),
-    ...(stored(NAME_KEY) === '' ? {} : { name: stored(NAME_KEY) }),
+    ...(stored('name') === '' ? {} : { name: stored('name') }),
     events: {
-      welcome: (welcome) => {
-        if (welcome.state !== undefined) panel.begin([...welcome.state.chat, ...welcome.state.paid], welcome.state.pin);
-        panel.connected(welcome.lim?.len ?? MAX_LENGTH, welcome.may ?? []);
+      welcome: (welcome) => panel.welcomed(welcome),
+      keys: (keys) => {
+        panel.showKeys(keys);
+        showTitle(keys.get('title') ?? roomLabel(room));
       },
       items: (items, leftOut) => panel.add(items, leftOut),
       counters: (counters) => panel.count(counters.on, counters.like),
@@ -66,69 +68,76 @@ export function openPanel(room: Room, origin: string, token: string | null, late
       },
     },
   });
-  panel.connect(client);
-  window.addEventListener('online', () => client.wake(true));
-  window.addEventListener('pageshow', () => client.wake());
-  document.addEventListener('visibilitychange', () => {
-    if (!document.hidden) client.wake();
-  });
+  const panel: Panel = new Panel(client, () => Math.round(client.now() - (latencyS() ?? 0) * 1000));
+  followNetwork(client);
   client.start();
   return client;
 }
 
+function showTitle(title: string): void {
+  document.title = `${title} · Tidewater`;
+  byId('title', HTMLElement).textContent = title;
+}
+
 class Panel {
-  private readonly list = byId('talk-list', HTMLOListElement);
-  private readonly box = byId('talk-text', HTMLInputElement);
+  private readonly list = new MessageList((item) => this.actionsOf(item));
+  private readonly composer = new Composer((text, replyTo) => this.send(text, replyTo));
+  private readonly box = this.composer.box;
   private readonly note = byId('talk-note', HTMLElement);
   private readonly online = byId('talk-online', HTMLElement);
   private readonly likes = byId('talk-likes', HTMLElement);
   private readonly heart = byId('talk-like', HTMLButtonElement);
+  private readonly older = byId('talk-older', HTMLButtonElement);
   private readonly pin = byId('talk-pin', HTMLElement);
   private readonly danmaku = new Danmaku(byId('danmaku', HTMLElement));
-  private readonly moderation = new Moderation(this.list, this.pin, (why) => {
-    this.note.textContent = WHY[why] ?? 'That was refused.';
-  });
+  private may: readonly string[] = [];
+  /** Where history goes on after a page that had no message before this one. */
+  private skipped: { readonly oldest: Item; readonly next: string | undefined } | null = null;
   private liked = 0;
   private pauseTimer: ReturnType<typeof setTimeout> | undefined;
   /** Since when there is no connection. */
   private lostAt: number | null = null;
 
   /** `streamMs` is the time of the picture on the server's clock: the same for all who see the same. */
-  constructor(private readonly streamMs: () => number) {}
-
-  connect(client: RoomClient): void {
-    this.moderation.connect(client);
-    byId('talk-form', HTMLFormElement).addEventListener('submit', (event) => {
-      event.preventDefault();
-      const text = this.box.value.trim();
-      if (text === '') return;
-      this.box.value = '';
-      void client.chat(text, this.streamMs()).then((answer) => this.answered(answer, text));
-    });
+  constructor(
+    private readonly client: RoomClient,
+    private readonly streamMs: () => number,
+  ) {
+    const name = setting('name', ({ value }) => (this.list.viewer.name = value));
+    name.addEventListener('change', () => client.rename(name.value));
+    byId('talk-settings', HTMLButtonElement).addEventListener('click', () => byId('settings', HTMLDialogElement).showModal());
+    this.older.addEventListener('click', () => void this.readOlder());
     this.heart.addEventListener('click', () => {
       client.like();
       this.beat();
     });
   }
 
-  begin(items: readonly Item[], pin: string | undefined): void {
-    this.list.replaceChildren();
-    const inOrder = [...items].sort((a, b) => (a.o ?? 0) - (b.o ?? 0));
-    for (const item of inOrder) this.line(item);
-    this.showPin(pin ?? '');
-    this.list.scrollTop = this.list.scrollHeight;
-  }
-
-  connected(length: number, may: readonly string[]): void {
+  welcomed({ uid, state, lim, may = [] }: Welcome): void {
+    this.may = may;
+    this.list.viewer.id = uid;
+    // Users have the names of their tokens.
+    byId('name-row', HTMLElement).hidden = !uid.startsWith('~');
+    if (state !== undefined) {
+      this.list.remove(() => true);
+      for (const item of [...state.chat, ...state.paid, ...(state.app ?? [])].sort((a, b) => a.ts - b.ts)) this.list.append(item);
+      this.older.hidden = state.chat.length === 0;
+      this.list.toEnd();
+    }
     const talks = may.includes('chat');
-    this.box.maxLength = length;
-    this.box.disabled = !talks;
-    this.box.placeholder = talks ? 'Say something' : 'You may read along here';
-    this.heart.disabled = !talks;
+    this.box.maxLength = lim?.len ?? MAX_LENGTH;
+    this.box.disabled = this.heart.disabled = !talks;
+    this.box.placeholder = t(talks ? 'Say something' : 'You may read along here');
     clearTimeout(this.pauseTimer);
     this.lostAt = null;
     this.note.textContent = '';
-    this.moderation.allow(may.includes('moderate'));
+  }
+
+  showKeys(keys: ReadonlyMap<string, string>): void {
+    this.pin.hidden = !keys.has('pin');
+    this.pin.replaceChildren(keys.get('pin') ?? '', ...this.moderation({ Unpin: { a: 'pin', v: '' } }));
+    const gifts = this.may.includes('gift') ? (keys.get('gifts') ?? GIFTS) : '';
+    this.composer.offer(gifts, (gift) => void this.explain(this.client.gift(gift, 1)));
   }
 
   /** Says why there is no chat, and for how long. What is written meanwhile is sent when it is back. */
@@ -137,15 +146,13 @@ class Panel {
     this.lostAt ??= Date.now();
     if (pause.until === null) {
       this.box.disabled = this.heart.disabled = true;
-      this.box.placeholder = 'The chat is closed';
+      this.box.placeholder = t('The chat is closed');
     }
     this.pauseTimer = setTimeout(() => {
-      const left = make('span', '');
-      // Counted down in sight only: a screen reader would say every second.
-      left.setAttribute('aria-hidden', 'true');
-      this.note.replaceChildren(`${reasonOf(pause)} `, left);
+      const left = unannounced('');
+      this.note.replaceChildren(`${t(reasonOf(pause))} `, left);
       const countDown = (): void => {
-        left.textContent = outlookOf(pause, Date.now());
+        left.textContent = t(outlookOf(pause, Date.now()));
         if (pause.until !== null) this.pauseTimer = setTimeout(countDown, 1000);
       };
       countDown();
@@ -154,7 +161,7 @@ class Panel {
 
   count(online: number, likes: number): void {
     // Counters that do not know of this viewer yet say nothing.
-    this.online.textContent = online === 0 ? '' : `${online.toLocaleString()} here`;
+    this.online.textContent = online === 0 ? '' : t(`${online.toLocaleString('en')} here`);
     this.likes.textContent = likes.toLocaleString();
     const more = Math.min(likes - this.liked, 5);
     if (this.liked > 0) for (let n = 0; n < more; n += 1) this.beat();
@@ -162,71 +169,61 @@ class Panel {
   }
 
   add(items: readonly Item[], leftOut: number): void {
-    const atEnd = this.list.scrollHeight - this.list.scrollTop - this.list.clientHeight < 40;
     for (const item of items) {
-      if (item.t === 'del') for (const id of item.ids ?? []) this.remove((line) => line.dataset['id'] === id);
-      else if (item.t === 'clear') this.remove((line) => line.dataset['uid'] === item.uid);
-      else if (item.t === 'set') {
-        if (item.k === 'pin') this.showPin(item.v ?? '');
-      } else {
-        this.line(item);
-        if (item.t === 'chat') this.fly(item);
-      }
+      if (item.t === 'del') this.remove(({ id }) => item.ids?.includes(id) ?? false);
+      if (item.t === 'clear') this.remove(({ u }) => u?.id === item.uid);
+      this.list.append(item);
+      if (item.t === 'chat') this.fly(item);
     }
-    if (leftOut > 0) this.note.textContent = `${leftOut} more than fit`;
-    if (atEnd) this.list.scrollTop = this.list.scrollHeight;
+    if (leftOut > 0) this.note.replaceChildren(unannounced(t(`${leftOut} more than fit`)));
+    this.list.follow();
   }
 
   /** Shows a message over the picture it was said about. */
   private fly(item: Item): void {
     const aheadMs = item.pts === undefined ? 0 : item.pts - this.streamMs();
-    const show = (): void => this.danmaku.show(item.x ?? '');
+    const show = (): void => {
+      if (this.list.find(item.id) !== undefined) this.danmaku.show(item);
+    };
     if (aheadMs > 0 && aheadMs < MAX_AHEAD_MS) setTimeout(show, aheadMs);
     else show();
   }
 
-  private line(item: Item): void {
-    const who = item.u?.n ?? item.u?.id ?? '';
-    const line = make('li', `talk-line ${item.t}`);
-    line.dataset['id'] = item.id;
-    line.dataset['uid'] = item.u?.id ?? '';
-    switch (item.t) {
-      case 'chat':
-        line.append(make('b', `talk-who ${item.u?.r ?? ''}`, who), ' ', make('span', 'talk-what', item.x ?? ''));
-        if (item.n !== undefined) line.append(' ', make('i', 'talk-times', `×${item.n}`));
-        break;
-      case 'gift': {
-        if (item.combo !== undefined) this.remove((old) => old.dataset['combo'] === item.combo);
-        line.dataset['combo'] = item.combo ?? '';
-        line.append(make('b', 'talk-who', who), ` sent ${item.g ?? ''} ×${item.n ?? 1}`);
-        break;
-      }
-      case 'wait':
-        line.append(make('b', 'talk-who', who), ' ', make('span', 'talk-what', item.x ?? ''), this.moderation.decision(item.id));
-        break;
-      case 'join':
-        line.textContent = item.u === undefined ? `${item.n ?? 0} came` : `${who} came`;
-        break;
-      default:
-        return;
-    }
-    this.list.append(line);
-    while (this.list.childElementCount > MAX_LINES) this.list.firstElementChild?.remove();
+  private remove(isMeant: (item: Item) => boolean): void {
+    for (const { id } of this.list.remove(isMeant)) this.danmaku.remove(id);
   }
 
-  private remove(isMeant: (line: HTMLElement) => boolean): void {
-    for (const line of [...this.list.children]) if (line instanceof HTMLElement && isMeant(line)) line.remove();
+  private actionsOf(item: Item): HTMLElement[] {
+    const reply = makeButton('quiet small', t('Reply'), () => this.composer.replyTo(item));
+    return [...(item.t === 'chat' && !this.box.disabled ? [reply] : []), ...this.moderation(actsOn(item))];
   }
 
-  private showPin(text: string): void {
-    this.pin.replaceChildren(make('span', '', text));
-    this.pin.hidden = text === '';
+  private moderation(acts: Record<string, Act>): HTMLElement[] {
+    if (!this.may.includes('moderate')) return [];
+    return Object.entries(acts).map(([label, act]) => makeButton('quiet small', t(label), () => void this.explain(this.client.moderate(act))));
   }
 
-  private answered(answer: Answer, text: string): void {
-    this.note.textContent = answer.ok ? '' : (WHY[answer.code] ?? 'That was refused.') + waitOf(answer.retryMs);
-    // What was refused can be changed and sent again.
-    if (!answer.ok && answer.code !== 'held' && this.box.value === '') this.box.value = text;
+  private async send(text: string, replyTo?: string): Promise<boolean> {
+    this.list.toEnd();
+    const answer = await this.explain(this.client.chat(text, this.streamMs(), replyTo));
+    return answer.ok || answer.code === 'held';
+  }
+
+  private async readOlder(): Promise<void> {
+    const { oldest } = this.list;
+    this.older.hidden = oldest === undefined;
+    if (oldest === undefined) return;
+    const page = await this.explain(this.client.history(this.skipped?.oldest === oldest ? this.skipped.next : oldest));
+    if (!page.ok) return;
+    this.skipped = { oldest, next: page.next };
+    this.older.hidden = page.next === undefined;
+    this.list.prepend(page.items ?? []);
+  }
+
+  private async explain(request: Promise<Answer>): Promise<Answer> {
+    const answer = await request;
+    this.note.textContent = answer.ok ? '' : t((WHY[answer.code] ?? 'That was refused.') + waitOf(answer.retryMs));
+    return answer;
   }
 
   private beat(): void {
@@ -240,21 +237,16 @@ class Panel {
 
 /** The guest's secret, made once in a browser. */
 function secret(): string {
-  const known = stored(SECRET_KEY);
+  const known = stored('guest');
   if (known.length >= 16) return known;
   const made = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, '0')).join('');
-  try {
-    localStorage.setItem(SECRET_KEY, made);
-  } catch {
-    // Without storage a guest is somebody else after each load.
-  }
+  store('guest', made);
   return made;
 }
 
-function stored(key: string): string {
-  try {
-    return localStorage.getItem(key) ?? '';
-  } catch {
-    return '';
-  }
+/** A text that changes too often for a screen reader. */
+function unannounced(text: string): HTMLElement {
+  const span = make('span', '', text);
+  span.setAttribute('aria-hidden', 'true');
+  return span;
 }

@@ -7,6 +7,7 @@
 import { faultSentence } from '../player/fault';
 import type { State } from '../player/supervisor';
 import { byId } from '../page/element';
+import { t } from '../page/language';
 
 export interface Message {
   /** What to draw above the words. */
@@ -87,6 +88,7 @@ export class Card {
 }
 
 /** Leaves equal text alone, so that screen readers do not repeat it. */
-function setText(element: HTMLElement, text: string): void {
+function setText(element: HTMLElement, english: string): void {
+  const text = t(english);
   if (element.textContent !== text) element.textContent = text;
 }

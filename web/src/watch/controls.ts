@@ -7,6 +7,7 @@
 import type { Player } from '../player/player';
 import type { State } from '../player/supervisor';
 import { byId, setIcon } from '../page/element';
+import { t } from '../page/language';
 import type { Command } from './keys';
 import type { Stage } from './stage';
 
@@ -60,6 +61,7 @@ export class Controls {
     pip.hidden = !stage.canPictureInPicture;
     pip.addEventListener('click', () => stage.togglePictureInPicture());
     document.addEventListener('fullscreenchange', () => this.refresh());
+    player.video.addEventListener('resize', () => this.refresh());
     setInterval(() => this.refreshLive(), LIVE_CHECK_MS);
   }
 
@@ -75,8 +77,9 @@ export class Controls {
     this.sound.hidden = !this.player.soundBlocked || state.name !== 'playing';
     const full = document.fullscreenElement !== null;
     relabel(this.fullscreen, full ? 'shrink' : 'expand', full ? 'Leave full screen' : 'Full screen');
-    this.pill.textContent = PILLS[state.name];
+    this.pill.textContent = t(PILLS[state.name]);
     this.pill.dataset['state'] = state.name;
+    byId('sound-only', HTMLElement).hidden = state.name !== 'playing' || video.videoWidth > 0;
     this.refreshLive();
   }
 
@@ -86,12 +89,12 @@ export class Controls {
     const isLive = state === 'playing' && behindS < LIVE_TOLERANCE_S;
     this.live.classList.toggle('on', isLive);
     this.live.hidden = state !== 'playing' && state !== 'paused';
-    this.live.setAttribute('aria-label', isLive ? 'At the live edge' : 'Go to the live edge');
+    this.live.setAttribute('aria-label', t(isLive ? 'At the live edge' : 'Go to the live edge'));
   }
 }
 
 function relabel(button: HTMLButtonElement, icon: string, label: string): void {
   setIcon(button, icon);
-  button.setAttribute('aria-label', label);
-  button.title = label;
+  button.setAttribute('aria-label', t(label));
+  button.title = t(label);
 }

@@ -10,6 +10,8 @@ export type Command =
   | 'volume-down'
   | 'go-live'
   | 'toggle-overlay'
+  | 'toggle-danmaku'
+  | 'write'
   | 'help';
 
 interface Pressed {
@@ -28,6 +30,8 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   arrowdown: 'volume-down',
   l: 'go-live',
   i: 'toggle-overlay',
+  d: 'toggle-danmaku',
+  c: 'write',
   '?': 'help',
 };
 
@@ -35,8 +39,8 @@ const COMMANDS: Readonly<Record<string, Command>> = {
 export function commandOf(pressed: Pressed, focus: Element | null): Command | null {
   if (pressed.ctrlKey || pressed.metaKey || pressed.altKey) return null;
   const command = COMMANDS[pressed.key.toLowerCase()] ?? null;
-  if (focus?.closest('textarea, select, [contenteditable], input:not([type=range]):not([type=radio])')) return null;
-  if (focus?.closest('input') && (command === 'volume-up' || command === 'volume-down')) return null;
+  if (focus?.closest('dialog, textarea, select, [contenteditable], input:not([type=range]):not([type=radio])')) return null;
+  if (focus?.closest('input, #talk-list') && (command === 'volume-up' || command === 'volume-down')) return null;
   if (command === 'toggle-play' && pressed.key === ' ' && focus?.closest('button, a, summary, input')) return null;
   return command;
 }

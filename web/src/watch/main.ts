@@ -8,15 +8,17 @@
 import './watch.css';
 import { detectAbilities } from '../player/abilities';
 import { takeToken } from '../player/access';
-import { Player } from '../player/player';
+import { Player } from '../player/index';
 import { DEFAULT_PROTOCOL, parseProtocol, type Protocol } from '../player/protocol';
 import { parseQuality, type Quality } from '../player/renditions';
 import { endpoints, roomFromPath, roomLabel, serverBase, type Room } from '../player/room';
 import type { Stats } from '../player/stats';
+import { t } from '../page/language';
 import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
 import { Card, messageOf } from './card';
 import { Controls } from './controls';
+import { chooseLanguage, followViewport } from './device';
 import { elsewhereRows } from './elsewhere';
 import { commandOf, type Command } from './keys';
 import { Overlay } from './overlay';
@@ -26,6 +28,7 @@ import { recallSound, rememberSound } from './sound';
 import { Stage } from './stage';
 import { openPanel } from '../talk/panel';
 import { Still } from './still';
+import './phone.css';
 
 declare global {
   interface Window {
@@ -36,6 +39,8 @@ declare global {
 
 const VOLUME_STEP = 0.05;
 
+chooseLanguage();
+followViewport();
 const server = serverBase(location);
 const room = roomFromPath(location.pathname);
 if (room === null) showBadName();
@@ -144,6 +149,12 @@ function obey(command: Command, { player, overlay, stage, help }: Parts): void {
       overlay.toggle();
       byId('info', HTMLButtonElement).setAttribute('aria-pressed', String(overlay.shown));
       break;
+    case 'toggle-danmaku':
+      byId('danmaku-on', HTMLInputElement).click();
+      break;
+    case 'write':
+      byId('talk-text', HTMLInputElement).focus();
+      break;
     case 'help':
       help.showModal();
       break;
@@ -167,7 +178,7 @@ function describe(room: Room): void {
 
 function showBadName(): void {
   byId('stage', HTMLElement).dataset['state'] = 'failed';
-  byId('title', HTMLElement).textContent = 'No such room';
+  byId('title', HTMLElement).textContent = t('No such room');
   document.querySelector('.side')?.remove();
   for (const id of ['about', 'controls', 'pill', 'share']) byId(id, HTMLElement).hidden = true;
   new Card(() => location.assign(`${server}/`)).show({

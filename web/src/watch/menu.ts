@@ -5,6 +5,7 @@
  * radio buttons.
  */
 import { byId, make } from '../page/element';
+import { t } from '../page/language';
 
 export interface Option {
   readonly value: string;
@@ -51,7 +52,7 @@ export class Menu {
 
   /** Shows what is chosen, and what to call it. */
   show(value: string, label: string): void {
-    this.label.textContent = label;
+    this.label.textContent = t(label);
     const input = this.inputs.get(value);
     if (input) input.checked = true;
   }
@@ -77,7 +78,7 @@ export class Menu {
     input.disabled = obstacle !== null;
     input.addEventListener('change', () => this.onChoice(value));
     const words = make('span', 'option-words');
-    words.append(make('b', '', label), make('small', '', obstacle ?? detail));
+    words.append(make('b', '', t(label)), make('small', '', t(obstacle ?? detail)));
     option.append(input, words);
     this.inputs.set(value, input);
     return option;

@@ -7,6 +7,7 @@ import type { LatencyBasis } from '../player/engine';
 import { protocolLabel } from '../player/protocol';
 import type { Stats } from '../player/stats';
 import { byId, make } from '../page/element';
+import { t } from '../page/language';
 
 const REFRESH_MS = 500;
 
@@ -77,8 +78,8 @@ export class Overlay {
     const rows = overlayRows(this.read()).map(([label, value, note]) => {
       const row = make('div', 'overlay-row');
       const data = make('dd', '', value);
-      if (note) data.append(make('span', 'note', ` ${note}`));
-      row.append(make('dt', '', label), data);
+      if (note) data.append(make('span', 'note', ` ${t(note)}`));
+      row.append(make('dt', '', t(label)), data);
       return row;
     });
     this.list.replaceChildren(...rows);

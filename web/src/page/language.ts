@@ -1,0 +1,29 @@
+/**
+ * The language of a page. Texts are written in English and looked up sentence by sentence, with `#` for a number.
+ * A sentence without a translation stays as it is.
+ */
+
+let dictionary: ReadonlyMap<string, string> = new Map();
+
+const NUMBER = /\d+(?:[.,]\d+)*/;
+
+/** A text in the page's language. */
+export function t(english: string): string {
+  return english.replace(/\S.*?(?:\.(?= )|(?=\s*$))/g, (sentence) => {
+    const translated = dictionary.get(sentence.replace(NUMBER, '#'));
+    return translated?.replace('#', NUMBER.exec(sentence)?.[0] ?? '') ?? sentence;
+  });
+}
+
+/** Translates the page's markup, and all later texts. To be called before anything of a user is on the page. */
+export function translatePage(language: string, texts: Readonly<Record<string, string>>): void {
+  dictionary = new Map(Object.entries(texts));
+  document.documentElement.lang = language;
+  for (const element of document.body.querySelectorAll('*')) {
+    for (const node of element.childNodes) if (node instanceof Text) node.data = t(node.data);
+    for (const name of ['aria-label', 'title', 'placeholder']) {
+      const text = element.getAttribute(name);
+      if (text !== null) element.setAttribute(name, t(text));
+    }
+  }
+}
