@@ -120,6 +120,10 @@ load: ## load a fresh cluster, optimised: 200 FLV and 100 LL-HLS viewers (LOAD_A
 audit: ## kill nodes AUDIT_KILLS times (100) in the middle of gifts and read the ledger (minutes)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(gifts_survive_a_hundred_kills)'
 
+.PHONY: red-packet
+red-packet: ## 1,000 members claim 100 shares while the room's home moves and dies
+	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(red_packet_of)'
+
 .PHONY: revocations
 revocations: ## how long revoked tokens are still good at the edges of a cluster (a minute)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(revocations_reach)'

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod admissions;
+mod applications;
 mod audit;
 mod backend;
 mod crowd;
@@ -41,6 +42,7 @@ mod released;
 mod renditions;
 mod repo;
 mod revocations;
+mod room_state;
 mod rooms;
 mod rtmp;
 mod secrets;
