@@ -78,11 +78,15 @@ pub enum Kind {
     MessageReview,
     /// A picture of a live stream.
     Snapshot,
+    /// A gift is in the ledger.
+    Gift,
+    /// A moderator or the application has moderated a room.
+    Moderation,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -91,6 +95,8 @@ impl Kind {
         Self::RoomEnd,
         Self::MessageReview,
         Self::Snapshot,
+        Self::Gift,
+        Self::Moderation,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -105,6 +111,8 @@ impl Kind {
             Self::RoomEnd => "on_room_end",
             Self::MessageReview => "on_message_review",
             Self::Snapshot => "on_snapshot",
+            Self::Gift => "on_gift",
+            Self::Moderation => "on_moderation",
         }
     }
 
@@ -139,6 +147,8 @@ pub struct Event {
     /// The query the client brought, with what may be secret in it. Only sent in the form of SRS, whose
     /// back-ends check it there. Never logged.
     pub query: String,
+    /// Facts of a gift or of an act of moderation.
+    pub detail: Option<serde_json::Value>,
 }
 
 impl std::fmt::Debug for Event {
@@ -168,6 +178,7 @@ impl Event {
             text: String::new(),
             image: String::new(),
             query: String::new(),
+            detail: None,
         }
     }
 }

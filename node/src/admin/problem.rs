@@ -27,6 +27,7 @@ pub const CODES: &[&str] = &[
     "room_empty",
     "unknown_key",
     "unknown_node",
+    "unknown_order",
     "unknown_target",
     "unknown_recording",
     "legal_hold",
