@@ -16,7 +16,7 @@
 pub(crate) const VERSION: i64 = MIGRATIONS.len() as i64;
 
 /// Migrations from one version to the next. Append only.
-const MIGRATIONS: [&str; 3] = [
+const MIGRATIONS: [&str; 4] = [
     "
 CREATE TABLE gifts (
     id {serial},
@@ -105,6 +105,8 @@ CREATE TABLE gift_backlog (
 );
 INSERT INTO gift_backlog SELECT 0, COALESCE(MAX(id), 0) FROM gifts;
 CREATE INDEX gifts_reused ON gifts (id) WHERE reuse > 0;
+",
+    "
 CREATE TABLE messages (
     room TEXT NOT NULL,
     at_ms BIGINT NOT NULL,
