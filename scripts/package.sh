@@ -37,7 +37,7 @@ stage() {
 
   install -D -m 644 -t "$prefix/share/doc/tidewater" docs/*.md CHANGELOG.md
   install -D -m 644 -t "$prefix/share/doc/tidewater/examples" deploy/config/*.toml deploy/nginx/tidewater.conf deploy/caddy/Caddyfile
-  cat LICENSE web/dist/assets/licenses.txt >"$prefix/share/doc/tidewater/copyright"
+  cat LICENSE deploy/NOTICE web/dist/assets/licenses.txt >"$prefix/share/doc/tidewater/copyright"
 }
 
 strip -o "$work/tidewater" "$binary"

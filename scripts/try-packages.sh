@@ -25,7 +25,7 @@ stop() {
 
 if [ ! -e $system ]; then
   release=$(. /etc/os-release && echo "$VERSION_CODENAME")
-  mmdebstrap --quiet --variant=essential --include=adduser,ca-certificates "$release" target/debian.part.tar
+  mmdebstrap --quiet --variant=essential --include=adduser,ca-certificates,libstdc++6 "$release" target/debian.part.tar
   mv target/debian.part.tar $system
 fi
 
