@@ -181,12 +181,9 @@ impl Node {
 
         let (control, client) =
             join(&plan, address, config, control_nodes.clone(), &links, &metrics)?;
-        let mut services: Vec<Arc<dyn Service>> = Vec::new();
-        services.extend(control.as_ref().map(Control::service));
         directory.follow(client.nodes());
         let (nodes, peers) = (client.nodes(), links.clone());
         let ledger = Ledger::start(&plan, config, &control_nodes, nodes, peers, &metrics)?;
-        services.extend(ledger.service());
         let rules = Rules::new(&plan, config, &client, &metrics)?;
         let traces = Exporter::start(&config.traces, &plan.id, &client, &metrics.registry)?;
         let library = record::library(config, &ledger)?;
@@ -201,18 +198,17 @@ impl Node {
         };
         let origin = origin_role::start(&plan, config, parts).await?;
         if let Some(origin) = &origin {
-            services.extend([origin.service(), origin.interaction()]);
             facts.add_origin(origin.rooms());
         }
         let edge = edge_role::start(&plan, config, origin.as_ref(), parts)?;
-        services.extend(edge.iter().flat_map(|(_, upstreams)| upstreams.services()));
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts).await?;
-        services.push(donations(origin.as_ref(), edge.as_ref()));
         let recording = record::start(&plan, config, origin.as_ref(), edge.as_ref(), parts)?;
         let thumbnails = recording.thumbnails.clone();
         let backups = control.as_ref().map(Control::backups);
         let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups, thumbnails);
+        let mut services = role_services(control.as_ref(), origin.as_ref(), edge.as_ref());
+        services.extend(ledger.service());
         services.push(node_api.service());
         endpoint.serve(services)?;
         let newcomers = serve_newcomers(&plan, config, bound, &client).await?;
@@ -483,6 +479,19 @@ fn join(
     let control = Control::start(own, links.clone(), metrics.clone())?;
     let client = Client::local(&control, config, links.clone(), metrics)?;
     Ok((Some(control), client))
+}
+
+/// The services that the roles of this node offer to other nodes.
+fn role_services(
+    control: Option<&Control>,
+    origin: Option<&Origin>,
+    edge: Option<&(Edge, Arc<Upstreams>)>,
+) -> Vec<Arc<dyn Service>> {
+    let mut services = vec![donations(origin, edge)];
+    services.extend(control.map(Control::service));
+    services.extend(origin.iter().flat_map(|origin| [origin.service(), origin.interaction()]));
+    services.extend(edge.iter().flat_map(|(_, upstreams)| upstreams.services()));
+    services
 }
 
 /// Tells new homes what the roles of this node have of their rooms.
