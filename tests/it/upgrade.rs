@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use testkit::member::Member;
 use testkit::process::{self, Tidewater};
 use testkit::publisher::Publisher;
 use testkit::{eventually, http};
@@ -129,6 +130,26 @@ impl Cluster {
                     .then_some(())
             })
             .await?;
+            self.chat(&format!("{id}-{is_older}"))
+                .await
+                .with_context(|| format!("chat after {id}"))?;
+        }
+        Ok(())
+    }
+
+    /// Has members at both edges hear each other, whichever builds these and the home run.
+    async fn chat(&self, step: &str) -> Result<()> {
+        let mut members = Vec::new();
+        for edge in &self.places[3..] {
+            let secret = format!("a member at {} after {step}", edge.id);
+            let join = async || Member::join(edge.at(8080), "live/a", &secret, None).await.ok();
+            members.push(eventually("a member joins", join).await?);
+        }
+        for from in 0..2 {
+            let text = format!("{step}-{from}");
+            let answer = members[from].say(&text, &text).await?;
+            ensure!(answer["t"] == "ok", "{answer}");
+            members[1 - from].item(|item| item["x"] == text).await?;
         }
         Ok(())
     }
