@@ -243,7 +243,7 @@ impl Request<'_> {
         let look = |_: &Arc<Manifest>| self.room.playlists().init(&feed.announced(), name);
         let found = match look(&feed.manifest()) {
             Some(init) => Some(init),
-            None => match self.room.wait_for(self.ahead_until(), look).await {
+            None => match self.catch_up(Epoch(0), look).await {
                 Ok(init) => Some(init),
                 Err(Missed::Retired) => return Err(Missed::Retired),
                 Err(Missed::TimedOut) => None,
@@ -278,7 +278,7 @@ impl Request<'_> {
         let waited = match lookup::file(feed, name) {
             File::Ready(parts) => Ok(Some(parts)),
             File::Absent(Absent::Gone) => Ok(None),
-            File::Absent(Absent::Ahead) => self.room.wait_for(self.ahead_until(), look).await,
+            File::Absent(Absent::Ahead) => self.catch_up(epoch, look).await,
             File::Absent(Absent::Next) => self.room.wait_for(long, look).await,
             File::Absent(Absent::Pending(msn)) => {
                 match self.room.wait_for(now + FETCH_AFTER, look).await {
@@ -342,11 +342,25 @@ impl Request<'_> {
         }
     }
 
-    /// Until when something is held that only an edge ahead of this one can have listed.
-    fn ahead_until(&self) -> Instant {
-        let constants = self.room.feed().manifest().header().constants;
-        let part_target_ms = constants.map_or(500, |c| u64::from(c.part_target_ms));
-        Instant::now() + 2 * Duration::from_millis(part_target_ms)
+    /// Waits for a file of `epoch` that only an edge ahead of this one can have listed: for two parts while the stream
+    /// flows here, and as long as a blocking reload while it stands still or the file is of a later home.
+    async fn catch_up<T>(
+        &self,
+        epoch: Epoch,
+        look: impl Fn(&Arc<Manifest>) -> Option<T>,
+    ) -> Result<T, Missed> {
+        let (began, before) = (Instant::now(), self.room.feed().manifest());
+        let part_target_ms = before.header().constants.map_or(500, |c| u64::from(c.part_target_ms));
+        let found =
+            self.room.wait_for(began + 2 * Duration::from_millis(part_target_ms), &look).await;
+        let is_stalled =
+            before.status() != Status::Ended && self.room.feed().manifest().head() == before.head();
+        match found {
+            Err(Missed::TimedOut) if is_stalled || epoch > before.header().epoch => {
+                self.room.wait_for(began + Duration::from_secs(3 * target_s(&before)), &look).await
+            }
+            found => found,
+        }
     }
 
     fn parts(&self, protocol: Protocol, parts: &[Arc<Part>]) -> Reply {

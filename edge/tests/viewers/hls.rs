@@ -192,6 +192,19 @@ async fn bad_directives_are_refused_by_name() {
 }
 
 #[tokio::test]
+async fn stalled_edge_waits_for_parts_listed_elsewhere() {
+    let house = House::open();
+    let mut reel = Reel::running(4);
+    house.source.put(demo(), reel.feed.clone());
+    let request = under_way!(house, format!("/live/demo/main/p7-{}.m4s", reel.next_part() + 1));
+    held(&house, 1.0, &request).await;
+    // A failover, during which this edge receives nothing.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    reel.segment();
+    assert_eq!(soon(request).await.unwrap().status, StatusCode::OK);
+}
+
+#[tokio::test]
 async fn delta_update_merges_to_full_playlist() {
     let house = House::open();
     let mut reel = Reel::running(20);
