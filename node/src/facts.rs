@@ -8,7 +8,8 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::RwLock;
 use wire::{
     RoomId,
-    node_api::{StreamInfo, TargetStatus},
+    control::RecordKind,
+    node_api::{StreamInfo, TaskStatus},
 };
 
 /// A role's reason why it should get no new clients now; `None` when it may.
@@ -59,10 +60,10 @@ impl Facts {
         self.origins.read().iter().find_map(|rooms| rooms.stream_info(room))
     }
 
-    /// How the servers fare that the stream of `room` is pushed to; empty if its home is elsewhere.
+    /// Statuses of the tasks of `room`; empty if its home is elsewhere.
     #[must_use]
-    pub fn targets(&self, room: &RoomId) -> Vec<TargetStatus> {
-        self.origins.read().iter().flat_map(|rooms| rooms.targets(room)).collect()
+    pub fn tasks(&self, room: &RoomId, kind: RecordKind) -> Vec<TaskStatus> {
+        self.origins.read().iter().flat_map(|rooms| rooms.tasks(room, kind)).collect()
     }
 
     /// The viewers of `room`, if its home is in this process.

@@ -21,11 +21,12 @@ use tokio::time::timeout;
 use wire::{
     Links, NodeId, Peer, RoomId, Sender, Service, Stream, StreamKind,
     contribute::Admission,
+    control::RecordKind,
     control::{ClusterStatus, Grant, MAX_SNAPSHOT_BYTES, RaftRole, Roles},
     node_api::{
         BACKUP_FRAME_BYTES, ChatStats, MAX_GROUPS, MAX_NODE_REQUEST_BYTES, MAX_NODE_RESPONSE_BYTES,
         MAX_ROOMS, MAX_WARNINGS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState,
-        StreamInfo, TargetStatus, ViewerStats, Warning, clip,
+        StreamInfo, TaskStatus, ViewerStats, Warning, clip,
     },
     room::{
         User,
@@ -173,21 +174,21 @@ impl NodeApi {
         }
     }
 
-    /// How the servers fare that a room's stream is pushed to, as its home knows, wherever that is.
+    /// Statuses of a room's tasks of a kind, from its home.
     ///
     /// # Errors
-    /// [`Error`] if the home does not answer, or is of a release that pushes to none.
-    pub async fn targets(&self, grant: &Grant) -> Result<Vec<TargetStatus>, Error> {
+    /// [`Error`] if the home does not answer, or is of a release that runs none.
+    pub async fn tasks(&self, grant: &Grant, kind: RecordKind) -> Result<Vec<TaskStatus>, Error> {
         let (home, addr) = (&grant.home, grant.home_addr);
         if *home == self.inner.node {
-            return Ok(self.inner.facts.targets(&grant.room));
+            return Ok(self.inner.facts.tasks(&grant.room, kind));
         }
         if self.wire_version(home, addr).await? < RoomReport::SINCE {
             return Err(Error::Unavailable("the room's home runs an older release"));
         }
-        let request = NodeRequest::Targets { room: grant.room.clone() };
+        let request = NodeRequest::Tasks { room: grant.room.clone(), kind };
         match self.request(home, addr, request).await? {
-            NodeResponse::Targets { targets } => Ok(targets),
+            NodeResponse::Tasks { tasks } => Ok(tasks),
             other => Err(unexpected(home, &other)),
         }
     }
@@ -456,8 +457,8 @@ impl Inner {
                 rooms: rooms.iter().map(|room| self.report(room)).collect(),
             },
             NodeRequest::Viewers { room } => NodeResponse::Viewers { viewers: self.viewers(&room) },
-            NodeRequest::Targets { room } => {
-                NodeResponse::Targets { targets: self.facts.targets(&room) }
+            NodeRequest::Tasks { room, kind } => {
+                NodeResponse::Tasks { tasks: self.facts.tasks(&room, kind) }
             }
             NodeRequest::Thumbnail { room } => {
                 NodeResponse::Thumbnail { jpeg: self.thumbnail(&room).await }

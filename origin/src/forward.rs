@@ -2,11 +2,10 @@
 //!
 //! In: the targets of each room, from its records in the control plane, as they change. Out: one task a target
 //! ([`target`]), which reads the room's feed as a viewer does, so that a target can hold up neither the room nor another
-//! target; and a status of each. The next home of a room does the same from the same records.
+//! target.
 //!
 //! Does not transcode, and keeps nothing of what a target missed.
 
-mod life;
 mod metrics;
 mod mux;
 mod target;
@@ -14,29 +13,23 @@ mod target;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster::Client;
-use dashmap::DashMap;
 use hooks::Outbound;
-use parking_lot::Mutex;
 use rtmp::url::{StreamUrl, UrlError};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{debug, warn};
+use tracing::warn;
+use wire::ClusterId;
 use wire::control::{Record, RecordKind, RecordValue};
-use wire::node_api::TargetStatus;
-use wire::{ClusterId, RoomId};
 
-use self::life::Life;
 pub(crate) use self::metrics::Metrics;
 use crate::room::Room;
+use crate::tasks::Records;
 
 /// Most targets of a room; a further one is refused.
 pub const MAX_TARGETS: u16 = 16;
-/// Pause before records that could not be read are asked for again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A server that a room's stream is pushed to, as its record has it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,11 +102,7 @@ pub(crate) struct Forwarder {
     client: Client,
     outbound: Outbound,
     metrics: Metrics,
-    statuses: DashMap<RoomId, Statuses>,
 }
-
-/// The targets of a room by id, each with its life so far.
-type Statuses = Arc<Mutex<BTreeMap<String, Arc<Mutex<Life>>>>>;
 
 /// A target that is served. Dropped, its connection is closed at once.
 struct Running {
@@ -125,48 +114,18 @@ struct Running {
 
 impl Forwarder {
     pub(crate) fn new(client: Client, outbound: Outbound, metrics: Metrics) -> Arc<Self> {
-        Arc::new(Self { client, outbound, metrics, statuses: DashMap::new() })
-    }
-
-    /// Statuses of a room's targets, by id; empty where the room is not at home here.
-    pub(crate) fn statuses(&self, room: &RoomId) -> Vec<TargetStatus> {
-        let Some(statuses) = self.statuses.get(room).map(|found| Arc::clone(&found)) else {
-            return Vec::new();
-        };
-        let statuses = statuses.lock();
-        statuses.iter().map(|(id, life)| life.lock().status(id)).collect()
-    }
-
-    /// Serves the targets of a room until it closes.
-    pub(crate) async fn serve(self: Arc<Self>, room: Arc<Room>) {
-        let statuses = Statuses::default();
-        self.statuses.insert(room.id().clone(), Arc::clone(&statuses));
-        tokio::select! {
-            () = room.closed().cancelled() => {}
-            () = self.follow(&room, &statuses) => {}
-        }
-        // A later epoch of the room may have begun here already.
-        self.statuses.remove_if(room.id(), |_, known| Arc::ptr_eq(known, &statuses));
+        Arc::new(Self { client, outbound, metrics })
     }
 
     /// Starts and ends tasks as the room's records change.
-    async fn follow(self: &Arc<Self>, room: &Arc<Room>, statuses: &Statuses) {
-        let mut watch = self.client.watch_room(room.id());
+    pub(crate) async fn follow(self: &Arc<Self>, room: &Room, mut records: Records) {
         let mut running: BTreeMap<String, Running> = BTreeMap::new();
         let mut ending: Vec<Running> = Vec::new();
-        loop {
-            let revision = watch.heard().await;
-            let records = loop {
-                match self.client.records(room.id(), RecordKind::TARGET, revision).await {
-                    Ok(records) => break records,
-                    Err(error) => {
-                        debug!(room = %room.id(), %error, "targets not known yet");
-                        tokio::time::sleep(RETRY_PAUSE).await;
-                    }
-                }
-            };
+        while records.changed().await.is_ok() {
             let wanted: BTreeMap<String, Target> = records
+                .borrow_and_update()
                 .iter()
+                .filter(|record| record.kind == RecordKind::TARGET)
                 .filter_map(|record| match Target::from_record(record) {
                     Some(target) => Some((record.id.clone(), target)),
                     None => {
@@ -177,35 +136,26 @@ impl Forwarder {
                 .collect();
             ending.retain(|old| !old.task.is_finished());
             let is_gone = |id: &String, old: &mut Running| wanted.get(id) != Some(&old.target);
-            for (id, old) in running.extract_if(.., is_gone) {
-                statuses.lock().remove(&id);
+            for (_, old) in running.extract_if(.., is_gone) {
                 old.removed.cancel();
                 ending.push(old);
             }
             for (id, target) in wanted {
                 if let Entry::Vacant(place) = running.entry(id) {
-                    let started = self.start(room, place.key(), target, statuses);
+                    let started = self.start(room, place.key(), target);
                     place.insert(started);
                 }
             }
         }
     }
 
-    fn start(
-        self: &Arc<Self>,
-        room: &Arc<Room>,
-        id: &str,
-        target: Target,
-        statuses: &Statuses,
-    ) -> Running {
-        let life = Arc::new(Mutex::new(Life::new(target::now())));
-        statuses.lock().insert(id.to_owned(), Arc::clone(&life));
+    fn start(self: &Arc<Self>, room: &Room, id: &str, target: Target) -> Running {
         let removed = CancellationToken::new();
         let task = target::Task {
             forwarder: Arc::clone(self),
             feed: room.feed().clone(),
             target: target.clone(),
-            life,
+            status: room.statuses().add(RecordKind::TARGET, id),
             removed: removed.clone(),
         };
         let span = tracing::info_span!("target", room = %room.id(), target = id);

@@ -20,6 +20,7 @@ mod registry;
 mod replicate;
 mod room;
 pub mod rtmp_server;
+mod tasks;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use chat::home::{ChatError, RoomActivity, Sequencers};
 use cluster::Client;
 use prometheus::{IntCounterVec, Registry as MetricsRegistry};
 use rtmp::{Reason, Refusal};
+use wire::control::RecordKind;
 use wire::links::Links;
 use wire::room::User;
 use wire::room::relay::{MessageContent, ModerationAction, Verdict};
@@ -46,12 +48,12 @@ pub use publish::Policy;
 pub use room::{AudienceStats, Facts, State, Viewers};
 
 use crate::chat_host::ChatHost;
-use crate::forward::Forwarder;
 use crate::metrics::Metrics;
 use crate::publish::Publisher;
 use crate::registry::Registry;
 use crate::replicate::Replicate;
 use crate::rtmp_server::{Listener, Server};
+use crate::tasks::RoomTasks;
 
 /// Settings of an origin.
 #[derive(Debug, Clone)]
@@ -151,6 +153,7 @@ impl Origin {
     ) -> Result<Self, Error> {
         let metrics = Arc::new(Metrics::register(registry, refused)?);
         let room_metrics = Arc::new(room::Metrics::register(registry)?);
+        let tasks = RoomTasks::new(&config, &client, registry)?;
         let room_config = room::Config {
             segmenter: config.hls,
             feed: config.feed,
@@ -160,9 +163,6 @@ impl Origin {
             region: config.region,
             tracer: config.tracer,
         };
-        let outbound = hooks::Outbound::new(config.forward_to_private, config.forward_ca);
-        let forward_metrics = forward::Metrics::register(registry)?;
-        let forwarder = Forwarder::new(client.clone(), outbound, forward_metrics);
         let rooms = Registry::new(
             node.clone(),
             client.clone(),
@@ -170,7 +170,7 @@ impl Origin {
             room_config,
             config.max_rooms,
             Arc::clone(&room_metrics),
-            forwarder,
+            tasks,
         );
         let sequencers = Sequencers::new(
             config.rooms,
@@ -255,10 +255,10 @@ impl Rooms {
         room::stream_info::of(self.registry.get(room)?.feed())
     }
 
-    /// How the servers fare that the room's stream is pushed to; empty if this node is not its home.
+    /// Statuses of the room's tasks of a kind; empty if this node is not its home.
     #[must_use]
-    pub fn targets(&self, room: &RoomId) -> Vec<wire::node_api::TargetStatus> {
-        self.registry.targets(room)
+    pub fn tasks(&self, room: &RoomId, kind: RecordKind) -> Vec<wire::node_api::TaskStatus> {
+        self.registry.get(room).map(|room| room.statuses().of(kind)).unwrap_or_default()
     }
 
     /// The feed of the room, if this node is its home.

@@ -27,9 +27,9 @@ use wire::{Epoch, NodeId, RoomId};
 use self::handoff::Handoff;
 pub(crate) use self::takeover::DonorOffer;
 use self::takeover::{Donors, RecoveredStream};
-use crate::forward::Forwarder;
 use crate::publish;
 use crate::room::{Authority, Config, Metrics, Room};
+use crate::tasks::RoomTasks;
 use rtmp::Refusal;
 
 /// Requests about a room.
@@ -41,7 +41,7 @@ pub(crate) struct Registry {
     max_rooms: usize,
     metrics: Arc<Metrics>,
     authority: Arc<Authority>,
-    forwarder: Arc<Forwarder>,
+    tasks: Arc<RoomTasks>,
     /// The node shuts down: rooms that close keep their placement.
     leaving: CancellationToken,
     handoff: Arc<Handoff>,
@@ -79,7 +79,7 @@ impl Registry {
         config: Config,
         max_rooms: usize,
         metrics: Arc<Metrics>,
-        forwarder: Arc<Forwarder>,
+        tasks: Arc<RoomTasks>,
     ) -> Arc<Self> {
         let authority = Arc::new(Authority::new(client.clone()));
         tokio::spawn(Authority::run(Arc::downgrade(&authority)));
@@ -92,7 +92,7 @@ impl Registry {
             max_rooms,
             metrics,
             authority,
-            forwarder,
+            tasks,
             leaving,
             handoff,
             slots,
@@ -307,7 +307,7 @@ impl Registry {
         *slot.room.lock() = Some(Arc::clone(&opened));
         span.finish(None);
         tokio::spawn(recovered.fetch_bytes(Arc::clone(&opened)));
-        tokio::spawn(Arc::clone(&self.forwarder).serve(Arc::clone(&opened)));
+        tokio::spawn(Arc::clone(&self.tasks).serve(Arc::clone(&opened)));
         tokio::spawn(Arc::clone(self).watch_over(Arc::clone(slot), Arc::clone(&opened)));
         Ok(Place::Here(opened))
     }
@@ -373,11 +373,6 @@ impl Registry {
         } else {
             true
         }
-    }
-
-    /// How the servers fare that a room's stream is pushed to from here.
-    pub(crate) fn targets(&self, room: &RoomId) -> Vec<wire::node_api::TargetStatus> {
-        self.forwarder.statuses(room)
     }
 
     /// Streams of rooms that were given up here, for new homes that ask.

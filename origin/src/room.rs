@@ -45,6 +45,7 @@ pub(crate) use self::metrics::Metrics;
 use self::renditions::RenditionFeeds;
 use crate::publish::{self, Pushed};
 use crate::rtmp_server::IngestMessage;
+use crate::tasks::Statuses;
 pub use chat::home::ledger::AudienceStats;
 
 /// Commands a room takes before their senders wait.
@@ -135,6 +136,7 @@ pub(crate) struct Room {
     confirmed: Arc<AtomicU64>,
     /// State of its interaction that is kept while the room has no members.
     chat_state: Mutex<Option<RetainedState>>,
+    statuses: Statuses,
 }
 
 enum Command {
@@ -184,6 +186,7 @@ impl Room {
             authority: Arc::clone(&authority),
             confirmed: Arc::clone(&confirmed),
             chat_state: Mutex::default(),
+            statuses: Statuses::default(),
         });
         let task = Task {
             core,
@@ -223,6 +226,11 @@ impl Room {
     /// The feeds of its renditions.
     pub(crate) fn renditions(&self) -> &RenditionFeeds {
         &self.renditions
+    }
+
+    /// Statuses of its [tasks](crate::tasks).
+    pub(crate) fn statuses(&self) -> &Statuses {
+        &self.statuses
     }
 
     /// Facts for the API.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::audience::Count;
 use crate::contribute::Admission;
+use crate::control::RecordKind;
 use crate::room::model::Mode;
 use crate::room::relay::{MessageContent, ModerationAction, Verdict};
 use crate::{Epoch, NodeId, Region, RoomId};
@@ -109,10 +110,12 @@ pub enum NodeRequest {
         /// The rooms.
         rooms: Vec<RoomId>,
     },
-    /// Asks how the servers fare that a room's stream is pushed to. Sent to its home, which speaks wire version 3.
-    Targets {
+    /// Asks for the status of a room's tasks. Sent to its home, which speaks wire version 3.
+    Tasks {
         /// The room.
         room: RoomId,
+        /// The kind of record that controls them.
+        kind: RecordKind,
     },
     /// Asks for the thumbnail of a room. Sent to its home, which speaks wire version 3.
     Thumbnail {
@@ -189,10 +192,10 @@ pub enum NodeResponse {
         /// One for each room asked for.
         rooms: Vec<Option<RoomReport>>,
     },
-    /// The targets of a room that its home serves, by id.
-    Targets {
-        /// One for each target.
-        targets: Vec<TargetStatus>,
+    /// The tasks of a room, by id.
+    Tasks {
+        /// One for each task.
+        tasks: Vec<TaskStatus>,
     },
     /// The thumbnail of a room.
     Thumbnail {
@@ -201,16 +204,16 @@ pub enum NodeResponse {
     },
 }
 
-/// Status of a server that a room's stream is pushed to.
+/// Status of a task of a room's home: a push to another server, a pull from one, or a transcoded rendition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetStatus {
-    /// Its name among the targets of the room.
+pub struct TaskStatus {
+    /// Its name among the tasks of its kind.
     pub id: String,
     /// Its state.
-    pub state: TargetState,
+    pub state: TaskState,
     /// Why it failed last, until it is live again; at most [`MAX_TEXT_BYTES`].
     pub reason: Option<String>,
-    /// Bytes sent by this home.
+    /// Bytes of media that it has carried at this home.
     pub bytes: u64,
     /// Begin of its state, in milliseconds since 1970.
     pub since_unix_ms: u64,
@@ -218,14 +221,14 @@ pub struct TargetStatus {
     pub failures: u32,
 }
 
-/// State of such a server.
+/// State of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TargetState {
-    /// The room has no stream.
+pub enum TaskState {
+    /// It has nothing to do.
     Idle,
-    /// The server is asked.
+    /// It is starting.
     Connecting,
-    /// The server takes the stream.
+    /// Media flows.
     Live,
     /// It failed and will be tried again.
     Failed,
@@ -527,16 +530,19 @@ mod tests {
     #[test]
     fn target_encoding_is_stable() {
         let room = RoomId::new("live", "a").unwrap();
-        assert_eq!(hex(&NodeRequest::Targets { room }), "0c066c6976652f61");
-        let status = TargetStatus {
+        assert_eq!(
+            hex(&NodeRequest::Tasks { room, kind: RecordKind::TARGET }),
+            "0c066c6976652f6101"
+        );
+        let status = TaskStatus {
             id: "t".to_owned(),
-            state: TargetState::Failed,
+            state: TaskState::Failed,
             reason: Some("no".to_owned()),
             bytes: 300,
             since_unix_ms: 5,
             failures: 6,
         };
-        let found = NodeResponse::Targets { targets: vec![status] };
+        let found = NodeResponse::Tasks { tasks: vec![status] };
         assert_eq!(hex(&found), "0e01 0174 03 01026e6f ac02 05 06".replace(' ', ""));
     }
 

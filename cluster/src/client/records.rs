@@ -71,6 +71,16 @@ impl Client {
         kind: RecordKind,
         revision: u64,
     ) -> Result<Vec<Record>, Error> {
+        let mut records = self.all_records(room, revision).await?;
+        records.retain(|record| record.kind == kind);
+        Ok(records)
+    }
+
+    /// As [`Self::records`], of all kinds.
+    ///
+    /// # Errors
+    /// As [`Self::records`].
+    pub async fn all_records(&self, room: &RoomId, revision: u64) -> Result<Vec<Record>, Error> {
         if self.node_without_records().is_some() {
             return Ok(Vec::new());
         }
@@ -83,7 +93,7 @@ impl Client {
             };
             reads += 1;
             if known >= revision || reads == MAX_LAG_READS {
-                return Ok(records.into_iter().filter(|record| record.kind == kind).collect());
+                return Ok(records);
             }
             sleep(LAG_PAUSE).await;
         }

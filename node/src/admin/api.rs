@@ -18,6 +18,7 @@ mod recordings;
 mod revocations;
 mod talk;
 mod targets;
+mod tasks;
 mod tokens;
 mod watching;
 

@@ -154,7 +154,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
         &[
             "id: string",
             "url: string",
-            "state?: target_state",
+            "state?: task_state",
             "reason?: string",
             "bytes?: integer",
             "since_unix_ms?: integer",
@@ -487,7 +487,7 @@ fn scalar(kind: &str) -> Value {
         "name" => long(1, 256),
         "reason" => json!({"type": "string", "maxLength": 256, "pattern": "^[^\\x00-\\x1f\\x7f-\\x9f]*$"}),
         "state" => one_of(&["live", "grace", "idle"]),
-        "target_state" => one_of(&["idle", "connecting", "live", "failed"]),
+        "task_state" => one_of(&["idle", "connecting", "live", "failed"]),
         "target_url" => like("^rtmps?://[a-z0-9.-]{1,60}(?::[1-9][0-9]{0,3})?/[!-~]{1,900}$".to_owned()),
         "stream_key" => like("^[!-~]{1,900}$".to_owned()),
         "role" => one_of(&["guest", "member", "mod", "host", "publisher"]),

@@ -3,8 +3,8 @@
 //! Field names are part of the outside contract (DESIGN section 9): append only.
 
 mod access;
-mod forwarding;
 mod recordings;
+mod tasks;
 mod watching;
 
 pub use self::access::{
@@ -12,10 +12,10 @@ pub use self::access::{
     Keys, NewAdminToken, NewForbidden, NewKey, NewToken, Obs, Play, Push, Revocation, Revocations,
     RoomOpened, RoomWanted, Rotation,
 };
-pub use self::forwarding::{NewTarget, Target, TargetState, Targets};
 pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };
+pub use self::tasks::{NewTarget, Target, Targets, TaskState, TaskStatus};
 pub use self::watching::{
     Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Video, Viewers,
 };

@@ -9,7 +9,7 @@ use super::{
     table::{or_dash, table},
 };
 use crate::{
-    admin::view::{NewTarget, Target, TargetState, Targets},
+    admin::view::{NewTarget, Target, Targets, TaskState, TaskStatus},
     config::Sources,
     timestamp::now_ms,
 };
@@ -69,21 +69,22 @@ fn show(targets: &[Target], ask: &Ask) -> anyhow::Result<()> {
         println!("{}", serde_json::to_string(targets)?);
         return Ok(());
     }
-    let now_ms = now_ms();
-    let rows: Vec<_> = targets
-        .iter()
-        .map(|target| {
-            let since = target.since_unix_ms.map(|since| now_ms.saturating_sub(since) / 1000);
-            [
-                target.id.clone(),
-                or_dash(target.state.map(TargetState::name)),
-                or_dash(since.map(|s| format!("{s} s"))),
-                or_dash(target.bytes),
-                target.url.clone(),
-                or_dash(target.reason.as_ref()),
-            ]
-        })
-        .collect();
+    let rows = targets.iter().map(|target| {
+        let [state, since, bytes, reason] = status_columns(&target.status);
+        [target.id.clone(), state, since, bytes, target.url.clone(), reason]
+    });
+    let rows: Vec<_> = rows.collect();
     print!("{}", table(["TARGET", "STATE", "FOR", "BYTES", "URL", "REASON"], &rows));
     Ok(())
+}
+
+/// State, its age, bytes and reason of a task.
+pub(super) fn status_columns(status: &TaskStatus) -> [String; 4] {
+    let since = status.since_unix_ms.map(|since| now_ms().saturating_sub(since) / 1000);
+    [
+        or_dash(status.state.map(TaskState::name)),
+        or_dash(since.map(|s| format!("{s} s"))),
+        or_dash(status.bytes),
+        or_dash(status.reason.as_ref()),
+    ]
 }

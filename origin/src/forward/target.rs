@@ -3,14 +3,12 @@
 //! In: the feed, and what the server says. Out: the stream on a socket, and the target's status. When the server is too
 //! slow its socket is written to no faster, and what leaves the feed meanwhile is passed over.
 
-use std::sync::{Arc, LazyLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 
 use hooks::Connected;
 use media::feed::{Cursor, Feed, Read, Start};
 use media::manifest::Status;
-use parking_lot::Mutex;
-use rand::Rng as _;
 use rtmp::client_session::{ClientEvent, ClientSession, Purpose};
 use rtmp::url::StreamUrl;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
@@ -18,9 +16,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::life::{Life, Now};
 use super::mux::{Broken, Mux};
 use super::{Forwarder, Target};
+use crate::tasks;
 
 /// Time to resolve the name, connect and shake hands over TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +44,7 @@ pub(super) struct Task {
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) feed: Feed,
     pub(super) target: Target,
-    pub(super) life: Arc<Mutex<Life>>,
+    pub(super) status: tasks::Status,
     pub(super) removed: CancellationToken,
 }
 
@@ -95,26 +93,17 @@ impl Failure {
     }
 }
 
-/// The time by both clocks.
-pub(super) fn now() -> Now {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let unix_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-    Now { mono: START.elapsed(), unix_ms }
-}
-
 impl Task {
     /// Runs until the target is removed or the room's stream is over.
     pub(super) async fn run(self) {
         loop {
-            self.life.lock().idle(now());
+            self.status.idle();
             self.wait_for_stream().await;
             while !self.removed.is_cancelled() {
-                self.life.lock().connecting(now());
+                self.status.connecting();
                 let Err(failure) = self.serve().await else { break };
                 self.forwarder.metrics.failed(failure.reason());
-                let random = rand::rng().random_range(0.0..1.0);
-                let pause = self.life.lock().failed(now(), &failure.to_string(), random);
+                let pause = self.status.failed(&failure);
                 info!(reason = %failure, retry_s = pause.as_secs(), "target failed");
                 let _ = timeout(pause, self.removed.cancelled()).await;
             }
@@ -273,7 +262,7 @@ impl Connection<'_> {
         if self.source.is_some() {
             self.progress = Instant::now();
             self.task.forwarder.metrics.sent.inc_by(bytes as u64);
-            self.task.life.lock().sent(bytes);
+            self.task.status.transferred(bytes);
         }
     }
 
@@ -282,7 +271,7 @@ impl Connection<'_> {
             match event {
                 ClientEvent::Started => {
                     info!("target takes the stream");
-                    self.task.life.lock().live(now());
+                    self.task.status.live();
                     self.progress = Instant::now();
                     let live = self.task.forwarder.metrics.live.clone();
                     live.inc();

@@ -14,10 +14,9 @@ use origin::{MAX_TARGETS, Target};
 use wire::{
     RoomId,
     control::{Record, RecordKind},
-    node_api::{TargetState, TargetStatus},
 };
 
-use super::{ApiResult, control, json, room_of};
+use super::{ApiResult, control, json, room_of, tasks::Statuses};
 use crate::admin::{AdminState, problem::Problem, view};
 
 /// Longest id of a target, in characters.
@@ -62,7 +61,7 @@ async fn set(
     let (kind, value) = (RecordKind::TARGET, Some(target.to_value()));
     control(state.client.set_record(&room, kind, &id, value, MAX_TARGETS)).await?;
     tracing::info!(%room, target = id, url = target.shown(), "target set by the operator");
-    Ok(Json(target_view(id, &target, None)))
+    Ok(Json(view::Target { id, url: target.shown(), status: view::TaskStatus::default() }))
 }
 
 async fn remove(
@@ -89,45 +88,12 @@ async fn views(state: &AdminState, room: &RoomId) -> ApiResult<Vec<view::Target>
     if records.is_empty() {
         return Ok(Vec::new());
     }
-    let statuses = match control(state.client.locate(room)).await?.placement {
-        // Without a home there is no stream.
-        None => Some(Vec::new()),
-        Some(grant) => state.node_api.targets(&grant).await.ok(),
-    };
+    let statuses = Statuses::fetch(state, room, RecordKind::TARGET).await?;
     let views = records.iter().filter_map(|record| {
-        let target = Target::from_record(record)?;
-        let idle = || TargetStatus {
-            id: record.id.clone(),
-            state: TargetState::Idle,
-            reason: None,
-            bytes: 0,
-            since_unix_ms: 0,
-            failures: 0,
-        };
-        let status = statuses.as_ref().map(|statuses| {
-            statuses.iter().find(|status| status.id == record.id).cloned().unwrap_or_else(idle)
-        });
-        Some(target_view(record.id.clone(), &target, status))
+        let url = Target::from_record(record)?.shown();
+        Some(view::Target { id: record.id.clone(), url, status: statuses.get(&record.id) })
     });
     Ok(views.collect())
-}
-
-fn target_view(id: String, target: &Target, status: Option<TargetStatus>) -> view::Target {
-    let (status, url) = (status.as_ref(), target.shown());
-    view::Target {
-        id,
-        url,
-        state: status.map(|status| match status.state {
-            TargetState::Idle => view::TargetState::Idle,
-            TargetState::Connecting => view::TargetState::Connecting,
-            TargetState::Live => view::TargetState::Live,
-            TargetState::Failed => view::TargetState::Failed,
-        }),
-        reason: status.and_then(|status| status.reason.clone()),
-        bytes: status.map(|status| status.bytes),
-        since_unix_ms: status.map(|status| status.since_unix_ms).filter(|since| *since > 0),
-        failures: status.map(|status| status.failures),
-    }
 }
 
 fn check_id(id: &str) -> ApiResult<()> {

@@ -1,6 +1,7 @@
-//! Servers that streams are pushed to.
+//! Tasks of a room's home, and their settings.
 
 use serde::{Deserialize, Serialize};
+use wire::node_api;
 
 /// `GET /api/v1/rooms/{app}/{name}/targets`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,38 +17,63 @@ pub struct Target {
     pub id: String,
     /// Its URL without the stream key, which is never shown.
     pub url: String,
-    /// Its state; absent when the room's home does not answer.
+    /// Its status.
+    #[serde(flatten)]
+    pub status: TaskStatus,
+}
+
+/// Status of a task; empty when the room's home does not answer.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskStatus {
+    /// Its state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<TargetState>,
+    pub state: Option<TaskState>,
     /// Why it failed last, until it is live again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Bytes sent by the room's present home.
+    /// Bytes carried at the room's present home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// Begin of its state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
-    /// Failures since it last took the stream for a minute.
+    /// Failures since it was last live for a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failures: Option<u32>,
 }
 
-/// State of a target.
+impl From<node_api::TaskStatus> for TaskStatus {
+    fn from(status: node_api::TaskStatus) -> Self {
+        Self {
+            state: Some(match status.state {
+                node_api::TaskState::Idle => TaskState::Idle,
+                node_api::TaskState::Connecting => TaskState::Connecting,
+                node_api::TaskState::Live => TaskState::Live,
+                node_api::TaskState::Failed => TaskState::Failed,
+            }),
+            reason: status.reason,
+            bytes: Some(status.bytes),
+            since_unix_ms: Some(status.since_unix_ms),
+            failures: Some(status.failures),
+        }
+    }
+}
+
+/// State of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum TargetState {
-    /// The room has no stream.
+pub enum TaskState {
+    /// It has nothing to do.
     Idle,
-    /// The server is asked.
+    /// It is starting.
     Connecting,
-    /// The server takes the stream.
+    /// Media flows.
     Live,
     /// It failed and will be tried again.
     Failed,
 }
 
-impl TargetState {
+impl TaskState {
     /// The word in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {

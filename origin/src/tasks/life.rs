@@ -1,4 +1,4 @@
-//! Life of a target: its state, and when it is tried again. Pure.
+//! Life of a task: its state, and when it is tried again. Pure.
 //!
 //! In: what happens to its connection, with the time. Out: the status that is shown, and pauses from a second to a
 //! minute. A server that accepts the stream and drops it again is no better than one that refuses it: only a stream that
@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use wire::node_api::{TargetState, TargetStatus, clip};
+use wire::node_api::{TaskState, TaskStatus, clip};
 
 /// The first pause after a failure; doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -17,17 +17,17 @@ const STABLE: Duration = Duration::from_secs(60);
 
 /// A moment by both clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Now {
+pub(crate) struct Now {
     /// Since some fixed point; never goes back.
-    pub(super) mono: Duration,
+    pub(crate) mono: Duration,
     /// Milliseconds since 1970, to be shown.
-    pub(super) unix_ms: u64,
+    pub(crate) unix_ms: u64,
 }
 
-/// The life of one target.
+/// The life of one task.
 #[derive(Debug)]
-pub(super) struct Life {
-    state: TargetState,
+pub(crate) struct Life {
+    state: TaskState,
     since: Now,
     reason: Option<String>,
     /// Failures since the last good stream.
@@ -36,48 +36,48 @@ pub(super) struct Life {
 }
 
 impl Life {
-    pub(super) fn new(now: Now) -> Self {
-        Self { state: TargetState::Idle, since: now, reason: None, failures: 0, bytes: 0 }
+    pub(crate) fn new(now: Now) -> Self {
+        Self { state: TaskState::Idle, since: now, reason: None, failures: 0, bytes: 0 }
     }
 
-    /// The room has no stream.
-    pub(super) fn idle(&mut self, now: Now) {
-        self.enter(TargetState::Idle, now);
+    /// There is nothing to do.
+    pub(crate) fn idle(&mut self, now: Now) {
+        self.enter(TaskState::Idle, now);
         (self.reason, self.failures) = (None, 0);
     }
 
-    /// The server is asked. Why it failed last is still shown.
-    pub(super) fn connecting(&mut self, now: Now) {
-        self.enter(TargetState::Connecting, now);
+    /// An attempt begins. Why it failed last is still shown.
+    pub(crate) fn connecting(&mut self, now: Now) {
+        self.enter(TaskState::Connecting, now);
     }
 
-    /// The server takes the stream.
-    pub(super) fn live(&mut self, now: Now) {
-        self.enter(TargetState::Live, now);
+    /// Media flows.
+    pub(crate) fn live(&mut self, now: Now) {
+        self.enter(TaskState::Live, now);
         self.reason = None;
     }
 
-    /// So many bytes have gone out.
-    pub(super) fn sent(&mut self, bytes: usize) {
+    /// So many bytes have been carried.
+    pub(crate) fn transferred(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
     }
 
     /// The connection failed. Returns the time until the next try; `random` from 0 to 1 spreads it.
-    pub(super) fn failed(&mut self, now: Now, reason: &str, random: f64) -> Duration {
+    pub(crate) fn failed(&mut self, now: Now, reason: &str, random: f64) -> Duration {
         let lasted = now.mono.saturating_sub(self.since.mono);
-        if self.state == TargetState::Live && lasted >= STABLE {
+        if self.state == TaskState::Live && lasted >= STABLE {
             self.failures = 0;
         }
         let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(6)).min(MAX_PAUSE);
         self.failures += 1;
-        self.enter(TargetState::Failed, now);
+        self.enter(TaskState::Failed, now);
         self.reason = Some(clip(reason));
         // From the pause itself down to three quarters of it, but never under a second.
         pause.mul_f64(1.0 - 0.25 * random.clamp(0.0, 1.0)).max(FIRST_PAUSE)
     }
 
-    pub(super) fn status(&self, id: &str) -> TargetStatus {
-        TargetStatus {
+    pub(crate) fn status(&self, id: &str) -> TaskStatus {
+        TaskStatus {
             id: id.to_owned(),
             state: self.state,
             reason: self.reason.clone(),
@@ -87,7 +87,7 @@ impl Life {
         }
     }
 
-    fn enter(&mut self, state: TargetState, now: Now) {
+    fn enter(&mut self, state: TaskState, now: Now) {
         if self.state != state {
             (self.state, self.since) = (state, now);
         }
@@ -126,11 +126,11 @@ mod tests {
         life.failed(at(2), "refused: no", 0.0);
         life.connecting(at(3));
         let status = life.status("a");
-        assert_eq!((status.state, status.since_unix_ms), (TargetState::Connecting, 3000));
+        assert_eq!((status.state, status.since_unix_ms), (TaskState::Connecting, 3000));
         assert_eq!((status.reason.as_deref(), status.failures), (Some("refused: no"), 1));
         life.live(at(4));
-        life.sent(5);
+        life.transferred(5);
         let status = life.status("a");
-        assert_eq!((status.state, status.reason, status.bytes), (TargetState::Live, None, 5));
+        assert_eq!((status.state, status.reason, status.bytes), (TaskState::Live, None, 5));
     }
 }
