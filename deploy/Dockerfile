@@ -12,9 +12,11 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && install -D target/release/tidewater /out/tidewater
 
 FROM debian:bookworm-slim
+# The role transcode needs --build-arg PACKAGES=ffmpeg.
+ARG PACKAGES=
 # For webhooks and token issuers over https. SSL_CERT_FILE names another bundle.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates \
+    && apt-get install --yes --no-install-recommends ca-certificates $PACKAGES \
     && rm -rf /var/lib/apt/lists/*
 RUN useradd --system --uid 10001 --home-dir /var/lib/tidewater --create-home tidewater
 COPY --from=build /out/tidewater /usr/local/bin/tidewater

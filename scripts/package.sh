@@ -68,6 +68,7 @@ Architecture: $architecture
 Maintainer: The Tidewater authors <tidewater@example.org>
 Installed-Size: $(du -sk --exclude=DEBIAN "$root" | cut -f1)
 Depends: $libraries, adduser, ca-certificates
+Suggests: ffmpeg
 Section: video
 Priority: optional
 Homepage: $(sed -n 's/^repository = "\(.*\)"$/\1/p' Cargo.toml)

@@ -532,6 +532,18 @@ impl Client {
         self.request_done(Request::TransferLeader { to: to.cloned() }, "transfer leader").await
     }
 
+    /// The transcoders that the leader names for a room at home here, the best first.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] without a leader.
+    pub async fn transcoders(&self, room: &RoomId) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
+        let request = Request::Transcoders { room: room.clone() };
+        match self.shared.link.request(request, Recipient::Leader).await? {
+            Response::Transcoders(nodes) => Ok(nodes),
+            _ => Err(Error::Unexpected { request: "transcoders" }),
+        }
+    }
+
     /// Load of each edge by its last heartbeat to the leader.
     ///
     /// # Errors

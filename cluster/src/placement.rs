@@ -19,6 +19,8 @@ const FULL_PERMILLE: u64 = 900;
 const BOUND_PERMILLE: u64 = 1250;
 /// Below this average nodes are not compared: a handful of rooms or viewers is no imbalance.
 const BOUND_FLOOR: u64 = 8;
+/// Transcoders within one such step of CPU use count as equal, so that jobs that start together spread.
+const CPU_STEP_PERMILLE: u16 = 200;
 
 /// A node as placement sees it.
 #[derive(Debug, Clone, Copy)]
@@ -35,11 +37,15 @@ pub struct Candidate<'a> {
 
 impl Candidate<'_> {
     fn may_be_home(&self) -> bool {
-        self.alive && self.info.state == NodeState::Up && self.info.spec.roles.has(Roles::ORIGIN)
+        self.is_available_as(Roles::ORIGIN)
     }
 
     fn may_serve(&self) -> bool {
-        self.alive && self.info.state == NodeState::Up && self.info.spec.roles.has(Roles::EDGE)
+        self.is_available_as(Roles::EDGE)
+    }
+
+    fn is_available_as(&self, role: Roles) -> bool {
+        self.alive && self.info.state == NodeState::Up && self.info.spec.roles.has(role)
     }
 
     /// Whether the node is at one of its own limits.
@@ -101,6 +107,23 @@ pub fn relay<'a>(
         .find(|node| u64::from(node.homes) < bound)
         .or_else(|| able.first())
         .map(|node| node.info.spec.id.clone())
+}
+
+/// The transcoders for a room whose home is in `region`, best first: those that are not full, of these the ones in the
+/// region, then the less busy, then by the room's order.
+#[must_use]
+pub fn transcoders<'a>(
+    room: &RoomId,
+    region: Option<&Region>,
+    nodes: impl Iterator<Item = Candidate<'a>>,
+) -> Vec<&'a NodeInfo> {
+    let mut able: Vec<_> = nodes.filter(|node| node.is_available_as(Roles::TRANSCODE)).collect();
+    able.sort_by_cached_key(|node| {
+        let is_far = Some(&node.info.spec.region) != region;
+        let busy = node.load.cpu_permille / CPU_STEP_PERMILLE;
+        (node.is_full(), is_far, busy, order(room, &node.info.spec.id))
+    });
+    able.into_iter().map(|node| node.info).collect()
 }
 
 /// Distances between regions, in any unit: milliseconds of round trip are a good one.
@@ -215,6 +238,20 @@ mod tests {
 
     fn room(i: usize) -> RoomId {
         RoomId::new("live", &format!("r{i}")).unwrap()
+    }
+
+    #[test]
+    fn near_idle_transcoders_come_first() {
+        let nodes =
+            [("full", "eu", 950), ("far", "us", 0), ("busy", "eu", 600), ("idle", "eu", 100)];
+        let nodes = nodes.map(|(id, region, cpu)| (info(id, Roles::TRANSCODE, region), cpu));
+        let candidates = nodes.iter().map(|(info, cpu)| Candidate {
+            load: Load { cpu_permille: *cpu, ..Load::default() },
+            ..idle(info)
+        });
+        let best = transcoders(&room(0), Some(&Region::new("eu").unwrap()), candidates);
+        let best: Vec<_> = best.iter().map(|info| info.spec.id.as_str()).collect();
+        assert_eq!(best, ["idle", "busy", "far", "full"]);
     }
 
     #[test]

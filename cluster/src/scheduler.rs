@@ -204,8 +204,17 @@ pub(crate) fn origins<'a>(
     state: &'a State,
     leases: &'a Leases,
 ) -> impl Iterator<Item = Candidate<'a>> {
-    let origins = state.nodes().filter(|info| info.spec.roles.has(Roles::ORIGIN));
-    origins.map(move |info| {
+    candidates(Roles::ORIGIN, now, state, leases)
+}
+
+/// The nodes that have `role`, as placement sees them.
+pub(crate) fn candidates<'a>(
+    role: Roles,
+    now: Duration,
+    state: &'a State,
+    leases: &'a Leases,
+) -> impl Iterator<Item = Candidate<'a>> {
+    state.nodes().filter(move |info| info.spec.roles.has(role)).map(move |info| {
         let id = &info.spec.id;
         let load: Load = leases.load(id).unwrap_or_default();
         let homes = u32::try_from(state.rooms_of(id).len()).unwrap_or(u32::MAX);

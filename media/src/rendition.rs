@@ -1,4 +1,4 @@
-//! Renditions of a stream: the other video tracks of its encoder, each as a stream of its own, cut where the source is.
+//! Renditions of a stream: other video tracks of its encoder or of transcoders, each cut where the source is.
 //!
 //! In: what the [`crate::segmenter`] says of the source, and the samples of the other tracks. Out, for each rendition,
 //! entries and frames for a feed of its own: with the epochs, segments, parts, durations and dates of the source, its
@@ -20,11 +20,28 @@ use crate::manifest::{
 };
 use crate::segmenter::{Output, Sample};
 use crate::track::{Params, Track, TrackId};
-use follower::Follower;
+use follower::{Follower, Producer};
 use meter::Meter;
 
 /// Longest configuration of a rendition's track: the entry that lists them all has to stay small.
 const MAX_CONFIG_BYTES: usize = 4 * 1024;
+
+/// Output of a transcoder for one rendition.
+#[derive(Debug)]
+pub enum Transcoded {
+    /// The configuration of the pictures that follow.
+    Track(Track),
+    /// A picture, with the [`timeline_stamp`] of the source's frame whose place it takes.
+    Sample(Sample),
+    /// Nothing follows.
+    End,
+}
+
+/// A decode time on the room's video timeline as a sample's stamp, which wraps.
+#[must_use]
+pub fn timeline_stamp(dts: u64) -> u32 {
+    (dts / 90) as u32
+}
 
 /// The renditions of one room.
 #[derive(Debug)]
@@ -80,11 +97,8 @@ impl RenditionSet {
             last_message: None,
         };
         let listed = manifest.renditions().clone();
-        let follower = |known: &VideoRendition| {
-            let mut follower = Follower::new(known.name.clone(), &source.header);
-            follower.configure(known.track.clone(), known.frame_rate_milli);
-            follower
-        };
+        let follower =
+            |known| Follower::taken_over(known, listed.audio.unwrap_or_default(), &source.header);
         let followers = listed.video.iter().map(follower).collect();
         let audio = Meter::new(listed.audio);
         Self { source, followers, tracks: Vec::new(), audio, listed }
@@ -101,30 +115,63 @@ impl RenditionSet {
     /// do not all know them, or there are too many.
     pub fn configure(&mut self, id: u8, track: Track, frame_rate_milli: Option<u32>) -> bool {
         let Params::Video { height, .. } = track.params else { return false };
-        let is_known = self.source.header.render_version >= RENDITIONS_SINCE;
-        if !is_known || track.config.len() > MAX_CONFIG_BYTES {
-            return false;
-        }
         self.tracks.retain(|(known, _)| *known != id);
-        let is_free = |name: &str| {
-            let place = self.followers.iter().position(|follower| follower.name() == name);
-            place.is_none_or(|place| self.tracks.iter().all(|(_, taken)| *taken != place))
-        };
         // Tracks with equal pictures are told apart by a number.
         let numbered = (2..=MAX_RENDITIONS).map(|number| format!("{height}p-{number}"));
-        let names = [format!("{height}p")].into_iter().chain(numbered);
-        let Some(name) = names.into_iter().find(|name| is_free(name)) else { return false };
-        let known = self.followers.iter().position(|follower| follower.name() == name);
-        let place = known.unwrap_or(self.followers.len());
-        if place == self.followers.len() {
-            if place == MAX_RENDITIONS {
-                return false;
-            }
-            self.followers.push(Follower::new(name, &self.source.header));
-        }
+        let mut names = [format!("{height}p")].into_iter().chain(numbered);
+        let Some(name) = names.find(|name| !self.is_published(name)) else { return false };
+        let Some(place) = self.follower_for(&name, &track) else { return false };
         self.tracks.push((id, place));
-        self.followers[place].configure(track, frame_rate_milli);
+        self.followers[place].configure(Producer::Publisher, track, frame_rate_milli);
         true
+    }
+
+    /// Takes a transcoder's output for the rendition `name`, unless the publisher sends that itself.
+    pub fn transcoded(&mut self, name: &str, output: Transcoded) {
+        if self.is_published(name) {
+            return;
+        }
+        let place = match &output {
+            Transcoded::Track(track) => self.follower_for(name, track),
+            _ => self.followers.iter().position(|follower| follower.name() == name),
+        };
+        let Some(follower) = place.map(|place| &mut self.followers[place]) else { return };
+        match output {
+            Transcoded::Track(track) => {
+                follower.configure(
+                    Producer::Transcoder,
+                    track,
+                    self.source.header.frame_rate_milli,
+                );
+            }
+            Transcoded::Sample(sample) => follower.push(sample),
+            Transcoded::End => follower.stop(),
+        }
+    }
+
+    /// Whether the push under way has renditions of its own.
+    #[must_use]
+    pub fn is_multitrack(&self) -> bool {
+        !self.tracks.is_empty()
+    }
+
+    /// Whether a track of the push under way has this name.
+    fn is_published(&self, name: &str) -> bool {
+        self.tracks.iter().any(|(_, place)| self.followers[*place].name() == name)
+    }
+
+    /// The place of the follower `name`, new if need be; none if the track cannot be a rendition.
+    fn follower_for(&mut self, name: &str, track: &Track) -> Option<usize> {
+        let is_known = self.source.header.render_version >= RENDITIONS_SINCE;
+        if !is_known || track.config.len() > MAX_CONFIG_BYTES {
+            return None;
+        }
+        let place = self.followers.iter().position(|follower| follower.name() == name);
+        if place.is_some() || self.followers.len() == MAX_RENDITIONS {
+            return place;
+        }
+        self.followers.push(Follower::new(name.to_owned(), &self.source.header));
+        Some(self.followers.len() - 1)
     }
 
     /// A sample of a track other than the first.

@@ -14,6 +14,7 @@ mod origin_role;
 mod players;
 mod readiness;
 mod record;
+mod transcode_role;
 
 use std::{
     collections::BTreeSet,
@@ -175,6 +176,7 @@ impl Node {
         facts: &Facts,
     ) -> anyhow::Result<Self> {
         let lock = lock(&plan.data)?;
+        let transcoder = transcode_role::start(&plan, config, &metrics).await?;
         let (endpoint, directory, links) = network(&plan, &metrics)?;
         let bound = endpoint.local_addr()?;
         let (control_nodes, address) = address::find(&plan, bound).await?;
@@ -208,11 +210,11 @@ impl Node {
         let backups = control.as_ref().map(Control::backups);
         let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups, thumbnails);
         let mut services = role_services(control.as_ref(), origin.as_ref(), edge.as_ref());
-        services.extend(ledger.service());
-        services.push(node_api.service());
+        services.extend(ledger.service().into_iter().chain([node_api.service()]));
+        services.extend(transcoder.clone().map(|worker| worker as _));
         endpoint.serve(services)?;
         let newcomers = serve_newcomers(&plan, config, bound, &client).await?;
-        let load = load::report(client.load(), load_sources(origin.as_ref(), edge.as_ref()));
+        let load = report_load(&client, origin.as_ref(), edge.as_ref(), transcoder);
         let drains = readiness::follow_drains(&plan.id, &client, origin.as_ref(), edge.as_ref());
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
         readiness::add_role_conditions(origin.as_ref(), edge.as_ref(), facts);
@@ -529,13 +531,20 @@ fn network(
     Ok((endpoint, directory, links))
 }
 
-/// Sources of the node's load.
-fn load_sources(origin: Option<&Origin>, edge: Option<&(Edge, Arc<Upstreams>)>) -> load::Sources {
-    load::Sources {
+/// Tells the control plane how busy the roles are.
+fn report_load(
+    client: &Client,
+    origin: Option<&Origin>,
+    edge: Option<&(Edge, Arc<Upstreams>)>,
+    transcoder: Option<Arc<transcode::Worker>>,
+) -> AbortOnDropHandle<()> {
+    let sources = load::Sources {
         rooms: origin.map(Origin::rooms),
         edge: edge.map(|(edge, _)| edge.usage()),
         upstreams: edge.map(|(_, upstreams)| Arc::clone(upstreams)),
-    }
+        transcoder,
+    };
+    load::report(client.load(), sources)
 }
 
 fn spec(plan: &Plan, config: &Config, address: SocketAddr) -> NodeSpec {
@@ -567,6 +576,7 @@ fn roles(roles: &BTreeSet<Role>) -> Roles {
         Role::Control => Roles::CONTROL,
         Role::Origin => Roles::ORIGIN,
         Role::Edge => Roles::EDGE,
+        Role::Transcode => Roles::TRANSCODE,
     };
     roles.iter().map(bit).fold(Roles::default(), Roles::with)
 }

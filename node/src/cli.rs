@@ -18,6 +18,7 @@ mod room;
 mod shell;
 mod table;
 mod token;
+mod transcode;
 
 use std::{path::PathBuf, process::ExitCode, sync::LazyLock};
 
@@ -69,6 +70,9 @@ enum Command {
     /// The child process of a node that decodes thumbnails
     #[command(name = ::recording::thumbnail::COMMAND, hide = true)]
     DecodeThumbnails,
+    /// The child process of a node that becomes ffmpeg
+    #[command(name = ::transcode::sandbox::COMMAND, hide = true)]
+    RunConfined { memory_bytes: u64, program: String, args: Vec<std::ffi::OsString> },
     /// Make and revoke publish keys
     #[command(subcommand)]
     Key(key::Command),
@@ -158,6 +162,9 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::Room(command) => room::execute(command, sources),
         Command::Recording(command) => recording::execute(command, sources),
         Command::DecodeThumbnails => Ok(::recording::thumbnail::decoder::serve()?),
+        Command::RunConfined { memory_bytes, program, args } => {
+            match ::transcode::sandbox::exec(memory_bytes, &program, &args)? {}
+        }
         Command::Key(command) => key::execute(command, sources),
         Command::Events(command) => events::execute(command, sources),
         Command::Token(command) => token::execute(command, sources),

@@ -263,7 +263,10 @@ async fn launch_nodes(
     nodes: &mut Vec<Node>,
 ) -> anyhow::Result<()> {
     let authority = authority(&config.node.data.join("ca"))?;
-    let origin = plan(config, "o1", &[Role::Control, Role::Origin], &authority)?;
+    let mut origin = plan(config, "o1", &[Role::Control, Role::Origin], &authority)?;
+    if config.is_set("transcode.ladder") || config.is_set("transcode.viewers") {
+        origin.roles.insert(Role::Transcode);
+    }
     let origin = Node::start(origin, config, metrics.node()?, facts).await?;
     let control = ControlNode { id: origin.id().clone(), address: origin.address().to_string() };
     let push_port = origin.rtmp().map(|rtmp| rtmp.port());

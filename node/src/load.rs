@@ -26,6 +26,8 @@ pub(crate) struct Sources {
     pub(crate) edge: Option<edge::Usage>,
     /// The rooms the edge receives.
     pub(crate) upstreams: Option<Arc<edge::upstream::Upstreams>>,
+    /// The ffmpeg processes, if the node is a transcoder.
+    pub(crate) transcoder: Option<Arc<transcode::Worker>>,
 }
 
 /// Figures that only differences say something about.
@@ -53,7 +55,8 @@ impl Sources {
         Totals {
             at: Instant::now(),
             sent_bytes: self.edge.as_ref().map_or(0, edge::Usage::sent_bytes),
-            cpu: cpu_time(),
+            cpu: cpu_time()
+                + self.transcoder.as_ref().map_or(Duration::ZERO, |worker| worker.cpu_time()),
         }
     }
 

@@ -21,6 +21,7 @@ mod replicate;
 mod room;
 pub mod rtmp_server;
 mod tasks;
+pub mod transcoding;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -88,6 +89,8 @@ pub struct Config {
     pub forward_to_private: bool,
     /// The certificates that sign those of such servers; without them those of the system.
     pub forward_ca: Option<PathBuf>,
+    /// Renditions that transcoders make of the rooms at home here.
+    pub transcoding: transcoding::Settings,
 }
 
 impl Default for Config {
@@ -108,6 +111,7 @@ impl Default for Config {
             take_over: false,
             forward_to_private: false,
             forward_ca: None,
+            transcoding: transcoding::Settings::default(),
         }
     }
 }
@@ -153,7 +157,7 @@ impl Origin {
     ) -> Result<Self, Error> {
         let metrics = Arc::new(Metrics::register(registry, refused)?);
         let room_metrics = Arc::new(room::Metrics::register(registry)?);
-        let tasks = RoomTasks::new(&config, &client, registry)?;
+        let tasks = RoomTasks::new(&config, &client, &links, registry)?;
         let room_config = room::Config {
             segmenter: config.hls,
             feed: config.feed,

@@ -25,6 +25,7 @@ use chat::home::ledger::Handle;
 use cluster::Grant;
 use futures_util::future::BoxFuture;
 use media::feed::{Feed, Limits};
+use media::rendition::Transcoded;
 use media::segmenter::Settings;
 use parking_lot::Mutex;
 use rtmp::Refusal;
@@ -143,6 +144,7 @@ enum Command {
     Publish(Box<Pushed>, Answer),
     Stop(Refusal),
     Hold(bool),
+    Transcoded(String, Transcoded),
     Fence,
     Close,
 }
@@ -298,6 +300,11 @@ impl Room {
     /// Keeps the room open without a publisher: it has members.
     pub(crate) async fn hold(&self, held: bool) {
         let _ = self.commands.send(Command::Hold(held)).await;
+    }
+
+    /// Takes a transcoder's output for a rendition.
+    pub(crate) async fn transcoded(&self, rendition: &str, output: Transcoded) {
+        let _ = self.commands.send(Command::Transcoded(rendition.to_owned(), output)).await;
     }
 
     /// Ends the stream at once: kicked or stopped by an operator.
@@ -487,6 +494,7 @@ impl Task {
                 self.core.stop(now_ms, decisions);
             }
             Command::Hold(held) => self.core.hold(now_ms, held),
+            Command::Transcoded(rendition, output) => self.core.transcoded(&rendition, output),
             Command::Fence => self.fence(decisions),
             Command::Close => self.core.close(decisions),
         }

@@ -22,6 +22,7 @@ use self::life::{Life, Now};
 use crate::Config;
 use crate::forward::{self, Forwarder};
 use crate::room::Room;
+use crate::transcoding::Transcoding;
 
 /// Pause before records that could not be read are asked for again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -34,12 +35,14 @@ pub(crate) type Records = watch::Receiver<Vec<Record>>;
 pub(crate) struct RoomTasks {
     client: Client,
     forwarder: Arc<Forwarder>,
+    transcoding: Transcoding,
 }
 
 impl RoomTasks {
     pub(crate) fn new(
         config: &Config,
         client: &Client,
+        links: &wire::Links,
         registry: &prometheus::Registry,
     ) -> prometheus::Result<Arc<Self>> {
         let outbound =
@@ -48,6 +51,12 @@ impl RoomTasks {
         Ok(Arc::new(Self {
             client: client.clone(),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
+            transcoding: Transcoding::new(
+                config.transcoding.clone(),
+                client.clone(),
+                links.clone(),
+                registry,
+            )?,
         }))
     }
 
@@ -58,6 +67,7 @@ impl RoomTasks {
             () = room.closed().cancelled() => {}
             () = self.read_records(&room, &records) => {}
             () = self.forwarder.follow(&room, records.subscribe()) => {}
+            () = self.transcoding.follow(&room, records.subscribe()) => {}
         }
     }
 

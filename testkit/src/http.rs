@@ -108,3 +108,21 @@ pub async fn send(
     };
     timeout(LIMIT, asked).await.with_context(|| format!("{method} {path} takes too long"))?
 }
+
+/// Asks for the JSON at `path` until `is_it` holds for it.
+///
+/// # Errors
+/// When it does not in time; the last answer is part of the error.
+pub async fn json_when(
+    to: SocketAddr,
+    path: &str,
+    is_it: impl Fn(&serde_json::Value) -> bool,
+) -> Result<serde_json::Value> {
+    let last = std::cell::RefCell::new(serde_json::Value::Null);
+    let found = crate::eventually(path, async || {
+        last.replace(serde_json::from_slice(&get(to, path).await.ok()?.body).ok()?);
+        is_it(&last.borrow()).then_some(())
+    });
+    found.await.with_context(|| format!("the last answer was {}", last.borrow()))?;
+    Ok(last.into_inner())
+}

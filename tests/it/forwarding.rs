@@ -21,13 +21,7 @@ async fn target(
     id: &str,
     is_it: impl Fn(&Value) -> bool,
 ) -> Result<Value> {
-    let path = format!("/api/v1/rooms/{room}/targets/{id}");
-    eventually(&format!("target {id} gets there"), async || {
-        let found: Value =
-            serde_json::from_str(&http::get(admin, &path).await.ok()?.text()).ok()?;
-        is_it(&found).then_some(found)
-    })
-    .await
+    http::json_when(admin, &format!("/api/v1/rooms/{room}/targets/{id}"), is_it).await
 }
 
 async fn set(admin: SocketAddr, room: &str, id: &str, target: &Value) -> Result<http::Answer> {

@@ -51,6 +51,7 @@ mod separate;
 mod starts;
 mod takeover;
 mod traces;
+mod transcoding;
 mod upgrade;
 mod watching;
 mod withdrawals;

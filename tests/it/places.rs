@@ -82,11 +82,20 @@ impl Place {
         Ok(std::fs::write(&self.config, text.replace(&head, &format!("{head}{line}\n")))?)
     }
 
+    /// Appends sections to its configuration.
+    pub(crate) fn append(&self, sections: &str) -> Result<()> {
+        Ok(std::fs::write(&self.config, std::fs::read_to_string(&self.config)? + sections)?)
+    }
+
     fn write(&self, control: &[&Place]) -> Result<()> {
         let (id, ip) = (self.id, self.ip);
         let named = control.iter().map(|c| format!("\"{}@{}:7400\"", c.id, c.ip));
         let control = named.collect::<Vec<_>>().join(", ");
-        let roles = if id.starts_with('o') { r#""control", "origin""# } else { r#""edge""# };
+        let roles = match id.chars().next() {
+            Some('o') => r#""control", "origin""#,
+            Some('t') => r#""transcode""#,
+            _ => r#""edge""#,
+        };
         let text = format!(
             r#"
 [node]
@@ -123,7 +132,8 @@ allow_guests = true
     }
 }
 
-/// Writes certificates and configurations: nodes whose names begin with `o` are control and origin, the rest edges.
+/// Writes certificates and configurations: nodes whose names begin with `o` are control and origin, with `t`
+/// transcoders, the rest edges.
 pub(crate) async fn lay_out<const N: usize>(
     dir: &Path,
     ids: [&'static str; N],

@@ -105,7 +105,7 @@ pub(crate) fn workspace() -> Result<Vec<String>> {
 
 #[test]
 fn crates_depend_downward_only() -> Result<()> {
-    let allowed: [(&str, &[&str]); 15] = [
+    let allowed: [(&str, &[&str]); _] = [
         ("media", &[]),
         ("wire", &[]),
         ("rtmp", &["media", "wire"]),
@@ -115,11 +115,13 @@ fn crates_depend_downward_only() -> Result<()> {
         ("transport", &["wire", "auth"]),
         ("cluster", &["wire", "auth"]),
         ("replication", &["media", "wire"]),
+        ("transcode", &["media", "wire"]),
         ("recording", &["media", "wire", "cluster", "hooks"]),
         ("chat", &["wire", "auth", "transport", "cluster", "hooks"]),
         (
             "origin",
             &[
+                "transcode",
                 "media",
                 "wire",
                 "rtmp",

@@ -38,7 +38,7 @@ pub use self::watch::{WatchEvent, WatchRequest};
 use crate::{ClusterId, Epoch, NodeId, RoomId};
 
 /// Version of these messages. 1: first release. 2: denials and the terms of keys. 3: relays. 4: clocks. 5: room
-/// records.
+/// records and transcoders.
 pub const CONTROL_VERSION: u16 = 5;
 /// From which version on a node knows of relays: before all nodes do, none is named and none is told of.
 pub const RELAYS_SINCE: u16 = 3;
@@ -398,6 +398,11 @@ pub enum Request {
         /// The room.
         room: RoomId,
     },
+    /// The transcoders that the sender should use for a room. Leader only, from [`RECORDS_SINCE`] on.
+    Transcoders {
+        /// The room.
+        room: RoomId,
+    },
 }
 
 /// Result of an [`Request::Probe`].
@@ -479,6 +484,8 @@ pub enum Response {
         /// The records.
         records: Vec<Record>,
     },
+    /// To [`Request::Transcoders`], the best first.
+    Transcoders(Vec<(NodeId, SocketAddr)>),
 }
 
 /// One message between voters. The message itself is the raft crate's protobuf, opaque here.

@@ -48,6 +48,7 @@ pub mod stream;
 pub mod system_certificates;
 pub mod text_file;
 pub mod trace;
+pub mod transcode;
 
 pub use endpoint::{Endpoint, Limits, Peer};
 pub use error::Error;

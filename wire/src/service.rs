@@ -29,6 +29,7 @@ use crate::{
 /// | 10 Donate | home | both | a request for what a subscriber has of an earlier home, then that |
 /// | 11 NodeRequest | any | both | a request of the HTTP API to another node, and its response |
 /// | 12 Relay | edge | both | as Subscribe, asked of the relay of a region instead of the home |
+/// | 13 Transcode | home | both | a room's video to a transcoder, and one rendition back |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -46,11 +47,12 @@ pub enum StreamKind {
     Donate = 10,
     NodeRequest = 11,
     Relay = 12,
+    Transcode = 13,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -64,6 +66,7 @@ impl StreamKind {
         Self::Donate,
         Self::NodeRequest,
         Self::Relay,
+        Self::Transcode,
     ];
 
     /// The byte on the wire.
@@ -101,6 +104,7 @@ impl StreamKind {
             Self::Donate => "donate",
             Self::NodeRequest => "node_request",
             Self::Relay => "relay",
+            Self::Transcode => "transcode",
         }
     }
 }
@@ -198,7 +202,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(13), None);
+        assert_eq!(StreamKind::from_byte(14), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 

@@ -15,7 +15,7 @@ use super::{Driver, Now, Outputs, Token};
 use crate::command::Command;
 use crate::injected_bugs::{Bug, is_injected};
 use crate::placement;
-use crate::scheduler::origins;
+use crate::scheduler::{candidates, origins};
 use crate::state::KeyCheck;
 use crate::storage::Disk;
 
@@ -65,8 +65,8 @@ impl<D: Disk> Driver<D> {
                 self.check_speaker(peer, &node)?;
                 return self.report_subscribers(token, &node, after, upto, subscribers, out);
             }
-            Request::Loads | Request::Clocks => {
-                out.replies.push((token, Ok(self.soft_state(&request))));
+            Request::Loads | Request::Clocks | Request::Transcoders { .. } => {
+                out.replies.push((token, Ok(self.soft_state(now, peer, &request))));
                 return Ok(());
             }
             Request::Register { spec } => return self.register(now, token, peer, spec, out),
@@ -95,7 +95,15 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Clock offsets of the nodes, or loads of the edges, as reported to this leader.
-    fn soft_state(&self, request: &Request) -> Response {
+    fn soft_state(&self, now: Now, peer: &NodeId, request: &Request) -> Response {
+        if let Request::Transcoders { room } = request {
+            let region = self.state().node(peer).map(|home| &home.spec.region);
+            let nodes = candidates(Roles::TRANSCODE, now.mono, self.state(), &self.leases);
+            let best = placement::transcoders(room, region, nodes).into_iter();
+            return Response::Transcoders(
+                best.map(|row| (row.spec.id.clone(), row.spec.addr)).collect(),
+            );
+        }
         if *request == Request::Clocks {
             return Response::Clocks(self.clocks.offsets().collect());
         }

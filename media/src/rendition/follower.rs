@@ -1,18 +1,19 @@
 //! One rendition: the source's schedule, filled with the pictures of another track.
 //!
 //! In: the source's entries and parts, and the track's samples. Out: the rendition's entries and frames. Samples are
-//! placed by the publisher's stamps, which all its tracks share.
+//! placed by the publisher's stamps, which all its tracks share; those of a transcoder by the room's timeline.
 //!
 //! A segment whose key frame the track lacks shows the source's own pictures. So a rendition that is played never
-//! stops, whatever becomes of its track: the encoder may leave, or come back without it.
+//! stops, whatever becomes of its track: the encoder may leave, or come back without it. Where players could not
+//! decode those, in the middle of a segment or from another codec, the track's last key frame stands.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::SourcePart;
 use super::meter::Meter;
+use super::{SourcePart, timeline_stamp};
 use crate::frame::Frame;
 use crate::manifest::{
     BitRate, Config, Entry, Header, Msn, PartEnd, SegmentOpen, TrackMark, TrackTimes,
@@ -55,10 +56,18 @@ enum Picture {
     Source,
 }
 
+/// The maker of a track.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Producer {
+    Publisher,
+    Transcoder,
+}
+
 /// Follows the source with one track.
 #[derive(Debug)]
 pub(super) struct Follower {
     name: String,
+    producer: Producer,
     track: Option<Track>,
     frame_rate_milli: Option<u32>,
     samples: VecDeque<Sample>,
@@ -96,6 +105,7 @@ impl Follower {
     pub(super) fn new(name: String, header: &Header) -> Self {
         Self {
             name,
+            producer: Producer::Publisher,
             track: None,
             frame_rate_milli: None,
             samples: VecDeque::new(),
@@ -122,23 +132,61 @@ impl Follower {
         }
     }
 
+    /// Goes on with a rendition that an earlier home has listed, whose sound had the rate `audio`.
+    pub(super) fn taken_over(known: &VideoRendition, audio: BitRate, header: &Header) -> Self {
+        let rate = BitRate {
+            peak_bps: known.rate.peak_bps.saturating_sub(audio.peak_bps),
+            average_bps: known.rate.average_bps.saturating_sub(audio.average_bps),
+        };
+        Self {
+            track: Some(known.track.clone()),
+            frame_rate_milli: known.frame_rate_milli,
+            is_silent: !known.is_listed,
+            meter: Meter::new(Some(rate)),
+            ..Self::new(known.name.clone(), header)
+        }
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
     /// Another push begins.
     pub(super) fn begin(&mut self) {
-        (self.samples, self.sample_bytes, self.newest) = (VecDeque::new(), 0, None);
+        self.drop_samples();
         self.is_over = false;
     }
 
-    pub(super) fn configure(&mut self, track: Track, frame_rate_milli: Option<u32>) {
+    pub(super) fn configure(
+        &mut self,
+        producer: Producer,
+        track: Track,
+        frame_rate_milli: Option<u32>,
+    ) {
+        if std::mem::replace(&mut self.producer, producer) != producer {
+            self.drop_samples();
+        }
+        if self.track.as_ref() != Some(&track) {
+            self.last_key = None;
+        }
         (self.track, self.frame_rate_milli) = (Some(track), frame_rate_milli);
+    }
+
+    /// The track sends nothing more, and is not waited for.
+    pub(super) fn stop(&mut self) {
+        self.is_silent = true;
+    }
+
+    fn drop_samples(&mut self) {
+        (self.samples, self.sample_bytes, self.newest) = (VecDeque::new(), 0, None);
     }
 
     /// The next sample of the track.
     pub(super) fn push(&mut self, sample: Sample) {
-        self.meter.sample(TrackId::Video, sample.payload.len());
+        // A transcoder joins in the middle of a segment, which tells no rate.
+        if self.producer == Producer::Publisher || self.first.is_some() || self.opening.is_some() {
+            self.meter.sample(TrackId::Video, sample.payload.len());
+        }
         self.is_silent = false;
         self.newest = Some(sample.timestamp_ms);
         self.sample_bytes += sample.payload.len();
@@ -181,7 +229,16 @@ impl Follower {
     }
 
     /// The source has ended a part.
-    pub(super) fn part(&mut self, part: SourcePart) {
+    pub(super) fn part(&mut self, mut part: SourcePart) {
+        if self.producer == Producer::Transcoder {
+            let last = part.frames.iter().rfind(|frame| frame.track == TrackId::Video);
+            part.last = last.map(|&Frame { dts, .. }| TrackMark {
+                message_number: 0,
+                stamp_ms: timeline_stamp(dts),
+                position: dts.cast_signed(),
+                dts,
+            });
+        }
         self.late_parts += 1;
         self.events.push_back(Event::Part(part));
     }
@@ -271,7 +328,7 @@ impl Follower {
             if let (Some(last), Some(start)) = (part.last, open.start.video) {
                 own.retain(|sample| located(&last, sample.timestamp_ms) + SNAP_TICKS >= start);
             }
-            let Some(picture) = self.choose(part, &own) else { return };
+            let Some(picture) = self.choose(part, &config, &own) else { return };
             self.begin_segment(open, &config, discontinuities, picture);
         }
         if !self.is_open {
@@ -304,11 +361,16 @@ impl Follower {
     }
 
     /// The pictures of a segment that begins with this part; none if the rendition cannot begin with it.
-    fn choose(&self, part: &SourcePart, own: &[Sample]) -> Option<Picture> {
+    fn choose(&self, part: &SourcePart, source: &Config, own: &[Sample]) -> Option<Picture> {
         let first = part.frames.iter().find(|frame| frame.track == TrackId::Video);
         if first.is_some_and(|frame| frame.key) {
             let has_key = self.track.is_some() && own.first().is_some_and(|sample| sample.key);
-            return Some(if has_key { Picture::Own } else { Picture::Source });
+            let codec = |track: Option<&Track>| track.map(|track| track.codec);
+            let is_other_codec = codec(self.track.as_ref()) != codec(source.track(TrackId::Video));
+            if has_key || is_other_codec && self.last_key.is_some() {
+                return Some(Picture::Own);
+            }
+            return (!is_other_codec || self.first.is_some()).then_some(Picture::Source);
         }
         // The source was cut without a key frame: what was shown goes on.
         self.first.map(|_| self.picture)
@@ -350,7 +412,11 @@ impl Follower {
 
     /// The source's sound with the track's pictures, in the order of their times.
     fn merge(&mut self, part: &SourcePart, own: Vec<Sample>) -> Vec<Frame> {
-        let mut pictures = self.place(part, own).into_iter().peekable();
+        let mut pictures = self.place(part, own);
+        if pictures.is_empty() {
+            pictures.extend(self.held_picture(part));
+        }
+        let mut pictures = pictures.into_iter().peekable();
         let mut frames = Vec::with_capacity(part.frames.len() + pictures.len());
         for frame in part.frames.iter() {
             if frame.track == TrackId::Audio {
@@ -370,6 +436,14 @@ impl Follower {
             frames.extend(held.map(|payload| Frame { track, dts, cts: 0, key: true, payload }));
         }
         frames
+    }
+
+    /// The last key frame in place of a part's pictures: players stop at a gap in the video.
+    fn held_picture(&mut self, part: &SourcePart) -> Option<Frame> {
+        let first = part.frames.iter().find(|frame| frame.track == TrackId::Video)?;
+        let payload = self.last_key.clone()?;
+        self.needs_key = true;
+        Some(Frame { key: true, payload, ..first.clone() })
     }
 
     /// Gives samples their places on the source's clock: that of the frame with the same stamp.

@@ -14,6 +14,7 @@ use crate::track::Tracks;
 
 const FPS: u32 = 30;
 const GOP: u32 = 30;
+const VP9_RECORD: &[u8] = &[1, 0, 0, 0, 0, 11, 0x82, 2, 2, 2, 0, 0];
 
 /// A room whose encoder sends a second video track as track 1.
 struct Room {
@@ -249,7 +250,24 @@ fn late_track_delays_its_rendition_alone() {
     let (source, low) = (room.source.manifest().head(), room.low.manifest().head());
     assert!(low < source && low.msn.0 + 1 >= source.msn.0, "{low:?} {source:?}");
     room.leave();
-    assert_eq!(own(&room.frames()).len(), 80);
+    assert_eq!(
+        own(&room.frames()).len(),
+        80 + 1,
+        "the last key frame fills the rest of the segment"
+    );
+}
+
+#[test]
+fn rendition_never_shows_another_codec() {
+    let mut room = Room::new();
+    room.begin();
+    let track = Track { codec: crate::codec::Codec::Vp9, config: VP9_RECORD.into(), ..low_track() };
+    room.set.configure(1, track, None);
+    room.push(0, 240, |index| in_step(index).filter(|_| index < 60));
+    room.leave();
+    let frames = room.frames();
+    let pictures = frames.iter().filter(|frame| frame.track == TrackId::Video).count();
+    assert_eq!((own(&frames).len(), pictures), (90, 90), "60 frames, then one in each of 30 parts");
 }
 
 #[test]
@@ -262,9 +280,13 @@ fn rendition_without_its_track_shows_the_source() {
     assert!(!room.source.manifest().renditions().video.is_empty(), "others still do");
     room.leave();
     let frames = room.frames();
-    assert_eq!(own(&frames).len(), 65);
+    assert_eq!(
+        own(&frames).len(),
+        65 + 4,
+        "its key frame fills each part up to the end of the segment"
+    );
     let pictures = frames.iter().filter(|frame| frame.track == TrackId::Video).count();
-    assert_eq!(pictures, 240 - 25, "from the next key frame on");
+    assert_eq!(pictures, 240 - 25 + 4, "from the next key frame on");
 }
 
 #[test]

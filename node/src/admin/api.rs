@@ -20,6 +20,7 @@ mod talk;
 mod targets;
 mod tasks;
 mod tokens;
+mod transcoding;
 mod watching;
 
 use std::{future::Future, net::SocketAddr};
@@ -70,6 +71,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .merge(recordings::routes())
         .merge(revocations::routes())
         .merge(targets::routes())
+        .merge(transcoding::routes())
         .merge(watching::routes())
         .route("/api/v1/rooms", get(rooms))
         .route("/api/v1/rooms/{app}/{name}", get(room))

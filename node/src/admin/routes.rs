@@ -133,6 +133,13 @@ pub const ROUTES: &[Route] = &[
         )
     },
     delete("/api/v1/rooms/{app}/{name}/targets/{id}", Rooms, "Push it there no more"),
+    get("/api/v1/rooms/{app}/{name}/transcoding", "Transcoding", "A room's transcoded renditions"),
+    Route {
+        method: "put",
+        scope: Rooms,
+        body: "NewTranscoding",
+        ..get("/api/v1/rooms/{app}/{name}/transcoding", "Transcoding", "Switch them on or off")
+    },
     list(
         "/api/v1/recordings",
         "Recordings",

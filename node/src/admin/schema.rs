@@ -10,6 +10,14 @@ use serde_json::{Map, Value, json};
 /// The largest number that every JSON reader keeps exactly (RFC 7493, 2.2).
 pub(super) const MAX_EXACT: u64 = (1 << 53) - 1;
 
+/// These fields, and those of a task's status.
+macro_rules! task_fields {
+    ($($field:literal),*) => {
+        &[$($field,)* "state?: task_state", "reason?: string", "bytes?: integer", "since_unix_ms?: integer",
+          "failures?: integer"]
+    };
+}
+
 /// A part of a room's name.
 const PART: &str = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}(?<!\.m3u8)(?<!\.flv)";
 const NOT_RESERVED: &str =
@@ -149,18 +157,10 @@ const OBJECTS: &[(&str, &[&str])] = &[
     ("Placed", &["room: room", "home: node", "epoch: integer"]),
     ("Push", &["room: room", "forbidden: Forbidden|null"]),
     ("Targets", &["targets: [Target]"]),
-    (
-        "Target",
-        &[
-            "id: string",
-            "url: string",
-            "state?: task_state",
-            "reason?: string",
-            "bytes?: integer",
-            "since_unix_ms?: integer",
-            "failures?: integer",
-        ],
-    ),
+    ("Target", task_fields!["id: string", "url: string"]),
+    ("Transcoding", &["enabled: boolean|null", "renditions: [Rendition]"]),
+    ("Rendition", task_fields!["name: string"]),
+    ("NewTranscoding", &["enabled?: boolean"]),
     ("NewTarget", &["url: target_url", "key?: stream_key"]),
     ("Recordings", &["recordings: [Recording]", "next: string|null"]),
     (

@@ -15,7 +15,9 @@ pub use self::access::{
 pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };
-pub use self::tasks::{NewTarget, Target, Targets, TaskState, TaskStatus};
+pub use self::tasks::{
+    NewTarget, NewTranscoding, Rendition, Target, Targets, TaskState, TaskStatus, Transcoding,
+};
 pub use self::watching::{
     Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Video, Viewers,
 };

@@ -10,6 +10,7 @@ use super::{
     client::Client,
     forward,
     table::{or_dash, table},
+    transcode,
 };
 use crate::{
     admin::view::{self, NewHome, Placed, RoomState},
@@ -83,6 +84,8 @@ pub(super) enum Command {
     },
     /// Push a room's stream to other servers, over RTMP or RTMPS, or list them
     Forward(forward::Forward),
+    /// Switch transcoding of a room on or off, or show its renditions
+    Transcode(transcode::Transcode),
     /// Move a room to another origin; its viewers go on
     Place {
         /// The room, as app/name
@@ -176,6 +179,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Ok(())
         }
         Command::Forbidden { ask } => forbidden(&ask, sources),
+        Command::Transcode(command) => transcode::execute(command, sources),
         Command::Forward(command) => forward::execute(command, sources),
         Command::Place { room, node, ask } => {
             let body = NewHome { to: node.as_ref().map(ToString::to_string) };

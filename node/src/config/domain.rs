@@ -79,11 +79,13 @@ pub enum Role {
     Origin,
     /// Serves viewers.
     Edge,
+    /// Makes renditions with ffmpeg.
+    Transcode,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Self; 3] = [Self::Control, Self::Origin, Self::Edge];
+    pub const ALL: [Self; 4] = [Self::Control, Self::Origin, Self::Edge, Self::Transcode];
 
     /// The role's name in configuration, logs and metrics.
     #[must_use]
@@ -92,6 +94,7 @@ impl Role {
             Self::Control => "control",
             Self::Origin => "origin",
             Self::Edge => "edge",
+            Self::Transcode => "transcode",
         }
     }
 }
@@ -101,7 +104,7 @@ impl FromStr for Role {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let known = Self::ALL.into_iter().find(|role| role.name() == text);
-        known.ok_or(format!("{text:?}; roles are control, origin and edge"))
+        known.ok_or(format!("{text:?}; roles are control, origin, edge and transcode"))
     }
 }
 

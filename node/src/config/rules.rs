@@ -8,6 +8,8 @@ use std::{collections::BTreeSet, fmt::Display};
 use auth::MIN_SECRET_BYTES;
 use events::order::MIN_KEY_BYTES;
 
+use media::manifest::MAX_RENDITIONS;
+
 use super::{Config, EventStore, Problem, RecordStore, Role, Secret};
 use crate::telemetry::traces::Collector;
 
@@ -31,6 +33,7 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.traces();
     rules.events();
     rules.record();
+    rules.transcode();
     rules.problems
 }
 
@@ -42,11 +45,29 @@ struct Rules<'a> {
 impl Rules<'_> {
     fn node(&mut self) {
         if self.config.node.roles.is_empty() {
-            self.report("node.roles", "is empty; give at least one of control, origin, edge");
+            self.report(
+                "node.roles",
+                "is empty; give at least one of control, origin, edge, transcode",
+            );
         }
         let filter = &self.config.log.filter;
         if let Err(error) = tracing_subscriber::EnvFilter::try_new(filter) {
             self.report("log.filter", format!("is {filter:?}: {error}"));
+        }
+    }
+
+    fn transcode(&mut self) {
+        if self.config.has(Role::Transcode) && self.config.has(Role::Edge) {
+            let what = "has both edge and transcode; ffmpeg would delay viewers, so give it a node of its own";
+            self.report("node.roles", what);
+        }
+        let ladder = &self.config.transcode.ladder;
+        let sizes: std::collections::BTreeSet<_> = ladder.iter().map(|rung| rung.lines).collect();
+        if sizes.len() < ladder.len() || ladder.len() > MAX_RENDITIONS {
+            self.report(
+                "transcode.ladder",
+                format!("may have up to {MAX_RENDITIONS} renditions, each size once"),
+            );
         }
     }
 

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use chat::home::EmotePattern;
+use transcode::Rung;
 use wire::{NodeId, Region, control::Network};
 
 use super::{
@@ -35,7 +36,7 @@ sections! {
         region: Region = "default",
         /// Folder for data that must survive a restart.
         data: PathBuf = "data",
-        /// Roles: `control`, `origin`, `edge`.
+        /// Roles: `control`, `origin`, `edge`, `transcode`.
         roles: List<Role> = "control, origin, edge",
         /// Time that a stop waits for connections and streams to end.
         shutdown_grace: DurationMs<0, HOUR> = "10s" [reload],
@@ -329,6 +330,23 @@ sections! {
         allow_private: bool = "false",
         /// CA certificates for `rtmps:` servers. Default: those of the system.
         ca: Option<PathBuf> = "",
+    }
+
+    /// Renditions made by ffmpeg: see [transcoding](transcoding.md). Origins use `ladder` and `viewers`, nodes with the
+    /// role `transcode` the rest.
+    transcode: Transcode {
+        /// Renditions by the shorter side of their picture, with or without a bit rate: `480p`, `480p@900k`.
+        ladder: List<Rung> = "720p, 480p",
+        /// Viewers from which a room is transcoded; 0 is all rooms. A room's setting by API goes over it.
+        viewers: Number<0, 100_000_000> = "50",
+        /// Name or path of ffmpeg 5.1 or later, with x264.
+        ffmpeg: String = "ffmpeg",
+        /// Preset of x264; slower ones give a better picture for more CPU.
+        preset: String = "veryfast",
+        /// Renditions that this node makes at once; 0 is one for each CPU, and at least two.
+        jobs: Number<0, 4096> = "0",
+        /// Memory of one ffmpeg process.
+        memory: ByteSize<{ 1 << 20 }> = "1GiB",
     }
 
     /// Recording, DVR, replays and clips: see [recording](recording.md). Give all nodes the same section, `recorder`

@@ -11,7 +11,7 @@ use cluster::Grant;
 use media::Warning;
 use media::feed::{Feed, Limits};
 use media::manifest::{Entry, Epoch, Manifest, Status};
-use media::rendition::RenditionSet;
+use media::rendition::{RenditionSet, Transcoded};
 use media::segmenter::{ABSENCE_MS, Identity, Now, Output, Segmenter};
 use media::track::TrackId;
 use tracing::{debug, error, info, warn};
@@ -426,8 +426,15 @@ impl Core {
         }
     }
 
+    /// Takes a transcoder's output for a rendition.
+    pub(super) fn transcoded(&mut self, rendition: &str, output: Transcoded) {
+        self.renditions.transcoded(rendition, output);
+        self.publish_renditions();
+    }
+
     /// Moves what the renditions have come to into their feeds.
     fn publish_renditions(&mut self) {
+        self.rendition_feeds.set_multitrack(self.renditions.is_multitrack());
         for (name, outputs) in self.renditions.outputs() {
             let header = self.segmenter.header();
             if let Some(feed) = self.rendition_feeds.open(name, &header, self.limits) {

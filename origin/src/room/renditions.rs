@@ -4,7 +4,7 @@
 //! viewers of them. They close with the room, and share its authority and its audience.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
 use media::feed::{Feed, Limits};
@@ -19,7 +19,10 @@ use super::Room;
 
 /// The renditions of one room. [`media::manifest::MAX_RENDITIONS`] bounds them.
 #[derive(Debug, Default)]
-pub(crate) struct RenditionFeeds(Mutex<Vec<RenditionFeed>>);
+pub(crate) struct RenditionFeeds {
+    feeds: Mutex<Vec<RenditionFeed>>,
+    is_multitrack: AtomicBool,
+}
 
 #[derive(Debug, Clone)]
 struct RenditionFeed {
@@ -32,7 +35,7 @@ impl RenditionFeeds {
     /// The feed to fill for the rendition `name`, empty at first.
     pub(super) fn open(&self, name: &str, header: &Header, limits: Limits) -> Option<Feed> {
         let name = Rendition::new(name)?;
-        let mut feeds = self.0.lock();
+        let mut feeds = self.feeds.lock();
         if let Some(known) = feeds.iter().find(|known| known.name == name) {
             return Some(known.feed.clone());
         }
@@ -46,8 +49,23 @@ impl RenditionFeeds {
         self.find(name).map(|found| found.feed)
     }
 
+    /// Whether an edge receives the rendition `name`.
+    pub(crate) fn has_subscribers(&self, name: &str) -> bool {
+        let found = Rendition::new(name).and_then(|name| self.find(name));
+        found.is_some_and(|found| found.subscribers.load(Ordering::Relaxed) > 0)
+    }
+
+    /// Whether the publisher sends renditions itself.
+    pub(crate) fn is_multitrack(&self) -> bool {
+        self.is_multitrack.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_multitrack(&self, is_multitrack: bool) {
+        self.is_multitrack.store(is_multitrack, Ordering::Relaxed);
+    }
+
     fn find(&self, name: Rendition) -> Option<RenditionFeed> {
-        self.0.lock().iter().find(|known| known.name == name).cloned()
+        self.feeds.lock().iter().find(|known| known.name == name).cloned()
     }
 }
 

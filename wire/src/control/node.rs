@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{NodeId, Region, RoomId};
 
-/// Parts of Tidewater that a node runs: a set of [`Roles::CONTROL`], [`Roles::ORIGIN`] and [`Roles::EDGE`].
+/// Parts of Tidewater that a node runs, as a set.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Roles(pub u8);
@@ -21,6 +21,8 @@ impl Roles {
     pub const EDGE: Roles = Roles(4);
     /// An edge that records rooms. It has no name: `[record]` of the configuration decides it.
     pub const RECORDER: Roles = Roles(8);
+    /// Makes renditions for the homes of rooms.
+    pub const TRANSCODE: Roles = Roles(16);
 
     /// The roles of both sets.
     #[must_use]
@@ -36,9 +38,14 @@ impl Roles {
 
     /// The names of the roles in the set, as the configuration writes them.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        [(Roles::CONTROL, "control"), (Roles::ORIGIN, "origin"), (Roles::EDGE, "edge")]
-            .into_iter()
-            .filter_map(move |(role, name)| self.has(role).then_some(name))
+        [
+            (Roles::CONTROL, "control"),
+            (Roles::ORIGIN, "origin"),
+            (Roles::EDGE, "edge"),
+            (Roles::TRANSCODE, "transcode"),
+        ]
+        .into_iter()
+        .filter_map(move |(role, name)| self.has(role).then_some(name))
     }
 }
 

@@ -23,6 +23,8 @@ impl RecordKind {
     pub const TARGET: Self = Self(1);
     /// A server that the room's stream is pulled from.
     pub const SOURCE: Self = Self(2);
+    /// Whether the room is transcoded, whatever its number of viewers.
+    pub const TRANSCODING: Self = Self(3);
     /// Whether the room is recorded, over what the configuration says.
     pub const RECORDING: Self = Self(16);
     /// A ban, mute, mode or key of the room's chat.

@@ -137,6 +137,7 @@ fn request_encoding_is_stable() {
             format!("24{ROOM}01016101017603 04").replace(' ', ""),
         ),
         (Request::Records { room: self::room() }, format!("25{ROOM}")),
+        (Request::Transcoders { room: self::room() }, format!("26{ROOM}")),
     ];
     for (request, expected) in cases {
         pinned(&RequestFrame { id: 1, request }, &format!("01{expected}"));

@@ -96,3 +96,30 @@ pub struct NewTarget {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
 }
+
+/// `GET /api/v1/rooms/{app}/{name}/transcoding`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transcoding {
+    /// The room's switch; without one its viewers decide.
+    pub enabled: Option<bool>,
+    /// The ladder at the room's home.
+    pub renditions: Vec<Rendition>,
+}
+
+/// A rendition that a transcoder makes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rendition {
+    /// Its name in URLs.
+    pub name: String,
+    /// Its status.
+    #[serde(flatten)]
+    pub status: TaskStatus,
+}
+
+/// Body of `PUT /api/v1/rooms/{app}/{name}/transcoding`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewTranscoding {
+    /// As in [`Transcoding`].
+    pub enabled: Option<bool>,
+}

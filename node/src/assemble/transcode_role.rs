@@ -1,0 +1,46 @@
+//! The transcode role of a node: its settings out of the configuration.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Context as _;
+use transcode::{Ffmpeg, Worker};
+
+use super::Plan;
+use crate::{
+    config::{Config, Role},
+    telemetry::NodeMetrics,
+};
+
+/// Time for ffmpeg to encode its test picture, from a cold disk.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The service of a transcoder, if the node is to be one. A node whose ffmpeg does not work does not start.
+pub(super) async fn start(
+    plan: &Plan,
+    config: &Config,
+    metrics: &NodeMetrics,
+) -> anyhow::Result<Option<Arc<Worker>>> {
+    if !plan.roles.contains(&Role::Transcode) {
+        return Ok(None);
+    }
+    let settings = &config.transcode;
+    let ffmpeg = Ffmpeg {
+        program: settings.ffmpeg.clone(),
+        preset: settings.preset.clone(),
+        memory_bytes: *settings.memory as u64,
+    };
+    let unusable = || {
+        format!(
+            "transcode.ffmpeg: {:?} cannot encode; install ffmpeg 5.1 or later with x264, and check transcode.preset \
+             and transcode.memory",
+            ffmpeg.program
+        )
+    };
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, ffmpeg.check()).await;
+    checked.with_context(unusable)?.with_context(unusable)?;
+    let jobs = match *settings.jobs {
+        0 => std::thread::available_parallelism().map_or(0, |cpus| cpus.get() as u32).max(2),
+        jobs => jobs,
+    };
+    Ok(Some(Arc::new(Worker::new(ffmpeg, jobs, &metrics.registry)?)))
+}

@@ -1,0 +1,260 @@
+//! Transcoding at a room's home: decides when a room needs its ladder, and keeps a job running for each rung.
+//!
+//! In: the room's switch, viewers and video track; the transcoders that the leader names. Out: pictures for the room's
+//! renditions. A job that fails starts again after a pause, at another transcoder if there is one.
+
+use std::time::Duration;
+
+use cluster::{Client, NodeState, Roles};
+use futures_util::future::join_all;
+use media::manifest::{RENDITIONS_SINCE, Status};
+use media::rendition::Transcoded;
+use media::track::{Track, TrackId};
+use prometheus::{IntCounter, Registry};
+use tokio::time::{Instant, sleep};
+use tracing::{Instrument as _, info, info_span, warn};
+use transcode::{Job, Rung};
+use wire::control::{Record, RecordKind, RecordValue};
+use wire::{Links, NodeId};
+
+use crate::room::Room;
+use crate::tasks::{self, Records};
+
+/// Interval at which viewers and the stream are looked at.
+const POLL: Duration = Duration::from_millis(500);
+
+/// Time for which a rendition is still made after its room has fallen below the number of viewers.
+const LINGER: Duration = Duration::from_secs(60);
+
+/// Assumed for the rate control of a source without a steady frame rate.
+const USUAL_FRAME_RATE_MILLI: u32 = 30_000;
+
+/// Renditions to make, and of which rooms.
+#[derive(Debug, Clone, Default)]
+pub struct Settings {
+    /// The renditions.
+    pub ladder: Vec<Rung>,
+    /// Viewers from which a room without a [`Switch`] is transcoded.
+    pub viewers: u64,
+}
+
+/// A room's own choice for or against transcoding; none leaves it to the number of viewers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Switch(pub Option<bool>);
+
+impl Switch {
+    /// The id of its record.
+    pub const ID: &str = "enabled";
+
+    /// The switch among the records of a room.
+    #[must_use]
+    pub fn from_records(records: &[Record]) -> Self {
+        let record = records.iter().find(|record| record.kind == RecordKind::TRANSCODING);
+        Self(record.map(|record| record.value.0 == "true"))
+    }
+
+    /// The value of its record.
+    #[must_use]
+    pub fn to_value(self) -> Option<RecordValue> {
+        self.0.map(|enabled| RecordValue(enabled.to_string().into()))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("no node with the role transcode is up")]
+    NoTranscoder,
+    #[error("transcoding needs all nodes upgraded before the stream begins")]
+    OlderNodes,
+    #[error("the leader does not name a transcoder: {0}")]
+    Leader(#[from] cluster::Error),
+    #[error("{0}: {1}")]
+    Job(NodeId, transcode::Error),
+    #[error("{0} is down or drained")]
+    Left(NodeId),
+}
+
+/// Has the rooms at home here transcoded.
+#[derive(Debug)]
+pub(crate) struct Transcoding {
+    settings: Settings,
+    client: Client,
+    links: Links,
+    failures: IntCounter,
+}
+
+impl Transcoding {
+    pub(crate) fn new(
+        settings: Settings,
+        client: Client,
+        links: Links,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
+        let help = "Attempts to make a rendition of a room at home here that failed or broke.";
+        let failures = IntCounter::new("tidewater_transcode_failures_total", help)?;
+        registry.register(Box::new(failures.clone()))?;
+        Ok(Self { settings, client, links, failures })
+    }
+
+    /// Serves a room until it is dropped.
+    pub(crate) async fn follow(&self, room: &Room, mut records: Records) {
+        let _ = records.changed().await;
+        // Rooms of a cluster without transcoders cost no timers.
+        let mut nodes = self.client.nodes();
+        tokio::select! {
+            _ = nodes.wait_for(|table| table.up().any(|node| node.spec.roles.has(Roles::TRANSCODE))) => {}
+            _ = records.wait_for(|records| Switch::from_records(records).0 == Some(true)) => {}
+        }
+        let tasks = self.settings.ladder.iter().map(|&rung| {
+            let span = info_span!("transcode", room = %room.id(), rendition = rung.name());
+            Task { transcoding: self, room, records: &records, rung, name: rung.name() }
+                .run()
+                .instrument(span)
+        });
+        join_all(tasks).await;
+        std::future::pending::<()>().await;
+    }
+}
+
+/// The task of one rung.
+struct Task<'a> {
+    transcoding: &'a Transcoding,
+    room: &'a Room,
+    records: &'a Records,
+    rung: Rung,
+    name: String,
+}
+
+impl Task<'_> {
+    async fn run(self) {
+        let status = self.room.statuses().add(RecordKind::TRANSCODING, &self.name);
+        loop {
+            if self.switch().unwrap_or_else(|| self.has_demand()) {
+                tokio::select! {
+                    () = self.transcode(&status) => {}
+                    () = self.unwanted() => {}
+                }
+                self.room.transcoded(&self.name, Transcoded::End).await;
+                status.idle();
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    fn switch(&self) -> Option<bool> {
+        match self.room.renditions().is_multitrack() {
+            true => Some(false),
+            false => Switch::from_records(&self.records.borrow()).0,
+        }
+    }
+
+    fn has_demand(&self) -> bool {
+        self.room.audience_tracker().count() >= self.transcoding.settings.viewers
+            || self.room.renditions().has_subscribers(&self.name)
+    }
+
+    async fn unwanted(&self) {
+        let mut last_demand = Instant::now();
+        while self.switch().unwrap_or_else(|| last_demand.elapsed() < LINGER) {
+            sleep(POLL).await;
+            if self.has_demand() {
+                last_demand = Instant::now();
+            }
+        }
+    }
+
+    /// Runs one job after the other, whenever the rung suits the source.
+    async fn transcode(&self, status: &tasks::Status) {
+        let mut last = None;
+        loop {
+            let Some((job, source)) = self.job() else {
+                status.idle();
+                sleep(POLL).await;
+                continue;
+            };
+            status.connecting();
+            let result = match self.open(&job, &source, last.as_ref()).await {
+                Ok((node, job)) => self.receive(last.insert(node), job, status).await,
+                Err(failure) => Err(failure),
+            };
+            self.room.transcoded(&self.name, Transcoded::End).await;
+            let pause = result.err().map_or(POLL, |failure| {
+                self.transcoding.failures.inc();
+                let pause = status.failed(&failure);
+                warn!(reason = %failure, retry_s = pause.as_secs(), "transcoding failed");
+                pause
+            });
+            sleep(pause).await;
+        }
+    }
+
+    fn job(&self) -> Option<(wire::transcode::Job, Track)> {
+        let manifest = self.room.feed().manifest();
+        let is_running = manifest.is_playable() && manifest.status() != Status::Ended;
+        let source = manifest.config().filter(|_| is_running)?.track(TrackId::Video)?;
+        let (width, height) = self.rung.size_for(source)?;
+        let frame_rate_milli = manifest.header().frame_rate_milli.unwrap_or(USUAL_FRAME_RATE_MILLI);
+        let (room, kbps) = (self.room.id().clone(), self.rung.kbps);
+        Some((wire::transcode::Job { room, width, height, kbps, frame_rate_milli }, source.clone()))
+    }
+
+    /// Offers the job to the transcoders in the leader's order, to `last` after all the rest.
+    async fn open(
+        &self,
+        job: &wire::transcode::Job,
+        source: &Track,
+        last: Option<&NodeId>,
+    ) -> Result<(NodeId, Job), Failure> {
+        let (Transcoding { client, links, .. }, feed) = (self.transcoding, self.room.feed());
+        if feed.manifest().header().render_version < RENDITIONS_SINCE
+            || client.node_without_records().is_some()
+        {
+            return Err(Failure::OlderNodes);
+        }
+        let mut nodes = client.transcoders(self.room.id()).await?;
+        nodes.sort_by_key(|(node, _)| Some(node) == last);
+        let mut failure = Failure::NoTranscoder;
+        for (node, address) in nodes {
+            let opened = async {
+                let peer = links.get(&node, address).await?;
+                Job::open(&peer, job, feed.clone(), source.clone()).await
+            };
+            match opened.await {
+                Ok(job) => return Ok((node, job)),
+                Err(error) => failure = Failure::Job(node, error),
+            }
+        }
+        Err(failure)
+    }
+
+    /// Passes a job's output to the room, until the source changes.
+    async fn receive(
+        &self,
+        node: &NodeId,
+        mut job: Job,
+        status: &tasks::Status,
+    ) -> Result<(), Failure> {
+        let mut nodes = self.transcoding.client.nodes();
+        let left = async {
+            let _ = nodes
+                .wait_for(|table| table.get(node).is_some_and(|row| row.state != NodeState::Up))
+                .await;
+        };
+        let received = async {
+            while let Some(output) = job.next().await? {
+                if let Transcoded::Sample(sample) = &output {
+                    status.transferred(sample.payload.len());
+                } else {
+                    info!(transcoder = %node, "transcoding started");
+                    status.live();
+                }
+                self.room.transcoded(&self.name, output).await;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            () = left => Err(Failure::Left(node.clone())),
+            result = received => result.map_err(|error| Failure::Job(node.clone(), error)),
+        }
+    }
+}

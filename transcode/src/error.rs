@@ -1,0 +1,30 @@
+//! Errors of transcoding.
+
+/// Reasons why a job ends, or a transcoder cannot start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The stream between home and transcoder failed.
+    #[error(transparent)]
+    Wire(#[from] wire::Error),
+    /// The transcoder refused or ended the job, in these words.
+    #[error("{0}")]
+    Transcoder(String),
+    /// Frames do not come back in time.
+    #[error("ffmpeg hangs or is slower than the stream; add transcoders or use a faster preset")]
+    Behind,
+    /// The input cannot be written, or the output read.
+    #[error(transparent)]
+    Media(#[from] media::Error),
+    /// The process cannot be started.
+    #[error("cannot run ffmpeg: {0}")]
+    Start(#[from] std::io::Error),
+    /// The process has ended.
+    #[error("ffmpeg ended ({status}): {message}")]
+    Exit {
+        /// Its exit status.
+        status: std::process::ExitStatus,
+        /// The end of its error output.
+        message: String,
+    },
+}

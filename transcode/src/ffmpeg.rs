@@ -1,0 +1,91 @@
+//! The ffmpeg process of a job: its command line, its CPU time, and the reason of its end.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt as _;
+use tokio::process::{Child, Command};
+use wire::transcode::Job;
+
+use crate::{Error, sandbox};
+
+/// Error output that is kept; earlier bytes are dropped.
+const MAX_MESSAGE_BYTES: usize = 180;
+
+const GENERAL: &str =
+    "-hide_banner -nostdin -loglevel error -protocol_whitelist pipe -filter_threads 1";
+
+/// No probing, which would wait for seconds of input; each further thread of the decoder delays by a frame.
+const INPUT: &str =
+    "-copyts -probesize 32 -analyzeduration 0 -fpsprobesize 0 -threads 2 -f mp4 -i pipe:0";
+
+/// One picture for each of the source, at once and with its time; key frames where the source has them.
+const OUTPUT: &str = "-fps_mode passthrough -enc_time_base 1:90000 -pix_fmt yuv420p -c:v libx264 -threads 2 \
+    -tune zerolatency -crf 23 -force_key_frames source -forced-idr 1 -flush_packets 1 -f flv \
+    -flvflags no_duration_filesize";
+
+/// Settings of the processes on a transcoder.
+#[derive(Debug, Clone)]
+pub struct Ffmpeg {
+    /// Name or path of the program.
+    pub program: String,
+    /// Preset of x264.
+    pub preset: String,
+    /// Memory of one process; one that needs more fails.
+    pub memory_bytes: u64,
+}
+
+impl Ffmpeg {
+    /// Encodes one picture as a job would.
+    ///
+    /// # Errors
+    /// If the program is missing, too old or without x264, or does not take the settings.
+    pub async fn check(&self) -> Result<(), Error> {
+        let mut command = self.command("-f lavfi -i color=size=64x64:duration=0.04");
+        let mut child = command.arg("pipe:1").stdout(Stdio::null()).spawn()?;
+        match ended(&mut child).await {
+            Error::Exit { status, .. } if status.success() => Ok(()),
+            error => Err(error),
+        }
+    }
+
+    /// Starts the process of a job, with all three pipes. It is killed when dropped.
+    pub(crate) fn spawn(&self, job: &Job) -> Result<Child, Error> {
+        let Job { width, height, kbps, frame_rate_milli, .. } = job;
+        let options = format!(
+            "-vf scale={width}:{height} -maxrate {kbps}k -bufsize {}k \
+             -x264-params keyint=infinite:scenecut=0:fps={frame_rate_milli}/1000 pipe:1",
+            kbps / 2
+        );
+        Ok(self.command(INPUT).args(options.split_whitespace()).stdout(Stdio::piped()).spawn()?)
+    }
+
+    fn command(&self, input: &str) -> Command {
+        let mut command = sandbox::command(&self.program, self.memory_bytes);
+        command.args([GENERAL, input, OUTPUT].into_iter().flat_map(str::split_whitespace));
+        command.args(["-preset", &self.preset]);
+        command.stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command
+    }
+}
+
+/// Waits for the end of a process, reading its error output meanwhile.
+pub(crate) async fn ended(child: &mut Child) -> Error {
+    let (mut kept, mut buffer) = (Vec::new(), [0; 1024]);
+    while let Some(errors) = &mut child.stderr
+        && let Ok(count @ 1..) = errors.read(&mut buffer).await
+    {
+        kept.extend_from_slice(&buffer[..count]);
+        kept.drain(..kept.len().saturating_sub(MAX_MESSAGE_BYTES));
+    }
+    let message = String::from_utf8_lossy(&kept).trim().replace(char::is_control, " ");
+    child.wait().await.map_or_else(Error::Start, |status| Error::Exit { status, message })
+}
+
+/// CPU time of a running process: `utime` and `stime` of proc_pid_stat(5).
+pub(crate) fn cpu_time(pid: u32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks = times.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?;
+    Some(Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second()))
+}

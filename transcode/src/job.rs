@@ -1,0 +1,178 @@
+//! One rendition at a room's home: the source's video to a transcoder, and its pictures back.
+//!
+//! Reads the feed as a viewer does, so a transcoder cannot hold up the source. Dropping the job ends its process.
+
+use std::time::Duration;
+
+use media::codec::avc;
+use media::feed::{Cursor, Feed, Read, Start};
+use media::flv::reader::{Reader, Tag};
+use media::flv::{Body, TagKind, video};
+use media::fmp4;
+use media::frame::Frame;
+use media::manifest::{Config, PartNumber, TrackTimes};
+use media::rendition::{Transcoded, timeline_stamp};
+use media::segmenter::Sample;
+use media::track::{Track, TrackId};
+use tokio::time::{Instant, sleep_until};
+use wire::transcode::{self as message, MAX_FRAME_BYTES, Reply};
+use wire::{Peer, Receiver, Sender, StreamKind};
+
+use crate::Error;
+use crate::pending::Pending;
+
+/// Time for a transcoder to accept a job, and to take more bytes of it.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Frames that are sent before the output is read again.
+const READ_FRAMES: usize = 16;
+
+/// Ticks added to presentation times for ffmpeg, which would shift them by itself after a negative offset.
+const PTS_SHIFT: u32 = 90_000;
+
+/// A job that a transcoder has accepted.
+#[derive(Debug)]
+pub struct Job {
+    feed: Feed,
+    cursor: Option<Cursor>,
+    /// The source's video track alone.
+    config: Config,
+    /// Nominal length of a frame.
+    frame_ticks: u64,
+    sender: Sender,
+    receiver: Receiver,
+    /// Decode time of the first frame, which is 0 for ffmpeg.
+    start: Option<u64>,
+    /// Presentation time of the last key frame.
+    key_pts: u64,
+    frames: u64,
+    pending: Pending,
+    output: Reader,
+}
+
+impl Job {
+    /// Offers a job for the track `source` of `feed` to a transcoder. It begins with the next key frame.
+    ///
+    /// # Errors
+    /// If the transcoder does not accept it.
+    pub async fn open(
+        peer: &Peer,
+        job: &message::Job,
+        feed: Feed,
+        source: Track,
+    ) -> Result<Self, Error> {
+        let (mut sender, mut receiver) = peer.open_bi(StreamKind::Transcode).await?;
+        sender.set_timeout(TIMEOUT);
+        sender.write_message(job).await?;
+        if let Reply::Failed(why) = receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await? {
+            return Err(Error::Transcoder(why));
+        }
+        let config = Config { id: 1, tracks: vec![source] };
+        sender.write_frame(fmp4::init(&config)?).await?;
+        Ok(Self {
+            feed,
+            cursor: None,
+            config,
+            frame_ticks: 90_000_000 / u64::from(job.frame_rate_milli.max(1)),
+            sender,
+            receiver,
+            start: None,
+            key_pts: 0,
+            frames: 0,
+            pending: Pending::default(),
+            output: Reader::new(),
+        })
+    }
+
+    /// Feeds the transcoder until it has output; none when the source has ended or changed its track. Not cancel-safe.
+    ///
+    /// # Errors
+    /// If the transcoder fails or falls behind.
+    pub async fn next(&mut self) -> Result<Option<Transcoded>, Error> {
+        let mut activity = self.feed.activity();
+        loop {
+            while let Some(tag) = self.output.next_tag()? {
+                if let Some(output) = self.read(&tag)? {
+                    return Ok(Some(output));
+                }
+            }
+            self.cursor = self.cursor.or_else(|| self.feed.cursor(Start::NextKey));
+            match self.cursor.as_mut().map(|cursor| self.feed.read(cursor, READ_FRAMES)) {
+                Some(Read::Frames(frames)) => {
+                    for timed in frames.into_iter().filter(|t| t.frame.track == TrackId::Video) {
+                        if timed.config.track(TrackId::Video) != self.config.tracks.first() {
+                            return Ok(None);
+                        }
+                        self.send(timed.frame).await?;
+                    }
+                    activity.mark_changed();
+                }
+                None | Some(Read::Waiting) => {}
+                // A new home may lack the last bytes of the one before it.
+                Some(Read::Stalled) if self.start.is_none() => self.cursor = None,
+                Some(Read::Stalled | Read::Behind) => return Err(Error::Behind),
+                Some(Read::Ended) => return Ok(None),
+            }
+            let deadline = self.pending.deadline();
+            tokio::select! {
+                biased;
+                reply = self.receiver.read_message(MAX_FRAME_BYTES) => match reply? {
+                    Some(Reply::Output(bytes)) => self.output.push(&bytes),
+                    Some(Reply::Failed(why)) => return Err(Error::Transcoder(why)),
+                    Some(Reply::Accepted) | None => return Err(wire::Error::StreamClosed.into()),
+                },
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                    return Err(Error::Behind);
+                }
+                _ = activity.changed() => {}
+            }
+        }
+    }
+
+    async fn send(&mut self, frame: Frame) -> Result<(), Error> {
+        let pts = frame.dts.saturating_add_signed(frame.cts.into());
+        if frame.key {
+            self.start.get_or_insert(frame.dts);
+            self.key_pts = pts;
+        }
+        // Leading pictures of an open GOP would return before their key frame, and take its place.
+        let Some(start) = self.start.filter(|_| pts >= self.key_pts) else { return Ok(()) };
+        self.pending.sent(Instant::now(), frame.dts, pts);
+        self.frames += 1;
+        let dts = frame.dts.saturating_sub(start);
+        let frame = Frame { dts, cts: frame.cts.saturating_add_unsigned(PTS_SHIFT), ..frame };
+        let at = |ticks| TrackTimes { video: Some(ticks), audio: None };
+        let (number, end) = (PartNumber(self.frames), at(dts + self.frame_ticks));
+        let fragment = fmp4::part(&self.config, number, at(dts), end, &[frame])?;
+        match self.sender.write_frame(fragment).await {
+            // The reason follows in the other direction.
+            Err(wire::Error::Reset { .. }) => Ok(()),
+            written => Ok(written?),
+        }
+    }
+
+    fn read(&mut self, tag: &Tag) -> Result<Option<Transcoded>, Error> {
+        if tag.kind != TagKind::Video {
+            return Ok(None);
+        }
+        Ok(match video::parse(&tag.body)? {
+            Body::SequenceHeader { config, .. } => {
+                Some(Transcoded::Track(avc::parse(&config)?.track()))
+            }
+            Body::Frame { payload, .. } => {
+                let shown = self.start.unwrap_or(0) + u64::from(tag.timestamp_ms) * 90;
+                let shown = shown.saturating_sub(PTS_SHIFT.into());
+                let Some((dts, pts)) = self.pending.returned(shown) else { return Ok(None) };
+                Some(Transcoded::Sample(Sample {
+                    track: TrackId::Video,
+                    timestamp_ms: timeline_stamp(dts),
+                    cts_ms: (pts.wrapping_sub(dts).cast_signed() / 90) as i32,
+                    key: avc::is_key(&payload)?,
+                    payload,
+                    message_number: 0,
+                }))
+            }
+            _ => None,
+        })
+    }
+}

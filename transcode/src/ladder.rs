@@ -1,0 +1,107 @@
+//! Rungs of a ladder: name, picture size and bit rate of a rendition. Pure.
+
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use media::codec::Codec;
+use media::track::{Params, Track};
+
+const LINES: RangeInclusive<u16> = 90..=2160;
+const KBPS: RangeInclusive<u32> = 50..=50_000;
+
+/// One rendition of a ladder, written `480p` or `480p@900k`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rung {
+    /// Pixels of the picture's shorter side.
+    pub lines: u16,
+    /// Highest bit rate of the video.
+    pub kbps: u32,
+}
+
+impl Rung {
+    /// A rung with the usual bit rate for its size: 2,500 kbit/s at 720p, growing slower than the area.
+    #[must_use]
+    pub fn new(lines: u16) -> Self {
+        let kbps = 2_500.0 * (f64::from(lines) / 720.0).powf(1.8);
+        Self { lines, kbps: (kbps / 50.0).round() as u32 * 50 }
+    }
+
+    /// Its name in URLs.
+    #[must_use]
+    pub fn name(self) -> String {
+        format!("{}p", self.lines)
+    }
+
+    /// Width and height for a source; none if that would enlarge the picture, or only copy it.
+    #[must_use]
+    pub fn size_for(self, source: &Track) -> Option<(u16, u16)> {
+        let Params::Video { width, height } = source.params else { return None };
+        let lines = width.min(height);
+        let is_useful = self.lines < lines || self.lines == lines && source.codec != Codec::Avc;
+        is_useful.then(|| self.scale(width, height))
+    }
+
+    /// Even width and height in the proportions of a picture.
+    #[must_use]
+    pub fn scale(self, width: u16, height: u16) -> (u16, u16) {
+        let factor = f64::from(self.lines) / f64::from(width.min(height));
+        let even = |side: u16| ((f64::from(side) * factor / 2.0).round() * 2.0) as u16;
+        (even(width), even(height))
+    }
+}
+
+impl FromStr for Rung {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let lower = text.to_ascii_lowercase();
+        let (size, rate) =
+            lower.split_once('@').map_or((&*lower, None), |(size, rate)| (size, Some(rate)));
+        let read = || {
+            let mut rung = Self::new(size.trim().strip_suffix('p')?.parse().ok()?);
+            if let Some(rate) = rate {
+                rung.kbps = rate.trim().strip_suffix('k')?.parse().ok()?;
+            }
+            let fits = LINES.contains(&rung.lines) && KBPS.contains(&rung.kbps);
+            (fits && rung.lines.is_multiple_of(2)).then_some(rung)
+        };
+        read().ok_or_else(|| {
+            format!("{text:?}; write 480p or 480p@900k, with even sizes from 90p to 2160p and 50k to 50000k")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use media::track::TrackId;
+
+    use super::*;
+
+    #[test]
+    fn rungs_are_read_or_refused() {
+        for (text, lines, kbps) in
+            [("720p", 720, 2_500), ("480P", 480, 1_200), ("360p @ 500K", 360, 500)]
+        {
+            assert_eq!(text.parse(), Ok(Rung { lines, kbps }));
+        }
+        for text in ["", "480", "481p", "0p", "4320p", "480p@", "480p@900", "480p@1k"] {
+            assert!(text.parse::<Rung>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn pictures_are_never_enlarged() {
+        for (codec, width, height, size) in [
+            (Codec::Avc, 1280, 720, Some((854, 480))),
+            (Codec::Avc, 1080, 1920, Some((480, 854))),
+            (Codec::Avc, 640, 480, None),
+            (Codec::Hevc, 640, 480, Some((640, 480))),
+            (Codec::Hevc, 640, 360, None),
+            (Codec::Avc, 0, 0, None),
+        ] {
+            let (params, config) = (Params::Video { width, height }, bytes::Bytes::new());
+            let source = Track { id: TrackId::Video, codec, timescale: 90_000, config, params };
+            assert_eq!(Rung::new(480).size_for(&source), size, "{source:?}");
+        }
+    }
+}

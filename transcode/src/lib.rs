@@ -1,0 +1,23 @@
+//! Renditions made by ffmpeg.
+//!
+//! ```text
+//!  home: feed ─▶ job ── fMP4 ──▶ worker ─▶ ffmpeg (sandbox)
+//!   rendition ◀─ job ◀── FLV ─── worker ◀────┘
+//! ```
+//!
+//! A [`Job`] runs at a room's home and a [`Worker`] on a node with the role `transcode`; there is one job and one
+//! process for each rendition. Which rooms are transcoded, and where, is not decided here.
+
+mod error;
+mod ffmpeg;
+mod job;
+mod ladder;
+mod pending;
+pub mod sandbox;
+mod worker;
+
+pub use error::Error;
+pub use ffmpeg::Ffmpeg;
+pub use job::Job;
+pub use ladder::Rung;
+pub use worker::Worker;
