@@ -16,6 +16,7 @@ pub(crate) mod link;
 mod membership;
 mod records;
 mod route;
+mod sources;
 mod subscribers;
 mod watch;
 
@@ -37,6 +38,7 @@ pub use keys::NewKey;
 pub use route::Router;
 #[cfg(feature = "sim")]
 pub(crate) use route::{MAX_LOADS_AGE, choose};
+pub use sources::SourceList;
 #[cfg(feature = "sim")]
 pub(crate) use subscribers::{REPORT_INTERVAL, SubscriberReporter};
 pub use subscribers::{SubscriberCounts, SubscriberGuard};

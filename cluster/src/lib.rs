@@ -34,6 +34,7 @@ mod scheduler;
 mod server;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod sources;
 pub mod state;
 mod storage;
 mod transport;
@@ -42,7 +43,7 @@ mod watches;
 
 pub use archive::{EPOCH_JUMP, RestoredCluster, recover, restore};
 pub use client::{
-    Client, ClientConfig, LoadCell, NewKey, NodeTable, Registration, RoomWatch, Router,
+    Client, ClientConfig, LoadCell, NewKey, NodeTable, Registration, RoomWatch, Router, SourceList,
     SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
 pub use clocks::{MAX_CLOCK_OFFSET_MS, unix_ms};

@@ -38,6 +38,7 @@ impl Core {
             | Request::Rooms { .. }
             | Request::Denylist { .. }
             | Request::Records { .. }
+            | Request::Sources { .. }
                 if !self.view.is_ready() =>
             {
                 Err(Refusal::Unavailable("the control node has no state yet".to_owned()))
@@ -48,6 +49,7 @@ impl Core {
                 let (revision, rooms) = self.view.rooms(after.as_ref(), limit);
                 Ok(Response::Rooms { revision, rooms })
             }
+            Request::Sources { digest } => Ok(self.view.sources(digest)),
             Request::Records { room } => {
                 let (revision, records) = self.view.records(&room);
                 Ok(Response::Records { revision, records })

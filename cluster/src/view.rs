@@ -14,12 +14,14 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use wire::control::{
-    Denial, DenialTarget, Grant, Location, NodeInfo, Record, WATCH_PROGRESS_MS, WatchEvent,
+    Denial, DenialTarget, Grant, Location, NodeInfo, Record, Response, WATCH_PROGRESS_MS,
+    WatchEvent,
 };
 use wire::{NodeId, Region, RoomId};
 
 use crate::driver::Published;
 use crate::injected_bugs::{Bug, is_injected};
+use crate::sources::SourceIndex;
 use crate::watches::{Change, WatcherId, Watches};
 
 /// See [`WATCH_PROGRESS_MS`].
@@ -41,6 +43,7 @@ struct Inner {
     relays: BTreeMap<RoomId, Vec<(Region, NodeId)>>,
     /// The records of the rooms that have any.
     records: BTreeMap<RoomId, Vec<Record>>,
+    sources: SourceIndex,
     nodes: BTreeMap<NodeId, NodeInfo>,
     denylist: BTreeMap<DenialTarget, Denial>,
     watches: Watches,
@@ -58,6 +61,8 @@ impl View {
             inner.rooms = rooms.filter_map(|(room, grant)| Some((room, grant?))).collect();
             inner.relays = published.relays.into_iter().collect();
             inner.records = published.records.into_iter().collect();
+            inner.sources = SourceIndex::default();
+            inner.records.iter().for_each(|(room, records)| inner.sources.update(room, records));
             let nodes = published.nodes.into_iter();
             inner.nodes = nodes.filter_map(|(id, row)| Some((id, row?))).collect();
             let denylist = published.denylist.into_iter();
@@ -85,6 +90,7 @@ impl View {
         }
         inner.relays.extend(published.relays);
         for (room, records) in published.records {
+            inner.sources.update(&room, &records);
             match records.is_empty() {
                 true => drop(inner.records.remove(&room)),
                 false => drop(inner.records.insert(room, records)),
@@ -127,6 +133,11 @@ impl View {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let page = inner.rooms.range::<RoomId, _>((from, Bound::Unbounded)).take(limit);
         (inner.revision, page.map(|(_, grant)| grant.clone()).collect())
+    }
+
+    /// The rooms that have a source, for a node that has the list with this digest.
+    pub(crate) fn sources(&self, digest: u64) -> Response {
+        self.inner.lock().sources.answer(digest)
     }
 
     /// The records of a room, and the revision they are of.

@@ -66,6 +66,16 @@ pub trait Source: Send + Sync + 'static {
     /// [`OpenError`].
     fn open<'a>(&'a self, feed: &'a FeedId) -> BoxFuture<'a, Result<Subscription, OpenError>>;
 
+    /// Has a room without a stream pulled from another server, if it is set up for that, and waits for the result.
+    fn demand<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
+    /// Whether a player with this name is the cluster itself.
+    fn is_own_agent(&self, _agent: &str) -> bool {
+        false
+    }
+
     /// The live rooms that a viewer of this edge may find in its room list.
     fn list(&self) -> BoxFuture<'_, Vec<RoomSummary>>;
 

@@ -6,6 +6,7 @@
 //! first publish is seen at once.
 
 mod choice;
+mod demand;
 mod directory;
 mod fetch;
 mod link;
@@ -86,6 +87,7 @@ struct Inner {
     tasks: TaskTracker,
     /// Live rooms of the cluster.
     directory: Directory,
+    demands: demand::Demands,
     /// Router for viewers, and the region of this edge.
     router: OnceLock<(cluster::Router, Region)>,
 }
@@ -144,8 +146,9 @@ impl Upstreams {
     /// Never: names are constants that the metrics library accepts.
     #[must_use]
     pub fn new(client: cluster::Client, links: Links, limits: Limits, tracer: Tracer) -> Self {
-        Self {
+        let upstreams = Self {
             inner: Arc::new(Inner {
+                demands: demand::Demands::default(),
                 directory: Directory::new(client.clone(), links.clone()),
                 client,
                 links,
@@ -165,7 +168,9 @@ impl Upstreams {
                 tasks: TaskTracker::new(),
                 router: OnceLock::new(),
             }),
-        }
+        };
+        upstreams.follow_sources();
+        upstreams
     }
 
     /// Lets this edge, which stands in `region`, tell viewers where to go. Once.
@@ -318,6 +323,14 @@ impl Inner {
 impl Source for Upstreams {
     fn open<'a>(&'a self, feed: &'a FeedId) -> BoxFuture<'a, Result<Subscription, OpenError>> {
         Box::pin(self.open(feed))
+    }
+
+    fn demand<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, ()> {
+        Box::pin(self.demand(room))
+    }
+
+    fn is_own_agent(&self, agent: &str) -> bool {
+        self.inner.client.is_own_agent(agent)
     }
 
     fn thumbnail<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {

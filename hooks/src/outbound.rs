@@ -17,9 +17,25 @@ use crate::public_address::is_public;
 use crate::{Error, connect};
 
 /// A connected stream.
-pub trait Connected: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Connected: AsyncRead + AsyncWrite + Unpin + Send {
+    /// The address of the server.
+    ///
+    /// # Errors
+    /// If the connection is closed already.
+    fn server_addr(&self) -> std::io::Result<SocketAddr>;
+}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Connected for T {}
+impl Connected for TcpStream {
+    fn server_addr(&self) -> std::io::Result<SocketAddr> {
+        self.peer_addr()
+    }
+}
+
+impl Connected for tokio_rustls::client::TlsStream<TcpStream> {
+    fn server_addr(&self) -> std::io::Result<SocketAddr> {
+        self.get_ref().0.peer_addr()
+    }
+}
 
 /// Opens connections.
 pub struct Outbound {

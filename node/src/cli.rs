@@ -13,6 +13,7 @@ mod events;
 mod forward;
 mod key;
 mod node;
+mod pull;
 mod recording;
 mod room;
 mod shell;

@@ -66,6 +66,12 @@ impl Facts {
         self.origins.read().iter().flat_map(|rooms| rooms.tasks(room, kind)).collect()
     }
 
+    /// Has `room` pulled for a viewer by the origin of this process. Returns whether it has a stream then.
+    pub async fn pull(&self, room: &RoomId) -> bool {
+        let Some(rooms) = self.origins.read().first().cloned() else { return false };
+        rooms.pull(room).await
+    }
+
     /// The viewers of `room`, if its home is in this process.
     #[must_use]
     pub fn viewers(&self, room: &RoomId) -> Option<origin::Viewers> {

@@ -463,6 +463,9 @@ impl Inner {
             NodeRequest::Thumbnail { room } => {
                 NodeResponse::Thumbnail { jpeg: self.thumbnail(&room).await }
             }
+            NodeRequest::Pull { room } => {
+                NodeResponse::Pulled { is_live: self.facts.pull(&room).await }
+            }
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
             NodeRequest::Stop { room, why } => self.stop(peer, &room, &clip(&why)).await,
             request @ (NodeRequest::BeginCall { .. } | NodeRequest::EndCall { .. }) => {

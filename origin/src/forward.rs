@@ -21,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
-use wire::ClusterId;
 use wire::control::{Record, RecordKind, RecordValue};
 
 pub(crate) use self::metrics::Metrics;
@@ -78,22 +77,6 @@ impl Target {
     fn stream_url(&self) -> Result<StreamUrl, UrlError> {
         StreamUrl::parse(&self.url, self.key.as_deref())
     }
-}
-
-/// Our name for ourselves at other servers. It has the cluster's id, by which a cluster knows its own streams.
-pub(crate) fn encoder_name(cluster: Option<ClusterId>) -> String {
-    format!("FMLE/3.0 (compatible; {})", own_name(cluster))
-}
-
-/// Whether an encoder is this cluster, which pushes a room to itself.
-pub(crate) fn is_own(encoder: &str, cluster: Option<ClusterId>) -> bool {
-    cluster.is_some() && encoder.contains(&own_name(cluster))
-}
-
-fn own_name(cluster: Option<ClusterId>) -> String {
-    const DIGITS: usize = 16;
-    let id = cluster.map(|cluster| cluster.to_string()).unwrap_or_default();
-    format!("tidewater {}", id.chars().take(DIGITS).collect::<String>())
 }
 
 /// Pushes the rooms at home here to their targets.
@@ -164,7 +147,7 @@ impl Forwarder {
     }
 
     fn encoder(&self) -> String {
-        encoder_name(self.client.cluster())
+        format!("FMLE/3.0 (compatible; {})", self.client.user_agent())
     }
 }
 
@@ -183,14 +166,5 @@ mod tests {
         assert_eq!(format!("{target:?}"), "Target { url: \"rtmps://host/app\", .. }");
         record.value = RecordValue(r#"{"url":"srt://host"}"#.into());
         assert_eq!(Target::from_record(&record), None);
-    }
-
-    #[test]
-    fn cluster_knows_its_own_streams() {
-        let (one, two) = (ClusterId::from_bits(1 << 100), ClusterId::from_bits(2 << 100));
-        let name = encoder_name(Some(one));
-        assert!(name.len() <= 64, "servers keep so much of it: {name}");
-        assert!(is_own(&name, Some(one)) && !is_own(&name, Some(two)) && !is_own(&name, None));
-        assert!(!is_own("FMLE/3.0 (compatible; FMSc/1.0)", Some(one)));
     }
 }

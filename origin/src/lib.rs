@@ -16,6 +16,7 @@ mod forward;
 pub mod ingest;
 pub mod metrics;
 mod publish;
+mod pull;
 mod registry;
 mod replicate;
 mod room;
@@ -33,6 +34,7 @@ use chat::home::{ChatError, RoomActivity, Sequencers};
 use cluster::Client;
 use prometheus::{IntCounterVec, Registry as MetricsRegistry};
 use rtmp::{Reason, Refusal};
+use tokio_util::task::AbortOnDropHandle;
 use wire::control::RecordKind;
 use wire::links::Links;
 use wire::room::User;
@@ -46,6 +48,7 @@ pub use forward::{MAX_TARGETS, Target};
 pub use media::feed::Limits as FeedLimits;
 pub use media::segmenter::Settings as HlsSettings;
 pub use publish::Policy;
+pub use pull::SourceUrl;
 pub use room::{AudienceStats, Facts, State, Viewers};
 
 use crate::chat_host::ChatHost;
@@ -85,10 +88,12 @@ pub struct Config {
     pub tracer: Tracer,
     /// Whether a push with a newer key takes the room from one with an older key.
     pub take_over: bool,
-    /// Whether rooms may be pushed to servers on this machine and in private networks.
+    /// Whether rooms may be pushed to and pulled from servers on this machine and in private networks.
     pub forward_to_private: bool,
     /// The certificates that sign those of such servers; without them those of the system.
     pub forward_ca: Option<PathBuf>,
+    /// Time for which a pull on demand goes on without viewers.
+    pub pull_linger: Duration,
     /// Renditions that transcoders make of the rooms at home here.
     pub transcoding: transcoding::Settings,
 }
@@ -111,6 +116,7 @@ impl Default for Config {
             take_over: false,
             forward_to_private: false,
             forward_ca: None,
+            pull_linger: Duration::from_secs(30),
             transcoding: transcoding::Settings::default(),
         }
     }
@@ -140,6 +146,8 @@ pub struct Origin {
     replicate: Arc<Replicate>,
     sequencers: Arc<Sequencers>,
     rtmp: Server,
+    /// Opens the rooms that are pulled permanently.
+    opener: AbortOnDropHandle<()>,
 }
 
 impl Origin {
@@ -199,7 +207,9 @@ impl Origin {
         let listener = Listener::bind(config.rtmp, Arc::new(publisher), metrics).await?;
         let rtmp = Server::start(listener.with_limits(config.limits));
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
-        Ok(Self { rooms, replicate, sequencers, rtmp })
+        let opener =
+            AbortOnDropHandle::new(tokio::spawn(pull::opener::keep_open(Arc::clone(&rooms))));
+        Ok(Self { rooms, replicate, sequencers, rtmp, opener })
     }
 
     /// The RTMP ports.
@@ -234,6 +244,7 @@ impl Origin {
 
     /// Stops accepting, ends every push and gives the rooms back. Edges keep what they have.
     pub async fn shutdown(self) {
+        self.opener.abort();
         self.rtmp.shutdown().await;
         self.rooms.leave().await;
     }
@@ -263,6 +274,11 @@ impl Rooms {
     #[must_use]
     pub fn tasks(&self, room: &RoomId, kind: RecordKind) -> Vec<wire::node_api::TaskStatus> {
         self.registry.get(room).map(|room| room.statuses().of(kind)).unwrap_or_default()
+    }
+
+    /// Has a room that is placed here pulled for a viewer. Returns whether it has a stream then.
+    pub async fn pull(&self, room: &RoomId) -> bool {
+        pull::opener::for_viewer(&self.registry, room).await
     }
 
     /// The feed of the room, if this node is its home.

@@ -23,7 +23,6 @@ use wire::node_api::clip;
 use wire::{NodeId, RoomId, trace};
 
 use crate::contribute::Relay;
-use crate::forward;
 use crate::registry::Registry;
 use crate::rtmp_server::{Intake, Kicker, Publication, PublishRequest, Publishes};
 use rtmp::address::is_like_key;
@@ -268,7 +267,7 @@ impl Publisher {
         request: PublishRequest,
         span: &mut trace::Span,
     ) -> Result<Publication, Refusal> {
-        if forward::is_own(&request.encoder, self.client.cluster()) {
+        if self.client.is_own_agent(&request.encoder) {
             let why = "this is the cluster that the stream comes from; it cannot be its own target";
             return Err(Refusal::denied(why));
         }

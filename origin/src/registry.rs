@@ -118,6 +118,11 @@ impl Registry {
         self.client.registration().borrow().sees_leader
     }
 
+    /// The node's handle on the control plane.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Starts the span of an operation on a room.
     pub(crate) fn trace(&self, operation: Operation, room: &RoomId) -> Span {
         self.config.tracer.start(operation, room)

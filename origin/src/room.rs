@@ -45,6 +45,7 @@ use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
 use self::renditions::RenditionFeeds;
 use crate::publish::{self, Pushed};
+use crate::pull::Demand;
 use crate::rtmp_server::IngestMessage;
 use crate::tasks::Statuses;
 pub use chat::home::ledger::AudienceStats;
@@ -138,6 +139,7 @@ pub(crate) struct Room {
     /// State of its interaction that is kept while the room has no members.
     chat_state: Mutex<Option<RetainedState>>,
     statuses: Statuses,
+    demand: Demand,
 }
 
 enum Command {
@@ -189,6 +191,7 @@ impl Room {
             confirmed: Arc::clone(&confirmed),
             chat_state: Mutex::default(),
             statuses: Statuses::default(),
+            demand: Demand::default(),
         });
         let task = Task {
             core,
@@ -233,6 +236,11 @@ impl Room {
     /// Statuses of its [tasks](crate::tasks).
     pub(crate) fn statuses(&self) -> &Statuses {
         &self.statuses
+    }
+
+    /// Demand for its source, if it has one.
+    pub(crate) fn demand(&self) -> &Demand {
+        &self.demand
     }
 
     /// Facts for the API.

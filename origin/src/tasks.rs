@@ -21,6 +21,7 @@ use wire::node_api::TaskStatus;
 use self::life::{Life, Now};
 use crate::Config;
 use crate::forward::{self, Forwarder};
+use crate::pull::Puller;
 use crate::room::Room;
 use crate::transcoding::Transcoding;
 
@@ -35,6 +36,7 @@ pub(crate) type Records = watch::Receiver<Vec<Record>>;
 pub(crate) struct RoomTasks {
     client: Client,
     forwarder: Arc<Forwarder>,
+    puller: Puller,
     transcoding: Transcoding,
 }
 
@@ -51,6 +53,7 @@ impl RoomTasks {
         Ok(Arc::new(Self {
             client: client.clone(),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
+            puller: Puller::new(client.clone(), outbound(), config.pull_linger, registry)?,
             transcoding: Transcoding::new(
                 config.transcoding.clone(),
                 client.clone(),
@@ -67,6 +70,7 @@ impl RoomTasks {
             () = room.closed().cancelled() => {}
             () = self.read_records(&room, &records) => {}
             () = self.forwarder.follow(&room, records.subscribe()) => {}
+            () = self.puller.follow(&room, records.subscribe()) => {}
             () = self.transcoding.follow(&room, records.subscribe()) => {}
         }
     }

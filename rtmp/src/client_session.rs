@@ -10,6 +10,7 @@ use media::amf0::{self, Amf0};
 use media::flv::TagKind;
 
 use crate::Error;
+use crate::aggregate::Aggregate;
 use crate::chunk::{Reader, Writer, first_u32};
 use crate::message::{self, Limits, Message, kind};
 use crate::url::StreamUrl;
@@ -84,6 +85,8 @@ pub struct ClientSession {
     /// What is there of the server's handshake.
     handshake: Vec<u8>,
     chunks: Reader,
+    /// The aggregate message that is being taken apart.
+    aggregate: Option<Aggregate>,
     writer: Writer,
     output: Vec<u8>,
     stream_id: u32,
@@ -115,6 +118,7 @@ impl ClientSession {
             phase: Phase::Handshake,
             handshake: Vec::new(),
             chunks: Reader::new(limits),
+            aggregate: None,
             writer: Writer::default(),
             output,
             stream_id: 0,
@@ -134,11 +138,21 @@ impl ClientSession {
             return Ok(None);
         }
         loop {
+            while let Some(aggregate) = &mut self.aggregate
+                && let Some(message) = aggregate.next(Limits::PUBLISHER)?
+            {
+                if let Some(event) = self.message(message)? {
+                    return Ok(Some(event));
+                }
+            }
+            self.aggregate = None;
             let before = input.len();
             let message = self.chunks.next(input)?;
             self.acknowledge(before - input.len());
             let Some(message) = message else { return Ok(None) };
-            if let Some(event) = self.message(message)? {
+            if message.kind == kind::AGGREGATE {
+                self.aggregate = Some(Aggregate::new(message));
+            } else if let Some(event) = self.message(message)? {
                 return Ok(Some(event));
             }
         }

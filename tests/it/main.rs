@@ -35,6 +35,7 @@ mod order;
 mod places;
 mod players;
 mod proxies;
+mod pulling;
 mod quorum;
 mod readiness;
 mod reconnects;

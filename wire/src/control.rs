@@ -31,7 +31,10 @@ pub use self::key::{KeyId, KeyInfo, SecretHash};
 pub use self::node::{
     Capacity, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
 };
-pub use self::record::{MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, Record, RecordKind, RecordValue};
+pub use self::record::{
+    MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordValue,
+    Source,
+};
 pub use self::refusal::{JoinTokenError, Refusal};
 pub use self::status::{ClusterStatus, MemberInfo, NodeStatus, RaftRole};
 pub use self::watch::{WatchEvent, WatchRequest};
@@ -403,6 +406,11 @@ pub enum Request {
         /// The room.
         room: RoomId,
     },
+    /// The rooms that have a [`Source`]. Any node, from [`RECORDS_SINCE`] on.
+    Sources {
+        /// The digest of the list that the sender has; 0 is that of the empty one.
+        digest: u64,
+    },
 }
 
 /// Result of an [`Request::Probe`].
@@ -486,6 +494,13 @@ pub enum Response {
     },
     /// To [`Request::Transcoders`], the best first.
     Transcoders(Vec<(NodeId, SocketAddr)>),
+    /// To [`Request::Sources`]; [`Response::Done`] if the sender's list is the same.
+    Sources {
+        /// The digest of the list.
+        digest: u64,
+        /// At most [`MAX_SOURCES`].
+        rooms: Vec<(RoomId, PullMode)>,
+    },
 }
 
 /// One message between voters. The message itself is the raft crate's protobuf, opaque here.

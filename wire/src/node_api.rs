@@ -122,6 +122,11 @@ pub enum NodeRequest {
         /// The room.
         room: RoomId,
     },
+    /// A viewer asks for a room that is pulled on demand. Sent to its home, which speaks wire version 3.
+    Pull {
+        /// The room.
+        room: RoomId,
+    },
 }
 
 /// The response to a [`NodeRequest`].
@@ -201,6 +206,11 @@ pub enum NodeResponse {
     Thumbnail {
         /// The picture, if there is one.
         jpeg: Option<bytes::Bytes>,
+    },
+    /// The pull has begun, or failed.
+    Pulled {
+        /// Whether the room has a stream now.
+        is_live: bool,
     },
 }
 

@@ -38,6 +38,7 @@ impl<D: Disk> Driver<D> {
             | Request::Rooms { .. }
             | Request::Denylist { .. }
             | Request::Records { .. }
+            | Request::Sources { .. }
             | Request::Probe
             | Request::Adopt { .. } => {
                 return Err(Refusal::Invalid("not a request for the leader".to_owned()));

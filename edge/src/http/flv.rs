@@ -129,6 +129,12 @@ pub(crate) async fn enter(
             return Err(reply::bad_request(&format!("q={name} names no rendition, such as 480p")));
         }
     };
+    if app.rooms.is_own_agent(viewer.marks.1) {
+        app.refuse(Refusal::BadRequest);
+        let detail = "this is the cluster that asks; it cannot be its own source";
+        return Err(reply::problem(http::StatusCode::LOOP_DETECTED, NO_STORE, detail));
+    }
+    app.rooms.demand(&feed).await;
     admit(app, &feed, protocol, client, form).await
 }
 

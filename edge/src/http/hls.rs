@@ -87,6 +87,9 @@ pub(crate) async fn answer(
     asset: &Asset,
     grant: Option<&SessionGrant>,
 ) -> Reply {
+    if matches!(asset, Asset::Multivariant | Asset::Playlist) {
+        app.rooms.demand(feed).await;
+    }
     let began = Instant::now();
     let first_hold = began + FIRST_HOLD;
     for _ in 0..MAX_REOPENINGS {

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use wire::{FeedId, Region, RoomId};
 
 use super::rendering::playlist_of;
-use super::{Offer, OpenError, Room, RoomSummary, Source, Viewing};
+use super::{Offer, OpenError, Room, RoomState, RoomSummary, Source, Viewing};
 use crate::metrics::{Metrics, Protocol};
 
 /// Time limit for the source to open a room: as long as a viewer is held.
@@ -89,6 +89,19 @@ impl Rooms {
             Some(Err(error)) => Err(error),
             None => Err(OpenError::Unavailable { retry_after: RETRY_AFTER }),
         }
+    }
+
+    /// A viewer wants to watch `id`: see [`Source::demand`].
+    pub(crate) async fn demand(&self, id: &FeedId) {
+        let state = self.view_open(id).map(|room| RoomState::of(&room.feed().manifest()));
+        if state.is_none_or(|state| state == RoomState::Idle) {
+            self.source.demand(&id.room).await;
+        }
+    }
+
+    /// Whether a player with this name is the cluster itself.
+    pub(crate) fn is_own_agent(&self, agent: &[u8]) -> bool {
+        str::from_utf8(agent).is_ok_and(|agent| self.source.is_own_agent(agent))
     }
 
     /// The room `id` if there is nothing to wait for.

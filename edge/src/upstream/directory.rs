@@ -144,7 +144,7 @@ impl Directory {
     }
 }
 
-async fn request(
+pub(super) async fn request(
     peer: &wire::endpoint::Peer,
     request: NodeRequest,
     limit: Duration,

@@ -16,6 +16,7 @@ mod opening;
 mod pushes;
 mod recordings;
 mod revocations;
+mod source;
 mod talk;
 mod targets;
 mod tasks;
@@ -70,6 +71,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .merge(pushes::routes())
         .merge(recordings::routes())
         .merge(revocations::routes())
+        .merge(source::routes())
         .merge(targets::routes())
         .merge(transcoding::routes())
         .merge(watching::routes())

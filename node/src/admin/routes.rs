@@ -133,6 +133,14 @@ pub const ROUTES: &[Route] = &[
         )
     },
     delete("/api/v1/rooms/{app}/{name}/targets/{id}", Rooms, "Push it there no more"),
+    get("/api/v1/rooms/{app}/{name}/source", "Source", "The server that a room is pulled from"),
+    Route {
+        method: "put",
+        scope: Rooms,
+        body: "NewSource",
+        ..get("/api/v1/rooms/{app}/{name}/source", "Source", "Pull a room over HTTP-FLV or RTMP")
+    },
+    delete("/api/v1/rooms/{app}/{name}/source", Rooms, "Pull it no more"),
     get("/api/v1/rooms/{app}/{name}/transcoding", "Transcoding", "A room's transcoded renditions"),
     Route {
         method: "put",

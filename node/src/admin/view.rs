@@ -16,7 +16,8 @@ pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };
 pub use self::tasks::{
-    NewTarget, NewTranscoding, Rendition, Target, Targets, TaskState, TaskStatus, Transcoding,
+    NewSource, NewTarget, NewTranscoding, Rendition, Source, Target, Targets, TaskState,
+    TaskStatus, Transcoding,
 };
 pub use self::watching::{
     Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Video, Viewers,

@@ -54,6 +54,7 @@ pub(super) async fn start(
         take_over: config.auth.take_over,
         forward_to_private: config.forward.allow_private,
         forward_ca: config.forward.ca.clone(),
+        pull_linger: *config.forward.pull_linger,
         transcoding: origin::transcoding::Settings {
             ladder: config.transcode.ladder.to_vec(),
             viewers: u64::from(*config.transcode.viewers),

@@ -8,7 +8,7 @@ use wire::{NodeId, RoomId};
 use super::{
     Ask,
     client::Client,
-    forward,
+    forward, pull,
     table::{or_dash, table},
     transcode,
 };
@@ -84,6 +84,8 @@ pub(super) enum Command {
     },
     /// Push a room's stream to other servers, over RTMP or RTMPS, or list them
     Forward(forward::Forward),
+    /// Pull a room's stream from another server, over HTTP-FLV or RTMP, or show its source
+    Pull(pull::Pull),
     /// Switch transcoding of a room on or off, or show its renditions
     Transcode(transcode::Transcode),
     /// Move a room to another origin; its viewers go on
@@ -180,6 +182,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         }
         Command::Forbidden { ask } => forbidden(&ask, sources),
         Command::Transcode(command) => transcode::execute(command, sources),
+        Command::Pull(command) => pull::execute(command, sources),
         Command::Forward(command) => forward::execute(command, sources),
         Command::Place { room, node, ask } => {
             let body = NewHome { to: node.as_ref().map(ToString::to_string) };

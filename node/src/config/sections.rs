@@ -324,12 +324,14 @@ sections! {
         ca: Option<PathBuf> = "",
     }
 
-    /// Other servers that streams are pushed to: see [restreaming](restreaming.md). Used by origins.
+    /// Other servers that streams are pushed to or pulled from: see [restreaming](restreaming.md). Used by origins.
     forward: Forward {
         /// Allows servers on loopback and in private networks.
         allow_private: bool = "false",
-        /// CA certificates for `rtmps:` servers. Default: those of the system.
+        /// CA certificates for `rtmps:` and `https:` servers. Default: those of the system.
         ca: Option<PathBuf> = "",
+        /// Time for which a pull on demand goes on without viewers.
+        pull_linger: DurationMs<{ 5 * SECOND }, HOUR> = "30s",
     }
 
     /// Renditions made by ffmpeg: see [transcoding](transcoding.md). Origins use `ladder` and `viewers`, nodes with the

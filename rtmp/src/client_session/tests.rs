@@ -146,6 +146,20 @@ fn stream_is_played_from_another_server() {
     }
 }
 
+#[test]
+fn aggregates_are_taken_apart() {
+    let mut client = ClientSession::new(Purpose::Play, url(), "tidewater", 7);
+    client.phase = Phase::Streaming;
+    let tag = |ms| [kind::VIDEO, 0, 0, 1, 0, 0, ms, 0, 0, 0, 0, b'x', 0, 0, 0, 12];
+    let mut bytes = Vec::new();
+    Writer::default().write(&mut bytes, 6, 500, kind::AGGREGATE, 1, &[tag(0), tag(40)].concat());
+    let mut input = &bytes[..];
+    for timestamp_ms in [500, 540] {
+        let tag = ClientEvent::Tag { kind: TagKind::Video, timestamp_ms, body: "x".into() };
+        assert_eq!(client.receive(&mut input).unwrap(), Some(tag));
+    }
+}
+
 /// A client whose handshake is done and whose stream is asked for.
 fn starting() -> (ClientSession, Writer) {
     let mut client = ClientSession::new(Purpose::Publish, url(), "tidewater", 7);

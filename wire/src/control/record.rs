@@ -54,3 +54,44 @@ pub struct Record {
     /// Its last second, since 1970; [`NEVER_EXPIRES`](super::NEVER_EXPIRES) if it stays.
     pub until_unix_s: u64,
 }
+
+/// Most rooms with a [`Source`]; origins and edges hold their names.
+pub const MAX_SOURCES: usize = 10_000;
+
+/// The server that a room's stream is pulled from: the value of a record of the kind [`RecordKind::SOURCE`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// When it is pulled.
+    pub mode: PullMode,
+    /// Its URL, which may hold secrets.
+    pub url: String,
+}
+
+/// Times at which a [`Source`] is pulled.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PullMode {
+    /// While the room has viewers.
+    #[default]
+    OnDemand,
+    /// All the time.
+    Always,
+}
+
+impl Source {
+    /// The id of its record.
+    pub const ID: &str = "source";
+
+    /// The source among the records of a room.
+    #[must_use]
+    pub fn from_records(records: &[Record]) -> Option<Self> {
+        let record = records.iter().find(|record| record.kind == RecordKind::SOURCE)?;
+        postcard::from_bytes(&record.value.0).ok()
+    }
+
+    /// The value of its record.
+    #[must_use]
+    pub fn to_value(&self) -> RecordValue {
+        RecordValue(postcard::to_stdvec(self).expect("an enum and a string can be encoded").into())
+    }
+}

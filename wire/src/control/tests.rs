@@ -138,6 +138,7 @@ fn request_encoding_is_stable() {
         ),
         (Request::Records { room: self::room() }, format!("25{ROOM}")),
         (Request::Transcoders { room: self::room() }, format!("26{ROOM}")),
+        (Request::Sources { digest: 5 }, "2705".to_owned()),
     ];
     for (request, expected) in cases {
         pinned(&RequestFrame { id: 1, request }, &format!("01{expected}"));

@@ -1,7 +1,7 @@
 //! Tasks of a room's home, and their settings.
 
 use serde::{Deserialize, Serialize};
-use wire::node_api;
+use wire::{control::PullMode, node_api};
 
 /// `GET /api/v1/rooms/{app}/{name}/targets`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,4 +122,26 @@ pub struct Rendition {
 pub struct NewTranscoding {
     /// As in [`Transcoding`].
     pub enabled: Option<bool>,
+}
+
+/// `GET /api/v1/rooms/{app}/{name}/source`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// Its URL without the last part and the query, which are never shown.
+    pub url: String,
+    /// When it is pulled.
+    pub mode: PullMode,
+    /// Its status.
+    #[serde(flatten)]
+    pub status: TaskStatus,
+}
+
+/// Body of `PUT /api/v1/rooms/{app}/{name}/source`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewSource {
+    /// URL of the stream.
+    pub url: String,
+    /// When to pull it; on demand unless said.
+    pub mode: Option<PullMode>,
 }

@@ -1,0 +1,93 @@
+//! Pulls on demand: asks the home of a room without a stream to pull it from its source.
+//!
+//! The list of such rooms is kept here, so requests for other names cost the cluster nothing. Viewers of a room share
+//! one request, and a failed one is not repeated at once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::SourceList;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use wire::node_api::{NodeRequest, NodeResponse, RoomReport};
+use wire::{FeedId, RoomId};
+
+use super::directory::request;
+use super::{OPEN_TIMEOUT, Upstreams};
+use crate::room::RoomState;
+
+/// Least time between two requests for a room.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Interval of checks whether the stream has arrived.
+const POLL: Duration = Duration::from_millis(20);
+
+/// The rooms that have a source, and the requests for them; each token is cancelled with its answer.
+#[derive(Debug, Default)]
+pub(super) struct Demands {
+    pub(super) sources: watch::Sender<SourceList>,
+    requests: Mutex<BTreeMap<RoomId, CancellationToken>>,
+}
+
+impl Upstreams {
+    /// Has `room` pulled if it has a source, and waits until its stream is here or the attempt has failed.
+    pub(super) async fn demand(&self, room: &RoomId) {
+        let demands = &self.inner.demands;
+        if !demands.sources.borrow().rooms.contains_key(room) {
+            return;
+        }
+        let start = || {
+            let answered = CancellationToken::new();
+            let (this, room, guard) = (self.clone(), room.clone(), answered.clone().drop_guard());
+            let request = async move {
+                let _ = timeout(OPEN_TIMEOUT, this.pull(&room)).await;
+                drop(guard);
+                sleep(PAUSE).await;
+                this.inner.demands.requests.lock().remove(&room);
+            };
+            self.inner.tasks.spawn(self.inner.shutdown.clone().run_until_cancelled_owned(request));
+            answered
+        };
+        let answered = demands.requests.lock().entry(room.clone()).or_insert_with(start).clone();
+        answered.cancelled().await;
+    }
+
+    /// Follows the list of rooms with a source until the shutdown.
+    pub(super) fn follow_sources(&self) {
+        let inner = Arc::clone(&self.inner);
+        self.inner.tasks.spawn(async move {
+            inner
+                .shutdown
+                .run_until_cancelled(inner.client.follow_sources(&inner.demands.sources))
+                .await
+        });
+    }
+
+    async fn pull(&self, room: &RoomId) -> Option<()> {
+        let client = &self.inner.client;
+        let grant = match client.locate(room).await.ok()?.placement {
+            Some(grant) => grant,
+            None => client.claim(room, client.node()).await.ok()?,
+        };
+        let home = self.inner.links.get(&grant.home, grant.home_addr).await.ok();
+        let home = home.filter(|home| home.version() >= RoomReport::SINCE)?;
+        let answer =
+            request(&home, NodeRequest::Pull { room: room.clone() }, OPEN_TIMEOUT).await.ok()?;
+        if answer != (NodeResponse::Pulled { is_live: true }) {
+            return None;
+        }
+        // This edge may still know the room as unknown, or its last stream.
+        let id = FeedId::from(room.clone());
+        while !self
+            .hold(&id)
+            .await
+            .is_ok_and(|(feed, _)| RoomState::of(&feed.announced()) != RoomState::Idle)
+        {
+            sleep(POLL).await;
+        }
+        Some(())
+    }
+}

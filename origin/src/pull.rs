@@ -1,0 +1,236 @@
+//! Pulling: a room's home plays the stream of another server and publishes it as an encoder would.
+//!
+//! In: the room's [`Source`], and its viewers. Out: a push into the room, and a status. Rooms are opened for this by
+//! [`opener`]. A publisher that has the room keeps it.
+
+pub(crate) mod opener;
+mod player;
+mod url;
+
+use std::time::Duration;
+
+use cluster::Client;
+use hooks::Outbound;
+use media::flv::TagKind;
+use media::flv::reader::Tag;
+use parking_lot::Mutex;
+use prometheus::{IntCounter, Registry};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{Instrument as _, info, info_span};
+use wire::RoomId;
+use wire::contribute::Admission;
+use wire::control::{PullMode, RecordKind, Source};
+
+use self::player::{Failure, Player};
+pub use self::url::SourceUrl;
+use crate::publish::{self, Pushed};
+use crate::room::{Room, State};
+use crate::rtmp_server::publication::Undelivered;
+use crate::rtmp_server::{IngestMessage, Publication};
+use crate::tasks::{Records, Status};
+
+/// Interval at which the viewers are looked at.
+const POLL: Duration = Duration::from_millis(500);
+
+/// Time for a server to begin and to send more, and for the room to take it.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The encoder of a pulled stream, as the API shows it.
+const ENCODER: &str = "(pulled)";
+
+/// Requests of viewers for a room without a stream.
+#[derive(Debug, Default)]
+pub(crate) struct Demand {
+    last: Mutex<Option<Instant>>,
+    renewed: Notify,
+}
+
+impl Demand {
+    fn renew(&self) {
+        *self.last.lock() = Some(Instant::now());
+        self.renewed.notify_waiters();
+    }
+}
+
+/// Pulls the rooms at home here.
+#[derive(Debug)]
+pub(crate) struct Puller {
+    client: Client,
+    outbound: Outbound,
+    linger: Duration,
+    received: IntCounter,
+    failures: IntCounter,
+}
+
+impl Puller {
+    /// A pull on demand goes on for `linger` without viewers.
+    pub(crate) fn new(
+        client: Client,
+        outbound: Outbound,
+        linger: Duration,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
+        let counter = |name, help| {
+            let counter = IntCounter::new(name, help)?;
+            registry.register(Box::new(counter.clone())).map(|()| counter)
+        };
+        let received =
+            counter("tidewater_pull_received_bytes_total", "Bytes pulled from other servers.")?;
+        let failures = counter("tidewater_pull_failures_total", "Pulls that failed or broke.")?;
+        Ok(Self { client, outbound, linger, received, failures })
+    }
+
+    /// Serves a room as its source changes.
+    pub(crate) async fn follow(&self, room: &Room, mut records: Records) {
+        // Viewers of an earlier home are not counted here yet.
+        if room.has_moved() && room.feed().announced().last().is_some() {
+            room.demand().renew();
+        }
+        let mut task = Task { puller: self, room, has_stream: false };
+        loop {
+            let source = Source::from_records(&records.borrow_and_update());
+            let changed = async {
+                records.wait_for(|records| Source::from_records(records) != source).await.is_ok()
+            };
+            let span = info_span!("pull", room = %room.id());
+            tokio::select! {
+                () = task.run(source.as_ref()).instrument(span) => {}
+                is_open = changed => if !is_open { return },
+            }
+        }
+    }
+
+    fn is_wanted(&self, room: &Room, mode: PullMode) -> bool {
+        if room.audience_tracker().count() > 0 {
+            room.demand().renew();
+        }
+        let has_demand = room.demand().last.lock().is_some_and(|last| last.elapsed() < self.linger);
+        (mode == PullMode::Always || has_demand)
+            && !room.is_over()
+            && !is_forbidden(&self.client, room.id())
+    }
+}
+
+/// The pull of one room.
+struct Task<'a> {
+    puller: &'a Puller,
+    room: &'a Room,
+    /// Whether the room's stream is the pulled one.
+    has_stream: bool,
+}
+
+impl Task<'_> {
+    async fn run(&mut self, source: Option<&Source>) {
+        let Self { puller, room, .. } = *self;
+        let Some(source) = source else {
+            self.end_stream().await;
+            return std::future::pending().await;
+        };
+        let status = room.statuses().add(RecordKind::SOURCE, Source::ID);
+        loop {
+            while !puller.is_wanted(room, source.mode) {
+                self.end_stream().await;
+                status.idle();
+                let _ = timeout(POLL, room.demand().renewed.notified()).await;
+            }
+            let unwanted = async {
+                while puller.is_wanted(room, source.mode) {
+                    sleep(POLL).await;
+                }
+            };
+            tokio::select! {
+                () = unwanted => {}
+                // Boxed: most rooms are never pulled.
+                () = Box::pin(self.keep_pulling(&source.url, &status)) => {}
+            }
+        }
+    }
+
+    /// Ends a pulled stream at once: no publisher will return to it.
+    async fn end_stream(&mut self) {
+        if std::mem::take(&mut self.has_stream) && !self.has_publisher() {
+            info!("pull ended");
+            self.room.stop(publish::closing()).await;
+        }
+    }
+
+    fn has_publisher(&self) -> bool {
+        let facts = self.room.facts();
+        facts.state == State::Live && facts.encoder.is_some_and(|name| name != ENCODER)
+    }
+
+    async fn keep_pulling(&mut self, url: &str, status: &Status) {
+        loop {
+            if self.has_publisher() {
+                self.has_stream = false;
+                status.idle();
+                sleep(POLL).await;
+                continue;
+            }
+            status.connecting();
+            let Err(failure) = self.pull(url, status).await;
+            self.puller.failures.inc();
+            let pause = status.failed(&failure);
+            info!(reason = %failure, retry_s = pause.as_secs(), "pull failed");
+            sleep(pause).await;
+        }
+    }
+
+    /// Pulls over one connection. The room is entered only when the server sends a stream.
+    async fn pull(
+        &mut self,
+        url: &str,
+        status: &Status,
+    ) -> Result<std::convert::Infallible, Failure> {
+        let Puller { client, outbound, received, .. } = self.puller;
+        let url = SourceUrl::parse(url).map_err(Failure::Url)?;
+        let mut player =
+            timeout(TIMEOUT, Player::open(outbound, url, &client.user_agent())).await??;
+        let mut tag = timeout(TIMEOUT, player.next()).await??;
+        let (mut publication, intake) = Publication::new();
+        let pushed = Pushed {
+            intake,
+            ingest: client.node().clone(),
+            source: player.server,
+            encoder: ENCODER.to_owned(),
+            since_unix_ms: cluster::unix_ms(),
+            publish: rand::random::<u64>().max(1),
+            standing: 0,
+            admission: Admission::default(),
+        };
+        self.room.publish(pushed).await.map_err(|refusal| Failure::Room(refusal.description))?;
+        self.has_stream = true;
+        info!(server = %player.server, "pull started");
+        status.live();
+        deliver(&mut publication, IngestMessage::Numbered { next: 0 }).await?;
+        let mut deadline = Instant::now() + TIMEOUT;
+        loop {
+            let Tag { kind, timestamp_ms, body: payload } = tag;
+            received.inc_by(payload.len() as u64);
+            status.transferred(payload.len());
+            let message = match kind {
+                TagKind::Video => IngestMessage::Video { timestamp_ms, payload },
+                TagKind::Audio => IngestMessage::Audio { timestamp_ms, payload },
+                TagKind::Script => IngestMessage::Metadata { timestamp_ms, payload },
+            };
+            deliver(&mut publication, message).await?;
+            if kind != TagKind::Script {
+                deadline = Instant::now() + TIMEOUT;
+            }
+            tag = tokio::time::timeout_at(deadline, player.next()).await??;
+        }
+    }
+}
+
+async fn deliver(publication: &mut Publication, message: IngestMessage) -> Result<(), Failure> {
+    publication.send(message, TIMEOUT).await.map_err(|undelivered| match undelivered {
+        Undelivered::Kicked(refusal) => Failure::Room(refusal.description),
+        Undelivered::TimedOut => Failure::Room("the room takes no media".to_owned()),
+    })
+}
+
+/// A room that may not be pushed to is not pulled either.
+fn is_forbidden(client: &Client, room: &RoomId) -> bool {
+    client.denylist().push(room, cluster::unix_ms() / 1000).is_some()
+}
