@@ -22,6 +22,7 @@ pub mod manifest;
 pub mod playlist;
 pub mod rendition;
 pub mod segmenter;
+pub mod slate;
 mod timeline;
 pub mod track;
 mod warning;

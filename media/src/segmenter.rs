@@ -28,6 +28,7 @@ use crate::codec::Codec;
 use crate::codec::aac::AudioConfig;
 use crate::frame::Frame;
 use crate::manifest::{Config, Entry, Epoch, Header, Msn, RENDER_VERSION};
+use crate::slate::Slate;
 use crate::timeline::Timeline;
 use crate::timeline::rate::{Cadence, Rate};
 use crate::track::{Params, Track, TrackId};
@@ -173,6 +174,7 @@ pub struct Segmenter {
     previous: Option<takeover::PreviousStream>,
     /// Set while the stream continues without a publisher.
     filler: Option<filler::Filler>,
+    slate: Option<Slate>,
 }
 
 impl Segmenter {
@@ -213,6 +215,7 @@ impl Segmenter {
             forced_recently: 0,
             previous: None,
             filler: None,
+            slate: None,
         }
     }
 

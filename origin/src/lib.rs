@@ -68,6 +68,8 @@ pub struct Config {
     pub hls: HlsSettings,
     /// Time for which a publisher's return is awaited.
     pub publish_grace: Duration,
+    /// The picture for that time; without one the last picture stands.
+    pub slate: Option<media::slate::Slate>,
     /// Condition under which clients may publish.
     pub policy: Policy,
     /// Keys and rules by which tokens and signed URLs admit publishers, besides publish keys.
@@ -104,6 +106,7 @@ impl Default for Config {
             rtmp: rtmp_server::Config::default(),
             hls: HlsSettings::default(),
             publish_grace: Duration::from_secs(10),
+            slate: None,
             policy: Policy::default(),
             access: Arc::default(),
             feed: FeedLimits::default(),
@@ -170,6 +173,7 @@ impl Origin {
             segmenter: config.hls,
             feed: config.feed,
             publish_grace: config.publish_grace,
+            slate: config.slate,
             ledger: config.rooms.ledger.clone(),
             hooks: config.hooks.clone(),
             region: config.region,

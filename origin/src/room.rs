@@ -68,6 +68,8 @@ pub(crate) struct Config {
     pub(crate) feed: Limits,
     /// Time for which a publisher's return is awaited.
     pub(crate) publish_grace: Duration,
+    /// The picture for that time.
+    pub(crate) slate: Option<media::slate::Slate>,
     /// Store of events.
     pub(crate) ledger: Option<Handle>,
     /// Webhooks for rooms' beginnings and ends.

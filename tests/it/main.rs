@@ -49,6 +49,7 @@ mod rooms;
 mod rtmp;
 mod secrets;
 mod separate;
+mod slate;
 mod starts;
 mod takeover;
 mod traces;

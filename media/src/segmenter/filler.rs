@@ -1,4 +1,4 @@
-//! The time without a publisher: silence and the last picture continue the stream, so that playlists move.
+//! The time without a publisher: silence and the last picture or a slate continue the stream, so that playlists move.
 //!
 //! Some players give up on a playlist that stands still for a few target durations, and new viewers cannot join one.
 //!
@@ -7,6 +7,7 @@
 use super::live::audio::AudioState;
 use super::startup::Fixed;
 use super::{Now, Output, Phase, Sample, Segmenter, audio_layout};
+use crate::slate::Slate;
 use crate::track::TrackId;
 
 /// Time for which a publisher is away before the stream continues without it. One that returns earlier goes on
@@ -22,6 +23,11 @@ pub(super) struct Filler {
 }
 
 impl Segmenter {
+    /// Sets the picture that is shown in place of the last one, in streams of its codec.
+    pub fn set_slate(&mut self, slate: Option<Slate>) {
+        self.slate = slate;
+    }
+
     /// Continues the stream up to `now` without its publisher. Does nothing while there is one, and where silence or
     /// the picture cannot be had.
     pub fn fill_absence(&mut self, now: Now, out: &mut Vec<Output>) {
@@ -57,11 +63,23 @@ impl Segmenter {
         self.discontinuity_due = true;
         // Another home has no messages to go on with here.
         self.cutter.identify(0);
+        self.show_slate();
         self.fix_tracks(now, Fixed { video: None }, 0);
         self.configured = [None, self.audio_in_force().cloned()];
         self.audio_state = AudioState::begin(0);
         self.video_state.begin();
         self.phase = Phase::Live;
         self.filler = Some(Filler { since_ms: now.mono_ms, frames: 0 });
+    }
+
+    fn show_slate(&mut self) {
+        let Some(Slate { track, picture }) = self.slate.clone() else { return };
+        let mut tracks = self.tracks().to_vec();
+        // Players can change the size of the picture, but not its codec.
+        if let Some(video) = tracks.iter_mut().find(|known| known.codec == track.codec) {
+            *video = track;
+            self.activate(tracks);
+            self.video_state.replace_key(picture);
+        }
     }
 }

@@ -10,7 +10,7 @@ use origin::{
 
 use super::{Plan, RoleParts, certificate, in_use};
 use crate::{
-    config::{Config, PublishPolicy, Role},
+    config::{Config, Problems, PublishPolicy, Role},
     ledger::{self, Ledger},
     telemetry::NodeMetrics,
 };
@@ -40,6 +40,7 @@ pub(super) async fn start(
             ..origin::HlsSettings::default()
         },
         publish_grace: *config.room.publish_grace,
+        slate: config.slate().map_err(|problem| Problems(vec![problem]))?,
         access: Arc::clone(&rules.access),
         limits: Arc::clone(&rules.limits),
         policy: match config.auth.publish {

@@ -5,11 +5,13 @@
 
 use std::{
     fs::File,
+    io::Read as _,
     net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _},
 };
 
 use auth::{Keyring, Requirements, Trust};
 use chat::home::{ListError, read_list};
+use media::slate::{self, Slate};
 use wire::IdentityFiles;
 
 use super::{Config, Problem, Role, types::host_port};
@@ -21,6 +23,7 @@ impl Config {
         let mut problems = self.unreadable_files();
         if problems.is_empty() {
             problems.extend(self.identity_problem());
+            problems.extend(self.slate().err());
         }
         problems.extend(self.filter_problem());
         problems.extend(self.jwks_problem());
@@ -45,6 +48,23 @@ impl Config {
         let files = IdentityFiles { ca, cert, key };
         let error = files.load(self.node.id.as_ref()?).err()?;
         Some(self.problem("cluster.cert", format!("cannot be used: {error}")))
+    }
+
+    /// Reads the picture of `room.slate`.
+    ///
+    /// # Errors
+    /// If the file cannot be used.
+    pub fn slate(&self) -> Result<Option<Slate>, Problem> {
+        let Some(path) = &self.room.slate else { return Ok(None) };
+        let read = || {
+            let mut file = Vec::new();
+            File::open(path)?.take(slate::MAX_FILE_BYTES as u64 + 1).read_to_end(&mut file)?;
+            anyhow::Ok(Slate::from_flv(&file)?)
+        };
+        read().map(Some).map_err(|error| {
+            let remedy = "ffmpeg -i PICTURE -frames:v 1 -vf scale=-2:720 -pix_fmt yuv420p -c:v libx264 slate.flv";
+            self.problem("room.slate", format!("{}: {error}; make the file with {remedy}", path.display()))
+        })
     }
 
     /// Checks that the word list can be used.

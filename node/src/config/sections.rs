@@ -205,6 +205,8 @@ sections! {
     room: Room {
         /// Time that a room waits for its publisher to return.
         publish_grace: DurationMs<0, HOUR> = "60s",
+        /// FLV file with a [picture to show](publishing.md#a-slate) during that time. Default: the last picture.
+        slate: Option<PathBuf> = "",
         /// Maximum of media kept of one room, at its home and on each edge.
         cache: ByteSize<{ 1 << 20 }> = "64MiB",
         /// Longest time that messages of a room are collected into one frame. By default 50 ms in small rooms and 400

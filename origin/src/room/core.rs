@@ -129,7 +129,7 @@ impl Core {
             let (settings, age_ms) = (config.segmenter, past.age_ms);
             Segmenter::take_over(settings, identity, &past.manifest, age_ms)
         });
-        let (segmenter, entries, life) = match taken {
+        let (mut segmenter, entries, life) = match taken {
             Some((segmenter, entries)) => {
                 metrics.taken_over();
                 (segmenter, entries, Life::taken_over(0, grace_ms))
@@ -139,6 +139,7 @@ impl Core {
                 (segmenter, Vec::new(), Life::new(0, grace_ms))
             }
         };
+        segmenter.set_slate(config.slate.clone());
         let feed = Feed::new(segmenter.header(), config.feed);
         if let Err(error) = feed.apply(entries) {
             error!(%error, "recovered stream is inconsistent; please report this");
@@ -557,6 +558,7 @@ mod tests {
             segmenter: media::segmenter::Settings::default(),
             feed: media::feed::Limits::default(),
             publish_grace: Duration::from_secs(10),
+            slate: None,
             ledger: None,
             hooks: None,
             region: wire::Region::default(),

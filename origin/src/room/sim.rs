@@ -176,6 +176,7 @@ impl World {
             feed: media::feed::Limits::default(),
             // Longer than all faults together, so that no stream ends.
             publish_grace: Duration::from_secs(60),
+            slate: None,
             ledger: None,
             hooks: None,
             region: wire::Region::default(),

@@ -76,6 +76,13 @@ impl VideoState {
         *self = Self { key, ..Self::default() };
     }
 
+    /// Holds another picture at the times of the last key frame.
+    pub(in crate::segmenter) fn replace_key(&mut self, picture: Bytes) {
+        if let Some((payload, _)) = &mut self.key {
+            *payload = picture;
+        }
+    }
+
     pub(in crate::segmenter) fn has_key(&self) -> bool {
         self.key.is_some()
     }
