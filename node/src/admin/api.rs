@@ -12,6 +12,7 @@ mod counters;
 mod events;
 mod keys;
 mod messages;
+mod obs;
 mod opening;
 mod pushes;
 mod recordings;

@@ -151,7 +151,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
             "advice?: [string]",
         ],
     ),
-    ("Obs", &["server: string", "key: string"]),
+    ("Obs", &["server: string", "key: string", "multitrack: any"]),
     ("Play", &["hls: string", "flv: string", "wsflv: string"]),
     ("NewHome", &["to?: node|null"]),
     ("Placed", &["room: room", "home: node", "epoch: integer"]),

@@ -18,7 +18,9 @@ use wire::{
 };
 
 use super::tokens::{self, Holder, sign_token};
-use super::{ApiResult, control, optional_json, push_host, pushes, reachable_address, room_of};
+use super::{
+    ApiResult, control, obs, optional_json, push_host, pushes, reachable_address, room_of,
+};
 use crate::admin::{AdminState, problem::Problem, view};
 use crate::assemble::tx_keys;
 use crate::config::{Config, PublishPolicy};
@@ -113,11 +115,8 @@ fn add_push(
         let what = "no push_url: set auth.token_secret on all nodes, or make a key of the room";
         opened.advice.push(format!("{what} (POST /api/v1/keys)"));
     }
-    opened.obs = opened.push_url.as_ref().and_then(|url| {
-        let app_end = url.find(room.as_str())? + room.app().len();
-        let (server, key) = (url.get(..app_end)?, url.get(app_end + 1..)?);
-        Some(view::Obs { server: server.to_owned(), key: key.to_owned() })
-    });
+    opened.obs =
+        opened.push_url.as_ref().and_then(|url| obs::settings(url, room, &config.transcode.ladder));
     Ok(())
 }
 

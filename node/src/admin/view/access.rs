@@ -230,6 +230,9 @@ pub struct Obs {
     pub server: String,
     /// "Stream key".
     pub key: String,
+    /// The configuration of "Multitrack Video".
+    #[serde(default)]
+    pub multitrack: serde_json::Value,
 }
 
 /// URLs for watching.
