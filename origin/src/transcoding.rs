@@ -190,7 +190,7 @@ impl Task<'_> {
 
     fn job(&self) -> Option<(wire::transcode::Job, Track)> {
         let manifest = self.room.feed().manifest();
-        let is_running = manifest.is_playable() && manifest.status() != Status::Ended;
+        let is_running = manifest.is_playable() && manifest.status() == Status::Live;
         let source = manifest.config().filter(|_| is_running)?.track(TrackId::Video)?;
         let (width, height) = self.rung.size_for(source)?;
         let frame_rate_milli = manifest.header().frame_rate_milli.unwrap_or(USUAL_FRAME_RATE_MILLI);

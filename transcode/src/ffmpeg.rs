@@ -79,6 +79,7 @@ pub(crate) async fn ended(child: &mut Child) -> Error {
         kept.drain(..kept.len().saturating_sub(MAX_MESSAGE_BYTES));
     }
     let message = String::from_utf8_lossy(&kept).trim().replace(char::is_control, " ");
+    let message = if message.is_empty() { "no message".to_owned() } else { message };
     child.wait().await.map_or_else(Error::Start, |status| Error::Exit { status, message })
 }
 

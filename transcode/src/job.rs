@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use media::codec::avc;
 use media::feed::{Cursor, Feed, Read, Start};
 use media::flv::reader::{Reader, Tag};
@@ -45,6 +46,8 @@ pub struct Job {
     start: Option<u64>,
     /// Presentation time of the last key frame.
     key_pts: u64,
+    /// The payload of that frame.
+    key: Bytes,
     frames: u64,
     pending: Pending,
     output: Reader,
@@ -78,6 +81,7 @@ impl Job {
             receiver,
             start: None,
             key_pts: 0,
+            key: Bytes::new(),
             frames: 0,
             pending: Pending::default(),
             output: Reader::new(),
@@ -132,6 +136,12 @@ impl Job {
     async fn send(&mut self, frame: Frame) -> Result<(), Error> {
         let pts = frame.dts.saturating_add_signed(frame.cts.into());
         if frame.key {
+            // A picture that the home holds: decoders of HEVC drop such repeats, which would look like a hang.
+            if std::mem::replace(&mut self.key, frame.payload.clone()).as_ptr()
+                == frame.payload.as_ptr()
+            {
+                return Ok(());
+            }
             self.start.get_or_insert(frame.dts);
             self.key_pts = pts;
         }
