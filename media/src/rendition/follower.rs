@@ -69,6 +69,8 @@ pub(super) struct Follower {
     name: String,
     producer: Producer,
     track: Option<Track>,
+    /// Takes the place of `track` with the next segment that begins with a key frame of it.
+    next_track: Option<Track>,
     frame_rate_milli: Option<u32>,
     samples: VecDeque<Sample>,
     sample_bytes: usize,
@@ -97,6 +99,8 @@ pub(super) struct Follower {
     /// Samples are dropped until decoding can start.
     needs_key: bool,
     last_key: Option<Bytes>,
+    /// Composition offset of that frame.
+    key_cts: i32,
     meter: Meter,
     out: Vec<Output>,
 }
@@ -107,6 +111,7 @@ impl Follower {
             name,
             producer: Producer::Publisher,
             track: None,
+            next_track: None,
             frame_rate_milli: None,
             samples: VecDeque::new(),
             sample_bytes: 0,
@@ -127,6 +132,7 @@ impl Follower {
             video_end: 0,
             needs_key: true,
             last_key: None,
+            key_cts: 0,
             meter: Meter::new(None),
             out: Vec::new(),
         }
@@ -163,13 +169,13 @@ impl Follower {
         track: Track,
         frame_rate_milli: Option<u32>,
     ) {
-        if std::mem::replace(&mut self.producer, producer) != producer {
+        let newest = self.next_track.as_ref().or(self.track.as_ref());
+        if self.producer != producer || newest != Some(&track) {
             self.drop_samples();
         }
-        if self.track.as_ref() != Some(&track) {
-            self.last_key = None;
-        }
-        (self.track, self.frame_rate_milli) = (Some(track), frame_rate_milli);
+        (self.producer, self.frame_rate_milli) = (producer, frame_rate_milli);
+        let in_force = self.track.get_or_insert_with(|| track.clone());
+        self.next_track = (*in_force != track).then_some(track);
     }
 
     /// The track sends nothing more, and is not waited for.
@@ -328,6 +334,9 @@ impl Follower {
             if let (Some(last), Some(start)) = (part.last, open.start.video) {
                 own.retain(|sample| located(&last, sample.timestamp_ms) + SNAP_TICKS >= start);
             }
+            if own.first().is_some_and(|sample| sample.key) && self.next_track.is_some() {
+                (self.track, self.last_key) = (self.next_track.take(), None);
+            }
             let Some(picture) = self.choose(part, &config, &own) else { return };
             self.begin_segment(open, &config, discontinuities, picture);
         }
@@ -341,7 +350,7 @@ impl Follower {
                     self.needs_key = true;
                 }
                 own.retain(|sample| {
-                    self.needs_key &= !sample.key;
+                    self.needs_key = self.needs_key && !sample.key || self.next_track.is_some();
                     !self.needs_key
                 });
                 self.merge(part, own)
@@ -443,7 +452,7 @@ impl Follower {
         let first = part.frames.iter().find(|frame| frame.track == TrackId::Video)?;
         let payload = self.last_key.clone()?;
         self.needs_key = true;
-        Some(Frame { key: true, payload, ..first.clone() })
+        Some(Frame { key: true, cts: self.key_cts, payload, ..first.clone() })
     }
 
     /// Gives samples their places on the source's clock: that of the frame with the same stamp.
@@ -455,6 +464,7 @@ impl Follower {
         for sample in own {
             if sample.key {
                 self.last_key = Some(sample.payload.clone());
+                self.key_cts = on_grid(sample.cts_ms, interval);
             }
             let dts = located(&last, sample.timestamp_ms);
             let near = part.frames.iter().filter(|frame| frame.track == TrackId::Video);

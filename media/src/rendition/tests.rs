@@ -271,6 +271,22 @@ fn rendition_never_shows_another_codec() {
 }
 
 #[test]
+fn new_configuration_waits_for_its_key_frame() {
+    let mut room = Room::new();
+    room.begin();
+    let track = Track { codec: crate::codec::Codec::Vp9, config: VP9_RECORD.into(), ..low_track() };
+    room.set.configure(1, track.clone(), None);
+    room.push(0, 60, in_step);
+    let wider = Track { params: Params::Video { width: 200, height: 90 }, ..track.clone() };
+    room.set.configure(1, wider.clone(), None);
+    room.push(2_000, 60, |index| in_step(index).filter(|_| index >= GOP));
+    room.leave();
+    let manifest = room.low.manifest();
+    let tracks: Vec<_> = manifest.segments().iter().map(|s| &s.config.tracks[0]).collect();
+    assert_eq!(tracks, [&track, &track, &track, &wider]);
+}
+
+#[test]
 fn rendition_without_its_track_shows_the_source() {
     let mut room = Room::new();
     room.begin();
