@@ -393,6 +393,17 @@ groups:
           summary: "{{ $labels.instance }} lacks media that its playlists name: {{ $value | humanize }} requests a second."
           action: "Check packet loss between this edge and the rooms' homes, and the homes' CPU."
 
+  - name: tidewater-transcoding
+    rules:
+      - alert: TidewaterTranscodingFailing
+        expr: rate(tidewater_transcode_failures_total[3m]) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatertranscodingfailing
+          summary: "Rooms at home on {{ $labels.instance }} lack renditions."
+          action: "Add transcoders, or correct the cause that the log names."
+
   - name: tidewater-recording
     rules:
       - alert: TidewaterRecordingStoreFailing
