@@ -153,6 +153,10 @@ impl Tidewater {
         let line = match timeout(PATIENCE, lines.next_line()).await {
             Ok(Ok(Some(line))) => line,
             other => {
+                // Its last lines may still be in the pipe.
+                for reader in &mut self.readers {
+                    let _ = timeout(PATIENCE, reader).await;
+                }
                 bail!("no ready line ({other:?}); its log:\n{}", self.log.lines().join("\n"))
             }
         };
