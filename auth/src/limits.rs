@@ -41,6 +41,8 @@ pub enum Operation {
     Open,
     /// Asking for the best edge.
     RouteLookup,
+    /// A player's report of its quality of experience.
+    Qoe,
 }
 
 /// Kind of account that is charged.
@@ -58,7 +60,7 @@ pub enum LimitScope {
     Node,
 }
 
-const OPERATIONS: usize = 5;
+const OPERATIONS: usize = 6;
 const SCOPES: usize = 5;
 
 /// Rate of an operation.
@@ -133,6 +135,7 @@ fn noun(operation: Operation) -> &'static str {
         Operation::Publish => "pushes",
         Operation::Open => "rooms opened",
         Operation::RouteLookup => "questions",
+        Operation::Qoe => "player reports",
     }
 }
 
@@ -163,6 +166,7 @@ impl RateLimited {
             (Operation::Publish, LimitScope::Node) => "pushes_per_node",
             (Operation::Open, _) => "rooms_per_address",
             (Operation::RouteLookup, _) => "questions_per_address",
+            (Operation::Qoe, _) => "qoe_per_address",
         }
     }
 }

@@ -53,13 +53,26 @@ impl Documents {
         authorization: Option<&str>,
         question: Bytes,
     ) -> Result<Bytes, Error> {
+        match self.exchange(url, authorization, question).await? {
+            (200..=299, document) => Ok(document),
+            (status, _) => Err(Error::Status(status)),
+        }
+    }
+
+    /// As [`Self::post`], with status and body of any answer.
+    ///
+    /// # Errors
+    /// [`Error`], if there is no answer.
+    pub async fn exchange(
+        &self,
+        url: &str,
+        authorization: Option<&str>,
+        question: Bytes,
+    ) -> Result<(u16, Bytes), Error> {
         let client = self.client(url)?;
         let response = timeout(self.timeout, client.ask(authorization, question));
         let response = response.await.map_err(|_| Error::TimedOut)??;
-        match response.status {
-            200..=299 => Ok(response.body),
-            status => Err(Error::Status(status)),
-        }
+        Ok((response.status, response.body))
     }
 
     fn client(&self, url: &str) -> Result<Client, Error> {

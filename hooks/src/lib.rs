@@ -82,11 +82,15 @@ pub enum Kind {
     Gift,
     /// A moderator or the application has moderated a room.
     Moderation,
+    /// The health of a stream has changed.
+    Health,
+    /// A viewer has reported a room or a message.
+    Report,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -97,6 +101,8 @@ impl Kind {
         Self::Snapshot,
         Self::Gift,
         Self::Moderation,
+        Self::Health,
+        Self::Report,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -113,6 +119,8 @@ impl Kind {
             Self::Snapshot => "on_snapshot",
             Self::Gift => "on_gift",
             Self::Moderation => "on_moderation",
+            Self::Health => "on_health",
+            Self::Report => "on_report",
         }
     }
 
@@ -147,7 +155,7 @@ pub struct Event {
     /// The query the client brought, with what may be secret in it. Only sent in the form of SRS, whose
     /// back-ends check it there. Never logged.
     pub query: String,
-    /// Facts of a gift or of an act of moderation.
+    /// Facts that only this kind of event has.
     pub detail: Option<serde_json::Value>,
 }
 

@@ -24,6 +24,9 @@ impl Protocol {
     pub const WSFLV: Self = Self(3);
     pub const RTMP: Self = Self(4);
 
+    /// All that this build knows, in the order of their numbers.
+    pub const ALL: [Self; 5] = [Self::HLS, Self::LLHLS, Self::FLV, Self::WSFLV, Self::RTMP];
+
     const NAMES: [&'static str; 5] = ["hls", "llhls", "flv", "wsflv", "rtmp"];
 
     /// Its name; `other` for one this build does not know.

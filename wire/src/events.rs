@@ -2,8 +2,8 @@
 //!
 //! In: postcard bytes of one frame of an events stream (`StreamKind::Events`). A node opens the stream, sends numbered
 //! [`RequestFrame`]s, several at once if it likes, and reads their [`ResponseFrame`]s in any order. Every request may
-//! be put again after a lost answer: a gift is the same gift by its room, user and client id. Events may then be stored
-//! twice; gifts never.
+//! be put again after a lost answer: a gift is the same gift by its room, user and client id. A batch of events is
+//! the same batch by its node and content.
 //!
 //! Text is a [`BoundedText`], bounded and storable by construction; lists are bounded by the frame and checked by
 //! [`Request::check`]. Variants and fields are encoded by position: append only.
@@ -13,6 +13,8 @@
 mod counter;
 mod history;
 mod kind;
+mod log;
+mod stats;
 mod text;
 
 use std::net::IpAddr;
@@ -25,6 +27,8 @@ pub use self::counter::{
 };
 pub use self::history::{HistoryCursor, StoredMessages};
 pub use self::kind::{AddressClass, ClientKind, EventKind};
+pub use self::log::{LogOffset, LogRequest};
+pub use self::stats::{Location, MINUTE_MS, RoomCounts, RoomStats, StatsShare};
 pub use self::text::{BoundedText, TextError};
 use crate::{Epoch, NodeId, Region, RoomId};
 
@@ -42,6 +46,8 @@ pub const MAX_PAGE: u16 = 500;
 pub const MAX_IN_FLIGHT: usize = 1024;
 /// Time for which a repeat of a gift is answered as its first time was, in milliseconds: 24 hours.
 pub const REPEAT_WINDOW_MS: u64 = 24 * 60 * 60 * 1000;
+/// Stands for an erased user in rows that are kept.
+pub const ERASED_USER: &str = "~erased";
 
 /// A user, a client's id of a message, an order: opaque to the system.
 pub type Id = BoundedText<128>;
@@ -353,6 +359,28 @@ pub enum Request {
     },
     /// The gift that used an order: [`Response::Records`], with one or none.
     Order(Id),
+    /// Statistics of a room: [`Response::Stats`].
+    Stats {
+        /// The room and the span.
+        filter: EventFilter,
+        /// Minutes after the one that starts then; none from the beginning.
+        after: Option<u64>,
+        /// At most so many.
+        limit: u16,
+    },
+    /// Reports of viewers in the order of their times: [`Response::Records`].
+    Reports {
+        /// The reports to read.
+        filter: EventFilter,
+        /// After this place; none from the beginning.
+        after: Option<Cursor>,
+        /// At most so many.
+        limit: u16,
+    },
+    /// Erases a portion of a user's rows: [`Response::Changed`], 0 when none is left.
+    Erase(Id),
+    /// Reads the store as a log.
+    Log(LogRequest),
 }
 
 /// Answers.
@@ -382,6 +410,14 @@ pub enum Response {
     CounterEntries(Vec<CounterEntry>),
     /// A page of history.
     History(StoredMessages),
+    /// Statistics; a page that is not full is the last.
+    Stats(Box<RoomStats>),
+    /// The number of rows changed.
+    Changed(u64),
+    /// A place in the log.
+    Offset(LogOffset),
+    /// The state of a reader of the log.
+    State(Detail),
 }
 
 /// Reasons why there is no answer.
@@ -435,6 +471,10 @@ impl Request {
             Self::Counters { .. }
             | Self::CounterEntries { .. }
             | Self::History { .. }
+            | Self::Stats { .. }
+            | Self::Reports { .. }
+            | Self::Erase(_)
+            | Self::Log(_)
             | Self::Order(_) => crate::room::relay::APPS_SINCE,
             _ => 1,
         }
@@ -448,6 +488,9 @@ impl Request {
         let invalid = |what: String| Err(Refusal::Invalid(what));
         match self {
             Self::Commit(gift) => gift.check(),
+            Self::Erase(user) if ["", ERASED_USER].contains(&user.as_str()) => {
+                invalid(format!("{user:?} is not a user"))
+            }
             Self::Counters { change, .. } => change.check().map_err(Refusal::Invalid),
             Self::SetPositions(updates) if updates.len() > MAX_BATCH => {
                 invalid(format!("{} marks at once; {MAX_BATCH} are the most", updates.len()))
@@ -459,6 +502,8 @@ impl Request {
             | Self::Export { limit, .. }
             | Self::CounterEntries { limit, .. }
             | Self::History { limit, .. }
+            | Self::Stats { limit, .. }
+            | Self::Reports { limit, .. }
             | Self::Broadcasts { limit, .. }
                 if !(1..=MAX_PAGE).contains(limit) =>
             {

@@ -34,6 +34,7 @@ pub mod events;
 mod feed_id;
 pub mod file_version;
 pub mod frame;
+pub mod health;
 pub mod hello;
 pub mod id;
 pub mod identity;

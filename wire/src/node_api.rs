@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::audience::Count;
 use crate::contribute::Admission;
+use crate::health::{Health, Severity};
 use crate::room::model::Mode;
 use crate::room::relay::{MessageContent, ModerationAction, Verdict};
 use crate::{Epoch, NodeId, Region, RoomId};
@@ -249,6 +250,12 @@ pub struct RoomReport {
 impl RoomReport {
     /// The first wire version that has it.
     pub const SINCE: u16 = 3;
+
+    /// The status of the stream.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        Health::of(self.facts.state != RoomState::Idle, &self.warnings)
+    }
 }
 
 /// Something wrong with a push that is served all the same.
@@ -258,6 +265,8 @@ pub struct Warning {
     pub code: String,
     /// The problem and its remedy.
     pub text: String,
+    /// Its effect on viewers.
+    pub severity: Severity,
 }
 
 /// Activity of a room's members.
@@ -513,14 +522,18 @@ mod tests {
             viewers: 3,
             subscribers: 1,
         };
-        let warnings = vec![Warning { code: "c".to_owned(), text: "do".to_owned() }];
+        let warnings = vec![Warning {
+            code: "c".to_owned(),
+            text: "do".to_owned(),
+            severity: Severity::Error,
+        }];
         let admission = Admission { key: Some(KeyId(5)), user: None };
         let lag_ms = Some(300);
         let report = RoomReport { facts, stream: None, warnings, lag_ms, admission };
         let found = NodeResponse::Reports { rooms: vec![Some(report), None] };
         assert_eq!(
             hex(&found),
-            "0d02 01 0901000000000003 01 00 01 0163 02646f 01ac02 010500 00".replace(' ', "")
+            "0d02 01 0901000000000003 01 00 01 0163 02646f 02 01ac02 010500 00".replace(' ', "")
         );
     }
 
@@ -584,7 +597,8 @@ mod tests {
         assert!(postcard::to_allocvec(&streams).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
         let text = clip(&"x".repeat(MAX_TEXT_BYTES));
         let admission = Admission { key: Some(KeyId(u64::MAX)), user: Some(text.clone()) };
-        let warnings = vec![Warning { code: "c".repeat(32), text }; MAX_WARNINGS];
+        let warnings =
+            vec![Warning { code: "c".repeat(32), text, severity: Severity::Error }; MAX_WARNINGS];
         let (stream, lag_ms) = (Some(stream(u64::MAX)), Some(u64::MAX));
         let report = RoomReport { facts: longest(), stream, warnings, lag_ms, admission };
         let reports = NodeResponse::Reports { rooms: vec![Some(report); MAX_ROOMS] };

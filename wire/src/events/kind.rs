@@ -26,9 +26,14 @@ impl EventKind {
     pub const AUDIT: Self = Self(9);
     pub const BROADCAST: Self = Self(10);
     pub const APP: Self = Self(11);
+    pub const VIEW: Self = Self(12);
+    pub const STATS: Self = Self(13);
+    pub const REPORT: Self = Self(14);
+    pub const ERASURE: Self = Self(15);
+    pub const HEALTH: Self = Self(16);
 
     /// Every kind this build knows, in the order of their numbers.
-    pub const NAMES: [&'static str; 12] = [
+    pub const NAMES: [&'static str; 17] = [
         "join",
         "leave",
         "publish",
@@ -41,6 +46,11 @@ impl EventKind {
         "audit",
         "broadcast",
         "app",
+        "view",
+        "stats",
+        "report",
+        "erasure",
+        "health",
     ];
 
     /// Its name; `other` for one this build does not know.

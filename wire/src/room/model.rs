@@ -123,7 +123,7 @@ pub fn base36(mut number: u64) -> String {
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub struct Item {
     /// What.
-    #[prost(oneof = "Body", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    #[prost(oneof = "Body", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
     #[serde(flatten)]
     pub body: Option<Body>,
     /// Unique in the room, opaque. An item seen twice has the same.
@@ -169,6 +169,9 @@ pub enum Body {
     /// An application event.
     #[prost(message, tag = "18")]
     App(App),
+    /// A viewer's report: only moderators receive it.
+    #[prost(message, boxed, tag = "19")]
+    Report(Box<Report>),
 }
 
 /// See [`Body::Chat`].
@@ -587,7 +590,9 @@ mod app;
 mod client;
 mod codec;
 mod lane;
+mod report;
 
+pub use self::report::{NewReport, Report};
 pub use app::{
     App, CounterValue, CounterValues, HistoryPage, MAX_DATA_BYTES, MAX_PROFILE_BYTES, json_text,
 };

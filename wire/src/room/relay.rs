@@ -295,6 +295,15 @@ pub enum MessageContent {
         /// Most items.
         limit: u16,
     },
+    /// A report of the room or of a message.
+    Report {
+        /// The reason.
+        reason: String,
+        /// The viewer's own words.
+        note: Option<String>,
+        /// Id of the message.
+        message: Option<String>,
+    },
 }
 
 impl MessageContent {

@@ -5,7 +5,7 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use super::{Empty, Mode, Position, json_text};
+use super::{Empty, Mode, NewReport, Position, json_text};
 
 /// Messages of a member: one frame.
 #[derive(Clone, PartialEq, prost::Oneof, Serialize, Deserialize)]
@@ -44,6 +44,9 @@ pub enum Client {
     /// Asks for older messages.
     #[prost(message, tag = "11")]
     History(History),
+    /// Reports the room or a message.
+    #[prost(message, tag = "12")]
+    Report(NewReport),
 }
 
 /// See [`Client::Hello`].

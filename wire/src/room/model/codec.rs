@@ -24,7 +24,7 @@ struct ServerFrame {
 /// The frame of a client in Protobuf.
 #[derive(Clone, PartialEq, Message)]
 struct ClientFrame {
-    #[prost(oneof = "Client", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Client", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     frame: Option<Client>,
 }
 
@@ -34,8 +34,10 @@ struct ClientFrame {
 pub struct BadFrame(pub String);
 
 /// The kinds of frames a client of this version sends.
-const CLIENT_KINDS: [&str; 11] =
-    ["hello", "chat", "like", "gift", "pong", "mod", "token", "who", "app", "count", "history"];
+const CLIENT_KINDS: [&str; 12] = [
+    "hello", "chat", "like", "gift", "pong", "mod", "token", "who", "app", "count", "history",
+    "report",
+];
 
 impl Server {
     /// The frame as a payload.

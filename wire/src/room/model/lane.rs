@@ -54,7 +54,7 @@ impl Item {
                 _ => Lane::Chat,
             },
             Some(Body::App(app)) => Lane::ALL[app.lane.min(Lane::Chat.number()) as usize],
-            Some(Body::Wait(_)) => Lane::Chat,
+            Some(Body::Wait(_) | Body::Report(_)) => Lane::Chat,
             Some(Body::Join(_)) => Lane::Ambient,
             Some(Body::Del(_) | Body::Clear(_) | Body::Set(_) | Body::Stream(_)) | None => {
                 Lane::Control

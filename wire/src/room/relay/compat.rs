@@ -48,6 +48,10 @@ impl FromHome {
         Some(match self {
             Self::Backlog(_) | Self::NamedCounters(_) => return None,
             Self::Items(items) => Self::Items(items.into_iter().map(without_event).collect()),
+            // Such an edge would send all members an item without content.
+            Self::Ambient(items) => {
+                Self::Ambient(items.into_iter().filter(|item| !is_report(item)).collect())
+            }
             Self::Result { request, verdict } => {
                 Self::Result { request, verdict: verdict.for_version_2() }
             }
@@ -62,6 +66,10 @@ impl Item {
     pub fn is_placeholder(&self) -> bool {
         matches!(&self.body, Some(Body::Del(del)) if del.ids.is_empty())
     }
+}
+
+fn is_report(bytes: &Bytes) -> bool {
+    matches!(Item::decode_shared(bytes), Ok(Item { body: Some(Body::Report(_)), .. }))
 }
 
 /// Replaces an application event by a deletion of nothing: a gap in the offsets would end all resumes.
@@ -88,6 +96,11 @@ mod tests {
         let item = Item::decode_shared(&items[0]).unwrap();
         assert!(item.is_placeholder() && item.o == Some(7));
         assert_eq!(FromHome::Backlog(items).for_version_2(), None);
+        let report = Item { body: Some(Body::Report(Box::default())), ..event }.encode_shared();
+        assert_eq!(
+            FromHome::Ambient(vec![report]).for_version_2(),
+            Some(FromHome::Ambient(vec![]))
+        );
         let plain = Verdict::Refused { code: Code::BadOrder, retry_ms: None };
         assert_eq!(Verdict::invalid(Code::BadOrder, "expired").for_version_2(), plain);
     }
