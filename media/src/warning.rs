@@ -10,7 +10,7 @@ use crate::codec::nal::RareFormat;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Warning {
-    /// Segments have to be cut without a key frame.
+    /// Key frames are too far apart.
     KeyFrameInterval,
     /// Media arrives more slowly than it plays.
     SlowerThanRealTime {
@@ -63,6 +63,16 @@ pub enum Warning {
     NoSound,
     /// No picture has come for some seconds; the last one is served.
     NoPicture,
+    /// The publisher is connected and sends nothing.
+    Starved,
+    /// The publisher's return is awaited.
+    Disconnected,
+    /// The publisher has connected again lately, so many times.
+    Reconnects(u32),
+    /// Frames refer to the GOP before theirs.
+    OpenGop,
+    /// Timestamps have jumped lately.
+    TimestampJump,
 }
 
 impl Warning {
@@ -91,6 +101,11 @@ impl Warning {
             Self::NoKeyFrame => "no_key_frame",
             Self::NoSound => "no_sound",
             Self::NoPicture => "no_picture",
+            Self::Starved => "starved",
+            Self::Disconnected => "disconnected",
+            Self::Reconnects(_) => "reconnects",
+            Self::OpenGop => "open_gop",
+            Self::TimestampJump => "timestamp_jump",
         }
     }
 }
@@ -170,6 +185,17 @@ impl std::fmt::Display for Warning {
             ),
             Self::NoSound => f.write_str("no sound: check the microphone and the encoder's audio"),
             Self::NoPicture => f.write_str("no picture: check the camera and the encoder's video"),
+            Self::Starved => f.write_str("no media arrives: check the connection and the encoder"),
+            Self::Disconnected => f.write_str("the encoder has disconnected: check its connection"),
+            Self::Reconnects(count) => {
+                write!(f, "the encoder reconnected ({count}×): check its connection")
+            }
+            Self::OpenGop => {
+                f.write_str("GOPs are open, so playback may start with errors; set closed GOPs")
+            }
+            Self::TimestampJump => {
+                f.write_str("timestamps jump: check the encoder's source and clock")
+            }
         }
     }
 }

@@ -43,6 +43,7 @@ pub use forward::{MAX_TARGETS, Target};
 pub use media::feed::Limits as FeedLimits;
 pub use media::segmenter::Settings as HlsSettings;
 pub use publish::Policy;
+pub use room::describe_warnings;
 pub use room::{AudienceStats, Facts, State, Viewers};
 
 use crate::chat_host::ChatHost;

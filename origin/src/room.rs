@@ -7,6 +7,7 @@
 mod audience_stats;
 mod authority;
 mod core;
+mod health;
 mod life;
 mod lifecycle_events;
 mod metrics;
@@ -40,6 +41,7 @@ pub use self::audience_stats::Viewers;
 pub(crate) use self::authority::Authority;
 pub(crate) use self::core::Past;
 use self::core::{Core, Decision};
+pub use self::health::describe_warnings;
 use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
 use self::renditions::RenditionFeeds;
@@ -425,6 +427,10 @@ impl Task {
             let publisher = self.incumbent.as_ref().map(|(id, pushed)| (*id, pushed.source));
             self.lifecycle_events.see(publisher);
             self.lifecycle_events.follow(self.core.state());
+            // The stream of a room that closes may go on at another home.
+            if !self.core.is_closed() {
+                self.lifecycle_events.report_health(&self.facts.borrow().warnings);
+            }
         }
         self.closed.cancel();
     }

@@ -17,6 +17,7 @@ use media::track::TrackId;
 use tracing::{debug, error, info, warn};
 use wire::RoomId;
 
+use super::health::Monitor;
 use super::life::{Life, Phase, PublishId, Verdict};
 use super::pace::Pace;
 use super::renditions::RenditionFeeds;
@@ -57,6 +58,7 @@ pub(super) struct Core {
     render_version: u16,
     ingest: Ingest,
     pace: Pace,
+    health: Monitor,
     /// Events of the current message; empty between messages.
     events: Vec<Event>,
     segmenter: Segmenter,
@@ -149,6 +151,7 @@ impl Core {
             render_version: config.segmenter.render_version,
             ingest: Ingest::new(config.segmenter.render_version),
             pace: Pace::default(),
+            health: Monitor::default(),
             events: Vec::new(),
             other_tracks: OtherTracks::default(),
             other_events: Vec::new(),
@@ -197,16 +200,20 @@ impl Core {
 
     /// Advice for the streamer: first from ingest, then from the segmenter, then about its pace.
     pub(super) fn warnings(&self) -> Vec<Warning> {
+        if self.state() == State::Idle {
+            return Vec::new();
+        }
         let mut warnings = self.ingest.warnings();
         warnings.extend(self.segmenter.warnings());
-        warnings.extend_from_slice(self.pace.warnings());
+        warnings.extend(self.pace.warnings());
+        self.health.warnings(self.state() == State::Live, &mut warnings);
         warnings
     }
 
     /// Time of the next call of [`Self::poll`], in milliseconds of the room's clock.
     pub(super) fn deadline_ms(&self) -> Option<u64> {
         let deadlines = [self.life.deadline_ms(), self.segmenter.deadline_ms(), self.cover_ms()];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().chain(self.health.deadline_ms()).min()
     }
 
     /// Time since the publisher left, if its return is awaited.
@@ -231,6 +238,9 @@ impl Core {
     ) -> PublishId {
         if matches!(self.life.phase(), Phase::Live { .. }) && self.push.name == name {
             self.left(now_ms, out);
+        }
+        if self.state() != State::Live {
+            self.health.heard(now_ms);
         }
         let id = self.next_id;
         self.next_id += 1;
@@ -259,6 +269,7 @@ impl Core {
             self.number(now_ms, next);
             return Ok(());
         }
+        self.health.heard(now_ms);
         let at = Arrival { now_ms, message_number: self.push.next };
         self.push.next += 1;
         if self.take_other_tracks(at, &message) {
@@ -270,6 +281,7 @@ impl Core {
             match event {
                 Event::Track { track, frame_rate } => self.segmenter.configure(track, frame_rate),
                 Event::Sample(sample) => {
+                    self.health.note(now_ms, &sample);
                     self.segmenter.push(clock(now_ms), sample, &mut self.outputs);
                 }
                 Event::Ignored(what) => {
@@ -318,6 +330,7 @@ impl Core {
         if std::mem::replace(&mut self.push.has_begun, true) {
             return;
         }
+        self.health.begin(now_ms, self.push.name);
         let is_whole = self.push.from.is_some_and(|from| next <= from);
         if is_whole && self.segmenter.continue_push(&mut self.outputs) {
             self.metrics.gone_on();
@@ -370,6 +383,7 @@ impl Core {
 
     /// Decisions that depend on time alone.
     pub(super) fn poll(&mut self, now_ms: u64, out: &mut Vec<Decision>) {
+        self.health.poll(now_ms);
         self.segmenter.tick(clock(now_ms), &mut self.outputs);
         if self.cover_ms().is_some_and(|due| now_ms >= due) {
             self.provide_key_frame();

@@ -1,5 +1,5 @@
-//! Events of a room's life for the ledger: its beginning and end here, its publishers, and how broadcasts were
-//! watched.
+//! Events of a room's life for the ledger: its beginning and end here, its publishers, the health of its stream,
+//! and how broadcasts were watched.
 //!
 //! In: the incumbent and the room's state after each turn of its loop. Out: events, which the ledger keeps if it
 //! has room for them, and of the room's beginning and end the application's back-end. Decides nothing.
@@ -10,11 +10,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use cluster::Grant;
 use hooks::{Hooks, Kind};
+use media::Warning;
 use wire::events::{AddressClass, ClientKind};
+use wire::health::Health;
 use wire::{Region, RoomId};
 
 use super::life::PublishId;
-use super::{AudienceTracker, State};
+use super::{AudienceTracker, State, describe_warnings};
 use chat::home::ledger::{Event, EventKind, Handle};
 
 /// Watches one room. Dropped, it says that the room is over.
@@ -28,6 +30,8 @@ pub(super) struct LifecycleEvents {
     audience_tracker: Arc<AudienceTracker>,
     state: State,
     publisher: Option<(PublishId, SocketAddr)>,
+    /// The warnings last reported; none without a stream.
+    warnings: Option<Vec<Warning>>,
 }
 
 impl LifecycleEvents {
@@ -41,8 +45,17 @@ impl LifecycleEvents {
     ) -> Self {
         let (room, named) = (grant.room.clone(), (grant.generation, grant.epoch.0));
         let (state, publisher) = (State::Idle, None);
-        let lifecycle_events =
-            Self { ledger, hooks, room, named, region, audience_tracker, state, publisher };
+        let lifecycle_events = Self {
+            ledger,
+            hooks,
+            room,
+            named,
+            region,
+            audience_tracker,
+            state,
+            publisher,
+            warnings: None,
+        };
         lifecycle_events.tell(Kind::RoomStart);
         lifecycle_events.note(EventKind::RoomStart, None);
         lifecycle_events
@@ -69,6 +82,27 @@ impl LifecycleEvents {
         match state {
             State::Live | State::Grace => self.audience_tracker.begin(),
             State::Idle => self.close_broadcast(),
+        }
+    }
+
+    /// Reports the health of the stream when it begins, changes and ends.
+    pub(super) fn report_health(&mut self, warnings: &[Warning]) {
+        let current = (self.state != State::Idle).then_some(warnings);
+        if self.warnings.as_deref() == current {
+            return;
+        }
+        let is_about_a_fault = self.warnings.iter().flatten().chain(warnings).next().is_some();
+        self.warnings = current.map(<[Warning]>::to_vec);
+        let warnings = describe_warnings(warnings);
+        let health = Health::of(current.is_some(), &warnings);
+        let detail =
+            serde_json::json!({ "health": health, "warnings": warnings, "epoch": self.named.1 });
+        if let Some(hooks) = &self.hooks {
+            let event = hooks::Event::new(Kind::Health, self.room.app(), self.room.name());
+            hooks.notify(hooks::Event { detail: Some(detail.clone()), ..event });
+        }
+        if is_about_a_fault {
+            self.note(EventKind::Health(detail), None);
         }
     }
 

@@ -1,15 +1,24 @@
 //! Pace of a push, against its own clock and against its encoder's announcement.
 //!
-//! In: each media message with the time of its arrival, and `onMetaData`. Out: warnings. Looks at windows of some
-//! seconds and warns of what two in a row show, so that a stall that is made up for causes no warning. Pure.
+//! In: each media message with the time of its arrival, and `onMetaData`. Out: warnings. Warns of what both halves
+//! of a sliding window show, so that a key frame or a stall that is made up for causes no warning. Pure.
+
+use std::collections::VecDeque;
 
 use media::Warning;
 use media::amf0::{self, Amf0};
 
+use super::health::Lingering;
 use crate::rtmp_server::IngestMessage as Message;
 
-/// Time for which the push is watched before it is judged.
-const WINDOW_MS: u64 = 10_000;
+/// Half of the window.
+const HALF_MS: u64 = 2_000;
+/// Step by which it slides.
+const STEP_MS: u64 = 250;
+/// Time for which a warning outlasts its cause.
+const LINGER_MS: u64 = 5_000;
+/// Arrival above this share of real time is too fast, in percent, unless the push catches up.
+const FAST_PERCENT: u64 = 120;
 /// Arrival below this share of real time is too slow, in percent.
 const SLOW_PERCENT: u64 = 90;
 /// Media ahead of the time it took by more is not live: a new home is sent a few seconds at once.
@@ -29,10 +38,12 @@ const BIT_RATES: std::ops::RangeInclusive<f64> = 16.0..=1_000_000.0;
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     announced: Announced,
-    window: Option<Window>,
-    /// Warnings of the last window.
-    suspected: Vec<Warning>,
-    warnings: Vec<Warning>,
+    totals: Totals,
+    /// Arrival of the first message.
+    began_ms: Option<u64>,
+    /// The totals at each step of the window, oldest first.
+    window: VecDeque<Totals>,
+    warnings: Lingering,
 }
 
 /// Content of `onMetaData`.
@@ -42,17 +53,17 @@ struct Announced {
     kbps: Option<u64>,
 }
 
-#[derive(Debug, Default)]
-struct Window {
-    since_ms: u64,
+/// Sums of a push up to a time.
+#[derive(Debug, Default, Clone, Copy)]
+struct Totals {
+    at_ms: u64,
     video: Track,
     audio: Track,
     bytes: u64,
-    is_broken: bool,
 }
 
-/// The stamps of a track in a window.
-#[derive(Debug, Default)]
+/// The stamps of a track.
+#[derive(Debug, Default, Clone, Copy)]
 struct Track {
     last: Option<u32>,
     progress_ms: u64,
@@ -63,50 +74,57 @@ struct Track {
 impl Pace {
     /// Notes a message that arrived at `now_ms`.
     pub(super) fn note(&mut self, now_ms: u64, message: &Message) {
-        let window = self.window.get_or_insert_with(|| Window::new(now_ms));
-        match message {
+        let (track, timestamp_ms, payload) = match message {
             Message::Video { timestamp_ms, payload } => {
-                window.is_broken |= !window.video.note(*timestamp_ms);
-                window.bytes += payload.len() as u64;
+                (&mut self.totals.video, timestamp_ms, payload)
             }
             Message::Audio { timestamp_ms, payload } => {
-                window.is_broken |= !window.audio.note(*timestamp_ms);
-                window.bytes += payload.len() as u64;
+                (&mut self.totals.audio, timestamp_ms, payload)
             }
-            Message::Metadata { payload, .. } => self.announced.read(payload),
-            Message::Numbered { .. } => {}
+            Message::Metadata { payload, .. } => return self.announced.read(payload),
+            Message::Numbered { .. } => return,
+        };
+        if !track.note(*timestamp_ms) {
+            self.window.clear();
         }
-        self.judge(now_ms);
+        self.totals.bytes += payload.len() as u64;
+        self.totals.at_ms = now_ms;
+        if self.window.back().is_none_or(|last| now_ms >= last.at_ms + STEP_MS) {
+            self.window.push_back(self.totals);
+            self.warnings.expire(now_ms);
+            for warning in self.judge() {
+                self.warnings.raise(warning, now_ms + LINGER_MS);
+            }
+        }
     }
 
     /// Warnings about the push.
-    pub(super) fn warnings(&self) -> &[Warning] {
-        &self.warnings
+    pub(super) fn warnings(&self) -> Vec<Warning> {
+        self.warnings.warnings().collect()
     }
 
-    fn judge(&mut self, now_ms: u64) {
-        let Some(window) = &self.window else { return };
-        let elapsed_ms = now_ms.saturating_sub(window.since_ms);
-        let is_ahead = !window.is_broken && window.media_ms() > elapsed_ms + AHEAD_MS;
-        if is_ahead {
-            self.suspected.clear();
-            self.warnings = vec![Warning::FasterThanRealTime];
-        } else if elapsed_ms >= WINDOW_MS {
-            let found = match window.is_broken {
-                true => Vec::new(),
-                false => window.findings(elapsed_ms, &self.announced),
-            };
-            // The figures of the first window stay as long as the fault does: warnings do not flicker.
-            let known = self.warnings.iter().chain(&self.suspected);
-            let known = known.filter(|known| found.iter().any(|new| new.code() == known.code()));
-            let mut warnings: Vec<Warning> = known.cloned().collect();
-            warnings.dedup_by_key(|warning| warning.code());
-            self.warnings = warnings;
-            self.suspected = found;
-        } else {
-            return;
+    /// Slides the window; returns what it shows.
+    fn judge(&mut self) -> Vec<Warning> {
+        let now = self.totals;
+        let began = Totals { at_ms: *self.began_ms.get_or_insert(now.at_ms), ..Totals::default() };
+        let half_before =
+            |at_ms: u64| self.window.iter().rposition(|step| step.at_ms + HALF_MS <= at_ms);
+        let middle = half_before(now.at_ms).map(|at| self.window[at]);
+        let mut found = Vec::new();
+        if let Some(middle) = middle
+            && let Some(start) = half_before(middle.at_ms)
+        {
+            self.window.drain(..start);
+            let earlier = middle.findings(&self.window[0], &self.announced);
+            found = now.findings(&middle, &self.announced);
+            found.retain(|new| earlier.iter().any(|known| known.code() == new.code()));
         }
-        self.window = Some(window.next(now_ms));
+        if now.lead_ms(&self.window[0]) > AHEAD_MS {
+            found.push(Warning::FasterThanRealTime);
+        }
+        let is_catching_up = now.lead_ms(&began) < u64::from(BREAK_MS);
+        found.retain(|warning| !is_catching_up || *warning != Warning::FasterThanRealTime);
+        found
     }
 }
 
@@ -125,36 +143,34 @@ impl Announced {
     }
 }
 
-impl Window {
-    fn new(since_ms: u64) -> Self {
-        Self { since_ms, ..Self::default() }
+impl Totals {
+    fn media_ms(&self, since: &Self) -> u64 {
+        let video_ms = self.video.progress_ms.saturating_sub(since.video.progress_ms);
+        video_ms.max(self.audio.progress_ms.saturating_sub(since.audio.progress_ms))
     }
 
-    /// The window after this one, which goes on from its stamps.
-    fn next(&self, since_ms: u64) -> Self {
-        let track = |track: &Track| Track { last: track.last, ..Track::default() };
-        let (video, audio) = (track(&self.video), track(&self.audio));
-        Self { video, audio, ..Self::new(since_ms) }
+    /// Media beyond the time that it took to arrive.
+    fn lead_ms(&self, since: &Self) -> u64 {
+        (since.at_ms + self.media_ms(since)).saturating_sub(self.at_ms)
     }
 
-    fn media_ms(&self) -> u64 {
-        self.video.progress_ms.max(self.audio.progress_ms)
-    }
-
-    fn findings(&self, elapsed_ms: u64, announced: &Announced) -> Vec<Warning> {
-        let media_ms = self.media_ms().max(1);
+    fn findings(&self, since: &Self, announced: &Announced) -> Vec<Warning> {
+        let media_ms = self.media_ms(since).max(1);
         let mut found = Vec::new();
-        let percent = 100 * media_ms / elapsed_ms.max(1);
+        let percent = 100 * media_ms / (self.at_ms - since.at_ms);
         if percent < SLOW_PERCENT {
             found.push(Warning::SlowerThanRealTime { percent });
+        } else if percent > FAST_PERCENT {
+            found.push(Warning::FasterThanRealTime);
         }
-        let frames_per_s = (1000 * self.video.frames + media_ms / 2) / media_ms;
-        if let Some(announced) = announced.frames_per_s.filter(|_| self.video.frames > 0)
+        let frames = self.video.frames - since.video.frames;
+        let frames_per_s = (1000 * frames + media_ms / 2) / media_ms;
+        if let Some(announced) = announced.frames_per_s.filter(|_| frames > 0)
             && 100 * frames_per_s < FEW_FRAMES_PERCENT * announced
         {
             found.push(Warning::FrameRate { announced, measured: frames_per_s });
         }
-        let kbps = 8 * self.bytes / media_ms;
+        let kbps = 8 * (self.bytes - since.bytes) / media_ms;
         if let Some(announced) = announced.kbps
             && 100 * kbps > HIGH_RATE_PERCENT * announced
         {
@@ -215,12 +231,22 @@ mod tests {
     #[test]
     fn slow_push_is_warned_until_it_recovers() {
         let mut pace = Pace::default();
-        let at = push(&mut pace, (0, 0), 8, 80);
-        assert_eq!(pace.warnings(), [], "one window alone");
-        let at = push(&mut pace, at, 16, 80);
+        let at = push(&mut pace, (0, 0), 2, 80);
+        assert_eq!(pace.warnings(), [], "half a window");
+        let at = push(&mut pace, at, 2, 80);
         assert_eq!(pace.warnings(), [Warning::SlowerThanRealTime { percent: 80 }]);
         push(&mut pace, at, 30, 100);
         assert_eq!(pace.warnings(), []);
+    }
+
+    #[test]
+    fn catching_up_after_a_stall_is_not_too_fast() {
+        let mut pace = Pace::default();
+        let (now_ms, stamp) = push(&mut pace, (0, 0), 10, 100);
+        let at = push(&mut pace, (now_ms + 8_000, stamp), 16, 200);
+        assert_eq!(pace.warnings(), []);
+        push(&mut pace, at, 4, 200);
+        assert_eq!(pace.warnings(), [Warning::FasterThanRealTime]);
     }
 
     #[test]
@@ -239,7 +265,7 @@ mod tests {
             &mut pace,
             &[("framerate", 60.0), ("videodatarate", 90.0), ("audiodatarate", 10.0)],
         );
-        push(&mut pace, (0, 0), 21, 100);
+        push(&mut pace, (0, 0), 5, 100);
         let frames = Warning::FrameRate { announced: 60, measured: 25 };
         let bits = Warning::BitRate { announced_kbps: 100, measured_kbps: 200 };
         assert_eq!(pace.warnings(), [frames, bits]);

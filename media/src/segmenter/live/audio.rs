@@ -25,7 +25,7 @@ const MAX_LATENESS_MS: u64 = 5_000;
 const MEMORY_MS: u64 = 15_000;
 
 /// Silence after which a warning is given.
-const WARN_MS: u64 = 5_000;
+const WARN_MS: u64 = 4_000;
 
 /// Silent frames inserted at once; of a longer gap the first part stays open. Ten seconds at 96 kHz.
 const MAX_FRAMES: u64 = 1_024;

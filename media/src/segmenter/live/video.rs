@@ -32,7 +32,7 @@ const MAX_KEY_BYTES: usize = 4 << 20;
 const REQUEST_INTERVAL_MS: u64 = 500;
 
 /// Time for which the picture stands before a warning is given.
-const WARN_MS: u64 = 5_000;
+const WARN_MS: u64 = 4_000;
 
 /// State of a room's picture.
 #[derive(Debug, Default)]
