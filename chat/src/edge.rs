@@ -72,6 +72,9 @@ const MAX_GUEST_ROOMS: usize = 1_000;
 pub trait PresenceLog: Debug + Send + Sync + 'static {
     /// Keeps an event.
     fn note(&self, event: Event);
+
+    /// Adds likes to the statistics of a room.
+    fn count_likes(&self, room: &RoomId, likes: u32);
 }
 
 /// Conditions under which members may join.

@@ -1,4 +1,4 @@
-//! Messages for moderators alone: those that wait for review. Pure.
+//! Messages for moderators alone: those that wait for review, and reports. Pure.
 //!
 //! In: what the home sends outside of the room's order. Out: what is new since the last tick, and all that waits,
 //! for a moderator that joins.
@@ -10,6 +10,8 @@ use wire::room::{Body, Item};
 
 /// Messages remembered; beyond, the oldest is forgotten. The home holds fewer.
 const MAX_HELD: usize = 256;
+/// Reports remembered, apart from messages so that they displace none.
+const MAX_REPORTS: usize = 20;
 /// Longest time for which one is remembered: the home says when it is over, unless it has gone.
 const HELD_MS: u64 = 660_000;
 
@@ -17,6 +19,7 @@ const HELD_MS: u64 = 660_000;
 #[derive(Debug, Default)]
 pub(crate) struct ModerationQueue {
     held: VecDeque<(u64, Arc<Item>)>,
+    reports: VecDeque<(u64, Arc<Item>)>,
     new: Vec<Arc<Item>>,
 }
 
@@ -24,13 +27,17 @@ impl ModerationQueue {
     /// Takes what is for moderators; gives back what is for all members.
     pub(crate) fn apply(&mut self, now_ms: u64, item: Arc<Item>) -> Option<Arc<Item>> {
         match &item.body {
-            Some(Body::Wait(_)) => {
-                if self.held.iter().any(|(_, known)| known.id == item.id) {
+            Some(body @ (Body::Wait(_) | Body::Report(_))) => {
+                let (queue, limit) = match body {
+                    Body::Wait(_) => (&mut self.held, MAX_HELD),
+                    _ => (&mut self.reports, MAX_REPORTS),
+                };
+                if queue.iter().any(|(_, known)| known.id == item.id) {
                     return None;
                 }
-                self.held.push_back((now_ms, Arc::clone(&item)));
-                if self.held.len() > MAX_HELD {
-                    self.held.pop_front();
+                queue.push_back((now_ms, Arc::clone(&item)));
+                if queue.len() > limit {
+                    queue.pop_front();
                 }
             }
             // With an offset it would refer to a message that all members have seen.
@@ -46,6 +53,7 @@ impl ModerationQueue {
     /// Forgets what no home remembers.
     pub(crate) fn expire(&mut self, now_ms: u64) {
         self.held.retain(|(at, _)| at + HELD_MS > now_ms);
+        self.reports.retain(|(at, _)| at + HELD_MS > now_ms);
     }
 
     /// Whether there is something to tell.
@@ -60,7 +68,7 @@ impl ModerationQueue {
 
     /// All that waits.
     pub(crate) fn pending(&self) -> impl Iterator<Item = Item> {
-        self.held.iter().map(|(_, item)| Item::clone(item))
+        self.held.iter().chain(&self.reports).map(|(_, item)| Item::clone(item))
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use wire::RoomId;
 use wire::events::EventKind;
-use wire::room::model::{Emit, History, Position, Say, Welcome};
+use wire::room::model::{Emit, History, NewReport, Position, Say, Welcome};
 use wire::room::relay::{AppEvent, MessageContent, ModerationAction};
 use wire::room::{Client, Code, Role, Server, User, text};
 
@@ -174,7 +174,12 @@ impl ChatRoom {
                 let limits = core.message_limits(&user.id);
                 let counted = limits.map_or(0, |limits| limits.likes(now_ms, like.n));
                 // Likes of members that may not chat do not count.
-                core.add_likes(if permissions.chat { counted } else { 0 });
+                let counted = if permissions.chat { counted } else { 0 };
+                core.add_likes(counted);
+                drop(core);
+                if let Some(log) = &self.shared.presence_log {
+                    log.count_likes(&self.id, counted);
+                }
                 return Decision::Handled;
             }
             Client::Chat(chat) if !permissions.chat => unauthorised(chat.c),
@@ -212,6 +217,9 @@ impl ChatRoom {
             Client::Count(count) => {
                 let (option, amount) = (count.opt.unwrap_or_default(), count.n.unwrap_or(1).into());
                 self.forward(user, count.c, MessageContent::Count { name: count.k, option, amount })
+            }
+            Client::Report(NewReport { c, reason, note, message }) => {
+                self.forward(user, c, MessageContent::Report { reason, note, message })
             }
             Client::History(request) => self.decide_history(user, request),
             Client::Token(renewal) => Decision::RenewToken(renewal.c, renewal.token),

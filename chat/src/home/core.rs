@@ -14,6 +14,7 @@ mod keys;
 mod moderation;
 mod persistence;
 mod recovery;
+mod reports;
 mod review;
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use wire::events::{AddressClass, ClientInfo, CounterChange, HistoryCursor};
-use wire::room::model::base36;
+use wire::room::model::{Report, base36};
 use wire::room::relay::{
     EdgePast, EnterRoom, FromHome, MAX_LINEAGE, MemberMessage, MessageContent, RoomState, ToHome,
     Verdict,
@@ -40,6 +41,7 @@ use self::gifts::Gifts;
 pub(crate) use self::moderation::ModerationError;
 use self::persistence::Persistence;
 use self::recovery::Recovery;
+use self::reports::Reports;
 pub(crate) use self::review::AuthoredMessage;
 use self::review::Reviews;
 use super::EmotePattern;
@@ -164,6 +166,7 @@ pub(crate) struct Core {
     counts: AudienceCounts,
     gifts: Gifts,
     reviews: Reviews,
+    reports: Reports,
     rules: Rules,
     /// Time at which the bucket of [`chat::MAX_PER_SECOND`] is empty again, in microseconds.
     busy_until_us: u64,
@@ -197,6 +200,7 @@ impl Core {
             counts: AudienceCounts::default(),
             gifts: Gifts::default(),
             reviews: Reviews::default(),
+            reports: Reports::new(),
             rules,
             busy_until_us: 0,
             next_local: 0,
@@ -355,6 +359,7 @@ impl Core {
         }
         self.ring.expire(now.ms);
         self.gifts.expire(now);
+        self.reports.expire(now);
         self.release_due(now, out);
         let was = self.state.sanctions.len();
         self.state.sanctions.retain(|s| s.until_unix_ms.is_none_or(|until| until > now.unix_ms));
@@ -418,11 +423,21 @@ impl Core {
             MessageContent::Chat { .. } | MessageContent::Reply { .. } => {
                 self.chat(now, edge, message, out)
             }
+            MessageContent::Report { reason, note, message: id } => {
+                let (reason, note) = (reason.clone(), note.clone());
+                let report = Report { reason, note, message: id.clone(), ..Report::default() };
+                Some(self.report(now, &message, report, out))
+            }
             MessageContent::Gift { .. } => self.handle_gift(now, edge, &message, out),
         };
         if let Some(verdict) = verdict {
             self.answer_all(vec![(edge, request)], verdict, out);
         }
+    }
+
+    /// A recent item.
+    fn find(&self, id: &str) -> Option<&Arc<Item>> {
+        self.ring.find(id).or_else(|| self.backlog.all().find(|item| item.id == id))
     }
 
     /// The answer to a message whose client id was used before.
@@ -495,7 +510,8 @@ impl Core {
         if !missing.is_empty() {
             out.push(Output::To(edge, FromHome::Items(missing)));
         }
-        let held = self.reviews.held();
+        let mut held = self.reviews.held();
+        held.extend(self.reports.recent());
         if !held.is_empty() {
             out.push(Output::To(edge, FromHome::Ambient(held)));
         }

@@ -232,6 +232,10 @@ pub enum EventKind {
     },
     /// A message or an application event has its place in the order.
     Message(Arc<Item>),
+    /// A viewer reported the room or a message, with these details.
+    Report(serde_json::Value),
+    /// The health of the stream changed to this.
+    Health(serde_json::Value),
     /// A moderator acted.
     Moderation {
         /// The user that acted.

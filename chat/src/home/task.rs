@@ -409,6 +409,9 @@ impl Task {
                 || json!({"action": action, "target": target}),
             );
         }
+        if let EventKind::Report(detail) = &kind {
+            self.notify(hooks::Kind::Report, &uid, || detail.clone());
+        }
         let Some(ledger) = &self.shared.ledger else { return };
         let room = self.id.clone();
         let at_unix_ms = match &kind {

@@ -33,8 +33,7 @@ impl Core {
         }
         // The same at every home, so that a retry after a move finds the first.
         let id = format!("a{:016x}", message.digest());
-        let known = self.ring.find(&id).or_else(|| self.backlog.all().find(|item| item.id == id));
-        if let Some(offset) = known.and_then(|item| item.o) {
+        if let Some(offset) = self.find(&id).and_then(|item| item.o) {
             return Verdict::Placed { id, offset };
         }
         if edge != API
