@@ -17,15 +17,16 @@ use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::events::{
-    BroadcastKey, Broadcasts, CounterChange, CounterEntry, CounterResults, Cursor, Event,
-    EventFilter, Gift, GiftRow, HistoryCursor, Id, MAX_BATCH, Name, PositionUpdate, Record,
-    Refusal, Request, Response, StoredMessages, Totals,
+    BroadcastKey, Broadcasts, ClientInfo, CounterChange, CounterEntry, CounterResults, Cursor,
+    Detail, Event, EventFilter, EventKind, Gift, GiftRow, HistoryCursor, Id, MAX_BATCH, Name,
+    PositionUpdate, Record, Refusal, Request, Response, RoomStats, StoredMessages, Totals,
 };
 use wire::{Epoch, Links, NodeId, RoomId};
 
 use self::stream::LedgerStream;
 use crate::metrics::Metrics;
-use crate::store::{RETRY_MS, Store};
+use crate::rows::unsigned;
+use crate::store::{RETRY_MS, Store, unix_ms};
 
 /// Time for which a gift or a mark is tried before the sender is told to retry.
 const LEDGER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -264,6 +265,57 @@ impl Client {
             Response::Records(mut records) => Ok(records.pop()),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Statistics of the filter's room, with a page of its minutes.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn stats(
+        &self,
+        filter: EventFilter,
+        after: Option<u64>,
+        limit: u16,
+    ) -> Result<RoomStats, Refusal> {
+        match self.request(Request::Stats { filter, after, limit }, QUERY_TIMEOUT).await? {
+            Response::Stats(stats) => Ok(*stats),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A page of viewers' reports in the order of their times.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn reports(
+        &self,
+        filter: EventFilter,
+        after: Option<Cursor>,
+        limit: u16,
+    ) -> Result<Vec<Record>, Refusal> {
+        match self.request(Request::Reports { filter, after, limit }, QUERY_TIMEOUT).await? {
+            Response::Records(records) => Ok(records),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Erases a user from the store, then stores the event by which exports follow.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`]: a part may be erased, and another call does the rest. [`Refusal::Invalid`].
+    pub async fn erase(&self, user: Id) -> Result<(), Refusal> {
+        while let Response::Changed(1..) =
+            self.request(Request::Erase(user.clone()), QUERY_TIMEOUT).await?
+        {}
+        let erasure = Event {
+            kind: EventKind::ERASURE,
+            at_unix_ms: unsigned(unix_ms()),
+            room: None,
+            user,
+            client_info: ClientInfo::default(),
+            detail: Detail::default(),
+        };
+        self.store_events(vec![erasure]).await
     }
 
     /// Counts events that are dropped.

@@ -4,7 +4,7 @@
 //! `docs/events.md`; they are only ever added to.
 
 use serde_json::{Map, Value, json};
-use wire::events::{Detail, Gift, Position, Record};
+use wire::events::{Cursor, Detail, Gift, Position, Record};
 
 /// Version of the lines. 1: first release.
 pub const FORMAT: u32 = 1;
@@ -15,15 +15,20 @@ pub fn line(record: &Record) -> String {
     object(record).to_string()
 }
 
+/// The id of the record at this place.
+#[must_use]
+pub fn id(cursor: Cursor) -> String {
+    format!("{}{}", if cursor.is_event { 'e' } else { 'g' }, cursor.id)
+}
+
 /// A record as what its line says.
 #[must_use]
 pub fn object(record: &Record) -> Value {
     let event = &record.event;
     let kind = event.kind;
-    let prefix = if record.cursor.is_event { 'e' } else { 'g' };
     let mut line = json!({
         "v": FORMAT,
-        "id": format!("{prefix}{}", record.cursor.id),
+        "id": id(record.cursor),
         "at_ms": event.at_unix_ms,
         "type": kind.name(),
         "room": event.room.as_ref().map(ToString::to_string),

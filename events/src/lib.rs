@@ -15,20 +15,25 @@
 //! Does not know rooms: what a gift looks like, combos and their order are the room layer's.
 
 mod backup;
+mod batches;
 mod client;
 mod counters;
+pub mod erasure;
 mod error;
 pub mod export;
 pub mod history;
+mod log;
 mod metrics;
 pub mod order;
 mod postgres;
 mod query;
 mod recorder;
+mod requests;
 mod rows;
 mod schema;
 mod service;
 mod sqlite;
+mod stats;
 mod store;
 mod sums;
 mod write_queue;

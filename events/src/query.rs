@@ -2,7 +2,23 @@
 
 use rusqlite::types::ToSqlOutput;
 
-use crate::rows::signed;
+use crate::rows::{BadRow, Columns, signed};
+
+/// A connection that reads.
+pub(crate) trait Engine {
+    type Row<'a>: Columns;
+    type Failure;
+
+    /// The rows of a query.
+    async fn select<T>(
+        &self,
+        query: &Query,
+        read: fn(&Self::Row<'_>) -> Result<T, BadRow>,
+    ) -> Result<Vec<T>, Self::Failure>;
+
+    /// Waits for open transactions that may commit ids below those that are visible now.
+    async fn wait_for_writers(&self) -> Result<(), Self::Failure>;
+}
 
 /// A statement and its parameters, by the rules of [`crate::schema`].
 #[derive(Debug)]

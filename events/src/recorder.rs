@@ -43,9 +43,15 @@ impl Recorder {
     /// Sends events through `client`.
     #[must_use]
     pub fn new(client: Client) -> (Self, RecorderTask) {
-        let (queue, inbox) = mpsc::channel(QUEUE);
+        Self::with_limits(client, QUEUE, MAX_DELIVERY_TIME)
+    }
+
+    /// As [`Self::new`], with another length of the queue and another time for which a batch is tried.
+    #[must_use]
+    pub fn with_limits(client: Client, queue: usize, patience: Duration) -> (Self, RecorderTask) {
+        let (queue, inbox) = mpsc::channel(queue);
         let stop = CancellationToken::new();
-        let task = tokio::spawn(run(client.clone(), inbox, stop.clone()));
+        let task = tokio::spawn(run(client.clone(), inbox, patience, stop.clone()));
         (Self { queue, client }, RecorderTask { task, stop })
     }
 
@@ -67,7 +73,12 @@ impl RecorderTask {
     }
 }
 
-async fn run(client: Client, mut inbox: mpsc::Receiver<Event>, stop: CancellationToken) {
+async fn run(
+    client: Client,
+    mut inbox: mpsc::Receiver<Event>,
+    patience: Duration,
+    stop: CancellationToken,
+) {
     loop {
         let first = tokio::select! {
             biased;
@@ -86,12 +97,12 @@ async fn run(client: Client, mut inbox: mpsc::Receiver<Event>, stop: Cancellatio
         {
             batch.push(event);
         }
-        deliver(&client, batch).await;
+        deliver(&client, batch, patience).await;
     }
 }
 
-async fn deliver(client: &Client, batch: Vec<Event>) {
-    let deadline = Instant::now() + MAX_DELIVERY_TIME;
+async fn deliver(client: &Client, batch: Vec<Event>, patience: Duration) {
+    let deadline = Instant::now() + patience;
     loop {
         match client.store_events(batch.clone()).await {
             Ok(()) => return,

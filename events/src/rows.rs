@@ -130,13 +130,22 @@ pub(crate) fn broadcast_start(after: Option<&BroadcastKey>) -> (i64, &str, i64) 
     })
 }
 
+/// Reads a column of text.
+pub(crate) fn text(row: &impl Columns, at: usize) -> Result<String, BadRow> {
+    row.text(at).map_err(|error| format!("column {at}: {error}"))
+}
+
+/// Reads a column of numbers.
+pub(crate) fn number(row: &impl Columns, at: usize) -> Result<u64, BadRow> {
+    row.number(at).map(unsigned).map_err(|error| format!("column {at}: {error}"))
+}
+
 /// Reads a column of JSON.
 pub(crate) fn json<T: serde::de::DeserializeOwned>(
     row: &impl Columns,
     at: usize,
 ) -> Result<T, BadRow> {
-    let text = row.text(at).map_err(|error| format!("column {at}: {error}"))?;
-    serde_json::from_str(&text).map_err(|error| format!("column {at}: {error}"))
+    serde_json::from_str(&text(row, at)?).map_err(|error| format!("column {at}: {error}"))
 }
 
 /// A number as the stores hold it. What is stored fits: `Request::check` has seen to it, and times and

@@ -16,7 +16,7 @@
 pub(crate) const VERSION: i64 = MIGRATIONS.len() as i64;
 
 /// Migrations from one version to the next. Append only.
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     "
 CREATE TABLE gifts (
     id {serial},
@@ -140,6 +140,59 @@ CREATE TABLE counter_entries (
     UNIQUE (counter, user_id, client_id)
 ) {clustered};
 ",
+    // Kind 14 is a report, 15 an erasure.
+    "
+CREATE TABLE room_minutes (
+    room TEXT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    joins BIGINT NOT NULL,
+    leaves BIGINT NOT NULL,
+    messages BIGINT NOT NULL,
+    likes BIGINT NOT NULL,
+    gifts BIGINT NOT NULL,
+    gift_value BIGINT NOT NULL,
+    hls_ms BIGINT NOT NULL,
+    llhls_ms BIGINT NOT NULL,
+    flv_ms BIGINT NOT NULL,
+    wsflv_ms BIGINT NOT NULL,
+    rtmp_ms BIGINT NOT NULL,
+    starts BIGINT NOT NULL,
+    startup_ms BIGINT NOT NULL,
+    played_ms BIGINT NOT NULL,
+    stalls BIGINT NOT NULL,
+    stalled_ms BIGINT NOT NULL,
+    latency_samples BIGINT NOT NULL,
+    latency_ms BIGINT NOT NULL,
+    errors BIGINT NOT NULL,
+    PRIMARY KEY (room, at_ms)
+) {clustered};
+CREATE INDEX room_minutes_time ON room_minutes (at_ms);
+CREATE TABLE room_locations (
+    room TEXT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    country TEXT NOT NULL,
+    province TEXT NOT NULL,
+    joins BIGINT NOT NULL,
+    PRIMARY KEY (room, at_ms, country, province)
+) {clustered};
+CREATE INDEX room_locations_time ON room_locations (at_ms);
+CREATE TABLE event_batches (
+    at_ms BIGINT NOT NULL,
+    digest BIGINT NOT NULL,
+    PRIMARY KEY (at_ms, digest)
+) {clustered};
+CREATE TABLE log_readers (
+    name TEXT PRIMARY KEY,
+    state TEXT NOT NULL
+);
+CREATE INDEX events_reports ON events (at_ms, id) WHERE kind = 14;
+CREATE INDEX events_erasures ON events (id) WHERE kind = 15;
+CREATE INDEX events_user ON events (user_id) WHERE user_id <> '';
+CREATE INDEX gifts_user ON gifts (user_id);
+CREATE INDEX counter_entries_user ON counter_entries (user_id);
+DROP INDEX messages_user;
+CREATE INDEX messages_user ON messages (user_id, room);
+",
 ];
 
 /// SQL that differs between the engines.
@@ -225,11 +278,38 @@ pub(crate) const EXPORT_GIFTS: &str = concat!(
       AND ($5 = '' OR room = $5) ORDER BY at_ms, id LIMIT $6"
 );
 
+/// Selects events as [`crate::rows`] reads them.
+macro_rules! events_where {
+    ($condition:literal) => {
+        concat!(
+            "SELECT id, at_ms, kind, room, user_id, region, client, address, detail, node
+             FROM events WHERE ",
+            $condition
+        )
+    };
+}
+
 /// Events of a span after a place.
-pub(crate) const EXPORT_EVENTS: &str = "
-SELECT id, at_ms, kind, room, user_id, region, client, address, detail, node
-FROM events WHERE at_ms >= $1 AND at_ms < $2 AND (at_ms, id) > ($3, $4)
-  AND ($5 = '' OR room = $5) ORDER BY at_ms, id LIMIT $6";
+pub(crate) const EXPORT_EVENTS: &str = events_where!(
+    "at_ms >= $1 AND at_ms < $2 AND (at_ms, id) > ($3, $4)
+     AND ($5 = '' OR room = $5) ORDER BY at_ms, id LIMIT $6"
+);
+
+/// The reports among them.
+pub(crate) const REPORTS: &str = events_where!(
+    "kind = 14 AND at_ms >= $1 AND at_ms < $2 AND (at_ms, id) > ($3, $4)
+     AND ($5 = '' OR room = $5) ORDER BY at_ms, id LIMIT $6"
+);
+
+/// At most $3 records after id $1 up to $2.
+pub(crate) const LOG_GIFTS: &str = concat!(
+    "SELECT ",
+    gift_columns!(),
+    " FROM gifts WHERE id > $1 AND id <= $2 ORDER BY id LIMIT $3"
+);
+pub(crate) const LOG_EVENTS: &str = events_where!("id > $1 AND id <= $2 ORDER BY id LIMIT $3");
+pub(crate) const LOG_ERASURES: &str =
+    events_where!("kind = 15 AND id > $1 AND id <= $2 ORDER BY id LIMIT $3");
 
 /// Stores one home's share of a broadcast. Repeated, it is the same.
 pub(crate) const INSERT_BROADCAST: &str = "

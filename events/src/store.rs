@@ -13,13 +13,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::NodeId;
-use wire::events::{Gift, GiftRow, REPEAT_WINDOW_MS, Refusal, Request, Response};
+use wire::events::{Gift, GiftRow, LogRequest, REPEAT_WINDOW_MS, Refusal, Request, Response};
 
 use crate::metrics::Metrics;
 use crate::query::Query;
 use crate::rows::{StoredGift, unsigned};
 use crate::write_queue::{Batch, Job, WriteSender, events_of, queues};
-use crate::{Error, Server, counters, history, postgres, sqlite};
+use crate::{Error, Server, batches, counters, history, postgres, sqlite, stats};
 
 /// Queries that wait for the reader; a further one is refused as unavailable.
 const QUERIES: usize = 256;
@@ -34,6 +34,8 @@ pub(crate) const PRUNE_BATCH: i64 = 2000;
 /// Time for which the epoch of a room's last take-over is remembered. A home that has heard nothing for longer is
 /// none.
 const FENCE_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Time for which a batch of events is recognised: longer than any is retried.
+const BATCH_LIFE: Duration = Duration::from_secs(6 * 3600);
 
 /// A store. Clones are the same; the last one dropped closes it.
 #[derive(Clone)]
@@ -127,7 +129,11 @@ impl Store {
         let closing = || Refusal::unavailable("the store is closing", RETRY_MS);
         let queues = self.shared.queues.read().clone().ok_or_else(closing)?;
         let queue = match &request {
+            Request::Log(LogRequest::Save { .. }) => queues.write_sender.ledger,
             Request::Export { .. }
+            | Request::Stats { .. }
+            | Request::Reports { .. }
+            | Request::Log(_)
             | Request::Totals(_)
             | Request::Broadcasts { .. }
             | Request::CounterEntries { .. }
@@ -173,11 +179,16 @@ impl Context {
         (!self.retention.is_zero()).then(|| unix_ms_before(self.retention))
     }
 
-    /// Statements that delete a portion of old history and of ended counters.
+    /// Statements that delete a portion of old history, statistics and batches, and of ended counters.
     pub(crate) fn room_prunes(&self) -> impl Iterator<Item = Query> + use<> {
         // Not at once: a counter has not ended yet for a node whose clock is behind.
         let counters = counters::prune(unix_ms_before(PRUNE_EVERY));
-        counters.into_iter().chain(self.events_since_ms().map(history::prune))
+        let since_ms = self.events_since_ms();
+        counters
+            .into_iter()
+            .chain([batches::prune(unix_ms_before(BATCH_LIFE))])
+            .chain(since_ms.map(history::prune))
+            .chain(since_ms.into_iter().flat_map(stats::prune))
     }
 
     /// Fences from before this time are forgotten.

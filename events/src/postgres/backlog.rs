@@ -10,16 +10,26 @@ use tokio_postgres::{Client, Error, Transaction};
 
 use super::statement::{self, Value};
 use super::{ManagedConnection, STATEMENT_TIMEOUT, chain};
+use crate::query::Query;
 use crate::schema;
 use crate::sums::{Backlog, PORTION, Stored};
 
 /// The advisory lock under which gifts are added up: `tide` and a number.
 const SUMS_LOCK: i64 = 0x7469_6465_0000_0002;
 
-/// Adds up gifts that the transaction has stored. The last step before its commit, which releases the lock.
-pub(super) async fn add(transaction: &Transaction<'_>, stored: Vec<i64>) -> Result<(), Error> {
+/// Adds up gifts that the transaction has stored, and the statistics of rooms. The last step before its commit, which
+/// releases the lock.
+pub(super) async fn add(
+    transaction: &Transaction<'_>,
+    stored: Vec<i64>,
+    stats: Vec<Query>,
+) -> Result<(), Error> {
+    if stored.is_empty() && stats.is_empty() {
+        return Ok(());
+    }
+    lock(transaction).await?;
+    super::queries::execute(transaction, stats).await?;
     if !stored.is_empty() {
-        lock(transaction).await?;
         statement::execute(transaction, schema::SUM_IDS, &[&stored]).await?;
         statement::execute(transaction, schema::WIDEN_IDS, &[&stored]).await?;
     }

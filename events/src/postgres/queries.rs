@@ -1,43 +1,36 @@
-//! Runs the queries of counters, history and orders on PostgreSQL.
+//! Runs the queries that both engines share on PostgreSQL.
 
 use futures_util::future::try_join_all;
 use tokio_postgres::{Client, GenericClient, Row};
 use wire::RoomId;
-use wire::events::{CounterChange, Refusal, Request, Response};
+use wire::events::{CounterChange, Response};
 
 use super::statement::{self, Value};
 use super::writer::Failure;
 use crate::counters::{self, RoomCounters};
-use crate::query::{Parameter, Query};
-use crate::rows::{self, BadRow};
-use crate::store::unix_ms;
-use crate::{history, schema};
+use crate::query::{Engine, Parameter, Query};
+use crate::rows::BadRow;
 
-/// Answers a request that only reads.
-pub(super) async fn read(
-    client: &Client,
-    request: &Request,
-) -> Result<Result<Response, Refusal>, Failure> {
-    Ok(Ok(match request {
-        Request::History { room, before, limit } => {
-            let items =
-                select(client, &history::select(room, *before, *limit), history::item).await?;
-            Response::History(history::page(&items, *limit))
-        }
-        Request::CounterEntries { room, name, after, limit } => {
-            let query = counters::entries(room, name.as_str(), *after, *limit, unix_ms());
-            Response::CounterEntries(
-                select(client, &query, |row| Ok(counters::entry(row)?.1)).await?,
-            )
-        }
-        Request::Order(id) => {
-            let query = Query::new(schema::FIND_ORDER).text(id.as_str());
-            Response::Records(
-                select(client, &query, |row| rows::gift(row).map(rows::gift_record)).await?,
-            )
-        }
-        _ => return Ok(Err(Refusal::Invalid("request is not handled by the reader".to_owned()))),
-    }))
+/// The advisory lock that transactions share while they draw ids: `tide` and a number.
+pub(super) const IDS_LOCK: i64 = 0x7469_6465_0000_0003;
+
+impl Engine for Client {
+    type Row<'a> = Row;
+    type Failure = Failure;
+
+    async fn select<T>(
+        &self,
+        query: &Query,
+        read: fn(&Row) -> Result<T, BadRow>,
+    ) -> Result<Vec<T>, Failure> {
+        select(self, query, read).await
+    }
+
+    /// Later transactions queue up behind this one, so it gives up soon.
+    async fn wait_for_writers(&self) -> Result<(), Failure> {
+        let sql = format!("SET LOCAL lock_timeout = 500; SELECT pg_advisory_xact_lock({IDS_LOCK})");
+        Ok(self.batch_execute(&sql).await?)
+    }
 }
 
 /// Changes the counters of a room in a transaction of its own, so that none holds the locks of two rooms.

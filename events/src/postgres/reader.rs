@@ -81,7 +81,7 @@ async fn read(client: &Client, request: &Request) -> Result<Result<Response, Ref
             Ok(Response::Broadcasts(Box::new(found)))
         }
         Request::Totals(filter) => Ok(Response::Totals(Box::new(totals(client, filter).await?))),
-        _ => super::queries::read(client, request).await?,
+        _ => crate::requests::read(client, request).await?,
     })
 }
 

@@ -16,12 +16,12 @@ use wire::{Epoch, NodeId, RoomId};
 
 use super::statement::{self, Value};
 use super::{ManagedConnection, STATEMENT_TIMEOUT, backlog, chain, queries};
-use crate::history;
 use crate::rows::{self, StoredGift, signed, unsigned};
 use crate::schema;
 use crate::store::{Context, PRUNE_BATCH, PRUNE_EVERY, RETRY_MS, is_repeat_of, new_gift, unix_ms};
 use crate::sums::{self, Backlog};
 use crate::write_queue::{Batch, Job, WriteQueue, events_of};
+use crate::{batches, history, requests, stats};
 
 /// Time without writes after which the server is asked whether it is there.
 const IDLE: Duration = Duration::from_secs(3);
@@ -30,7 +30,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reasons why a batch was not written.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     #[error("{}", chain(.0))]
     Postgres(#[from] tokio_postgres::Error),
     #[error("{0}")]
@@ -158,6 +158,8 @@ async fn write(client: &mut Client, batch: &Batch) -> Result<(Responses, Respons
     let mut ledger: Vec<Option<Result<Response, Refusal>>> = vec![None; batch.ledger.len()];
     let now_ms = unix_ms();
     let transaction = client.transaction().await?;
+    statement::rows(&transaction, "SELECT pg_advisory_xact_lock_shared($1)", &[&queries::IDS_LOCK])
+        .await?;
     let mut gifts: Vec<(usize, &NodeId, &Gift)> = Vec::new();
     for (at, job) in batch.ledger.iter().enumerate() {
         match &job.request {
@@ -179,14 +181,21 @@ async fn write(client: &mut Client, batch: &Batch) -> Result<(Responses, Respons
                 Some(Ok(Response::Rows(found.into_iter().map(|found| found.row).collect())));
         }
     }
-    let mut events = Vec::with_capacity(batch.events.len());
+    let mut new_events = Vec::new();
     for job in &batch.events {
-        insert_event(&transaction, &job.from, events_of(job)).await?;
-        events.push(Ok(Response::Done));
+        if queries::execute(&transaction, vec![batches::claim(job)]).await? > 0 {
+            insert_event(&transaction, &job.from, events_of(job)).await?;
+            new_events.extend(events_of(job));
+        }
     }
-    backlog::add(&transaction, sums::stored(ledger.iter().flatten().flatten())).await?;
+    let events = vec![Ok(Response::Done); batch.events.len()];
+    let minutes = stats::changes(&new_events, ledger.iter().flatten().flatten());
+    backlog::add(&transaction, sums::stored(ledger.iter().flatten().flatten()), minutes).await?;
     transaction.commit().await?;
     for (at, job) in batch.ledger.iter().enumerate() {
+        if let Some(changes) = requests::changes(&job.request) {
+            ledger[at] = Some(Ok(Response::Changed(queries::execute(client, changes).await?)));
+        }
         if let Request::Counters { room, change } = &job.request {
             ledger[at] = Some(Ok(queries::change_counters(client, room, change, now_ms).await?));
         }

@@ -1,40 +1,30 @@
-//! Runs the queries of counters, history and orders on SQLite.
+//! Runs the queries that both engines share on SQLite.
 
 use rusqlite::{Connection, Row, params_from_iter};
 use wire::RoomId;
-use wire::events::{CounterChange, Refusal, Request, Response};
+use wire::events::{CounterChange, Response};
 
 use super::writer::Failure;
 use crate::counters::{self, RoomCounters};
-use crate::query::Query;
-use crate::rows::{self, BadRow};
-use crate::store::unix_ms;
-use crate::{history, schema};
+use crate::query::{Engine, Query};
+use crate::rows::BadRow;
 
-/// Answers a request that only reads.
-pub(super) fn read(
-    connection: &Connection,
-    request: &Request,
-) -> Result<Result<Response, Refusal>, Failure> {
-    Ok(Ok(match request {
-        Request::History { room, before, limit } => {
-            let items = select(connection, &history::select(room, *before, *limit), |row| {
-                history::item(row)
-            })?;
-            Response::History(history::page(&items, *limit))
-        }
-        Request::CounterEntries { room, name, after, limit } => {
-            let query = counters::entries(room, name.as_str(), *after, *limit, unix_ms());
-            Response::CounterEntries(select(connection, &query, |row| Ok(counters::entry(row)?.1))?)
-        }
-        Request::Order(id) => {
-            let query = Query::new(schema::FIND_ORDER).text(id.as_str());
-            Response::Records(select(connection, &query, |row| {
-                rows::gift(row).map(rows::gift_record)
-            })?)
-        }
-        _ => return Ok(Err(Refusal::Invalid("request is not handled by the reader".to_owned()))),
-    }))
+impl Engine for Connection {
+    type Row<'a> = Row<'a>;
+    type Failure = Failure;
+
+    async fn select<T>(
+        &self,
+        query: &Query,
+        read: fn(&Row<'_>) -> Result<T, BadRow>,
+    ) -> Result<Vec<T>, Failure> {
+        select(self, query, read)
+    }
+
+    /// There is one writer, which commits in the order of ids.
+    async fn wait_for_writers(&self) -> Result<(), Failure> {
+        Ok(())
+    }
 }
 
 /// Changes the counters of a room, within a transaction.

@@ -40,7 +40,7 @@ pub(super) fn run(
         };
         let (response, responded) = oneshot::channel();
         let watch = runtime.spawn(watch(reply, responded, connection.get_interrupt_handle()));
-        let found = read(connection, &request).unwrap_or_else(|failure| {
+        let found = runtime.block_on(read(connection, &request)).unwrap_or_else(|failure| {
             if let Failure::Sqlite(error) = &failure {
                 file.note_failure(error);
             }
@@ -73,7 +73,10 @@ fn is_interrupted(failure: &Failure) -> bool {
         if error.sqlite_error_code() == Some(ErrorCode::OperationInterrupted))
 }
 
-fn read(connection: &Connection, request: &Request) -> Result<Result<Response, Refusal>, Failure> {
+async fn read(
+    connection: &Connection,
+    request: &Request,
+) -> Result<Result<Response, Refusal>, Failure> {
     Ok(Ok(match request {
         Request::Export { filter, after, limit } => {
             Response::Records(export(connection, filter, *after, *limit)?)
@@ -82,7 +85,7 @@ fn read(connection: &Connection, request: &Request) -> Result<Result<Response, R
             Response::Broadcasts(Box::new(broadcasts(connection, filter, after.as_ref(), *limit)?))
         }
         Request::Totals(filter) => Response::Totals(Box::new(totals(connection, filter)?)),
-        _ => return super::queries::read(connection, request),
+        _ => return crate::requests::read(connection, request).await,
     }))
 }
 

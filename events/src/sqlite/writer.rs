@@ -13,16 +13,16 @@ use wire::events::{Event, Gift, PositionUpdate, Refusal, Request, Response};
 use wire::{Epoch, RoomId};
 
 use super::{File, queries};
-use crate::history;
 use crate::rows::{self, StoredGift, signed, unsigned};
 use crate::schema;
 use crate::store::{Context, PRUNE_BATCH, PRUNE_EVERY, RETRY_MS, is_repeat_of, new_gift, unix_ms};
 use crate::sums::{self, Backlog, Stored};
 use crate::write_queue::{Batch, Job, WriteQueue, events_of};
+use crate::{batches, history, requests, stats};
 
 /// Reasons why a batch was not written.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     #[error(transparent)]
     Sqlite(#[from] rusqlite::Error),
     #[error("{0}")]
@@ -130,16 +130,23 @@ fn transact(connection: &mut Connection, batch: &Batch) -> Result<(Responses, Re
             Request::Counters { room, change } => {
                 Ok(queries::change_counters(&transaction, room, change, now_ms)?)
             }
+            request if let Some(changes) = requests::changes(request) => {
+                Ok(Response::Changed(queries::execute(&transaction, changes)? as u64))
+            }
             _ => Err(Refusal::Invalid("request is not handled by the writer".to_owned())),
         });
     }
-    let mut events = Vec::with_capacity(batch.events.len());
+    let mut new_events = Vec::new();
     for job in &batch.events {
-        for event in events_of(job) {
-            insert_event(&transaction, &job.from, event)?;
+        if queries::execute(&transaction, [batches::claim(job)])? > 0 {
+            events_of(job)
+                .iter()
+                .try_for_each(|event| insert_event(&transaction, &job.from, event))?;
+            new_events.extend(events_of(job));
         }
-        events.push(Ok(Response::Done));
     }
+    let events = vec![Ok(Response::Done); batch.events.len()];
+    queries::execute(&transaction, stats::changes(&new_events, ledger.iter().flatten()))?;
     // No other writer is between the ids of a transaction.
     let stored = sums::stored(ledger.iter().flatten());
     if let (Some(first), Some(last)) = (stored.first(), stored.last()) {
