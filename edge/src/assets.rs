@@ -44,6 +44,11 @@ pub(crate) fn replay() -> File {
     page("replay.html")
 }
 
+/// The page with the health of a stream.
+pub(crate) fn health() -> File {
+    page("health.html")
+}
+
 /// The operator's console, which the admin listener serves.
 #[must_use]
 pub fn console() -> File {

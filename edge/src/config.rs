@@ -51,6 +51,8 @@ pub struct Config {
     pub region: Region,
     /// Record of members that join and leave.
     pub journal: Option<Arc<dyn PresenceLog>>,
+    /// Sessions of viewers, and the reports of their players.
+    pub audience: Option<Arc<audience::Tracker>>,
     /// This node's name; without it viewers are not redirected.
     pub node: Option<String>,
     /// Redirects viewers that arrive at an edge that is not among the best for their room.
@@ -111,6 +113,7 @@ impl Default for Config {
             max_guests_per_address: 200,
             region: Region::default(),
             journal: None,
+            audience: None,
             node: None,
             redirect: false,
             push: None,

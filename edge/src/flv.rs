@@ -147,6 +147,7 @@ impl FlvContext {
             client,
             grant: None,
             notifier: None,
+            session: None,
         }
     }
 }
@@ -163,9 +164,17 @@ pub(crate) struct ViewerGuard {
     grant: Option<Box<SessionGrant>>,
     /// Tells the application of the end.
     notifier: Option<Box<StopNotifier>>,
+    /// Counts the watch time.
+    session: Option<Box<audience::Connection>>,
 }
 
 impl ViewerGuard {
+    /// Adds the session that counts the viewer's watch time.
+    pub(crate) fn with_session(mut self, session: Option<audience::Connection>) -> Self {
+        self.session = session.map(Box::new);
+        self
+    }
+
     /// Adds the grant of the viewer's token, and the notifier of the application's back-end.
     pub(crate) fn with_grant(
         mut self,

@@ -4,10 +4,11 @@
 //! errors always as problem documents. A path is parsed into a [`Route`] here and nowhere else; a new
 //! route is a variant, a line in [`Route::parse`] and one in [`answer`].
 //!
-//! GET, HEAD and OPTIONS only, but for what is said in a room: viewers read, and bodies of other requests
+//! GET, HEAD and OPTIONS only, but for chat and the reports of players: bodies of other requests
 //! are not read at all.
 
 mod accept;
+pub(crate) mod analytics;
 pub(crate) mod body;
 mod chat_events;
 mod chat_socket;
@@ -25,8 +26,10 @@ mod query;
 mod range;
 pub(crate) mod recorded;
 pub(crate) mod reply;
+mod request_body;
 pub(crate) mod route;
 mod stream;
+mod stream_health;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -82,6 +85,8 @@ pub(crate) struct App {
     pub(crate) limits: Arc<Limits>,
     /// Webhooks that admit viewers and are told about them.
     pub(crate) playback: Arc<PlaybackHooks>,
+    /// Sessions of viewers, and the reports of their players.
+    pub(crate) audience: Option<Arc<audience::Tracker>>,
     /// Sites whose pages may open WebSockets; empty is all.
     pub(crate) origins: Vec<String>,
     /// Address for publishers.
@@ -175,6 +180,12 @@ enum Route<'a> {
     Recorded(RoomId, recorded::Resource),
     /// `/{app}/{name}/replay`
     ReplayPage,
+    /// `/{app}/{name}/health`
+    HealthPage,
+    /// `/{app}/{name}/health.json`
+    Health(RoomId),
+    /// `POST /qoe/{app}/{name}`
+    Qoe(RoomId),
     /// `/ws`
     Talk,
     /// `/sse/{app}/{name}`
@@ -186,6 +197,20 @@ enum Route<'a> {
 }
 
 impl<'a> Route<'a> {
+    /// The route of a request, unless the path does not allow its method. `qoe` is not a reserved app, so only the
+    /// method tells a report from a file of a room.
+    fn find(method: &Method, path: &'a str) -> Option<Self> {
+        let qoe = path.strip_prefix("/qoe/").and_then(|room| room.split_once('/'));
+        match (method, qoe) {
+            (&Method::GET | &Method::HEAD, _) => Some(Self::parse(path)),
+            (&Method::POST, Some((app, name))) => Some(room(app, name, Self::Qoe)),
+            (&Method::POST, None) => {
+                Some(Self::parse(path)).filter(|route| matches!(route, Self::Events(_)))
+            }
+            _ => None,
+        }
+    }
+
     fn parse(path: &'a str) -> Self {
         let mut parts = path.strip_prefix('/').unwrap_or(path).splitn(5, '/');
         let fields = [parts.next(), parts.next(), parts.next(), parts.next(), parts.next()];
@@ -215,6 +240,10 @@ impl<'a> Route<'a> {
             [Some(app), Some(name), Some("replay"), None, _] => {
                 room(app, name, |_| Self::ReplayPage)
             }
+            [Some(app), Some(name), Some("health"), None, _] => {
+                room(app, name, |_| Self::HealthPage)
+            }
+            [Some(app), Some(name), Some("health.json"), None, _] => room(app, name, Self::Health),
             [Some(app), Some(name), Some(first), second, None]
                 if let Some(resource) = recorded::Resource::parse(first, second) =>
             {
@@ -252,6 +281,7 @@ impl<'a> Route<'a> {
             Self::Hls(_, asset) => asset.request_kind(),
             Self::Flv(_) => RequestKind::Flv,
             Self::Recorded(..) | Self::ReplayPage => RequestKind::Page,
+            Self::HealthPage | Self::Health(_) | Self::Qoe(_) => RequestKind::Page,
             Self::Talk | Self::Events(_) => RequestKind::Chat,
             Self::Healthz | Self::Readyz => RequestKind::Health,
             Self::RoomList | Self::Watch | Self::WatchFolder(_) | Self::File(_) => {
@@ -305,12 +335,10 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
     if method == Method::OPTIONS {
         return reply::options(request.headers);
     }
-    let route = Route::parse(request.path);
-    let talks = matches!(route, Route::Events(_)) && method == Method::POST;
-    if method != Method::GET && method != Method::HEAD && !talks {
+    let Some(route) = Route::find(method, request.path) else {
         app.refuse(Refusal::Method);
         return finish(method, reply::method_not_allowed(method));
-    }
+    };
     let peer = conn.peer();
     let caller = Caller {
         peer: SocketAddr::new(app.proxies.viewer(peer.ip(), request.headers), peer.port()),
@@ -328,23 +356,30 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
             match authorize(app, room, caller.query, caller.headers, viewer.ip()).await {
                 Ok(claims) => {
                     let lasts = matches!(route, Route::Flv(_)) || app.playback.is_on();
+                    let user = claims.as_ref().and_then(|claims| claims.user.clone());
                     let claims = claims.filter(|_| lasts);
                     let grant = |claims| SessionGrant::new(&app.access, claims, room.clone());
-                    media(app, &caller, path, &route, claims.map(grant)).await
+                    let reply = media(app, &caller, path, &route, claims.map(grant)).await;
+                    if reply.status().is_success() {
+                        analytics::note_poll(app, &caller, &route, user.as_deref());
+                    }
+                    reply
                 }
                 Err(reply) => reply,
             }
         }
         Route::Where(room) => route::answer(app, &caller, &room),
-        Route::Events(room) if talks => match request.body {
-            Some(body) => chat_events::post(app, &caller, &room, body).await,
-            None => reply::bad_request("send a message in the body"),
-        },
+        Route::Events(room) if method == Method::POST => {
+            chat_events::post(app, &caller, &room, request.body).await
+        }
         Route::Events(room) => chat_events::listen(app, &caller, &room).await,
         Route::Talk => chat_socket::answer(app, &caller).await,
         Route::RoomList => pages::room_list(app, &caller).await,
         Route::Watch => pages::watch(),
         Route::ReplayPage => pages::replay(),
+        Route::HealthPage => pages::health(),
+        Route::Health(room) => Box::pin(stream_health::answer(app, &caller, &room)).await,
+        Route::Qoe(room) => Box::pin(analytics::report(app, &caller, &room, request.body)).await,
         Route::WatchFolder(room) => pages::without_slash(&room, caller.query),
         Route::File(path) => pages::file(path, caller.headers),
         Route::Healthz => pages::healthz(),

@@ -34,6 +34,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::audience::{Count, total};
 use wire::events::ClientKind;
+use wire::node_api::RoomReport;
 use wire::{FeedId, NodeId, Region, RoomId};
 
 use crate::flv::FlvBroadcast;
@@ -68,6 +69,11 @@ pub trait Source: Send + Sync + 'static {
 
     /// The live rooms that a viewer of this edge may find in its room list.
     fn list(&self) -> BoxFuture<'_, Vec<RoomSummary>>;
+
+    /// The report of a room's home.
+    fn report<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, Result<RoomReport, OpenError>> {
+        Box::pin(async { Err(OpenError::Unknown) })
+    }
 
     /// The thumbnail of a room as JPEG, if its home has one.
     fn thumbnail<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {

@@ -25,7 +25,7 @@ use wire::events::ClientKind;
 use crate::flv::{self, Cursor, Framing, Outlet, Player, ViewerGuard};
 use crate::http::flv::enter;
 use crate::http::reply::{self, Reply};
-use crate::http::{App, Query, authorize, note_failure};
+use crate::http::{App, Query, analytics, authorize, note_failure};
 use crate::metrics::{Protocol, Refusal as Counted, RequestKind};
 use crate::playback_hooks::Viewer;
 
@@ -103,7 +103,9 @@ impl RtmpPlayers {
         let notifier = app.playback.begin(Protocol::Rtmp.label(), viewer).await;
         let notifier = notifier.map_err(|no| app.denied(&no))?;
         let gop = parameters.get("gop") != Some("0");
-        let viewing_guard = viewing_guard.with_grant(grant, notifier);
+        let viewing_guard = viewing_guard
+            .with_session(analytics::connect(app, viewer, Protocol::Rtmp.on_wire(), client))
+            .with_grant(grant, notifier);
         Ok(AdmittedPlayer { viewing_guard, connection, gop })
     }
 

@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::audience::Count;
 use wire::control::NodeInfo;
+use wire::node_api::RoomReport;
 use wire::{FeedId, Region, RoomId};
 
 use choice::{RelayRole, Target};
@@ -318,6 +319,10 @@ impl Inner {
 impl Source for Upstreams {
     fn open<'a>(&'a self, feed: &'a FeedId) -> BoxFuture<'a, Result<Subscription, OpenError>> {
         Box::pin(self.open(feed))
+    }
+
+    fn report<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Result<RoomReport, OpenError>> {
+        Box::pin(self.inner.directory.report(room))
     }
 
     fn thumbnail<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {

@@ -12,7 +12,6 @@ use chat::edge::{
 };
 use http::header::{ACCEPT, RETRY_AFTER};
 use http::{HeaderValue, StatusCode};
-use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use serde::Deserialize;
 use transport::websocket;
@@ -32,8 +31,6 @@ use crate::metrics::Refusal;
 const TOO_MANY_RETRY_S: u32 = 5;
 /// The longest body of a POST: the longest frame of a WebSocket.
 const MAX_BODY_BYTES: usize = 4 << 10;
-/// Time limit for a body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Period over which rejected clients connect again, in milliseconds.
 const RETRY_JITTER_MS: u32 = 2_000;
 
@@ -101,22 +98,24 @@ async fn open(app: &App, caller: &Caller<'_>, room: &RoomId, hello: Hello) -> Re
 }
 
 /// Answers a POST: a hello or one message.
-pub(crate) async fn post(app: &App, caller: &Caller<'_>, room: &RoomId, body: Incoming) -> Reply {
-    let body =
-        tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
-    let Ok(Ok(body)) = body else {
+pub(crate) async fn post(
+    app: &App,
+    caller: &Caller<'_>,
+    room: &RoomId,
+    body: Option<Incoming>,
+) -> Reply {
+    let Some(body) = super::request_body::read(body, MAX_BODY_BYTES).await else {
         app.refuse(Refusal::BadRequest);
         return reply::bad_request("send one frame of at most 4 KiB");
     };
-    let body = body.to_bytes();
     let sender = serde_json::from_slice::<Sender>(&body);
     let (message, sender) = match (Client::read(&body, Form::Json), sender) {
         (Ok(Some(Client::Hello(hello))), _) if hello.v == 1 => {
             return open(app, caller, room, hello).await;
         }
         (Ok(None | Some(Client::Hello(_) | Client::Pong(_) | Client::Token(_))), _) => {
-            let allowed =
-                "send a hello of version 1, or chat, like, gift, app, count, history, mod or who";
+            let allowed = "send a hello of version 1, or chat, like, gift, app, count, history, \
+                           report, mod or who";
             return reply::bad_request(allowed);
         }
         (Ok(Some(message)), Ok(sender)) => (message, sender),

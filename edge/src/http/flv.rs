@@ -22,7 +22,7 @@ use super::client_info::client_kind;
 use super::hls::{FIRST_HOLD, open};
 use super::query::Query;
 use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller};
+use super::{App, Caller, analytics};
 use crate::flv::{self, Cursor, Framing, Outlet, ViewerGuard, body};
 use crate::metrics::{Close, Protocol, Refusal};
 use crate::playback_hooks::Viewer;
@@ -75,7 +75,9 @@ pub(crate) async fn answer(
         return stream_reply(Body::endless(futures_util::stream::empty().boxed()));
     }
     let viewing_guard = match app.playback.begin(protocol.label(), viewer).await {
-        Ok(notifier) => viewing_guard.with_grant(grant, notifier),
+        Ok(notifier) => viewing_guard
+            .with_session(analytics::connect(app, viewer, protocol.on_wire(), client))
+            .with_grant(grant, notifier),
         Err(no) => return app.denied(&no),
     };
     let gop = query.get("gop") != Some("0");

@@ -71,6 +71,11 @@ pub(crate) fn replay() -> Reply {
     page(assets::replay())
 }
 
+/// `/{app}/{name}/health`
+pub(crate) fn health() -> Reply {
+    page(assets::health())
+}
+
 /// `/watch/{app}/{name}/`: the page's relative URLs need the address without the slash. The way there is
 /// relative too, since a proxy may serve this edge below a path of its own.
 pub(crate) fn without_slash(room: &RoomId, query: Option<&str>) -> Reply {

@@ -17,6 +17,7 @@ use media::track::Tracks;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
+use wire::node_api::RoomReport;
 use wire::{FeedId, Region, RoomId};
 
 use super::rendering::playlist_of;
@@ -115,6 +116,10 @@ impl Rooms {
             Slot::Opening(_) => None,
         });
         open.collect()
+    }
+
+    pub(crate) async fn report(&self, room: &RoomId) -> Result<RoomReport, OpenError> {
+        self.source.report(room).await
     }
 
     pub(crate) async fn list(&self) -> Vec<RoomSummary> {

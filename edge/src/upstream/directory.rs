@@ -19,7 +19,7 @@ use wire::node_api::{self, MAX_NODE_RESPONSE_BYTES, NodeRequest, NodeResponse};
 use wire::service::StreamKind;
 use wire::{NodeId, RoomId};
 
-use crate::room::{RoomState, RoomSummary};
+use crate::room::{OpenError, RoomState, RoomSummary};
 
 /// Age at which the list is made anew.
 const FRESH: Duration = Duration::from_secs(2);
@@ -35,6 +35,8 @@ const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time a home has for a thumbnail, which may wait for those of other rooms.
 const THUMBNAIL_TIMEOUT: Duration = Duration::from_secs(8);
+
+const UNAVAILABLE: OpenError = OpenError::Unavailable { retry_after: ANSWER_TIMEOUT };
 
 /// The list and how to make it.
 #[derive(Debug)]
@@ -70,18 +72,41 @@ impl Directory {
 
     /// The thumbnail of a room, from its home: this edge need not receive the stream for it.
     pub(super) async fn thumbnail(&self, room: &RoomId) -> Option<bytes::Bytes> {
-        let asked = async {
-            let grant = self.client.locate(room).await.ok()?.placement?;
-            let peer = self.links.get(&grant.home, grant.home_addr).await.ok();
-            let peer = peer.filter(|peer| peer.version() >= node_api::RoomReport::SINCE)?;
-            request(&peer, NodeRequest::Thumbnail { room: room.clone() }, THUMBNAIL_TIMEOUT)
-                .await
-                .ok()
-        };
-        match timeout(THUMBNAIL_TIMEOUT, asked).await {
-            Ok(Some(NodeResponse::Thumbnail { jpeg })) => jpeg,
+        match self
+            .ask_home(room, NodeRequest::Thumbnail { room: room.clone() }, THUMBNAIL_TIMEOUT)
+            .await
+        {
+            Ok(NodeResponse::Thumbnail { jpeg }) => jpeg,
             _ => None,
         }
+    }
+
+    /// Asks a room's home for its report.
+    pub(super) async fn report(&self, room: &RoomId) -> Result<node_api::RoomReport, OpenError> {
+        let question = NodeRequest::Reports { rooms: vec![room.clone()] };
+        match self.ask_home(room, question, PLACEMENT_TIMEOUT + ANSWER_TIMEOUT).await? {
+            NodeResponse::Reports { mut rooms } => rooms.pop().flatten().ok_or(OpenError::Unknown),
+            _ => Err(UNAVAILABLE),
+        }
+    }
+
+    /// Sends a request of wire version 3 to a room's home.
+    async fn ask_home(
+        &self,
+        room: &RoomId,
+        question: NodeRequest,
+        limit: Duration,
+    ) -> Result<NodeResponse, OpenError> {
+        let asked = async {
+            let located = self.client.locate(room).await.or(Err(UNAVAILABLE))?;
+            let grant = located.placement.ok_or(OpenError::Unknown)?;
+            let peer = self.links.get(&grant.home, grant.home_addr).await.ok();
+            let peer = peer
+                .filter(|peer| peer.version() >= node_api::RoomReport::SINCE)
+                .ok_or(UNAVAILABLE)?;
+            request(&peer, question, limit).await.or(Err(UNAVAILABLE))
+        };
+        timeout(limit, asked).await.unwrap_or(Err(UNAVAILABLE))
     }
 
     /// The rooms that have a home.

@@ -29,7 +29,7 @@ use super::ready::Ready;
 use crate::dated::second;
 use crate::metrics::{Protocol, RequestKind, Resource};
 use crate::room::sendfile::{CachedFile, FileName};
-use crate::room::{Coding, Room};
+use crate::room::{Coding, Room, RoomState};
 
 /// Answers of the fast path.
 pub(super) enum FastPath {
@@ -89,9 +89,18 @@ pub(super) fn answer(
     let found = requested.look(app, &room);
     if let (Requested::Playlist(..), Document::Ready(_) | Document::Pending) = (requested, &found) {
         let protocol = requested.protocol();
-        let viewer = hls::viewer(address(app, conn, request), request.query, request.agent);
+        let address = address(app, conn, request);
+        let viewer = hls::viewer(address, request.query, request.agent);
         if conn.is_news(protocol, viewer, began) {
-            room.saw((protocol, agent_kind(request.agent.unwrap_or_default())), viewer);
+            let client = agent_kind(request.agent.unwrap_or_default());
+            room.saw((protocol, client), viewer);
+            if let Some(tracker) = &app.audience
+                && RoomState::of(&seen) != RoomState::Idle
+            {
+                let guest =
+                    audience::Viewer { protocol: protocol.on_wire(), client, address, user: None };
+                tracker.poll(&id.room, viewer, guest);
+            }
         }
     }
     match found {

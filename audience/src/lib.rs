@@ -1,0 +1,15 @@
+//! Viewers at an edge: how long they watch, where they are, and what their players report.
+//!
+//! In: connections, polls of playlists, likes, reports of players. Out: a `view` event for each session that ends,
+//! `stats` events with the sums of each room, and histograms. [`Tracker`] is the shell around the pure [`room`].
+//!
+//! Watch time is measured here and never taken from a player. An address is looked up and then forgotten.
+
+pub mod cmcd;
+mod location;
+mod metrics;
+mod room;
+mod tracker;
+
+pub use location::Locator;
+pub use tracker::{Config, Connection, Tracker, Viewer};

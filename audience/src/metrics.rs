@@ -1,0 +1,69 @@
+//! Metrics of what players report. The region is that of the edge, the protocol one of a closed set.
+
+use prometheus::core::Collector;
+use prometheus::{CounterVec, HistogramOpts, HistogramVec, IntCounter, Opts, Registry, Result};
+use wire::Region;
+use wire::audience::Protocol;
+
+use crate::cmcd::Record;
+
+const BUCKETS_S: [f64; 12] = [0.25, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 8.0, 15.0, 30.0, 60.0];
+
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    startup: HistogramVec,
+    stalls: HistogramVec,
+    latency: HistogramVec,
+    played: CounterVec,
+    errors: CounterVec,
+    pub(crate) untracked: IntCounter,
+}
+
+impl Metrics {
+    pub(crate) fn register(registry: &Registry, region: &Region) -> Result<Self> {
+        let options =
+            |name: &str, help: &str| Opts::new(name, help).const_label("region", region.as_str());
+        let histogram = |name, help| {
+            HistogramVec::new(
+                HistogramOpts::from(options(name, help)).buckets(BUCKETS_S.into()),
+                &["protocol"],
+            )
+        };
+        let counter = |name, help| CounterVec::new(options(name, help), &["protocol"]);
+        let metrics = Self {
+            startup: histogram("tidewater_qoe_startup_seconds", "Start-up times of players")?,
+            stalls: histogram("tidewater_qoe_stall_seconds", "Stalls of players")?,
+            latency: histogram("tidewater_qoe_latency_seconds", "Latencies of players")?,
+            played: counter("tidewater_qoe_played_seconds_total", "Time that players have played")?,
+            errors: counter("tidewater_qoe_errors_total", "Fatal errors of players")?,
+            untracked: IntCounter::new(
+                "tidewater_audience_untracked_polls_total",
+                "Playlist requests beyond the limit of HLS sessions",
+            )?,
+        };
+        let all: [Box<dyn Collector>; 6] = [
+            Box::new(metrics.startup.clone()),
+            Box::new(metrics.stalls.clone()),
+            Box::new(metrics.latency.clone()),
+            Box::new(metrics.played.clone()),
+            Box::new(metrics.errors.clone()),
+            Box::new(metrics.untracked.clone()),
+        ];
+        all.into_iter().try_for_each(|collector| registry.register(collector))?;
+        Ok(metrics)
+    }
+
+    pub(crate) fn observe(&self, record: &Record) {
+        let labels = [record.protocol.map_or("other", Protocol::name)];
+        for (histograms, values_ms) in [
+            (&self.startup, record.startup_ms.as_slice()),
+            (&self.stalls, &record.stalls_ms),
+            (&self.latency, record.latency_ms.as_slice()),
+        ] {
+            let histogram = histograms.with_label_values(&labels);
+            values_ms.iter().for_each(|ms| histogram.observe(*ms as f64 / 1000.0));
+        }
+        self.played.with_label_values(&labels).inc_by(record.played_ms as f64 / 1000.0);
+        self.errors.with_label_values(&labels).inc_by(record.has_failed.into());
+    }
+}

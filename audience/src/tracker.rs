@@ -1,0 +1,266 @@
+//! The rooms of an edge, with the clock and the way to the event store. No call waits.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use dashmap::DashMap;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use wire::audience::Protocol;
+use wire::events::{ClientInfo, ClientKind, Detail, Event, EventKind, Id, MINUTE_MS, RoomCounts};
+use wire::{Region, RoomId};
+
+use crate::Locator;
+use crate::cmcd::Record;
+use crate::metrics::Metrics;
+use crate::room::{ConnectionId, Room, Session};
+
+/// Sessions of HLS at once; further viewers are served, and their polls counted as untracked.
+const MAX_POLLING: usize = 200_000;
+/// Records of players that are recognised when they come again, in each of two generations.
+const MAX_RECENT_RECORDS: usize = 100_000;
+
+/// Settings of a tracker.
+pub struct Config {
+    /// Region of this edge.
+    pub region: Region,
+    /// Longest time between two `stats` events of a room; there is one at the end of each minute, too.
+    pub interval: Duration,
+    /// Whether sessions become `view` events.
+    pub views: bool,
+    /// Whether reports of players are taken.
+    pub qoe: bool,
+    /// Finds the location of viewers.
+    pub locator: Option<Arc<Locator>>,
+    /// Takes the events.
+    pub emit: Box<dyn Fn(Event) + Send + Sync>,
+}
+
+/// A client that watches.
+#[derive(Debug, Clone, Copy)]
+pub struct Viewer<'a> {
+    /// Its protocol.
+    pub protocol: Protocol,
+    /// Its kind of program.
+    pub client: ClientKind,
+    /// Its address.
+    pub address: IpAddr,
+    /// The user of its token.
+    pub user: Option<&'a str>,
+}
+
+/// Follows the viewers of an edge.
+pub struct Tracker {
+    config: Config,
+    metrics: Metrics,
+    rooms: DashMap<RoomId, Room>,
+    polling: AtomicUsize,
+    next_connection: AtomicU64,
+    recent_records: Mutex<[HashSet<u64>; 2]>,
+    hasher: RandomState,
+    started: Instant,
+}
+
+/// The session of a viewer with a connection; ends when it is dropped.
+#[derive(Debug)]
+pub struct Connection {
+    tracker: Arc<Tracker>,
+    room: RoomId,
+    id: ConnectionId,
+}
+
+impl Tracker {
+    /// A tracker without viewers. It needs [`Self::run`].
+    ///
+    /// # Errors
+    /// If the registry has its metrics already.
+    pub fn new(config: Config, registry: &prometheus::Registry) -> prometheus::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            metrics: Metrics::register(registry, &config.region)?,
+            config,
+            rooms: DashMap::new(),
+            polling: AtomicUsize::new(0),
+            next_connection: AtomicU64::new(0),
+            recent_records: Mutex::default(),
+            hasher: RandomState::new(),
+            started: Instant::now(),
+        }))
+    }
+
+    /// Begins the session of a viewer of FLV or RTMP, with the key that its polls would have.
+    #[must_use]
+    pub fn connect(self: &Arc<Self>, room: &RoomId, key: u64, viewer: Viewer<'_>) -> Connection {
+        let (id, session) =
+            ((key, self.next_connection.fetch_add(1, Relaxed)), self.session(viewer));
+        self.rooms.entry(room.clone()).or_default().connect(id, session);
+        Connection { tracker: Arc::clone(self), room: room.clone(), id }
+    }
+
+    /// Notes a poll of a playlist by the viewer with this key.
+    pub fn poll(&self, room: &RoomId, key: u64, viewer: Viewer<'_>) {
+        let begin = || {
+            let has_place = self.polling.fetch_add(1, Relaxed) < MAX_POLLING;
+            self.metrics.untracked.inc_by((!has_place).into());
+            has_place.then(|| self.session(viewer))
+        };
+        self.rooms.entry(room.clone()).or_default().poll(
+            self.now_ms(),
+            key,
+            viewer.protocol,
+            begin,
+        );
+    }
+
+    /// Counts likes.
+    pub fn count_likes(&self, room: &RoomId, likes: u32) {
+        self.rooms
+            .entry(room.clone())
+            .or_default()
+            .add(RoomCounts { likes: likes.into(), ..RoomCounts::default() });
+    }
+
+    /// Whether reports of players are wanted.
+    #[must_use]
+    pub fn takes_reports(&self) -> bool {
+        self.config.qoe
+    }
+
+    /// Counts what a player reports.
+    pub fn report(&self, room: &RoomId, records: &[Record]) {
+        for record in records.iter().filter(|record| self.is_new(record)) {
+            self.metrics.observe(record);
+            self.rooms.entry(room.clone()).or_default().add(record.counts());
+        }
+    }
+
+    /// Ends silent sessions and sends the sums, until it is dropped.
+    pub async fn run(self: Arc<Self>) {
+        let interval_ms = (self.config.interval.as_millis() as u64).max(1);
+        let period = |unix_ms: u64| (unix_ms / MINUTE_MS, unix_ms % MINUTE_MS / interval_ms);
+        let mut since_ms = unix_ms();
+        loop {
+            tokio::time::sleep(Duration::from_millis(1000 - unix_ms() % 1000)).await;
+            let now_ms = unix_ms();
+            let is_due = period(now_ms) != period(since_ms);
+            self.sweep(Room::expire, is_due.then(|| std::mem::replace(&mut since_ms, now_ms)));
+        }
+    }
+
+    /// Ends all sessions and sends the last sums.
+    pub fn close(&self) {
+        self.sweep(Room::close, Some(unix_ms()));
+    }
+
+    /// Ends sessions by `end`. With `sums_at_ms` it also sends the sums, under that time.
+    fn sweep(&self, end: fn(&mut Room, u64) -> Vec<Session>, sums_at_ms: Option<u64>) {
+        let (now_ms, mut polling, mut ended) = (self.now_ms(), 0, Vec::new());
+        self.rooms.retain(|id, room| {
+            ended.extend(end(room, now_ms).into_iter().map(|session| (id.clone(), session)));
+            polling += room.polling();
+            if let Some(at_unix_ms) = sums_at_ms {
+                for share in room.take_shares(now_ms) {
+                    let mut detail = json!(share);
+                    detail["watched_ms"] = share.counts.watched_ms().into();
+                    (self.config.emit)(self.event(EventKind::STATS, at_unix_ms, id, detail));
+                }
+            }
+            !room.is_empty()
+        });
+        self.polling.store(polling, Relaxed);
+        // After the sums, which matter more where the queue is full.
+        ended.into_iter().for_each(|(room, session)| self.emit_view(&room, session));
+    }
+
+    fn emit_view(&self, room: &RoomId, session: Session) {
+        if !self.config.views {
+            return;
+        }
+        let Session { protocol, user, client_info, location, since_ms, until_ms } = session;
+        let detail = json!({
+            "session": format!("{:016x}", rand::random::<u64>()),
+            "protocol": protocol.name(),
+            "watched_ms": until_ms - since_ms,
+            "country": location.country,
+            "province": location.province,
+        });
+        let at_unix_ms = unix_ms().saturating_sub(self.now_ms().saturating_sub(until_ms));
+        (self.config.emit)(Event {
+            user,
+            client_info,
+            ..self.event(EventKind::VIEW, at_unix_ms, room, detail)
+        });
+    }
+
+    /// An event without the empty fields of its detail.
+    fn event(&self, kind: EventKind, at_unix_ms: u64, room: &RoomId, mut detail: Value) -> Event {
+        if let Some(fields) = detail.as_object_mut() {
+            fields.retain(|_, value| *value != 0 && *value != "");
+        }
+        let client_info =
+            ClientInfo { region: self.config.region.clone(), ..ClientInfo::default() };
+        let detail = Detail::clip(&detail.to_string());
+        Event {
+            kind,
+            at_unix_ms,
+            room: Some(room.clone()),
+            user: Id::default(),
+            client_info,
+            detail,
+        }
+    }
+
+    fn session(&self, Viewer { protocol, client, address, user }: Viewer<'_>) -> Session {
+        let now_ms = self.now_ms();
+        Session {
+            protocol,
+            user: Id::clip(user.unwrap_or_default()),
+            client_info: ClientInfo::new(self.config.region.clone(), client, address),
+            location: self
+                .config
+                .locator
+                .as_ref()
+                .map(|locator| locator.locate(address))
+                .unwrap_or_default(),
+            since_ms: now_ms,
+            until_ms: now_ms,
+        }
+    }
+
+    fn is_new(&self, record: &Record) -> bool {
+        let Some(id) = record.id.as_ref().map(|id| self.hasher.hash_one(id)) else { return true };
+        let [young, old] = &mut *self.recent_records.lock();
+        if young.len() >= MAX_RECENT_RECORDS {
+            *old = std::mem::take(young);
+        }
+        !old.contains(&id) && young.insert(id)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+}
+
+impl std::fmt::Debug for Tracker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tracker").finish_non_exhaustive()
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let room = self.tracker.rooms.get_mut(&self.room);
+        if let Some(session) =
+            room.and_then(|mut room| room.disconnect(self.tracker.now_ms(), self.id))
+        {
+            self.tracker.emit_view(&self.room, session);
+        }
+    }
+}
+
+fn unix_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+}
