@@ -11,7 +11,9 @@ use serde_json::Value;
 use wire::events::{Cursor, Event, EventFilter, EventKind, MAX_PAGE, Record};
 
 use crate::Result;
-use crate::index::Index;
+use crate::index::{self, Index};
+use crate::names::{Object, RecordingId};
+use crate::store::Store;
 
 /// Messages of one replay; later ones are left out.
 const MAX_MESSAGES: usize = 200_000;
@@ -69,6 +71,31 @@ pub(crate) async fn collect(events: &dyn Events, index: &Index) -> Result<Vec<Me
         }
     }
     Ok(log.finish())
+}
+
+/// Removes messages from the copies of all recordings that are not under legal hold.
+///
+/// # Errors
+/// If the store fails.
+pub async fn erase(store: &Store, is_erased: impl Fn(&Message) -> bool) -> Result<()> {
+    for room in index::rooms(store).await? {
+        for broadcast in index::broadcasts(store, &room).await? {
+            let id = RecordingId::new(&room, broadcast);
+            let listed = store.objects(&id.to_string()).await?;
+            let objects = Vec::from_iter(listed.iter().filter_map(|(name, _)| Object::parse(name)));
+            if objects.contains(&Object::Hold) {
+                continue;
+            }
+            for chat in objects.into_iter().filter(|object| matches!(object, Object::Chat(_))) {
+                let mut messages: Vec<Message> =
+                    store.get_json(&id.key(chat)).await?.unwrap_or_default();
+                if messages.extract_if(.., |message| is_erased(message)).count() > 0 {
+                    store.put_json(&id.key(chat), &messages).await?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 #[derive(Default)]

@@ -55,7 +55,9 @@ pub struct Bucket {
 #[derive(Clone)]
 pub struct Store {
     objects: Arc<dyn ObjectStore>,
-    root: String,
+    /// Prefix of the bucket; empty for a folder.
+    prefix: String,
+    root: &'static str,
     disk: Option<Disk>,
 }
 
@@ -79,7 +81,7 @@ impl Disk {
 
 /// Size and age of an object.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stat {
+pub struct Stat {
     pub(crate) size: u64,
     /// By the store's clock.
     pub(crate) modified_ms: u64,
@@ -101,7 +103,7 @@ impl Store {
         std::fs::create_dir_all(&disk.folder)?;
         let files = LocalFileSystem::new_with_prefix(&disk.folder)?;
         let objects = Arc::new(files.with_fsync(true).with_automatic_cleanup(true));
-        Ok(Self { objects, root: ROOT.to_owned(), disk: Some(disk) })
+        Ok(Self { objects, prefix: String::new(), root: ROOT, disk: Some(disk) })
     }
 
     /// Prepares the use of a bucket, without a request.
@@ -125,15 +127,33 @@ impl Store {
             .with_retry(RetryConfig { max_retries: 1, ..RetryConfig::default() })
             .with_http_connector(client::Client::new(bucket.ca))
             .build()?;
-        Ok(Self {
-            objects: Arc::new(objects),
-            root: format!("{}/{ROOT}", bucket.prefix),
-            disk: None,
-        })
+        Ok(Self { objects: Arc::new(objects), prefix: bucket.prefix, root: ROOT, disk: None })
+    }
+
+    /// The same place under another top folder, for data that are no recordings.
+    #[must_use]
+    pub fn sibling(&self, root: &'static str) -> Self {
+        Self { root, ..self.clone() }
+    }
+
+    /// Checks that a folder's disk has room for so many bytes.
+    ///
+    /// # Errors
+    /// [`Error::Limit`] if it has not.
+    pub async fn check_space(&self, bytes: u64) -> Result<()> {
+        match &self.disk {
+            Some(disk) if disk.available().await? < bytes => {
+                Err(Error::Limit("the store's disk is full"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Writes an object, and confirms that all of it is there.
-    pub(crate) async fn put(&self, key: &str, pieces: Vec<Bytes>) -> Result<()> {
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn put(&self, key: &str, pieces: Vec<Bytes>) -> Result<()> {
         let payload = PutPayload::from_iter(pieces);
         let size = payload.content_length() as u64;
         fail::fail_point!("recording::write");
@@ -151,11 +171,7 @@ impl Store {
         if self.stat(key).await?.is_some_and(|stat| stat.size == size) {
             return Ok(0);
         }
-        if let Some(disk) = &self.disk
-            && disk.available().await? < size
-        {
-            return Err(Error::Limit("the store's disk is full"));
-        }
+        self.check_space(size).await?;
         self.put(key, pieces).await.map(|()| size)
     }
 
@@ -163,7 +179,11 @@ impl Store {
         self.put(key, vec![serde_json::to_vec(value).map_err(Error::unavailable)?.into()]).await
     }
 
-    pub(crate) async fn get(&self, key: &str) -> Result<Bytes> {
+    /// Reads an object.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn get(&self, key: &str) -> Result<Bytes> {
         limited(READ_TIMEOUT, async { self.objects.get(&self.path(key)).await?.bytes().await })
             .await
     }
@@ -192,19 +212,26 @@ impl Store {
         Ok(meta.as_ref().map(Stat::of))
     }
 
-    pub(crate) async fn delete(&self, key: &str) -> Result<()> {
+    /// Deletes an object, if it is there.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn delete(&self, key: &str) -> Result<()> {
         fail::fail_point!("recording::write");
         optional(limited(READ_TIMEOUT, self.objects.delete(&self.path(key))).await).map(drop)
     }
 
     /// Removes files that interrupted writes of `is_ours` objects left in a folder. Listings do not show them.
-    pub(crate) async fn delete_staged(
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn delete_staged(
         &self,
         folder: &str,
-        is_ours: fn(&str) -> bool,
+        is_ours: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<()> {
         let Some(disk) = &self.disk else { return Ok(()) };
-        let folder = disk.folder.join(ROOT).join(folder);
+        let folder = disk.folder.join(self.root).join(folder);
         blocking(move || {
             for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
                 let name = entry.file_name();
@@ -218,14 +245,20 @@ impl Store {
     }
 
     /// The objects directly in a folder, by file name.
-    pub(crate) async fn objects(&self, folder: &str) -> Result<Vec<(String, Stat)>> {
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn objects(&self, folder: &str) -> Result<Vec<(String, Stat)>> {
         let named =
             |meta: &ObjectMeta| Some((meta.location.filename()?.to_owned(), Stat::of(meta)));
         Ok(self.list(folder).await?.objects.iter().filter_map(named).collect())
     }
 
     /// The names of the folders directly in a folder.
-    pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>> {
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn folders(&self, folder: &str) -> Result<Vec<String>> {
         let folders = self.list(folder).await?.common_prefixes;
         Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
@@ -235,7 +268,7 @@ impl Store {
     }
 
     fn path(&self, key: &str) -> Path {
-        Path::from(format!("{}/{key}", self.root))
+        Path::from(format!("{}/{}/{key}", self.prefix, self.root))
     }
 }
 

@@ -69,3 +69,19 @@ async fn late_upload_does_not_undo_an_erasure() -> Result<()> {
     assert_eq!(fixture.files(), ["erased.json"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn erased_users_leave_replays_without_a_hold() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let fixture = Fixture::open(dir.path())?;
+    fixture.record(0..2, 5).await?;
+    let file = fixture.folder.join("7.chat.json");
+    std::fs::write(&file, r#"[{"at_ms":1,"user":"ann"},{"at_ms":2,"user":"bob"}]"#)?;
+    for is_held in [true, false] {
+        recording::deletion::set_hold(&fixture.store, &fixture.id, is_held, 0).await?;
+        recording::chat::erase(&fixture.store, |message| message.user == "ann").await?;
+        let chat = std::fs::read_to_string(&file)?;
+        assert_eq!((chat.contains("ann"), chat.contains("bob")), (is_held, true));
+    }
+    Ok(())
+}

@@ -1,0 +1,37 @@
+//! The rule of [`events::erasure`], for exported rows. Pure.
+
+use std::collections::BTreeMap;
+
+use events::erasure::KEPT;
+use wire::events::{ERASED_USER, EventKind};
+
+use crate::row::Row;
+
+/// Erased users, each with the time of its last erasure: what it does afterwards is kept.
+#[derive(Debug, Default)]
+pub(crate) struct Erasures(pub(crate) BTreeMap<String, i64>);
+
+impl Erasures {
+    pub(crate) fn of(events: Vec<Row>) -> Self {
+        Self(events.into_iter().map(|event| (event.user, event.at_ms)).collect())
+    }
+
+    pub(crate) fn covers(&self, user: &str, at_ms: i64) -> bool {
+        self.0.get(user).is_some_and(|erased_ms| at_ms <= *erased_ms)
+    }
+
+    /// Returns whether anything has changed.
+    pub(crate) fn apply(&self, rows: &mut Vec<Row>) -> bool {
+        let mut has_changed = false;
+        rows.retain_mut(|row| {
+            if !self.covers(&row.user, row.at_ms) || KEPT.iter().any(|kind| kind.name() == row.kind)
+            {
+                return true;
+            }
+            has_changed = true;
+            (row.user, row.detail) = (ERASED_USER.to_owned(), String::new());
+            row.kind == EventKind::GIFT.name()
+        });
+        has_changed
+    }
+}
