@@ -6,6 +6,7 @@
 
 mod access;
 mod address;
+mod analytics;
 mod edge_role;
 mod handover;
 mod hooks;
@@ -50,6 +51,7 @@ use wire::{
 
 pub(crate) use self::access::tx_keys;
 use self::address::Directory;
+use self::analytics::Analytics;
 use crate::{
     config::{Config, ControlNode, Role, Tls},
     enrol::{self, Signer},
@@ -143,6 +145,7 @@ pub struct Node {
     /// Ports for RTMP players of an edge without an origin.
     players: Option<Server>,
     ledger: Ledger,
+    analytics: Analytics,
     recording: record::Recording,
     node_api: NodeApi,
     refused: IntCounterVec,
@@ -187,6 +190,7 @@ impl Node {
         let rules = Rules::new(&plan, config, &client, &metrics)?;
         let traces = Exporter::start(&config.traces, &plan.id, &client, &metrics.registry)?;
         let library = record::library(config, &ledger)?;
+        let analytics = Analytics::start(&plan, config, &ledger, library.as_deref(), &metrics)?;
         let parts = RoleParts {
             client: &client,
             rules: &rules,
@@ -200,7 +204,7 @@ impl Node {
         if let Some(origin) = &origin {
             facts.add_origin(origin.rooms());
         }
-        let edge = edge_role::start(&plan, config, origin.as_ref(), parts)?;
+        let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts).await?;
         let recording = record::start(&plan, config, origin.as_ref(), edge.as_ref(), parts)?;
@@ -229,6 +233,7 @@ impl Node {
             edge,
             players,
             ledger,
+            analytics,
             recording,
             node_api,
             refused: metrics.refused,
@@ -392,6 +397,7 @@ impl Node {
         {
             tracing::warn!(node = %self.id, "publishers disconnected at the deadline");
         }
+        self.analytics.stop().await;
         if let Some(hooks) = &self.rules.hooks {
             hooks.finish(deadline.max(Instant::now() + MIN_STEP)).await;
         }

@@ -7,6 +7,7 @@
 //! Reads the configuration file and nothing else: whether certificates exist shows when a role starts, or
 //! before by `check-config` ([`Config::preflight`]). A key is added in [`sections`] alone.
 
+mod analytics;
 mod domain;
 mod layers;
 mod nearest;

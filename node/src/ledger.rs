@@ -85,6 +85,12 @@ impl Ledger {
         Some(Arc::new(LedgerService::new(store)) as Arc<dyn Service>)
     }
 
+    /// The store, if it is kept here.
+    #[must_use]
+    pub fn store(&self) -> Option<Store> {
+        self.store.clone()
+    }
+
     /// The handle for queries.
     #[must_use]
     pub fn client(&self) -> Client {
@@ -112,8 +118,8 @@ impl Ledger {
 
     /// The edge's record of members that join and leave.
     #[must_use]
-    pub fn journal(&self) -> Arc<dyn chat::edge::PresenceLog> {
-        Arc::new(PresenceRecorder { recorder: self.recorder.clone() })
+    pub fn journal(&self, tracker: Arc<audience::Tracker>) -> Arc<dyn chat::edge::PresenceLog> {
+        Arc::new(PresenceRecorder { recorder: self.recorder.clone(), tracker })
     }
 
     /// Sends the last events and closes the store.
@@ -204,12 +210,17 @@ struct LedgerAdapter {
 /// Records members that join and leave as events.
 #[derive(Debug)]
 struct PresenceRecorder {
+    tracker: Arc<audience::Tracker>,
     recorder: Recorder,
 }
 
 impl chat::edge::PresenceLog for PresenceRecorder {
     fn note(&self, event: Event) {
         self.recorder.emit(event);
+    }
+
+    fn count_likes(&self, room: &RoomId, likes: u32) {
+        self.tracker.count_likes(room, likes);
     }
 }
 
@@ -289,6 +300,8 @@ impl ledger::Ledger for LedgerAdapter {
                 let share = BroadcastShare { generation, epoch, since_ms, peak, watched_s };
                 (EventKind::BROADCAST, serde_json::to_value(share).ok())
             }
+            Kind::Report(detail) => (EventKind::REPORT, Some(detail)),
+            Kind::Health(detail) => (EventKind::HEALTH, Some(detail)),
             Kind::Message(item) => events::history::event_of(&item),
             Kind::Moderation { by, action, target } => {
                 let detail = serde_json::json!({ "by": by, "action": action, "target": target });

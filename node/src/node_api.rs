@@ -22,10 +22,11 @@ use wire::{
     Links, NodeId, Peer, RoomId, Sender, Service, Stream, StreamKind,
     contribute::Admission,
     control::{ClusterStatus, Grant, MAX_SNAPSHOT_BYTES, RaftRole, Roles},
+    health::Severity,
     node_api::{
         BACKUP_FRAME_BYTES, ChatStats, MAX_GROUPS, MAX_NODE_REQUEST_BYTES, MAX_NODE_RESPONSE_BYTES,
-        MAX_ROOMS, MAX_WARNINGS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState,
-        StreamInfo, TargetStatus, ViewerStats, Warning, clip,
+        MAX_ROOMS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState, StreamInfo,
+        TargetStatus, ViewerStats, Warning, clip,
     },
     room::{
         User,
@@ -398,8 +399,11 @@ fn any_origin(client: &Client) -> Option<NodeId> {
 /// Report of a home of wire version 2: one warning at most, always the same and without its code.
 fn report_from_version_2(facts: RoomInfo, stream: Option<StreamInfo>) -> RoomReport {
     let code = media::Warning::KeyFrameInterval.code();
-    let warnings =
-        facts.advice.iter().map(|text| Warning { code: code.to_owned(), text: text.clone() });
+    let warnings = facts.advice.iter().map(|text| Warning {
+        code: code.to_owned(),
+        text: text.clone(),
+        severity: Severity::Warning,
+    });
     let (lag_ms, admission) = (None, Admission::default());
     RoomReport { warnings: warnings.collect(), facts, stream, lag_ms, admission }
 }
@@ -567,11 +571,7 @@ impl Inner {
     fn report(&self, room: &RoomId) -> Option<RoomReport> {
         let report = self.facts.room(room)?;
         let (facts, lag_ms) = (report.facts, report.lag_ms);
-        let warnings = facts.warnings.iter().take(MAX_WARNINGS).map(|warning| Warning {
-            code: warning.code().to_owned(),
-            text: clip(&warning.to_string()),
-        });
-        let warnings: Vec<Warning> = warnings.collect();
+        let warnings = origin::describe_warnings(&facts.warnings);
         let admission = facts.admission;
         let facts = RoomInfo {
             epoch: report.epoch,

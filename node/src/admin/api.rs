@@ -6,6 +6,7 @@
 //! the control plane under [`CONTROL_TIMEOUT`], with what the home of a room knows added, asked of it over the
 //! cluster where it is another node.
 
+mod analytics;
 mod cluster;
 mod condition;
 mod counters;
@@ -59,6 +60,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/api/v1/openapi.json", get(openapi))
         .merge(cluster::routes())
         .merge(events::routes())
+        .merge(analytics::routes())
         .merge(counters::routes())
         .merge(talk::routes())
         .merge(tokens::routes())
@@ -174,13 +176,14 @@ fn refusal(error: &::cluster::Error) -> Problem {
 }
 
 fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
+    let health = report.as_ref().map(RoomReport::health);
     let report = report.map(|report| {
         let RoomReport { facts, stream, warnings, lag_ms, admission } = report;
         (Some(facts), stream, warnings, lag_ms, admission)
     });
     let (facts, stream, warnings, lag_ms, admission) = report.unwrap_or_default();
     let facts = facts.as_ref();
-    let warning = |Warning { code, text }| view::Warning { code, text };
+    let warning = |Warning { code, text, severity }| view::Warning { code, text, severity };
     let since_unix_ms = facts.and_then(|f| f.since_unix_ms);
     view::Room {
         room: grant.room.to_string(),
@@ -202,6 +205,7 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
         since_unix_ms,
         uptime_s: since_unix_ms.map(|since| now_ms().saturating_sub(since) / 1000),
         stream: stream.map(watching::stream_view),
+        health,
         advice: facts.and_then(|f| f.advice.clone()),
         warnings: warnings.into_iter().map(warning).collect(),
     }

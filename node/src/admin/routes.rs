@@ -328,6 +328,23 @@ pub const ROUTES: &[Route] = &[
     ),
     list("/api/v1/events/totals", "Totals", SPAN, "What gifts add up to"),
     list(
+        "/api/v1/rooms/{app}/{name}/stats",
+        "Stats",
+        &["since: when", "until: when", "after: stamp", "limit: limit"],
+        "Viewers, watch time, chat, gifts and quality of experience of a room, by the minute",
+    ),
+    list(
+        "/api/v1/reports",
+        "Events",
+        &["since: when", "until: when", "room: room", "after: after_event", "limit: limit"],
+        "Rooms and messages that viewers have reported, oldest first",
+    ),
+    delete(
+        "/api/v1/users/{id}",
+        Moderate,
+        "Erase a user from the event store, exports and replays",
+    ),
+    list(
         "/api/v1/cluster",
         "Cluster",
         &["remembered: boolean"],
@@ -476,6 +493,7 @@ fn parameters(route: &Route) -> Vec<Value> {
             "broadcast" => "stamp",
             _ if route.path.contains("/counters/") => "identifier",
             _ if route.path.contains("/orders/") => "id",
+            _ if route.path.contains("/users/") => "user",
             _ if route.path.contains("/nodes/") => "node",
             _ if route.path.contains("/targets/") => "part",
             _ => "key",

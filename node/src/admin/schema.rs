@@ -5,6 +5,8 @@
 //! by name, or `type|null`. Each alternative of a body is a schema with a name, after which generated clients call
 //! it. `scripts/schemathesis.sh` holds them against a running node.
 
+mod analytics;
+
 use serde_json::{Map, Value, json};
 
 /// The largest number that every JSON reader keeps exactly (RFC 7493, 2.2).
@@ -53,11 +55,12 @@ const OBJECTS: &[(&str, &[&str])] = &[
             "since_unix_ms?: integer",
             "uptime_s?: integer",
             "stream?: Stream",
+            "health?: health",
             "advice?: string",
             "warnings: [Warning]",
         ],
     ),
-    ("Warning", &["code: string", "text: string"]),
+    ("Warning", &["code: string", "text: string", "severity: severity"]),
     ("Stream", &["video?: Video", "audio?: Audio", "warnings: [string]"]),
     (
         "Video",
@@ -132,6 +135,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
             "push_url?: string",
             "push_url_tx?: string",
             "obs?: Obs",
+            "health_url?: string",
             "push_expires_unix_s?: integer",
             "play?: Play",
             "play_tx?: Play",
@@ -385,7 +389,7 @@ const TAKEN: &[&str] = &["RoomWanted", "Rotation", "Revocation", "User"];
 
 /// Every named schema.
 pub(super) fn components() -> Value {
-    let objects = OBJECTS.iter().map(|(name, fields)| {
+    let objects = OBJECTS.iter().chain(analytics::OBJECTS).map(|(name, fields)| {
         let taken = name.starts_with("New") || TAKEN.contains(name);
         ((*name).to_owned(), object(fields, taken))
     });
@@ -486,6 +490,8 @@ fn scalar(kind: &str) -> Value {
         "user" | "id" => long(1, 128),
         "name" => long(1, 256),
         "reason" => json!({"type": "string", "maxLength": 256, "pattern": "^[^\\x00-\\x1f\\x7f-\\x9f]*$"}),
+        "health" => one_of(&["offline", "good", "degraded", "bad"]),
+        "severity" => one_of(&["info", "warning", "error"]),
         "state" => one_of(&["live", "grace", "idle"]),
         "target_state" => one_of(&["idle", "connecting", "live", "failed"]),
         "target_url" => like("^rtmps?://[a-z0-9.-]{1,60}(?::[1-9][0-9]{0,3})?/[!-~]{1,900}$".to_owned()),

@@ -21,6 +21,7 @@ pub use self::watching::{
 };
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
+use wire::health::{Health, Severity};
 
 /// Says the log index a backup is of.
 pub const REVISION_HEADER: HeaderName = HeaderName::from_static("tidewater-revision");
@@ -233,6 +234,9 @@ pub struct Room {
     /// Properties of its stream, once there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<Stream>,
+    /// Status of its stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<Health>,
     /// The text of the first warning.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
@@ -248,6 +252,9 @@ pub struct Warning {
     pub code: String,
     /// The problem and its remedy.
     pub text: String,
+    /// Its effect on viewers.
+    #[serde(default)]
+    pub severity: Severity,
 }
 
 /// `GET /api/v1/rooms`.

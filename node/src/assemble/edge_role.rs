@@ -9,7 +9,7 @@ use media::feed;
 use origin::Origin;
 use prometheus::{IntGauge, PullingGauge};
 
-use super::{Plan, RoleParts, in_use};
+use super::{Analytics, Plan, RoleParts, in_use};
 use crate::{
     config::{Config, Role},
     telemetry::{NodeMetrics, registered},
@@ -28,6 +28,7 @@ pub(super) fn start(
     plan: &Plan,
     config: &Config,
     origin: Option<&Origin>,
+    analytics: &Analytics,
     parts: RoleParts<'_>,
 ) -> anyhow::Result<Option<(Edge, Arc<Upstreams>)>> {
     if !plan.roles.contains(&Role::Edge) {
@@ -61,7 +62,8 @@ pub(super) fn start(
         origins: config.http.origins.to_vec(),
         max_guests_per_address: *config.room.max_guests_per_address,
         region: plan.region.clone(),
-        journal: Some(ledger.journal()),
+        journal: analytics.tracker.clone().map(|tracker| ledger.journal(tracker)),
+        audience: analytics.tracker.clone(),
         node: Some(plan.id.to_string()),
         redirect: config.route.redirect,
         push: push_target(plan, config, origin),

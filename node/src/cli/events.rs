@@ -56,6 +56,13 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+    /// Erase a user from the event store, exports and replays; cannot be undone
+    Erase {
+        /// The user's id
+        user: String,
+        #[command(flatten)]
+        ask: Ask,
+    },
     /// Copy the SQLite store of this machine to a new file, also while it is written
     Backup {
         /// The new file
@@ -89,6 +96,14 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Order { id, ask } => {
             let path = format!("/api/v1/orders/{}", super::token::escaped(&id));
             println!("{}", Client::new(&ask, sources)?.get::<serde_json::Value>(&path)?);
+            Ok(())
+        }
+        Command::Erase { user, ask } => {
+            Client::new(&ask, sources)?
+                .delete(&format!("/api/v1/users/{}", super::token::escaped(&user)))?;
+            if !ask.json {
+                println!("{user} is erased; exports follow within export.erasure_interval");
+            }
             Ok(())
         }
         Command::Backup { file, config, store } => {

@@ -292,6 +292,7 @@ fn show(room: &RoomId, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     }
     println!("room     {}", room.room);
     println!("state    {}", or_dash(room.state.map(state)));
+    println!("health   {}", or_dash(room.health.map(wire::health::Health::name)));
     println!("home     {}", room.home);
     println!("ingest   {}", or_dash(room.ingest.as_ref()));
     println!("viewers  {}", or_dash(room.viewers));
@@ -314,7 +315,10 @@ fn show(room: &RoomId, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     }
     // A node of an older build has its one warning in the advice alone.
     let advice = room.advice.iter().filter(|_| room.warnings.is_empty());
-    for text in room.warnings.iter().map(|warning| &warning.text).chain(advice) {
+    for view::Warning { code, text, severity } in &room.warnings {
+        println!("{:<7}  {text} [{code}]", severity.name());
+    }
+    for text in advice {
         println!("warning  {text}");
     }
     Ok(())

@@ -312,6 +312,7 @@ impl Limits {
             (Op::Publish, Per::Key, self.pushes_per_key),
             (Op::Publish, Per::Room, self.pushes_per_room),
             (Op::Publish, Per::Node, self.pushes_per_node),
+            (Op::Qoe, Per::Address, self.qoe_per_address),
         ];
         rates.into_iter().fold(Rates::default(), |rates, (operation, scope, per_minute)| {
             rates.with(operation, scope, *per_minute)

@@ -21,6 +21,9 @@ impl Config {
         let mut problems = self.unreadable_files();
         if problems.is_empty() {
             problems.extend(self.identity_problem());
+            problems.extend(
+                self.analytics.locator().err().map(|why| self.problem("analytics.mmdb", why)),
+            );
         }
         problems.extend(self.filter_problem());
         problems.extend(self.jwks_problem());

@@ -30,6 +30,7 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.hooks();
     rules.traces();
     rules.events();
+    rules.export();
     rules.record();
     rules.problems
 }
@@ -232,6 +233,21 @@ impl Rules<'_> {
         if let Some(Err(error)) = Collector::of(&self.config.traces).as_ref().map(Collector::check)
         {
             self.report("traces.endpoint", format!("cannot be used: {error}"));
+        }
+    }
+
+    fn export(&mut self) {
+        let export = &self.config.export;
+        if export.parquet && self.config.record.store == RecordStore::Off {
+            let what = "needs record.store; with record.mode = selected no room is recorded";
+            self.report("export.parquet.enabled", what);
+        }
+        if let Err(error) = export.clickhouse() {
+            self.report("export.clickhouse.url", format!("cannot be used: {error}"));
+        }
+        if !::export::ClickHouse::is_table_name(&export.clickhouse_table) {
+            let what = "must be table or database.table, of letters, digits and underscores";
+            self.report("export.clickhouse.table", what);
         }
     }
 

@@ -294,6 +294,8 @@ sections! {
         pushes_per_room: Number<0, 1_000_000_000> = "120" [reload],
         /// Publish attempts to all rooms.
         pushes_per_node: Number<0, 1_000_000_000> = "6000" [reload],
+        /// Reports of players from one address; a player sends two a minute.
+        qoe_per_address: Number<0, 1_000_000_000> = "600" [reload],
     }
 
     /// Webhooks to the application's back-end: see [webhooks](webhooks.md). Used by origins, and by edges for
@@ -389,6 +391,40 @@ sections! {
         ca: Option<PathBuf> = "",
         /// Time for which events are kept, except gifts; `0s` is for ever.
         retention: DurationMs<0, { 3650 * DAY }> = "90d",
+    }
+
+    /// Watch time, location and experience of viewers: see [analytics](analytics.md). Used by edges.
+    analytics: Analytics {
+        /// Interval at which an edge stores the sums of its rooms; an edge that is killed loses as much.
+        interval: DurationMs<SECOND, MINUTE> = "30s",
+        /// Stores a `view` event for each session of a viewer.
+        views: bool = "true",
+        /// Takes reports of players at `/qoe/{app}/{name}`.
+        qoe: bool = "true",
+        /// MaxMind DB file with countries or cities; read again when it changes. Without it viewers have no location.
+        mmdb: Option<PathBuf> = "",
+    }
+
+    /// [Export](events.md#export) of gifts and events. Used by the nodes that keep the event store.
+    export: Export {
+        /// Writes Parquet files to `record.store`.
+        parquet as "parquet.enabled": bool = "false",
+        /// Interval at which files are written.
+        parquet_interval as "parquet.interval": DurationMs<SECOND, DAY> = "1h",
+        /// URL of the HTTP interface of ClickHouse, as in `http://clickhouse:8123`.
+        clickhouse_url as "clickhouse.url": Option<String> = "",
+        /// `table` or `database.table`; made if it is not there. Another name starts the export from the beginning.
+        clickhouse_table as "clickhouse.table": String = "tidewater",
+        /// User of ClickHouse.
+        clickhouse_user as "clickhouse.user": String = "default",
+        /// Its password; better set in the environment, as `TIDEWATER_EXPORT__CLICKHOUSE__PASSWORD`.
+        clickhouse_password as "clickhouse.password": Option<Secret> = "",
+        /// CA certificates for ClickHouse. Default: those of the system.
+        clickhouse_ca as "clickhouse.ca": Option<PathBuf> = "",
+        /// Interval at which rows are inserted.
+        clickhouse_interval as "clickhouse.interval": DurationMs<SECOND, DAY> = "10s",
+        /// Interval at which erased users are removed from exports and replays. A pass reads all Parquet files.
+        erasure_interval: DurationMs<SECOND, { 30 * DAY }> = "1d",
     }
 
     /// Export of [traces](traces.md) to an OpenTelemetry collector.

@@ -10,7 +10,7 @@ use axum::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use wire::events::{Cursor, EventFilter, Id, MAX_PAGE, Refusal, Totals};
+use wire::events::{Cursor, EventFilter, Id, MAX_PAGE, Record, Refusal, Totals};
 
 use super::{ApiResult, room_id};
 use crate::{
@@ -23,6 +23,7 @@ pub(super) fn routes() -> Router<AdminState> {
     Router::new()
         .route("/api/v1/events", get(page))
         .route("/api/v1/events/totals", get(totals))
+        .route("/api/v1/reports", get(reports))
         .route("/api/v1/orders/{id}", get(order))
 }
 
@@ -83,7 +84,19 @@ async fn page(
     let query = event_query(query)?;
     let limit = limit(&query)?;
     let after = query.after.as_deref().map(cursor).transpose()?;
-    let found = state.events.export(&span(&query)?, after, limit).await;
+    page_view(state.events.export(&span(&query)?, after, limit).await, limit)
+}
+
+async fn reports(
+    State(state): State<AdminState>,
+    query: Result<Query<EventQuery>, QueryRejection>,
+) -> ApiResult<Json<Page>> {
+    let query = event_query(query)?;
+    let (limit, after) = (limit(&query)?, query.after.as_deref().map(cursor).transpose()?);
+    page_view(state.events.reports(span(&query)?, after, limit).await, limit)
+}
+
+fn page_view(found: Result<Vec<Record>, Refusal>, limit: u16) -> ApiResult<Json<Page>> {
     let found = found.map_err(|refusal| problem(&refusal))?;
     let next = found.last().filter(|_| found.len() == usize::from(limit));
     let next = next.map(|record| cursor_text(record.cursor));

@@ -52,15 +52,14 @@ async fn open(
     let now_s = now_ms() / 1000;
     let push_until_s = now_s.saturating_add(wanted.push_ttl_s.unwrap_or(PUSH_TTL_S));
     let until_s = now_s.saturating_add(wanted.ttl_s.unwrap_or(TTL_S));
-    let mut opened =
-        blank(&room, format!("{}/ws", websocket(&viewer_base(&state, &headers).await?)));
+    let base = viewer_base(&state, &headers).await?;
+    let mut opened = blank(&room, format!("{}/ws", websocket(&base)));
     opened.forbidden = pushes::forbidden(&state, &room);
     // Apps pass the answer on: a viewer must not find a way to push in it.
     if wanted.role.as_deref() == Some("host") || wanted.push_ttl_s.is_some() {
         let push = format!("rtmp://{}/{room}", push_host(&state, &headers).await?);
-        add_push(&mut opened, &config, &room, &push, &wanted, push_until_s)?;
+        add_push(&mut opened, &config, &room, &push, &base, &wanted, push_until_s)?;
     }
-    let base = viewer_base(&state, &headers).await?;
     add_play(&mut opened, &config, &room, &base, wanted.clone(), until_s)?;
     opened.home = home(&state, &room, wanted.open).await?;
     Ok(Json(opened))
@@ -73,6 +72,7 @@ fn blank(room: &RoomId, ws: String) -> view::RoomOpened {
         push_url: None,
         push_url_tx: None,
         obs: None,
+        health_url: None,
         push_expires_unix_s: None,
         play: None,
         play_tx: None,
@@ -91,6 +91,7 @@ fn add_push(
     config: &Config,
     room: &RoomId,
     url: &str,
+    base: &str,
     wanted: &view::RoomWanted,
     until_s: u64,
 ) -> ApiResult<()> {
@@ -98,13 +99,16 @@ fn add_push(
     let signs = tx_keys(&auth.tx_push(), *auth.tx_grace);
     opened.push_url_tx = signs.map(|keys| format!("{url}?{}", keys.sign(room, until_s)));
     opened.push_expires_unix_s = Some(until_s);
+    let (user, name) = (wanted.user.clone(), wanted.name.clone());
+    let holder = Holder { role: Role::Publisher, user, name, profile: String::new() };
+    let sign = |_| sign_token(config, Scope::Room(room.clone()), holder, until_s);
+    let signed = auth.token_secret.as_ref().map(sign).transpose()?;
+    opened.health_url =
+        signed.as_ref().map(|made| format!("{base}/{room}/health#token={}", made.token));
     if auth.publish == PublishPolicy::Open {
         opened.push_url = Some(url.to_owned());
         opened.push_expires_unix_s = None;
-    } else if auth.token_secret.is_some() {
-        let (user, name) = (wanted.user.clone(), wanted.name.clone());
-        let holder = Holder { role: Role::Publisher, user, name, profile: String::new() };
-        let made = sign_token(config, Scope::Room(room.clone()), holder, until_s)?;
+    } else if let Some(made) = signed {
         opened.push_url = Some(format!("{url}?token={}", made.token));
     } else if opened.push_url_tx.is_some() {
         opened.push_url.clone_from(&opened.push_url_tx);

@@ -195,6 +195,9 @@ pub struct RoomOpened {
     /// `push_url` as OBS asks for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obs: Option<Obs>,
+    /// The page with the health of the stream, with a token that may publish.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_url: Option<String>,
     /// End of the push URLs, in seconds since 1970; absent where they have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push_expires_unix_s: Option<u64>,

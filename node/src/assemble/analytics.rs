@@ -1,0 +1,100 @@
+//! Analytics of a node, out of the configuration: the tracker of an edge's viewers, and the export of a ledger node.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Context as _;
+use audience::{Locator, Tracker};
+use events::{Recorder, RecorderTask};
+use export::{Exporter, ParquetFiles, Sink};
+use prometheus::Registry;
+use recording::library::Library;
+use tokio::task::JoinSet;
+
+use super::Plan;
+use crate::{
+    config::{Config, Role},
+    ledger::Ledger,
+    telemetry::NodeMetrics,
+};
+
+/// Events of the tracker that wait for the store: all viewers of an edge may leave at once.
+const QUEUE: usize = 250_000;
+/// Time for which they are tried: streamers are paid by them.
+const PATIENCE: Duration = Duration::from_secs(3600);
+
+/// The parts that this node has.
+pub(super) struct Analytics {
+    pub(super) tracker: Option<Arc<Tracker>>,
+    delivery: RecorderTask,
+    tasks: JoinSet<()>,
+    _exporter: Option<Exporter>,
+}
+
+impl Analytics {
+    pub(super) fn start(
+        plan: &Plan,
+        config: &Config,
+        ledger: &Ledger,
+        library: Option<&Library>,
+        metrics: &NodeMetrics,
+    ) -> anyhow::Result<Self> {
+        let (recorder, delivery) = Recorder::with_limits(ledger.client(), QUEUE, PATIENCE);
+        let (mut tasks, mut tracker) = (JoinSet::new(), None);
+        if plan.roles.contains(&Role::Edge) {
+            let locator = config
+                .analytics
+                .locator()
+                .map_err(anyhow::Error::msg)
+                .context("analytics.mmdb")?
+                .map(Arc::new);
+            tasks.extend(locator.clone().map(Locator::follow));
+            let settings = audience::Config {
+                region: plan.region.clone(),
+                interval: *config.analytics.interval,
+                views: config.analytics.views,
+                qoe: config.analytics.qoe,
+                locator,
+                emit: Box::new(move |event| recorder.emit(event)),
+            };
+            tracker = Some(Tracker::new(settings, &metrics.registry)?);
+            tasks.extend(tracker.clone().map(Tracker::run));
+        }
+        let exporter =
+            ledger.store().map(|store| exporter(plan, config, store, library, &metrics.registry));
+        Ok(Self { tracker, delivery, tasks, _exporter: exporter.transpose()? })
+    }
+
+    /// Sends the last sessions and sums. The export goes on from its cursors at the next start.
+    pub(super) async fn stop(mut self) {
+        self.tasks.shutdown().await;
+        if let Some(tracker) = &self.tracker {
+            tracker.close();
+        }
+        self.delivery.finish().await;
+    }
+}
+
+fn exporter(
+    plan: &Plan,
+    config: &Config,
+    store: events::Store,
+    library: Option<&Library>,
+    registry: &Registry,
+) -> anyhow::Result<Exporter> {
+    let (export, mut exporter) = (&config.export, Exporter::new(store, plan.id.clone(), registry)?);
+    let erase_every = *export.erasure_interval;
+    if let Some(store) = library.map(Library::store) {
+        exporter.add(Sink::Replays(store.clone()), None, erase_every);
+        if export.parquet {
+            exporter.add(
+                Sink::Parquet(ParquetFiles::new(store)),
+                Some(*export.parquet_interval),
+                erase_every,
+            );
+        }
+    }
+    if let Some(table) = export.clickhouse().context("export.clickhouse.url")? {
+        exporter.add(Sink::ClickHouse(table), Some(*export.clickhouse_interval), erase_every);
+    }
+    Ok(exporter)
+}
