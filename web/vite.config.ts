@@ -41,14 +41,14 @@ function contentSecurityPolicy(): Plugin {
   };
 }
 
-/** Lets the player and replay pages find their files from two folders down; the others are built for their own folder. */
+/** Lets the pages of a room find their files from two folders down; the others are built for their own folder. */
 function watchDepth(): Plugin {
   return {
     name: 'tidewater-watch-depth',
     apply: 'build',
     enforce: 'post',
     generateBundle: (_options, bundle) => {
-      for (const name of ['watch.html', 'replay.html']) {
+      for (const name of ['watch.html', 'replay.html', 'health.html']) {
         const page = bundle[name];
         if (page?.type !== 'asset') throw new Error(`${name} is not in the build`);
         page.source = String(page.source).replaceAll('"./assets/', '"../../assets/');
@@ -66,6 +66,7 @@ function watchPage(): Plugin {
       server.middlewares.use((request, _response, next) => {
         if (request.url?.startsWith('/watch/')) request.url = '/watch.html';
         else if (/\/replay(\?|$)/.test(request.url ?? '')) request.url = '/replay.html';
+        else if (/\/health(\?|$)/.test(request.url ?? '')) request.url = '/health.html';
         next();
       });
     },
@@ -95,7 +96,7 @@ export default defineConfig({
     // Served with the pages: the licences of the libraries ask for it.
     license: { fileName: 'assets/licenses.txt' },
     rolldownOptions: {
-      input: { index: 'index.html', watch: 'watch.html', replay: 'replay.html', console: 'console.html' },
+      input: { index: 'index.html', watch: 'watch.html', replay: 'replay.html', health: 'health.html', console: 'console.html' },
       output: {
         // The libraries change less often than the pages: a file of their own stays in the viewer's cache.
         codeSplitting: { groups: [{ name: 'hls', test: /node_modules\/hls\.js/ }] },

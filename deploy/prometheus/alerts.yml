@@ -404,6 +404,15 @@ groups:
           summary: "{{ $labels.instance }} cannot write recordings to the store."
           action: "Restore the store, its keys or its space before the spool is full."
 
+      - alert: TidewaterExportFailing
+        expr: tidewater_export_failing == 1
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterexportfailing
+          summary: "{{ $labels.instance }} cannot {{ $labels.task }} events in {{ $labels.sink }}."
+          action: "Correct the cause that its log names; the export catches up."
+
       - alert: TidewaterRecordingSpaceLow
         expr: predict_linear(tidewater_record_spool_free_bytes[10m], 1800) < 1e6
         for: 5m

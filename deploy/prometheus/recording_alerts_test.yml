@@ -25,3 +25,14 @@ tests:
         eval_time: 25m
         exp_samples:
           - { labels: '{instance="e1"}', value: 4 }
+
+  - name: an export that fails for long, and one that recovers
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_export_failing{sink="parquet"}', values: "1x40" }
+      - { series: 'tidewater_export_failing{sink="clickhouse"}', values: "1x20 0 1x20" }
+    promql_expr_test:
+      - expr: count by (sink) (ALERTS{alertname="TidewaterExportFailing",alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{sink="parquet"}', value: 1 }

@@ -3,6 +3,10 @@ import { dashboard } from './layout';
 
 const NODES = 'cluster=~"$cluster", instance=~"$instance"';
 const RATE = '[$__rate_interval]';
+const PLAYERS = '{{region}} {{protocol}}';
+
+const qoe = (metric: string): string => `sum by (le, region, protocol) (rate(tidewater_qoe_${metric}{${NODES}}${RATE}))`;
+const p95 = (figure: string): string => `histogram_quantile(0.95, ${qoe(`${figure}_seconds_bucket`)})`;
 
 export const edge = dashboard('edge', 'Edge', [
   {
@@ -27,6 +31,18 @@ export const edge = dashboard('edge', 'Edge', [
           '{{instance}} pressure': `tidewater_room_pressure{${NODES}} / 2`,
         },
       },
+    ],
+  },
+  {
+    title: 'Reported by players',
+    graphs: [
+      { title: 'Start-up time, p95', unit: 's', queries: { [PLAYERS]: p95('startup') } },
+      {
+        title: 'Time in stalls',
+        unit: 'percentunit',
+        queries: { [PLAYERS]: `${qoe('stall_seconds_sum')} / (${qoe('stall_seconds_sum')} + ${qoe('played_seconds_total')})` },
+      },
+      { title: 'Latency, p95', unit: 's', queries: { [PLAYERS]: p95('latency') } },
     ],
   },
   {

@@ -479,6 +479,151 @@ function detectAbilities(video) {
 		mpegtsJs: canStream && (mediaSource?.isTypeSupported(BASELINE) ?? false)
 	};
 }
+// src/qoe/reporter.ts
+/**
+* Measures start-up, stalls and play time, and reports them as CMCD version 2 events (CTA-5004-B).
+*
+* In: the states of a player. Out: a record when playback starts or stops, and every 30 s between. Each record has
+* only what is new, so any edge can take it. It names no global but timers: mini programs use it too.
+*/
+/** Values of the key `sta`. */
+var STATES = {
+	starting: "s",
+	playing: "p",
+	stalled: "r",
+	paused: "a",
+	ended: "e",
+	failed: "f",
+	quit: "q"
+};
+var CONTENT_TYPE = "application/cmcd";
+var INTERVAL_MS = 3e4;
+/** A shorter wait, as in a seek to the live edge, counts as played. */
+var MIN_STALL_MS = 300;
+var GONE = 410;
+var TOO_MANY = 429;
+/** The address of a room's reports. */
+function qoeUrl(edge, room, token) {
+	return `${edge}/qoe/${room}${token === null ? "" : `?token=${encodeURIComponent(token)}`}`;
+}
+var QoeReporter = class {
+	platform;
+	state = "quit";
+	sinceMs = 0;
+	session = {
+		id: "",
+		protocol: "",
+		records: 0
+	};
+	playedMs = 0;
+	stallsMs = [];
+	unsent = [];
+	isWanted = true;
+	timer;
+	constructor(platform) {
+		this.platform = platform;
+	}
+	/** Begins a session: the player is told to play. */
+	start(protocol) {
+		this.enter("quit");
+		this.session = {
+			id: `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`,
+			protocol,
+			records: 0
+		};
+		this.enter("starting");
+	}
+	enter(state) {
+		const before = this.state;
+		if (state === before || state === "stalled" && before !== "playing") return;
+		const lastedMs = this.lap();
+		this.state = state;
+		if (before === "stalled" && state !== "ended" && lastedMs >= MIN_STALL_MS) this.stallsMs.push(Math.round(lastedMs));
+		else if (isActive(before)) this.playedMs += lastedMs;
+		if (isActive(before) === isActive(state) && state !== "failed") return;
+		this.report("ps", {
+			msd: before === "starting" && state === "playing" ? lastedMs : null,
+			ltc: before === "playing" ? this.platform.latencyMs() : null
+		});
+	}
+	/** Reports now, since the page may not run again. A start that waits in the background is not measured. */
+	hide() {
+		if (this.state === "starting") this.enter("paused");
+		else if (isActive(this.state)) this.reportProgress();
+	}
+	reportProgress() {
+		const isPlaying = this.state === "playing";
+		if (isPlaying) this.playedMs += this.lap();
+		this.report("t", { ltc: isPlaying ? this.platform.latencyMs() : null });
+	}
+	/** Time since the last call. */
+	lap() {
+		const since = this.sinceMs;
+		this.sinceMs = this.platform.now();
+		return this.sinceMs - since;
+	}
+	report(event, measured) {
+		const { session } = this;
+		const keys = [
+			`e=${event}`,
+			`sid="${session.id}"`,
+			`sn=${session.records++}`,
+			`sta=${STATES[this.state]}`,
+			`ts=${Date.now()}`,
+			"v=2"
+		];
+		keys.push(`org.tidewater-played="${Math.round(this.playedMs)}"`, `org.tidewater-protocol="${session.protocol}"`);
+		for (const [key, ms] of Object.entries(measured)) if (ms !== null && Number.isFinite(ms)) keys.push(`${key}=${Math.max(0, Math.round(ms))}`);
+		if (this.stallsMs.length > 0) keys.push(`bsd=(${this.stallsMs.join(" ")})`);
+		[this.playedMs, this.stallsMs] = [0, []];
+		clearTimeout(this.timer);
+		if (!this.isWanted) return;
+		if (isActive(this.state)) this.timer = setTimeout(() => this.reportProgress(), INTERVAL_MS);
+		this.send([...this.unsent.splice(0), keys.sort().join(",")]);
+	}
+	async send(records) {
+		const status = await this.platform.send(records.join("\n")).catch(() => null);
+		if (status === GONE) this.isWanted = false;
+		else if (status === null || status === TOO_MANY || status >= 500) this.unsent = [...this.unsent, ...records].slice(-10);
+	}
+};
+function isActive(state) {
+	return state === "playing" || state === "stalled";
+}
+// src/qoe/browser.ts
+/** Reports until `signal` aborts. Returns the function to call when the player's state changes. */
+function reportQoe(player, url, signal) {
+	const reporter = new QoeReporter({
+		send: async (body) => (await fetch(url(), {
+			method: "POST",
+			headers: { "content-type": CONTENT_TYPE },
+			body,
+			keepalive: true
+		})).status,
+		now: () => performance.now(),
+		latencyMs: () => {
+			const seconds = player.stats().latency_s;
+			return seconds === null ? null : seconds * 1e3;
+		}
+	});
+	const followVisibility = () => {
+		if (document.hidden) reporter.hide();
+	};
+	player.video.addEventListener("playing", () => reporter.enter("playing"), { signal });
+	player.video.addEventListener("waiting", () => reporter.enter("stalled"), { signal });
+	document.addEventListener("visibilitychange", followVisibility, { signal });
+	window.addEventListener("pagehide", () => reporter.enter("quit"), { signal });
+	signal.addEventListener("abort", () => reporter.enter("quit"));
+	return () => {
+		const { name } = player.state;
+		if (name === "loading") {
+			reporter.start(player.protocol);
+			followVisibility();
+		} else if (name === "waiting" || name === "reconnecting") reporter.enter("stalled");
+		else if (name !== "playing") reporter.enter(name === "offline" ? "ended" : name);
+		else if (player.video.readyState >= HTMLMediaElement.HAVE_FUTURE_DATA) reporter.enter("playing");
+	};
+}
 // src/player/lookup.ts
 /**
 * Asks the server how a room is doing.
@@ -1054,6 +1199,7 @@ var Player = class {
 	abilities;
 	chosen;
 	events;
+	token;
 	wanted;
 	supervisor = new Supervisor();
 	urls;
@@ -1064,6 +1210,7 @@ var Player = class {
 	/** Tells an engine that is still being loaded that it is no longer wanted. */
 	attachment = 0;
 	lookUps = 0;
+	reportState;
 	attachedMs = 0;
 	startupMs = null;
 	soundWasBlocked = false;
@@ -1080,6 +1227,7 @@ var Player = class {
 		this.abilities = abilities;
 		this.chosen = chosen;
 		this.events = events;
+		this.token = token;
 		this.wanted = wanted;
 		this.urls = endpoints(room, origin, token);
 	}
@@ -1100,7 +1248,8 @@ var Player = class {
 	get soundBlocked() {
 		return this.soundWasBlocked && this.video.muted;
 	}
-	start() {
+	start({ qoe = true } = {}) {
+		if (qoe) this.reportState = reportQoe(this, () => qoeUrl(this.origin, roomLabel(this.room), this.token), this.lifetime.signal);
 		this.listen();
 		this.timer = setInterval(() => this.tick(), 100);
 		this.run(this.supervisor.start(performance.now()));
@@ -1112,6 +1261,7 @@ var Player = class {
 	}
 	/** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
 	setToken(token) {
+		this.token = token;
 		this.urls = endpoints(this.room, this.origin, token);
 		if (this.state.name !== "paused") this.run(this.supervisor.start(performance.now()));
 	}
@@ -1255,6 +1405,7 @@ var Player = class {
 		const state = this.supervisor.state;
 		if (state === this.shown) return;
 		this.shown = state;
+		this.reportState?.();
 		if (state.name === "playing") {
 			this.startupMs ??= performance.now() - this.attachedMs;
 			this.learnRenditions();
@@ -1376,14 +1527,14 @@ var Player = class {
 // src/player/index.ts
 /** The player as applications import it: `tidewater-client/player`. */
 /** Plays a room in a video element until `destroy`; waits for its stream and reconnects by itself. */
-function play(video, { edge, room, token, protocol = DEFAULT_PROTOCOL, changed = () => void 0 }) {
+function play(video, { edge, room, token, protocol = DEFAULT_PROTOCOL, qoe = true, changed = () => void 0 }) {
 	const parsed = parseRoom(room);
 	if (parsed === null) throw new Error(`${room} is no room: use app/name`);
 	const player = new Player(video, parsed, edge.replace(/\/$/, ""), detectAbilities(video), protocol, {
 		changed: () => changed(player),
 		leaving: () => void 0
 	}, token);
-	player.start();
+	player.start({ qoe });
 	return player;
 }
 export { Player, play };

@@ -522,6 +522,16 @@ var RoomClient = class {
 			n: limit
 		});
 	}
+	/** Reports the room to its moderators and operators, or the message with this id. */
+	report(reason, { note, message } = {}) {
+		return this.send({
+			t: "report",
+			c: this.newId(),
+			reason,
+			note,
+			message
+		});
+	}
 	/** Changes a guest's name. */
 	rename(name) {
 		this.name = name;

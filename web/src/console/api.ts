@@ -2,6 +2,7 @@
  * The API as the console uses it. In: paths of `/api/v1`. Out: its JSON, or a {@link Problem} with the sentence
  * that the server has for people. A token is kept for as long as the tab.
  */
+import type { Warning } from '../page/facts';
 
 export interface Node {
   readonly id: string;
@@ -53,7 +54,8 @@ export interface Room {
   readonly stream?: { readonly video?: Video; readonly audio?: Audio; readonly warnings: readonly string[] };
   /** The text of the first warning; all that older nodes tell. */
   readonly advice?: string;
-  readonly warnings?: readonly { readonly code: string; readonly text: string }[];
+  readonly warnings?: readonly Warning[];
+  readonly health?: 'offline' | 'good' | 'degraded' | 'bad';
 }
 
 export interface Viewers {

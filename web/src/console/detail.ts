@@ -5,10 +5,12 @@
  * every refresh; `changed` after something was done.
  */
 import { byId, make } from '../page/element';
+import { factList, warningBox } from '../page/facts';
+import { Analytics } from './analytics';
 import { ask, targets, viewers, type Node, type Room, type Target, type Viewers } from './api';
 import { confirm } from './confirm';
 import { targetList } from './targets';
-import { count, duration, notes, picture, rate, seconds } from './words';
+import { count, duration, notes, streamFacts } from './words';
 
 /** For how long pushes can be forbidden here, in seconds; 0 is for good. */
 const TERMS = [['600', '10 minutes'], ['3600', 'an hour'], ['86400', 'a day'], ['0', 'until somebody allows them again']] as const;
@@ -17,6 +19,7 @@ export class Detail {
   private shown: string | null = null;
   private readonly panel = byId('detail', HTMLElement);
   private readonly body = byId('detail-body', HTMLElement);
+  private readonly analytics = new Analytics(byId('analytics', HTMLElement));
 
   constructor(
     private readonly changed: () => void,
@@ -46,20 +49,16 @@ export class Detail {
     this.panel.hidden = false;
     document.body.classList.add('beside');
     if (isNew) this.body.replaceChildren(this.actions(room, origins), ...this.facts(room, null, null));
+    void this.analytics.show(room.room);
     const [seen, pushedTo] = await Promise.all([viewers(room.room).catch(() => null), targets(room.room).catch(() => null)]);
     if (this.shown === room.room) this.body.replaceChildren(this.actions(room, origins), ...this.facts(room, seen, pushedTo));
   }
 
   private facts(room: Room, seen: Viewers | null, pushedTo: readonly Target[] | null): HTMLElement[] {
-    const warnings = notes(room).map((note) => make('p', 'warning', note));
-    const { video, audio } = room.stream ?? {};
-    const stream: [string, string][] = [];
-    if (video !== undefined) {
-      stream.push(['Picture', `${picture(room)}, ${video.codec} ${video.profile}`], ['Bit rate', rate(video.bitrate_bps)]);
-      stream.push(['Key frames', `every ${seconds(video.key_interval_ms)}`]);
-    }
-    if (audio !== undefined) stream.push(['Sound', `${audio.codec} ${audio.sample_rate / 1000} kHz, ${audio.channels} channels, ${rate(audio.bitrate_bps)}`]);
+    const warnings = notes(room).map((text) => warningBox(room.warnings?.find((known) => known.text === text) ?? { code: '', text }));
+    const stream = streamFacts(room);
     const publisher: [string, string][] = [
+      ['Health', room.health ?? '–'],
       ['From', room.source ?? 'nobody publishes'],
       ['Encoder', room.encoder ?? '–'],
       ['Live for', duration(room.uptime_s)],
@@ -67,8 +66,8 @@ export class Detail {
     ];
     return [
       ...warnings,
-      list('Publisher', publisher),
-      ...(stream.length > 0 ? [list('Stream', stream)] : []),
+      factList('Publisher', publisher),
+      ...(stream.length > 0 ? [factList('Stream', stream)] : []),
       ...(pushedTo === null ? [] : [targetList(room.room, pushedTo, this.changed)]),
       ...(seen === null ? [] : watching(seen)),
     ];
@@ -114,16 +113,8 @@ export class Detail {
   }
 }
 
-function list(title: string, rows: readonly (readonly [string, string])[]): HTMLElement {
-  const section = make('section');
-  const facts = make('dl', 'facts');
-  for (const [name, value] of rows) facts.append(make('dt', '', name), make('dd', '', value));
-  section.append(make('h3', '', title), facts);
-  return section;
-}
-
 function watching(seen: Viewers): HTMLElement[] {
-  const sums = list('Viewers', [
+  const sums = factList('Viewers', [
     ['Now', count(seen.viewers)],
     ['At most', count(seen.peak_viewers)],
     ['Watched', `${count(seen.watched_minutes)} minutes in all`],

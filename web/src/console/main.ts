@@ -151,7 +151,7 @@ function roomRow(room: Room): Row {
     seconds(room.lag_ms),
     seconds(room.stream?.video?.key_interval_ms),
     duration(room.uptime_s),
-    { key: `notes ${warnings.join()}`, make: () => make('span', 'note', warnings[0] ?? '') },
+    { key: `notes ${warnings.join()}`, make: () => make('span', `note ${room.health ?? ''}`, warnings[0] ?? '') },
   ];
   return { id: room.room, cells, state: room.state ?? 'down', chosen: detail.room === room.room };
 }

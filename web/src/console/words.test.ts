@@ -34,5 +34,5 @@ test('a room says what its stream is and lacks', () => {
   expect([picture(warned), picture(room({}))]).toEqual(['1280×720 30 fps', '–']);
   expect(notes(warned)).toEqual(['slow keys', 'more']);
   const warnings = [{ code: 'a', text: 'more' }, { code: 'b', text: 'less' }];
-  expect(notes({ ...warned, warnings })).toEqual(['slow keys', 'more', 'less']);
+  expect(notes({ ...warned, warnings })).toEqual(['more', 'less', 'slow keys']);
 });

@@ -27,15 +27,27 @@ export function seconds(ms: number | undefined): string {
   return ms === undefined ? DASH : `${(ms / 1000).toFixed(1)} s`;
 }
 
-export function picture(room: Room): string {
+export function picture(room: Pick<Room, 'stream'>): string {
   const video = room.stream?.video;
   if (video === undefined) return room.stream?.audio === undefined ? DASH : 'sound only';
   const fps = video.fps_milli === undefined ? '' : ` ${Math.round(video.fps_milli / 1000)} fps`;
   return `${video.width}×${video.height}${fps}`;
 }
 
+/** Properties of a room's stream, each with its name. */
+export function streamFacts(room: Pick<Room, 'stream'>): [string, string][] {
+  const { video, audio } = room.stream ?? {};
+  const stream: [string, string][] = [];
+  if (video !== undefined) {
+    stream.push(['Picture', `${picture(room)}, ${video.codec} ${video.profile}`], ['Bit rate', rate(video.bitrate_bps)]);
+    stream.push(['Key frames', `every ${seconds(video.key_interval_ms)}`]);
+  }
+  if (audio !== undefined) stream.push(['Sound', `${audio.codec} ${audio.sample_rate / 1000} kHz, ${audio.channels} channels, ${rate(audio.bitrate_bps)}`]);
+  return stream;
+}
+
 /** Bits per second of picture and sound together, once measured. */
-export function bitrate({ stream }: Room): number | undefined {
+export function bitrate({ stream }: Pick<Room, 'stream'>): number | undefined {
   const measured = [stream?.video?.bitrate_bps, stream?.audio?.bitrate_bps].filter((bps) => bps !== undefined);
   return measured.length === 0 ? undefined : measured.reduce((sum, bps) => sum + bps, 0);
 }
@@ -44,7 +56,7 @@ export function bitrate({ stream }: Room): number | undefined {
 export function notes(room: Room): string[] {
   const advice = room.advice === undefined ? [] : [room.advice];
   const warnings = (room.warnings ?? []).map(({ text }) => text);
-  return [...new Set([...(room.stream?.warnings ?? []), ...warnings, ...advice])];
+  return [...new Set([...warnings, ...(room.stream?.warnings ?? []), ...advice])];
 }
 
 /** How a server fares that the stream is pushed to. */

@@ -15,16 +15,18 @@ export interface PlayOptions {
   readonly room: string;
   readonly token?: string;
   readonly protocol?: Protocol;
+  /** False sends no reports of start-up time, stalls and latency to the edge. */
+  readonly qoe?: boolean;
   /** State, volume or muting changed. */
   readonly changed?: (player: Player) => void;
 }
 
 /** Plays a room in a video element until `destroy`; waits for its stream and reconnects by itself. */
-export function play(video: HTMLVideoElement, { edge, room, token, protocol = DEFAULT_PROTOCOL, changed = () => undefined }: PlayOptions): Player {
+export function play(video: HTMLVideoElement, { edge, room, token, protocol = DEFAULT_PROTOCOL, qoe = true, changed = () => undefined }: PlayOptions): Player {
   const parsed = parseRoom(room);
   if (parsed === null) throw new Error(`${room} is no room: use app/name`);
   const events = { changed: (): void => changed(player), leaving: (): void => undefined };
   const player = new Player(video, parsed, edge.replace(/\/$/, ''), detectAbilities(video), protocol, events, token);
-  player.start();
+  player.start({ qoe });
   return player;
 }

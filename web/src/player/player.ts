@@ -5,6 +5,8 @@
  * notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
  * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
  */
+import { reportQoe } from '../qoe/browser';
+import { qoeUrl } from '../qoe/reporter';
 import { CHASE_PERIOD_MS } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import { HlsEngine } from './hls-engine';
@@ -38,6 +40,7 @@ export class Player {
   /** Tells an engine that is still being loaded that it is no longer wanted. */
   private attachment = 0;
   private lookUps = 0;
+  private reportState: (() => void) | undefined;
   private attachedMs = 0;
   private startupMs: number | null = null;
   private soundWasBlocked = false;
@@ -52,7 +55,7 @@ export class Player {
     private readonly abilities: Abilities,
     private chosen: Protocol,
     private readonly events: PlayerEvents,
-    token: string | null = null,
+    private token: string | null = null,
     private wanted: Quality = null,
   ) {
     this.urls = endpoints(room, origin, token);
@@ -76,7 +79,8 @@ export class Player {
     return this.soundWasBlocked && this.video.muted;
   }
 
-  start(): void {
+  start({ qoe = true } = {}): void {
+    if (qoe) this.reportState = reportQoe(this, () => qoeUrl(this.origin, roomLabel(this.room), this.token), this.lifetime.signal);
     this.listen();
     this.timer = setInterval(() => this.tick(), CHASE_PERIOD_MS);
     this.run(this.supervisor.start(performance.now()));
@@ -90,6 +94,7 @@ export class Player {
 
   /** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
   setToken(token: string): void {
+    this.token = token;
     this.urls = endpoints(this.room, this.origin, token);
     if (this.state.name !== 'paused') this.run(this.supervisor.start(performance.now()));
   }
@@ -250,6 +255,7 @@ export class Player {
     const state = this.supervisor.state;
     if (state === this.shown) return;
     this.shown = state;
+    this.reportState?.();
     if (state.name === 'playing') {
       this.startupMs ??= performance.now() - this.attachedMs;
       void this.learnRenditions();

@@ -194,6 +194,11 @@ export class RoomClient {
     return this.send({ t: 'history', c: this.newId(), before: place, n: limit });
   }
 
+  /** Reports the room to its moderators and operators, or the message with this id. */
+  report(reason: string, { note, message }: { readonly note?: string | undefined; readonly message?: string | undefined } = {}): Promise<Answer> {
+    return this.send({ t: 'report', c: this.newId(), reason, note, message });
+  }
+
   /** Changes a guest's name. */
   rename(name: string): void {
     this.name = name;

@@ -17,7 +17,7 @@ export interface User {
 
 /** Something that happened in the room; `t` says what. */
 export interface Item {
-  readonly t: 'chat' | 'gift' | 'join' | 'del' | 'clear' | 'set' | 'stream' | 'wait' | 'app';
+  readonly t: 'chat' | 'gift' | 'join' | 'del' | 'clear' | 'set' | 'stream' | 'wait' | 'app' | 'report';
   readonly id: string;
   readonly o?: number;
   readonly ts: number;
@@ -38,6 +38,10 @@ export interface Item {
   readonly d?: unknown;
   readonly to?: string;
   readonly until?: number;
+  /** Of a report: its reason, the reporter's words, and the id of the message, whose author and text are `u` and `x`. */
+  readonly reason?: string;
+  readonly note?: string;
+  readonly message?: string;
 }
 
 /** Named counters: the sum of each, and its sums by option. */

@@ -7,6 +7,10 @@ import type { Item, User } from './frames';
 /** Badges of a profile that are shown. */
 const MAX_BADGES = 3;
 const ROLES: Readonly<Record<string, string>> = { host: 'Host', mod: 'Mod' };
+/** Reasons for a report that the page offers. */
+export const REASONS: ReadonlyMap<string, string> = new Map(
+  Object.entries({ spam: 'Spam', abuse: 'Harassment or hate', sexual: 'Sexual content', violence: 'Violence', fraud: 'Fraud', copyright: 'Copyright', other: 'Something else' }),
+);
 
 /** The content of an item's line; empty for an item that has none. */
 export function contentOf(item: Item): (Node | string)[] {
@@ -20,6 +24,11 @@ export function contentOf(item: Item): (Node | string)[] {
       return [...author(item.u), ` ${t('sent')} `, make('bdi', '', giftLabel(item.g ?? '')), ` ×${item.n ?? 1}`];
     case 'join':
       return item.u === undefined ? [t(`${item.n ?? 0} came`)] : [make('bdi', '', nameOf(item.u)), ` ${t('came')}`];
+    case 'report': {
+      const subject = item.message === undefined ? [t('This room')] : quoteOf(item.u && item);
+      const reason = t(REASONS.get(item.reason ?? '') ?? item.reason ?? '');
+      return [badge(t('Reported')), `${reason} · `, ...subject, ' ', make('bdi', 'talk-times', item.note && `(${item.note})`)];
+    }
     case 'app': {
       const text = field(item.d, 'text');
       if (item.k !== 'notice' || typeof text !== 'string') return [];

@@ -107,7 +107,7 @@ export class MessageList {
     element.append(...content);
     element.classList.toggle('mention', quoted?.u?.id === id || (name !== '' && (item.x ?? '').includes(`@${name}`)));
     element.tabIndex = -1;
-    if (item.t === 'wait') element.appendChild(make('span', 'talk-acts')).append(...this.actionsOf(item));
+    if (item.t === 'wait' || item.t === 'report') element.appendChild(make('span', 'talk-acts')).append(...this.actionsOf(item));
     element.addEventListener('focus', () => {
       if (item.t !== 'chat' || this.actions.parentElement === element) return;
       element.appendChild(this.actions).replaceChildren(...this.actionsOf(item));

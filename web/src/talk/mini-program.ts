@@ -7,6 +7,7 @@
 import { PROTOCOL, type Socket, type SocketEvents } from './client';
 import type { Post } from './http-socket';
 
+export { LivePlayerQoe } from '../qoe/live-player';
 export { RoomClient } from './client';
 export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export { reasonOf } from './pause';

@@ -6,7 +6,9 @@ const MUTE_S = 600;
 
 /** Acts by the labels of their buttons. */
 export function actsOn(item: Item): Record<string, Act> {
-  const [ids, uid] = [[item.id], item.u?.id ?? ''];
+  const [ids, uid] = [[item.message ?? item.id], item.u?.id ?? ''];
   if (item.t === 'wait') return { 'Let in': { a: 'approve', ids }, 'Throw out': { a: 'reject', ids } };
-  return { Delete: { a: 'delete', ids }, Silence: { a: 'mute', uid, s: MUTE_S }, Ban: { a: 'ban', uid }, Pin: { a: 'pin', v: item.x ?? '' } };
+  const sanctions = { Delete: { a: 'delete', ids }, Silence: { a: 'mute', uid, s: MUTE_S }, Ban: { a: 'ban', uid } } as const;
+  if (item.t !== 'report') return { ...sanctions, Pin: { a: 'pin', v: item.x ?? '' } };
+  return item.u === undefined ? {} : sanctions;
 }

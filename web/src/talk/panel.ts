@@ -14,6 +14,7 @@ import { Danmaku } from './danmaku';
 import { MessageList } from './list';
 import { actsOn } from './moderation';
 import { outlookOf, reasonOf, waitOf, type Pause } from './pause';
+import { askForReport } from './report';
 import { setting } from './settings';
 import { RoomClient, followNetwork, type Act, type Answer, type Item, type Welcome } from './web-page';
 
@@ -106,6 +107,7 @@ class Panel {
     const name = setting('name', ({ value }) => (this.list.viewer.name = value));
     name.addEventListener('change', () => client.rename(name.value));
     byId('talk-settings', HTMLButtonElement).addEventListener('click', () => byId('settings', HTMLDialogElement).showModal());
+    byId('talk-report', HTMLButtonElement).addEventListener('click', () => this.report());
     this.older.addEventListener('click', () => void this.readOlder());
     this.heart.addEventListener('click', () => {
       client.like();
@@ -170,7 +172,7 @@ class Panel {
 
   add(items: readonly Item[], leftOut: number): void {
     for (const item of items) {
-      if (item.t === 'del') this.remove(({ id }) => item.ids?.includes(id) ?? false);
+      if (item.t === 'del') this.remove(({ id, message = id }) => item.ids?.includes(message) ?? false);
       if (item.t === 'clear') this.remove(({ u }) => u?.id === item.uid);
       this.list.append(item);
       if (item.t === 'chat') this.fly(item);
@@ -195,7 +197,16 @@ class Panel {
 
   private actionsOf(item: Item): HTMLElement[] {
     const reply = makeButton('quiet small', t('Reply'), () => this.composer.replyTo(item));
-    return [...(item.t === 'chat' && !this.box.disabled ? [reply] : []), ...this.moderation(actsOn(item))];
+    const report = item.t === 'chat' && item.u?.id !== this.list.viewer.id ? [makeButton('quiet small', t('Report'), () => this.report(item))] : [];
+    return [...(item.t === 'chat' && !this.box.disabled ? [reply] : []), ...this.moderation(actsOn(item)), ...report];
+  }
+
+  private report(message?: Item): void {
+    askForReport(message, (reason, note) => {
+      void this.explain(this.client.report(reason, { note, message: message?.id })).then(({ ok }) => {
+        if (ok) this.note.textContent = t('Your report was sent.');
+      });
+    });
   }
 
   private moderation(acts: Record<string, Act>): HTMLElement[] {

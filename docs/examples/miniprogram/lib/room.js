@@ -449,7 +449,7 @@ var ABNORMAL$1 = 1006;
 var TOKEN_IS_OVER = 4003;
 var NOT_OPEN = 4004;
 var SILENT = 4009;
-var TOO_MANY = 4010;
+var TOO_MANY$1 = 4010;
 /** Codes after which coming again is of no use. */
 var FINAL_CODES = [
 	4001,
@@ -461,7 +461,7 @@ var FINAL_CODES = [
 /** The least pause after codes that time alone mends, if the server names none. */
 var PAUSES_MS = {
 	[NOT_OPEN]: 15e3,
-	[TOO_MANY]: 5e3
+	[TOO_MANY$1]: 5e3
 };
 /** See the module. */
 var RoomClient = class {
@@ -590,6 +590,16 @@ var RoomClient = class {
 			c: this.newId(),
 			before: place,
 			n: limit
+		});
+	}
+	/** Reports the room to its moderators and operators, or the message with this id. */
+	report(reason, { note, message } = {}) {
+		return this.send({
+			t: "report",
+			c: this.newId(),
+			reason,
+			note,
+			message
 		});
 	}
 	/** Changes a guest's name. */
@@ -970,6 +980,168 @@ function openBrowserSocket(url, events) {
 		close: () => socket.close(1e3)
 	};
 }
+// src/qoe/reporter.ts
+/**
+* Measures start-up, stalls and play time, and reports them as CMCD version 2 events (CTA-5004-B).
+*
+* In: the states of a player. Out: a record when playback starts or stops, and every 30 s between. Each record has
+* only what is new, so any edge can take it. It names no global but timers: mini programs use it too.
+*/
+/** Values of the key `sta`. */
+var STATES$1 = {
+	starting: "s",
+	playing: "p",
+	stalled: "r",
+	paused: "a",
+	ended: "e",
+	failed: "f",
+	quit: "q"
+};
+var CONTENT_TYPE = "application/cmcd";
+var INTERVAL_MS = 3e4;
+/** A shorter wait, as in a seek to the live edge, counts as played. */
+var MIN_STALL_MS = 300;
+var GONE = 410;
+var TOO_MANY = 429;
+var QoeReporter = class {
+	constructor(platform) {
+		_defineProperty(this, "platform", void 0);
+		_defineProperty(this, "state", "quit");
+		_defineProperty(this, "sinceMs", 0);
+		_defineProperty(this, "session", {
+			id: "",
+			protocol: "",
+			records: 0
+		});
+		_defineProperty(this, "playedMs", 0);
+		_defineProperty(this, "stallsMs", []);
+		_defineProperty(this, "unsent", []);
+		_defineProperty(this, "isWanted", true);
+		_defineProperty(this, "timer", void 0);
+		this.platform = platform;
+	}
+	/** Begins a session: the player is told to play. */
+	start(protocol) {
+		this.enter("quit");
+		this.session = {
+			id: `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`,
+			protocol,
+			records: 0
+		};
+		this.enter("starting");
+	}
+	enter(state) {
+		const before = this.state;
+		if (state === before || state === "stalled" && before !== "playing") return;
+		const lastedMs = this.lap();
+		this.state = state;
+		if (before === "stalled" && state !== "ended" && lastedMs >= MIN_STALL_MS) this.stallsMs.push(Math.round(lastedMs));
+		else if (isActive(before)) this.playedMs += lastedMs;
+		if (isActive(before) === isActive(state) && state !== "failed") return;
+		this.report("ps", {
+			msd: before === "starting" && state === "playing" ? lastedMs : null,
+			ltc: before === "playing" ? this.platform.latencyMs() : null
+		});
+	}
+	/** Reports now, since the page may not run again. A start that waits in the background is not measured. */
+	hide() {
+		if (this.state === "starting") this.enter("paused");
+		else if (isActive(this.state)) this.reportProgress();
+	}
+	reportProgress() {
+		const isPlaying = this.state === "playing";
+		if (isPlaying) this.playedMs += this.lap();
+		this.report("t", { ltc: isPlaying ? this.platform.latencyMs() : null });
+	}
+	/** Time since the last call. */
+	lap() {
+		const since = this.sinceMs;
+		this.sinceMs = this.platform.now();
+		return this.sinceMs - since;
+	}
+	report(event, measured) {
+		const { session } = this;
+		const keys = [
+			`e=${event}`,
+			`sid="${session.id}"`,
+			`sn=${session.records++}`,
+			`sta=${STATES$1[this.state]}`,
+			`ts=${Date.now()}`,
+			"v=2"
+		];
+		keys.push(`org.tidewater-played="${Math.round(this.playedMs)}"`, `org.tidewater-protocol="${session.protocol}"`);
+		for (const [key, ms] of Object.entries(measured)) if (ms !== null && Number.isFinite(ms)) keys.push(`${key}=${Math.max(0, Math.round(ms))}`);
+		if (this.stallsMs.length > 0) keys.push(`bsd=(${this.stallsMs.join(" ")})`);
+		[this.playedMs, this.stallsMs] = [0, []];
+		clearTimeout(this.timer);
+		if (!this.isWanted) return;
+		if (isActive(this.state)) this.timer = setTimeout(() => this.reportProgress(), INTERVAL_MS);
+		this.send([...this.unsent.splice(0), keys.sort().join(",")]);
+	}
+	async send(records) {
+		const status = await this.platform.send(records.join("\n")).catch(() => null);
+		if (status === GONE) this.isWanted = false;
+		else if (status === null || status === TOO_MANY || status >= 500) this.unsent = [...this.unsent, ...records].slice(-10);
+	}
+};
+function isActive(state) {
+	return state === "playing" || state === "stalled";
+}
+// src/qoe/live-player.ts
+/** Connects WeChat's `<live-player>` to a reporter. */
+/** Codes of the event `statechange`. */
+var STATES = {
+	2003: "playing",
+	2004: "playing",
+	2006: "ended",
+	2007: "stalled",
+	2103: "stalled",
+	[-2301]: "failed"
+};
+var FLV_URL = /^(https?:.+)\/([^/?]+\/[^/?]+)\.flv(\?.*)?$/;
+var LivePlayerQoe = class {
+	constructor(wx) {
+		_defineProperty(this, "reporter", void 0);
+		_defineProperty(this, "url", null);
+		_defineProperty(this, "bufferedMs", null);
+		const send = (data) => new Promise((resolve, fail) => {
+			if (this.url === null) fail(/* @__PURE__ */ new Error("no stream of HTTP-FLV"));
+			else wx.request({
+				url: this.url,
+				method: "POST",
+				header: { "content-type": CONTENT_TYPE },
+				data,
+				success: ({ statusCode }) => resolve(statusCode),
+				fail
+			});
+		});
+		this.reporter = new QoeReporter({
+			send,
+			now: () => Date.now(),
+			latencyMs: () => this.bufferedMs
+		});
+	}
+	/** The player is given this URL of HTTP-FLV. Reports go to the same edge with the same credentials. */
+	start(src) {
+		this.stop();
+		this.url = FLV_URL.test(src) ? src.replace(FLV_URL, "$1/qoe/$2$3") : null;
+		this.reporter.start("flv");
+	}
+	/** Takes the `detail` of `statechange`. */
+	stateChanged({ code }) {
+		const state = STATES[code];
+		if (state !== void 0) this.reporter.enter(state);
+	}
+	/** Takes the `detail` of `netstatus`. */
+	netStatus({ info }) {
+		var _info$videoCache;
+		this.bufferedMs = (_info$videoCache = info.videoCache) !== null && _info$videoCache !== void 0 ? _info$videoCache : null;
+	}
+	/** The page is hidden or closed. */
+	stop() {
+		this.reporter.enter("quit");
+	}
+};
 // src/talk/pause.ts
 var FINAL = {
 	4001: "This page does not fit the server any more. Reload it to chat.",
@@ -1079,6 +1251,7 @@ function utf8Lines(tell) {
 		} catch (_unused) {}
 	};
 }
+exports.LivePlayerQoe = LivePlayerQoe;
 exports.RoomClient = RoomClient;
 exports.postsOf = postsOf;
 exports.reasonOf = reasonOf;

@@ -4,7 +4,7 @@
  * What is played and who may talk comes from the app's back-end; the room client does the rest: it comes again
  * when the connection is lost, and tells nothing twice.
  */
-const { RoomClient, postsOf, reasonOf, socketsOf } = require('../../lib/room');
+const { LivePlayerQoe, RoomClient, postsOf, reasonOf, socketsOf } = require('../../lib/room');
 const { ask } = require('../../lib/backend');
 
 /** Lines kept on the screen. */
@@ -32,6 +32,7 @@ Component({
     attached() {
       this.keys = new Map();
       this.counters = {};
+      this.qoe = new LivePlayerQoe(wx);
       this.onNetwork = ({ isConnected }) => isConnected && this.client && this.client.wake(true);
       wx.onNetworkStatusChange(this.onNetwork);
       this.enter();
@@ -40,6 +41,7 @@ Component({
       wx.offNetworkStatusChange(this.onNetwork);
       clearTimeout(this.replay);
       clearTimeout(this.again);
+      this.qoe.stop();
       this.client && this.client.close();
     },
   },
@@ -48,20 +50,24 @@ Component({
     show() {
       this.client && this.client.wake();
     },
+    hide() {
+      this.qoe.stop();
+    },
   },
 
   methods: {
     async enter() {
       try {
         const { title, play, ws, token } = await ask('/enter', { room: this.data.room });
-        this.setData({ title, src: play.flv });
+        this.setData({ title });
+        this.play(play.flv);
         this.client = new RoomClient({
           edges: [ws.replace(/^ws/, 'http').replace(/\/ws$/, '')],
           room: this.data.room,
           token,
           renew: async () => {
             const entered = await ask('/enter', { room: this.data.room });
-            this.setData({ src: entered.play.flv });
+            this.play(entered.play.flv);
             return entered.token;
           },
           open: socketsOf(wx),
@@ -160,13 +166,23 @@ Component({
       }
     },
 
+    play(src) {
+      if (src !== this.data.src) this.qoe.start(src);
+      this.setData({ src });
+    },
+
+    onNetStatus(event) {
+      this.qoe.netStatus(event.detail);
+    },
+
     /** The stream has gone: it may be back in a moment, under the same address. */
     onPlayer(event) {
+      this.qoe.stateChanged(event.detail);
       if (!LOST.includes(event.detail.code)) return;
       const { src } = this.data;
       clearTimeout(this.replay);
       this.setData({ src: '' });
-      this.replay = setTimeout(() => this.setData({ src }), REPLAY_MS);
+      this.replay = setTimeout(() => this.play(src), REPLAY_MS);
     },
 
     explain(answer) {
