@@ -124,6 +124,10 @@ audit: ## kill nodes AUDIT_KILLS times (100) in the middle of gifts and read the
 recording-audit: setup ## count a replay's frames after 50 kills, and after ten minutes without the store (15 minutes)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(recordings::faults::audit)'
 
+.PHONY: analytics-audit
+analytics-audit: setup ## exports over 100 kills, their cost, player reports against a browser (minutes; ARGS=--release)
+	$(CARGO) nextest run --locked --workspace $(ARGS) --run-ignored only --no-capture -E 'package(tests) & test(/^analytics::.*audit/)'
+
 .PHONY: red-packet
 red-packet: ## 1,000 members claim 100 shares while the room's home moves and dies
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(red_packet_of)'

@@ -28,9 +28,9 @@ packages=(
   "mmdebstrap:mmdebstrap"
   "faketime:faketime"
 )
-# What no command shows: GStreamer elements that the RTMP tests use; nginx and pgbouncer, which are in no user's PATH.
+# What no command shows: GStreamer elements that the RTMP tests use; and servers, which are in no user's PATH.
 plugins=(nginx pgbouncer gstreamer1.0-plugins-base gstreamer1.0-plugins-good gstreamer1.0-plugins-bad
-  gstreamer1.0-plugins-ugly gstreamer1.0-libav)
+  gstreamer1.0-plugins-ugly gstreamer1.0-libav clickhouse-server)
 
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
@@ -96,6 +96,14 @@ install_moto() {
     --target target/moto "moto[s3]==5.2.7" flask flask-cors
 }
 
+# A current ClickHouse as a library, which reads the Parquet export; under target/, too.
+install_chdb() {
+  [ -d target/chdb/chdb ] && return
+  say "installing chdb-core from PyPI into target/chdb"
+  pip3 install --quiet --disable-pip-version-check --root-user-action ignore \
+    --target target/chdb "chdb-core==26.9.0"
+}
+
 # Holds the Kubernetes manifests to the schemas of the API; under target/, too.
 install_kubernetes_validate() {
   [ -d target/kubernetes/kubernetes_validate ] && return
@@ -132,6 +140,7 @@ install_web
 install_kosoku
 install_schemathesis
 install_moto
+install_chdb
 install_kubernetes_validate
 install_helm
 command -v cargo-nextest >/dev/null || {

@@ -91,6 +91,8 @@ async fn load(origin: &Place, edge: &Place, ann: &mut Member, round: u32) -> Res
     viewer.start().await?;
     viewer.watch(|tally, _| tally.parts >= 5).await?;
     flv::Viewer::connect(edge.at(8080), "/live/a.flv").await?.watch(|seen| seen.video > 5).await?;
+    http::send(edge.at(8080), "POST", "/qoe/live/a", &[], "bsd=(400),ltc=700,msd=500".into())
+        .await?;
     ann.say(&format!("c{round}"), "hello").await?;
     ann.ask(&json!({"t": "gift", "c": format!("g{round}"), "g": "rose", "n": 1})).await?;
     ensure!(Publisher::connect(origin.at(1935), "live", "a").await.is_err());

@@ -85,8 +85,10 @@ fn dashboards_use_existing_metrics() -> Result<()> {
         let text = read(file)?;
         let used = metrics(&text);
         ensure!(used.len() > 8, "{file} names only {} metrics", used.len());
-        let is_known =
-            |name: &str| listed.contains(name) || listed.contains(name.trim_end_matches("_bucket"));
+        let is_known = |name: &str| {
+            listed.contains(name)
+                || listed.contains(name.trim_end_matches("_bucket").trim_end_matches("_sum"))
+        };
         let unknown: Vec<_> = used.into_iter().filter(|name| !is_known(name)).collect();
         ensure!(unknown.is_empty(), "{file} names {unknown:?}, which no node exports");
     }

@@ -39,7 +39,8 @@ async fn push_events_survive_a_restart() -> Result<()> {
     let admin = format!("admin.listen={}", e1.at(8081));
     let expected = ["room_start", "publish", "unpublish"];
     let seen = eventually("the events of the push", async || {
-        let seen = export(&admin, &["--room", "live/kept"]).await.ok()?;
+        let mut seen = export(&admin, &["--room", "live/kept"]).await.ok()?;
+        seen.retain(|event| event["type"] != "health");
         (seen.len() >= expected.len()).then_some(seen)
     })
     .await?;

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod admissions;
+mod analytics;
 mod applications;
 mod audit;
 mod backend;

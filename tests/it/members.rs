@@ -16,7 +16,7 @@ use wire::RoomId;
 
 use crate::places::{Place, lay_out};
 
-const SECRET: &str = "a secret of thirty-two bytes, here";
+pub(crate) const SECRET: &str = "a secret of thirty-two bytes, here";
 pub(crate) const ROOM: &str = "live/c";
 
 fn now_s() -> u64 {

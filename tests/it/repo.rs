@@ -105,12 +105,14 @@ pub(crate) fn workspace() -> Result<Vec<String>> {
 
 #[test]
 fn crates_depend_downward_only() -> Result<()> {
-    let allowed: [(&str, &[&str]); 15] = [
+    let allowed: [(&str, &[&str]); 17] = [
         ("media", &[]),
         ("wire", &[]),
         ("rtmp", &["media", "wire"]),
         ("hooks", &["wire"]),
         ("events", &["wire"]),
+        ("export", &["wire", "events", "hooks", "recording"]),
+        ("audience", &["wire"]),
         ("auth", &["wire"]),
         ("transport", &["wire", "auth"]),
         ("cluster", &["wire", "auth"]),
@@ -135,6 +137,7 @@ fn crates_depend_downward_only() -> Result<()> {
             "edge",
             &[
                 "recording",
+                "audience",
                 "media",
                 "wire",
                 "rtmp",
