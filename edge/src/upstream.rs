@@ -33,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::audience::Count;
 use wire::control::NodeInfo;
+use wire::node_api::RoomReport;
 use wire::{FeedId, Region, RoomId};
 
 use choice::{RelayRole, Target};
@@ -331,6 +332,10 @@ impl Source for Upstreams {
 
     fn is_own_agent(&self, agent: &str) -> bool {
         self.inner.client.is_own_agent(agent)
+    }
+
+    fn report<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Result<RoomReport, OpenError>> {
+        Box::pin(self.inner.directory.report(room))
     }
 
     fn thumbnail<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {

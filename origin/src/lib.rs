@@ -49,6 +49,7 @@ pub use media::feed::Limits as FeedLimits;
 pub use media::segmenter::Settings as HlsSettings;
 pub use publish::Policy;
 pub use pull::SourceUrl;
+pub use room::describe_warnings;
 pub use room::{AudienceStats, Facts, State, Viewers};
 
 use crate::chat_host::ChatHost;

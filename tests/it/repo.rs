@@ -111,6 +111,8 @@ fn crates_depend_downward_only() -> Result<()> {
         ("rtmp", &["media", "wire"]),
         ("hooks", &["wire"]),
         ("events", &["wire"]),
+        ("export", &["wire", "events", "hooks", "recording"]),
+        ("audience", &["wire"]),
         ("auth", &["wire"]),
         ("transport", &["wire", "auth"]),
         ("cluster", &["wire", "auth"]),
@@ -137,6 +139,7 @@ fn crates_depend_downward_only() -> Result<()> {
             "edge",
             &[
                 "recording",
+                "audience",
                 "media",
                 "wire",
                 "rtmp",

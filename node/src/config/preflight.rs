@@ -24,6 +24,9 @@ impl Config {
         if problems.is_empty() {
             problems.extend(self.identity_problem());
             problems.extend(self.slate().err());
+            problems.extend(
+                self.analytics.locator().err().map(|why| self.problem("analytics.mmdb", why)),
+            );
         }
         problems.extend(self.filter_problem());
         problems.extend(self.jwks_problem());
