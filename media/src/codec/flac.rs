@@ -46,6 +46,31 @@ pub fn track(config: &[u8]) -> Result<Track, Error> {
     })
 }
 
+/// Checks that the header of `frame` (RFC 9639, 9.1) agrees with `track`: decoders go by the header, the timeline by
+/// the track.
+///
+/// # Errors
+/// When it names another common sample rate, or another number of channels.
+pub fn check(track: &Track, frame: &[u8]) -> Result<(), Error> {
+    /// By their codes from 1 on. Other rates are stored elsewhere, and not compared.
+    const RATES: [u32; 11] =
+        [88_200, 176_400, 192_000, 8_000, 16_000, 22_050, 24_000, 32_000, 44_100, 48_000, 96_000];
+    let (Params::Audio { sample_rate, channels, .. }, [_, _, timing, layout, ..]) =
+        (track.params, frame)
+    else {
+        return Ok(());
+    };
+    let rate = usize::from(timing & 0x0f).checked_sub(1).and_then(|index| RATES.get(index));
+    let rate = rate.copied().unwrap_or(sample_rate);
+    // Codes from 8 on are kinds of stereo.
+    let count = if layout >> 4 < 8 { (layout >> 4) + 1 } else { 2 };
+    if (rate, count) == (sample_rate, channels) {
+        return Ok(());
+    }
+    let why = format!("{count} channels at {rate} Hz, configured {channels} at {sample_rate} Hz");
+    Err(Error::invalid("FLAC frame", why))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -84,6 +84,7 @@ impl Frames {
         let track = match (self.codec, &self.track) {
             (Codec::Av1, _) => return av1::frame(payload),
             (Codec::Vp9, _) => return vp9::frame(payload, record),
+            (Codec::Flac, Some(known)) => flac::check(known, payload).map(|()| known.clone())?,
             (_, Some(known)) => known.clone(),
             (Codec::Opus, None) => opus::track(record, payload)?,
             (Codec::Ac3 | Codec::Eac3, None) => ac3::track(payload)?,

@@ -1,5 +1,7 @@
 //! Streams as encoders send them, made from the test card in the test, against the output of the plain card.
 
+mod mutations;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use media::codec::Codec;
 use media::codec::aac::AudioConfig;
@@ -31,8 +33,13 @@ const AV1_SEQUENCE: [u8; 13] = [0x0a, 0x0b, 0, 0, 0, 4, 0x3c, 0xfe, 0xcc, 0xda, 
 
 /// Three seconds of the test card: 30 fps H.264 with a key frame a second, and 48 kHz AAC.
 fn card() -> Vec<Message> {
+    messages_of(include_bytes!("../../../node/assets/testcard.flv"))
+}
+
+/// The first three seconds of an FLV file.
+fn messages_of(file: &[u8]) -> Vec<Message> {
     let mut reader = Reader::new();
-    reader.push(include_bytes!("../../../node/assets/testcard.flv"));
+    reader.push(file);
     let mut messages = Vec::new();
     while let Some(tag) = reader.next_tag().unwrap() {
         let (timestamp_ms, payload) = (tag.timestamp_ms, tag.body);
