@@ -7,6 +7,7 @@
 mod builds;
 mod cases;
 mod child;
+mod outputs;
 mod peers;
 mod results;
 mod rooms;
@@ -150,6 +151,8 @@ fn is_possible(case: &Case, args: &MeasureArgs) -> bool {
 pub(crate) struct Outcome {
     /// Ours; none where documents were asked for.
     pub(crate) report: Option<Report>,
+    /// Ours without the output that is measured.
+    pub(crate) baseline: Option<Report>,
     /// The most upstream subscriptions the edge had at once.
     pub(crate) upstreams: f64,
     /// The runs of the servers beside it.
@@ -169,6 +172,11 @@ fn once(case: &Case, args: &MeasureArgs) -> Result<(Vec<Figure>, Vec<String>)> {
             problems.extend(answered.0.problems.iter().cloned());
             problems.extend(answered.1.problems.iter().map(|p| format!("nginx: {p}")));
             Outcome { answered: Some(answered), ..Outcome::default() }
+        }
+        Setting::Output(output) => {
+            let outcome = outputs::measure(case, options, output, args, &args.server)?;
+            problems.extend(outcome.report.iter().flat_map(|r| r.problems.clone()));
+            outcome
         }
         Setting::Cluster | Setting::Beside(_) => {
             let mut outcome = watch(case, options.clone(), &args.server, args.server_core)?;
@@ -206,14 +214,19 @@ fn figures(
 fn watch(case: &Case, options: Options, server: &Path, core: usize) -> Result<Outcome> {
     let cluster = Cluster::start(server, core, case.settings)?;
     let upstreams = cluster.watch_upstreams();
+    let report = load(&cluster, options)?;
+    Ok(Outcome { report: Some(report), upstreams: upstreams.most(), ..Outcome::default() })
+}
+
+/// Runs a scenario against `cluster`.
+fn load(cluster: &Cluster, options: Options) -> Result<Report> {
     let own = Options {
         target: vec![cluster.edge_url()],
         rtmp: Some(cluster.rtmp_url()),
         pid: cluster.pids(),
         ..Options::default()
     };
-    let report = run::run(&Scenario::new(own.over(options))?, Show::Nothing)?;
-    Ok(Outcome { report: Some(report), upstreams: upstreams.most(), ..Outcome::default() })
+    run::run(&Scenario::new(own.over(options))?, Show::Nothing)
 }
 
 /// Another server under the same load; none if it is not installed.

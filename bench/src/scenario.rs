@@ -29,7 +29,7 @@ pub enum Protocol {
     Hls,
     /// HLS by parts and blocking reload.
     LlHls,
-    /// RTMP play, which servers of other makes have.
+    /// RTMP play.
     Rtmp,
     /// A room's interaction over WebSocket.
     Ws,

@@ -51,6 +51,7 @@ fn once(case: &Case, args: &MeasureArgs, server: &Path) -> Result<(Vec<Figure>, 
             let answered = ask(case, options, document, args, server)?;
             Outcome { answered: Some(answered), ..Outcome::default() }
         }
+        Setting::Output(output) => super::outputs::measure(case, options, output, args, server)?,
         Setting::Cluster | Setting::Beside(_) => watch(case, options, server, args.server_core)?,
     };
     let problems = outcome.report.iter().flat_map(|report| report.problems.clone()).collect();

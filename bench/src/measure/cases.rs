@@ -5,12 +5,13 @@
 mod room;
 
 use super::Outcome;
+use super::outputs::{self, Output};
 use crate::report::{Quantiles, Report, Row};
 use crate::requests::Answered;
 
 /// The edge's and the home's place among the server's processes.
-const EDGE: usize = 0;
-const HOME: usize = 1;
+pub(super) const EDGE: usize = 0;
+pub(super) const HOME: usize = 1;
 
 /// One measurement.
 pub(crate) struct Case {
@@ -36,6 +37,8 @@ pub(crate) enum Setting {
     Cluster,
     /// The same, and after it each of these under the same load.
     Beside(&'static [Peer]),
+    /// One home and one edge without an output, then with it.
+    Output(Output),
     /// Requests for a document of the cluster, and for the same bytes at nginx.
     Requests(Document),
 }
@@ -99,7 +102,7 @@ impl Case {
     /// Whether servers of other makes run in it.
     pub(crate) fn compares(&self) -> bool {
         match self.setting {
-            Setting::Cluster => false,
+            Setting::Cluster | Setting::Output(_) => false,
             Setting::Beside(peers) => peers
                 .iter()
                 .any(|peer| !matches!(peer, Peer::SendLoop { .. } | Peer::Repeater { .. })),
@@ -182,6 +185,24 @@ pub(crate) const CASES: &[Case] = &[
         about: "HTTP-FLV to 3,000 viewers of 2 Mbit/s, and how many one core would carry by that",
         preset: include_str!("../../presets/flv-3000.toml"),
         figures: carry,
+        ..PLAIN
+    },
+    Case {
+        name: "rtmp-1000",
+        about: "CPU of the edge for each of 1,000 RTMP players of 2 Mbit/s, beside as many HTTP-FLV viewers",
+        preset: include_str!("../../presets/flv-1000.toml"),
+        settings: &["rtmp.play=true"],
+        setting: Setting::Output(Output::Players),
+        figures: outputs::players,
+        ..PLAIN
+    },
+    Case {
+        name: "restream-16",
+        about: "CPU of the home for each of 16 restream targets of a room of 2 Mbit/s",
+        preset: include_str!("../../presets/restream.toml"),
+        settings: &["forward.allow_private=true"],
+        setting: Setting::Output(Output::Restream),
+        figures: outputs::restream,
         ..PLAIN
     },
     Case {
@@ -354,7 +375,7 @@ const ROOM_PEERS: &[Peer] = &[
     Peer::Nchan,
 ];
 
-fn figure(
+pub(super) fn figure(
     name: impl Into<String>,
     value: f64,
     unit: &'static str,
@@ -500,7 +521,7 @@ fn requests(outcome: &Outcome, ratio: Promise) -> Option<Vec<Figure>> {
 }
 
 /// Megabytes received for each CPU-second of one process.
-fn per_cpu(report: &Report, process: usize) -> Option<f64> {
+pub(super) fn per_cpu(report: &Report, process: usize) -> Option<f64> {
     let bytes: u64 = report.rows.iter().map(|r| r.bytes).sum();
     let cpu = report.servers.get(process)?.cpu_s;
     (cpu > 0.0).then(|| bytes as f64 / 1e6 / cpu)

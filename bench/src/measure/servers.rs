@@ -33,9 +33,9 @@ impl Cluster {
         let folder = Folder::new()?;
         let [home_ip, edge_ip] = [fresh_address(), fresh_address()];
         let certs = folder.path("certs");
-        certificates(binary, &["init", "--dir", &certs])?;
+        command(binary, &["certs", "init", "--dir", &certs])?;
         for (id, ip) in [("o1", home_ip), ("e1", edge_ip)] {
-            certificates(binary, &["node", "--dir", &certs, id, "--host", &ip.to_string()])?;
+            command(binary, &["certs", "node", "--dir", &certs, id, "--host", &ip.to_string()])?;
         }
         let start = |id: &str, ip: Ipv4Addr, roles: &str| {
             let config = folder.path(&format!("{id}.toml"));
@@ -65,6 +65,20 @@ impl Cluster {
         format!("rtmp://{}:1935", self.home_ip)
     }
 
+    pub(super) fn play_url(&self) -> String {
+        format!("rtmp://{}:1935", self.edge_ip)
+    }
+
+    /// Runs an operator's command at the home.
+    pub(super) fn command(&self, binary: &Path, args: &[&str]) -> Result<()> {
+        let admin = format!("admin.listen={}:8081", self.home_ip);
+        command(binary, &[args, &["--set", &admin]].concat())
+    }
+
+    pub(super) fn home_metric(&self, name: &str) -> Option<f64> {
+        metric(SocketAddr::from((self.home_ip, 8081)), name)
+    }
+
     /// The edge's process and the home's.
     pub(super) fn pids(&self) -> Vec<u32> {
         vec![self.edge.id(), self.home.id()]
@@ -78,10 +92,7 @@ impl Cluster {
         let (seen, stopped) = (Arc::clone(&most), Arc::clone(&stop));
         let thread = thread::spawn(move || {
             while !stopped.load(Relaxed) {
-                let text = get(admin, "/metrics").unwrap_or_default();
-                let text = String::from_utf8_lossy(&text);
-                let line = text.lines().find_map(|l| l.strip_prefix("tidewater_edge_upstreams "));
-                if let Some(value) = line.and_then(|v| v.trim().parse::<f64>().ok()) {
+                if let Some(value) = metric(admin, "tidewater_edge_upstreams") {
                     seen.fetch_max(value as u64, Relaxed);
                 }
                 thread::park_timeout(POLL);
@@ -137,11 +148,17 @@ impl SendLoop {
     }
 }
 
-fn certificates(binary: &Path, args: &[&str]) -> Result<()> {
-    let output = Command::new(binary).arg("certs").args(args).output();
+/// The value of a metric without labels.
+fn metric(admin: SocketAddr, name: &str) -> Option<f64> {
+    let text = String::from_utf8(get(admin, "/metrics").ok()?).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+fn command(binary: &Path, args: &[&str]) -> Result<()> {
+    let output = Command::new(binary).args(args).output();
     let output = output.with_context(|| binary.display().to_string())?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "certs {}: {said}", args.join(" "));
+    ensure!(output.status.success(), "{}: {said}", args.join(" "));
     Ok(())
 }
 

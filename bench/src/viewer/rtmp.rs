@@ -1,4 +1,4 @@
-//! Watches by RTMP play, for servers of other makes that have it.
+//! Watches by RTMP play.
 //!
 //! In: RTMP messages. Out: as for FLV, whose tags the messages are.
 
