@@ -55,6 +55,8 @@ pub struct Config {
     pub node: Option<String>,
     /// Redirects viewers that arrive at an edge that is not among the best for their room.
     pub redirect: bool,
+    /// Offers HLS players other edges to fail over to, by content steering.
+    pub steering: bool,
     /// Address for publishers, shown on the page.
     pub push: Option<PushTarget>,
     /// The recordings, where there is a store.
@@ -113,6 +115,7 @@ impl Default for Config {
             journal: None,
             node: None,
             redirect: false,
+            steering: false,
             push: None,
             library: None,
             dvr_window: Duration::ZERO,

@@ -26,6 +26,7 @@ mod range;
 pub(crate) mod recorded;
 pub(crate) mod reply;
 pub(crate) mod route;
+mod steering;
 mod stream;
 
 use std::net::{IpAddr, SocketAddr};
@@ -75,6 +76,8 @@ pub(crate) struct App {
     pub(crate) node: Option<String>,
     /// Redirects viewers that arrive at the wrong edge.
     pub(crate) redirect: bool,
+    /// Offers HLS players other edges to fail over to.
+    pub(crate) steering: bool,
     pub(crate) is_tls: bool,
     /// Proxies that are trusted to name the client.
     pub(crate) proxies: client_info::Proxies,
@@ -169,6 +172,8 @@ enum Route<'a> {
     Readyz,
     /// HLS of a room, or of a rendition.
     Hls(FeedId, Asset),
+    /// `/{app}/{name}/steering.json`
+    Steering(RoomId),
     /// `/{app}/{name}.flv`
     Flv(RoomId),
     /// DVR, replays, clips and the thumbnail of a room.
@@ -212,6 +217,9 @@ impl<'a> Route<'a> {
                     Self::nothing()
                 }
             }
+            [Some(app), Some(name), Some(steering::FILE), None, _] => {
+                room(app, name, Self::Steering)
+            }
             [Some(app), Some(name), Some("replay"), None, _] => {
                 room(app, name, |_| Self::ReplayPage)
             }
@@ -250,6 +258,7 @@ impl<'a> Route<'a> {
     fn request_kind(&self) -> RequestKind {
         match self {
             Self::Hls(_, asset) => asset.request_kind(),
+            Self::Steering(_) => RequestKind::Playlist,
             Self::Flv(_) => RequestKind::Flv,
             Self::Recorded(..) | Self::ReplayPage => RequestKind::Page,
             Self::Talk | Self::Events(_) => RequestKind::Chat,
@@ -323,6 +332,7 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
     let (viewer, path, kind) = (caller.peer, request.path, route.request_kind());
     let reply = match route {
         Route::Hls(FeedId { ref room, .. }, _)
+        | Route::Steering(ref room)
         | Route::Flv(ref room)
         | Route::Recorded(ref room, _) => {
             match authorize(app, room, caller.query, caller.headers, viewer.ip()).await {
@@ -443,6 +453,7 @@ async fn media(
             Some(reply) => reply,
             None => recorded::live_or_stored(app, caller, feed, asset, grant.as_ref()).await,
         },
+        Route::Steering(room) => steering::answer(app, caller, room),
         Route::Flv(room) => match sent_on(app, caller, path, room, None) {
             Some(reply) => reply,
             None => flv::answer(app, caller, room, grant).await,

@@ -157,6 +157,7 @@ impl Edge {
             draining: drain.sender.clone(),
             node: config.node.clone(),
             redirect: config.redirect,
+            steering: config.steering,
             is_tls: certificate.is_some(),
             proxies: config.proxies.clone(),
             limits: Arc::clone(&config.limits),
@@ -180,12 +181,11 @@ impl Edge {
         };
         let listener = tasks.spawn(listener.run(tcp));
         spawn_upkeep(&tasks, &ending, rooms, playback, &drain);
-        let tls = certificate.is_some();
         if let Some(certificate) = certificate {
             certificate.register_expiry(CERTIFICATE_EXPIRY, registry)?;
             tasks.spawn(certificate.follow(ending.drain.clone()));
         }
-        tracing::info!(%address, tls, "listening for viewers");
+        tracing::info!(%address, tls = config.tls.is_some(), "listening for viewers");
         Ok(Self { address, ending, tasks, listener, metrics, drain, players })
     }
 

@@ -80,6 +80,11 @@ pub trait Source: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The edge `node`, if it is alive and takes viewers.
+    fn offer(&self, _room: &RoomId, _node: &NodeId) -> Option<Offer> {
+        None
+    }
+
     /// The reason why this edge should get no traffic now, if so: the answer of `/readyz`.
     fn unready(&self) -> Option<String> {
         None

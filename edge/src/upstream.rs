@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::audience::Count;
 use wire::control::NodeInfo;
-use wire::{FeedId, Region, RoomId};
+use wire::{FeedId, NodeId, Region, RoomId};
 
 use choice::{RelayRole, Target};
 use directory::Directory;
@@ -330,12 +330,12 @@ impl Source for Upstreams {
         let may =
             |info: &NodeInfo| !info.spec.viewer_urls.is_empty() || info.spec.id == *router.node();
         let edges = router.edges(room, region.unwrap_or(own), MAX_OFFERED, may);
-        let offer = |info: NodeInfo| Offer {
-            url: info.spec.viewer_urls.into_iter().next(),
-            node: info.spec.id,
-            region: info.spec.region,
-        };
-        edges.into_iter().map(offer).collect()
+        edges.into_iter().map(offer_of).collect()
+    }
+
+    fn offer(&self, room: &RoomId, node: &NodeId) -> Option<Offer> {
+        let (router, own) = self.inner.router.get()?;
+        router.edges(room, own, 1, |info| info.spec.id == *node).pop().map(offer_of)
     }
 
     fn list(&self) -> BoxFuture<'_, Vec<RoomSummary>> {
@@ -357,6 +357,10 @@ impl Source for Upstreams {
         let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER && self.rooms().is_empty();
         is_cut_off.then(|| "cut off: no control node answers".to_owned())
     }
+}
+
+fn offer_of(NodeInfo { spec, .. }: NodeInfo) -> Offer {
+    Offer { url: spec.viewer_urls.into_iter().next(), node: spec.id, region: spec.region }
 }
 
 /// Silence of all control nodes after which an edge without rooms cannot get any.

@@ -28,7 +28,7 @@ use lookup::{Absent, File};
 use super::body::Body;
 use super::client_info::client_kind;
 use super::reply::{self, IMMUTABLE, ONE_SECOND, PRIVATE, Reply};
-use super::{App, Caller, accept, range};
+use super::{App, Caller, accept, range, steering};
 use crate::metrics::{Protocol, Refusal, RequestKind, Resource};
 use crate::room::sendfile::FileName;
 use crate::room::{Coding, Missed, OpenError, Room, Viewing, target_s};
@@ -156,7 +156,10 @@ impl Request<'_> {
         let query = self.caller.query.filter(|query| !query::to_playlist(query).is_empty());
         let is_shared = query.is_none() && self.app.allow_guests;
         Ok(match self.room.playlists().multivariant(&rendering, query) {
-            Ok(text) => {
+            Ok(mut text) => {
+                if self.app.steering && steering::is_supported(&self.room.feed().manifest()) {
+                    text = steering::announce(&text, &self.room.id().room, query);
+                }
                 let sent = self.app.metrics.sent_bytes(Protocol::Hls);
                 let cache = if is_shared { ONE_SECOND } else { PRIVATE };
                 playlist::reply(text, cache).map(|body| body.counted(sent))

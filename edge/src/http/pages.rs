@@ -29,8 +29,8 @@ const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 /// The outer bound. Each page narrows it to what it needs itself, with hashes for what is inline.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'self' 'unsafe-inline'; media-src 'self' blob:; worker-src 'self' blob:; \
-     connect-src 'self' ws: wss:; img-src 'self' data:; object-src 'none'; base-uri 'none'; \
-     form-action 'self'",
+     connect-src 'self' http: https: ws: wss:; img-src 'self' data:; object-src 'none'; \
+     base-uri 'none'; form-action 'self'",
 );
 
 #[derive(Serialize)]

@@ -17,7 +17,7 @@ use media::track::Tracks;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
-use wire::{FeedId, Region, RoomId};
+use wire::{FeedId, NodeId, Region, RoomId};
 
 use super::rendering::playlist_of;
 use super::{Offer, OpenError, Room, RoomSummary, Source, Viewing};
@@ -124,6 +124,11 @@ impl Rooms {
     /// The best edges for a viewer.
     pub(crate) fn route(&self, room: &RoomId, region: Option<&Region>) -> Vec<Offer> {
         self.source.route(room, region)
+    }
+
+    /// The edge `node`, if it is alive and takes viewers.
+    pub(crate) fn offer(&self, room: &RoomId, node: &NodeId) -> Option<Offer> {
+        self.source.offer(room, node)
     }
 
     pub(crate) fn unready(&self) -> Option<String> {

@@ -64,6 +64,7 @@ pub(super) fn start(
         journal: Some(ledger.journal()),
         node: Some(plan.id.to_string()),
         redirect: config.route.redirect,
+        steering: config.route.steering,
         push: push_target(plan, config, origin),
         library: library.cloned(),
         dvr_window: *config.record.dvr_window,

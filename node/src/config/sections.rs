@@ -198,6 +198,9 @@ sections! {
         /// Redirects viewers that open a stream on an edge that is not among the best three for their room to the best
         /// one, with 302 and `via=` in the query.
         redirect: bool = "false",
+        /// Moves HLS players from an edge that fails or drains to the `http.advertise` of another, by
+        /// [content steering](players.md#content-steering). Set it alike on all edges.
+        steering: bool = "false",
     }
 
     /// Streams, chat and gifts of rooms.
