@@ -25,16 +25,18 @@ const CONTENT_SECURITY_POLICY = [
   "base-uri 'none'",
   "form-action 'self'",
 ].join('; ');
+/** Content steering may send the player to any edge. */
+const PLAYER_POLICY = CONTENT_SECURITY_POLICY.replace('ws: wss:', 'http: https: ws: wss:');
 
 /** Puts the policy into the built pages; the dev server needs inline code for hot reload. */
 function contentSecurityPolicy(): Plugin {
   return {
     name: 'tidewater-csp',
     apply: 'build',
-    transformIndexHtml: () => [
+    transformIndexHtml: (_html, { path }) => [
       {
         tag: 'meta',
-        attrs: { 'http-equiv': 'Content-Security-Policy', content: CONTENT_SECURITY_POLICY },
+        attrs: { 'http-equiv': 'Content-Security-Policy', content: path === '/watch.html' ? PLAYER_POLICY : CONTENT_SECURITY_POLICY },
         injectTo: 'head-prepend',
       },
     ],

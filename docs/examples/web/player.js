@@ -2,16 +2,17 @@ import Hls, { ErrorDetails, ErrorTypes, Events } from "./hls.js";
 // src/player/chaser.ts
 /** Faster than life while behind: 10 % is not heard as a change of pitch. */
 var CHASE_RATE = 1.1;
-/** What a stall adds to the target. */
-var STALL_STEP_S = .2;
-/** After so long without a stall the target comes down again, one step at a time. */
-var CALM_MS = 3e4;
-/** How much each calm period takes off. */
-var CALM_STEP_S = .1;
-/** The playback rate for this moment. */
-function chaseRate({ latencyS, targetS, aheadS }) {
-	return latencyS > targetS && aheadS > .3 ? CHASE_RATE : 1;
-}
+/** With less than this in the buffer, speeding up would buy a stall. */
+var MIN_AHEAD_S = .3;
+/** Spare buffer from which playback speeds up, */
+var CHASE_FROM_S = .03;
+/** Time for which buffer must have gone unused before it is given up: at first, and after many stalls. */
+var PATIENCE_MS = {
+	least: 1500,
+	most: 24e3
+};
+/** Stalls closer together than this have one cause. */
+var EPISODE_MS = 3e3;
 /** Whether to seek to the live edge rather than to chase it. */
 function shouldJump(latencyS, targetS) {
 	return latencyS > targetS + 5;
@@ -34,26 +35,55 @@ var StartSkip = class {
 	}
 };
 /**
-* The target latency: what the playlist asks for (PART-HOLD-BACK), plus what this viewer's network has
-* shown to need. A viewer who stalled once at 0.6 s would stall there again.
+* Gives up the buffer that the network has not needed lately. So latency stays as high as a bad network requires, and is
+* back at its target soon after the network is. A stall soon after catching up doubles what counts as lately.
 */
-var LatencyTarget = class {
-	extraS = 0;
-	changedMs = 0;
-	/** Seconds, for a hold-back of `holdBackS`. */
-	valueS(nowMs, holdBackS) {
-		while (this.extraS > 0 && nowMs - this.changedMs >= 3e4) {
-			this.extraS = Math.max(0, this.extraS - CALM_STEP_S);
-			this.changedMs += CALM_MS;
-		}
-		return holdBackS + this.extraS;
+var Chaser = class {
+	/** End of the buffer minus the clock: constant while media arrives in real time. */
+	leads = [];
+	patienceMs = PATIENCE_MS.least;
+	stalledMs = -Infinity;
+	/** The playhead minus the clock: now, and at the last stall. */
+	playheadS = 0;
+	stalledAtS = 0;
+	spareS = 0;
+	isChasing = false;
+	/** Takes a reading with the playhead at `timeS`. */
+	advise(nowMs, timeS, { latencyS, targetS, aheadS }) {
+		if (nowMs - this.stalledMs >= 6e4) this.patienceMs = PATIENCE_MS.least;
+		const playheadS = this.playheadS = timeS - nowMs / 1e3;
+		this.leads = this.leads.filter((lead) => nowMs - lead.nowMs < this.patienceMs);
+		this.leads.push({
+			nowMs,
+			leadS: playheadS + aheadS
+		});
+		const leastAheadS = Math.min(...this.leads.map(({ leadS }) => leadS)) - playheadS;
+		const spareS = Math.min(leastAheadS - MIN_AHEAD_S, latencyS - targetS);
+		this.isChasing = spareS > (this.isChasing ? 0 : CHASE_FROM_S);
+		const isGrowing = spareS > this.spareS + CHASE_FROM_S;
+		this.spareS = spareS;
+		if (spareS >= .4 && !isGrowing) return {
+			rate: 1,
+			skipS: spareS
+		};
+		return {
+			rate: this.isChasing ? CHASE_RATE : 1,
+			skipS: 0
+		};
 	}
 	/** A stall began. */
 	stalled(nowMs) {
-		this.extraS = Math.min(2, this.extraS + STALL_STEP_S);
-		this.changedMs = nowMs;
+		const sinceMs = nowMs - this.stalledMs;
+		if (sinceMs >= EPISODE_MS && sinceMs < 6e4 && this.playheadS > this.stalledAtS - .15) this.patienceMs = Math.min(PATIENCE_MS.most, this.patienceMs * 2);
+		this.stalledMs = nowMs;
+		this.stalledAtS = this.playheadS;
 	}
 };
+/** Does as advised. */
+function follow(video, { rate, skipS }) {
+	if (skipS > 0) video.currentTime += skipS;
+	if (video.playbackRate !== rate) video.playbackRate = rate;
+}
 // src/player/engine.ts
 var NO_FIGURES = {
 	latency: null,
@@ -142,6 +172,66 @@ function bufferedAheadS(ranges, timeS) {
 	}
 	return endS === null ? 0 : endS - timeS;
 }
+/** The end of everything buffered; null if nothing is. */
+function bufferedEndS(ranges) {
+	return ranges.length === 0 ? null : ranges.end(ranges.length - 1);
+}
+// src/player/prefetch.ts
+/**
+* Loads parts side by side on links with a long round trip.
+*
+* hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
+* Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks.
+*/
+/** Round trip from which parts are prefetched, as a share of a part's duration. */
+var FAR = .7;
+/** Requests at a time; browsers open six connections to a host. */
+var MAX_REQUESTS = 3;
+var Prefetcher = class {
+	lifetime = new AbortController();
+	known = [];
+	requests = 0;
+	/** The last two, so that one lost packet starts nothing. */
+	roundTripsMs = [0, 0];
+	/** hls.js has loaded `url`, and waited so long for its first byte. */
+	loaded(url, firstByteMs) {
+		if (!this.known.includes(url)) this.measured(firstByteMs);
+	}
+	/** A playlist lists these parts beyond the buffer. */
+	listed(urls, partMs) {
+		if (Math.min(...this.roundTripsMs) < partMs * FAR) return;
+		const missing = urls.filter((url) => !this.known.includes(url));
+		for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) this.load(url);
+	}
+	destroy() {
+		this.lifetime.abort();
+	}
+	async load(url) {
+		this.known = [...this.known, url].slice(-32);
+		this.requests += 1;
+		try {
+			const beganMs = performance.now();
+			const response = await fetch(url, { signal: this.lifetime.signal });
+			this.measured(performance.now() - beganMs);
+			await response.arrayBuffer();
+		} catch {}
+		this.requests -= 1;
+	}
+	measured(roundTripMs) {
+		this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
+	}
+};
+// src/player/renditions.ts
+/**
+* Renditions of a stream: what the multivariant playlist offers beside the stream itself, and where each is.
+*
+* In: the playlist's text, the URLs of a room. Out: names as the server has them (`main`, `480p`, `audio`) and URLs of
+* single renditions. Which one suits the network is decided by the engine and `adapter.ts`.
+*/
+/** The stream as the encoder sends it. */
+var MAIN = "main";
+/** Its sound alone. */
+var AUDIO = "audio";
 /** The renditions in a multivariant playlist, in its order. */
 function readRenditions(text) {
 	const lines = text.split(/\r?\n/);
@@ -165,6 +255,10 @@ function renditionOf(url) {
 function playlistUrl(multivariantUrl, name) {
 	return multivariantUrl.replace(/\.m3u8(\?|$)/, `/${name}.m3u8$1`);
 }
+/** The reverse of {@link playlistUrl}. */
+function multivariantUrl(mediaUrl) {
+	return mediaUrl.replace(/\/[^/?]+\.m3u8(\?|$)/, ".m3u8$1");
+}
 /** The FLV of one rendition, by that of the stream. */
 function flvUrl(url, quality) {
 	if (quality === null || quality === "main") return url;
@@ -183,6 +277,8 @@ function flvUrl(url, quality) {
 var BITRATE_WINDOW_S = 4;
 /** Played media kept in the buffer; nobody rewinds here. */
 var BACK_BUFFER_S = 10;
+/** Classic HLS is not sped up, and skips no less than this. */
+var CLASSIC_SKIP_FROM_S = .5;
 /** Media buffered ahead at most. */
 var AHEAD_BUFFER_S = 30;
 /**
@@ -196,13 +292,14 @@ var PLAUSIBLE_CLOCK_S = {
 /**
 * Inside one playlist or segment request hls.js retries by itself, so that an edge replaced under the same
 * URL is not seen at all: a refused connection (status 0) and 5xx, but never a 4xx, which is an answer.
+* Where content steering offers another edge, a refused connection leads there at once.
 */
-var REQUEST_RETRY = {
+var requestRetry = (hasOtherEdge) => ({
 	maxNumRetry: 4,
 	retryDelayMs: 250,
 	maxRetryDelayMs: 2e3,
-	shouldRetry: (config, count, _isTimeout, response, retry) => retry || count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0
-};
+	shouldRetry: (config, count, _isTimeout, response, retry) => retry || count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0 && !hasOtherEdge()
+});
 var TIMEOUT_RETRY = {
 	maxNumRetry: 1,
 	retryDelayMs: 0,
@@ -224,7 +321,8 @@ var HlsEngine = class {
 	events;
 	library = "hls.js";
 	hls;
-	target = new LatencyTarget();
+	chaser = new Chaser();
+	prefetcher = new Prefetcher();
 	bitrate = new SpanMeter(BITRATE_WINDOW_S);
 	startSkip = new StartSkip();
 	over = false;
@@ -232,16 +330,28 @@ var HlsEngine = class {
 	static isSupported() {
 		return Hls.isSupported();
 	}
-	constructor(video, url, lowLatency, quality, events) {
+	constructor(video, url, lowLatency, quality, ceiling, events) {
 		this.video = video;
 		this.url = url;
 		this.lowLatency = lowLatency;
 		this.events = events;
-		this.hls = new Hls(config(lowLatency));
+		const retry = requestRetry(() => this.hls.pathways.length > 1);
+		this.hls = new Hls(config(lowLatency, retry));
 		this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
-		this.hls.on(Events.MANIFEST_PARSED, () => this.setQuality(quality));
+		this.hls.on(Events.MANIFEST_PARSED, () => {
+			this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
+			this.setQuality(quality);
+			this.setCeiling(ceiling);
+		});
+		this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
+		this.hls.on(Events.LEVEL_UPDATED, (_event, data) => {
+			markLoaded(data.details);
+			this.prefetch(data.details);
+		});
 		this.hls.on(Events.FRAG_LOADED, (_event, data) => {
-			this.bitrate.add(data.payload.byteLength * 8, (data.part ?? data.frag).duration);
+			const { url, duration, stats } = data.part ?? data.frag;
+			this.bitrate.add(data.payload.byteLength * 8, duration);
+			this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
 		});
 		this.hls.on(Events.LEVEL_LOADED, (_event, data) => {
 			if (!data.details.live && !this.started()) this.finish(true);
@@ -254,21 +364,26 @@ var HlsEngine = class {
 	}
 	tick(nowMs) {
 		const edgeLatencyS = this.edgeLatencyS();
-		const targetS = this.targetS(nowMs);
+		const targetS = this.hls.targetLatency;
 		if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
-		if (shouldJump(edgeLatencyS, targetS)) this.goLive();
-		if (!this.lowLatency) return;
+		if (shouldJump(edgeLatencyS, targetS)) return this.goLive();
 		const chase = {
 			latencyS: edgeLatencyS,
 			targetS,
 			aheadS: bufferedAheadS(this.video.buffered, this.video.currentTime)
 		};
-		const skipS = this.startSkip.skipS(nowMs, chase);
-		if (skipS > 0) this.video.currentTime += skipS;
-		this.setRate(chaseRate(chase));
+		const { rate, skipS } = this.chaser.advise(nowMs, this.video.currentTime, chase);
+		if (this.lowLatency) follow(this.video, {
+			rate,
+			skipS: this.startSkip.skipS(nowMs, chase) || skipS
+		});
+		else if (skipS >= CLASSIC_SKIP_FROM_S) follow(this.video, {
+			rate,
+			skipS
+		});
 	}
 	stalled(nowMs) {
-		this.target.stalled(nowMs);
+		this.chaser.stalled(nowMs);
 	}
 	goLive() {
 		const edgeLatencyS = this.edgeLatencyS();
@@ -277,13 +392,16 @@ var HlsEngine = class {
 		this.video.currentTime = position;
 	}
 	setQuality(quality) {
-		const known = this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
-		const level = quality === null ? -1 : known;
+		const level = this.levelOf(quality);
 		if (quality !== null && level < 0) return false;
 		this.hls.loadLevel = level;
 		return true;
 	}
-	figures(nowMs) {
+	setCeiling(ceiling) {
+		this.hls.autoLevelCapping = this.levelOf(ceiling);
+		return true;
+	}
+	figures() {
 		if (!this.started()) return NO_FIGURES;
 		const edgeLatencyS = this.edgeLatencyS();
 		const level = this.hls.levels[Math.max(0, this.hls.currentLevel)];
@@ -291,7 +409,7 @@ var HlsEngine = class {
 		return {
 			latency: this.latency(edgeLatencyS),
 			edgeLatencyS,
-			targetS: this.targetS(nowMs),
+			targetS: this.hls.targetLatency,
 			bitrateBps: this.bitrate.perSecond(),
 			codecs: codecs === "" ? null : codecs,
 			rendition: renditionOf(level?.uri ?? "")
@@ -301,7 +419,8 @@ var HlsEngine = class {
 		this.over = true;
 		this.video.removeEventListener("ended", this.onEnded);
 		this.hls.destroy();
-		this.setRate(1);
+		this.prefetcher.destroy();
+		this.video.playbackRate = 1;
 	}
 	onEnded = () => this.finish(true);
 	started() {
@@ -312,11 +431,6 @@ var HlsEngine = class {
 		const details = this.hls.latestLevelDetails;
 		if (!details?.live) return null;
 		return details.edge + details.age - this.video.currentTime;
-	}
-	targetS(nowMs) {
-		const holdBackS = this.hls.targetLatency;
-		if (holdBackS === null) return null;
-		return this.lowLatency ? this.target.valueS(nowMs, holdBackS) : holdBackS;
 	}
 	latency(edgeLatencyS) {
 		if (edgeLatencyS === null) return null;
@@ -333,8 +447,21 @@ var HlsEngine = class {
 			basis: "live-edge"
 		};
 	}
-	setRate(rate) {
-		if (this.video.playbackRate !== rate) this.video.playbackRate = rate;
+	prefetch({ partList, partTarget }) {
+		const endS = bufferedEndS(this.video.buffered) ?? Infinity;
+		if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
+		const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
+		this.prefetcher.listed(urls, partTarget * 1e3);
+	}
+	onSteering(manifest) {
+		const urlOf = (pathway) => {
+			const main = (manifest["PATHWAY-CLONES"]?.find(({ ID }) => ID === pathway))?.["URI-REPLACEMENT"]["PER-VARIANT-URIS"]?.[MAIN];
+			return main === void 0 ? this.url : multivariantUrl(main);
+		};
+		this.events.steered(manifest["PATHWAY-PRIORITY"].map(urlOf));
+	}
+	levelOf(quality) {
+		return this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
 	}
 	onError(data) {
 		if (!data.fatal || this.over) return;
@@ -347,14 +474,23 @@ var HlsEngine = class {
 		this.events.ended(certain);
 	}
 };
-function config(lowLatency) {
+/**
+* Of parts that hls.js 1.7 loads in a row, some do not count as loaded. It then waits at the end of their segment until
+* the playlist drops its parts, two segments later. A part before a loaded one of the same segment is not needed.
+*/
+function markLoaded({ partList }) {
+	let later;
+	for (const part of [...partList ?? []].reverse()) if (part.loaded) later = part;
+	else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
+}
+function config(lowLatency, errorRetry) {
 	return {
 		lowLatencyMode: lowLatency,
 		enableWorker: false,
 		backBufferLength: BACK_BUFFER_S,
 		maxBufferLength: AHEAD_BUFFER_S,
 		maxLiveSyncPlaybackRate: 1,
-		liveSyncOnStallIncrease: lowLatency ? 0 : 1,
+		liveSyncOnStallIncrease: 0,
 		manifestLoadPolicy: { default: {
 			maxTimeToFirstByteMs: Infinity,
 			maxLoadTimeMs: 2e4,
@@ -365,13 +501,13 @@ function config(lowLatency) {
 			maxTimeToFirstByteMs: PLAYLIST_FIRST_BYTE_MS,
 			maxLoadTimeMs: 4e4,
 			timeoutRetry: TIMEOUT_RETRY,
-			errorRetry: REQUEST_RETRY
+			errorRetry
 		} },
 		fragLoadPolicy: { default: {
 			maxTimeToFirstByteMs: SEGMENT_FIRST_BYTE_MS,
 			maxLoadTimeMs: 6e4,
 			timeoutRetry: TIMEOUT_RETRY,
-			errorRetry: REQUEST_RETRY
+			errorRetry
 		} }
 	};
 }
@@ -431,6 +567,9 @@ var NativeEngine = class {
 	setQuality() {
 		return false;
 	}
+	setCeiling() {
+		return false;
+	}
 	figures() {
 		const end = this.seekableEndS();
 		if (end === null) return NO_FIGURES;
@@ -479,6 +618,91 @@ function detectAbilities(video) {
 		mpegtsJs: canStream && (mediaSource?.isTypeSupported(BASELINE) ?? false)
 	};
 }
+// src/player/adapter.ts
+/** Time over which the arrival of media is measured. */
+var ARRIVAL_MS = 1200;
+/** Seconds of media a second below which a link is too slow. */
+var TOO_SLOW = .85;
+/** Share of a link's capacity that a rendition may take. */
+var USABLE = .75;
+/** Least time between downloads for a step down. */
+var DOWN_AFTER_MS = 3e3;
+/** Time until a step up is tried. It doubles with each try, since the download competes with the stream. */
+var UP_AFTER_MS = {
+	first: 1e4,
+	most: 12e4
+};
+var Adapter = class {
+	probe;
+	changed;
+	limit = null;
+	arrivals = [];
+	probing = null;
+	probedMs = -Infinity;
+	upAfterMs = UP_AFTER_MS.first;
+	constructor(probe, changed) {
+		this.probe = probe;
+		this.changed = changed;
+	}
+	/** The highest rendition to play; null for no limit. */
+	get ceiling() {
+		return this.limit;
+	}
+	/** Forgets what was measured of an engine. */
+	interrupt() {
+		this.arrivals = [];
+		this.probing = null;
+	}
+	/** Lifts the limit. */
+	reset() {
+		this.interrupt();
+		this.limit = null;
+	}
+	/** Takes a reading; settles when what follows from it is done. */
+	async observe(nowMs, { ladder, playing, endS, isLow }) {
+		const arrival = this.arrival(nowMs, endS);
+		const rungs = [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps);
+		const at = rungs.findIndex(({ name }) => name === playing);
+		const current = rungs[at];
+		if (this.probing !== null || arrival === null || current === void 0) return;
+		const sinceMs = nowMs - this.probedMs;
+		if (this.limit === null && sinceMs > UP_AFTER_MS.most) this.upAfterMs = UP_AFTER_MS.first;
+		const fitting = (bps) => rungs.find(({ bitrateBps }) => bitrateBps <= bps * USABLE);
+		if (isLow && arrival > 0 && arrival < TOO_SLOW && at + 1 < rungs.length && sinceMs >= DOWN_AFTER_MS) {
+			const speed = await this.measure(nowMs, current);
+			if (speed === null || speed >= TOO_SLOW) return;
+			this.set((fitting(Math.max(speed, arrival) * current.bitrateBps) ?? rungs.at(-1) ?? current).name);
+		} else if (this.limit !== null && sinceMs >= this.upAfterMs) {
+			this.upAfterMs = Math.min(UP_AFTER_MS.most, this.upAfterMs * 2);
+			const higher = rungs[at - 1] ?? current;
+			const next = fitting((await this.measure(nowMs, higher) ?? 0) * higher.bitrateBps + current.bitrateBps);
+			if (next !== void 0 && next.bitrateBps >= higher.bitrateBps) this.set(next === rungs[0] ? null : next.name);
+		}
+	}
+	/** Seconds of media that have arrived in a second; null until there are enough readings. */
+	arrival(nowMs, endS) {
+		const oldest = this.arrivals[0];
+		this.arrivals = [...this.arrivals.filter((reading) => nowMs - reading.nowMs < ARRIVAL_MS), {
+			nowMs,
+			endS
+		}];
+		if (oldest === void 0 || nowMs - oldest.nowMs < 1200) return null;
+		return (endS - oldest.endS) * 1e3 / (nowMs - oldest.nowMs);
+	}
+	async measure(nowMs, { name }) {
+		const probing = this.probing = {};
+		this.probedMs = nowMs;
+		const speed = await this.probe(name);
+		if (this.probing !== probing) return null;
+		this.interrupt();
+		return speed;
+	}
+	set(limit) {
+		if (limit === this.limit) return;
+		this.limit = limit;
+		this.changed();
+	}
+};
 // src/player/lookup.ts
 /**
 * Asks the server how a room is doing.
@@ -519,6 +743,21 @@ async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init)
 		clearTimeout(timer);
 	}
 }
+/** Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts. */
+function lookUpAny(urls, ask = lookUp) {
+	return new Promise((resolve) => {
+		let pending = urls.length;
+		const timers = urls.map((url, index) => setTimeout(async () => {
+			const verdict = await ask(url);
+			if (verdict.kind === "unreachable" && --pending > 0) return;
+			for (const timer of timers) clearTimeout(timer);
+			resolve({
+				url,
+				verdict
+			});
+		}, index * 700));
+	});
+}
 /** The first variant of a multivariant playlist, absolute; null if there is none. */
 function firstVariant(text, baseUrl) {
 	const lines = text.split(/\r?\n/);
@@ -557,6 +796,46 @@ function verdictOfStatus(response) {
 function retryAfterMs(header) {
 	const seconds = Number(header ?? "1");
 	return Number.isFinite(seconds) && seconds > 0 ? Math.min(seconds * 1e3, MAX_RETRY_AFTER_MS) : 1e3;
+}
+// src/player/probe.ts
+/**
+* Measures the viewer's link by a download of a rendition's newest segment.
+*/
+/** Time limit for the playlist and the first byte of the segment. */
+var ANSWER_MS = 3e3;
+/** Length of the download: short, since it takes bandwidth from the stream, plus round trips for TCP's slow start. */
+var DOWNLOAD = {
+	ms: 250,
+	roundTrips: 3
+};
+/** Seconds of media that arrive in a second; null without an answer. */
+async function probe(playlistUrl) {
+	const abort = new AbortController();
+	const init = {
+		cache: "no-store",
+		signal: abort.signal
+	};
+	let timer = setTimeout(() => abort.abort(), ANSWER_MS);
+	try {
+		const [, durationS, uri] = [...(await (await fetch(playlistUrl, init)).text()).matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
+		if (uri === void 0) return null;
+		const askedMs = performance.now();
+		const { ok, body, headers } = await fetch(new URL(uri, playlistUrl), init);
+		const length = Number(headers.get("content-length"));
+		if (!ok || body === null || !(length > 0)) return null;
+		const reader = body.getReader();
+		const beganMs = performance.now();
+		clearTimeout(timer);
+		timer = setTimeout(() => void reader.cancel(), DOWNLOAD.ms + DOWNLOAD.roundTrips * (beganMs - askedMs));
+		let bytes = 0;
+		for (let piece = await reader.read(); !piece.done; piece = await reader.read()) bytes += piece.value.length;
+		return bytes / length * Number(durationS) * 1e3 / Math.max(1, performance.now() - beganMs);
+	} catch {
+		return null;
+	} finally {
+		clearTimeout(timer);
+		abort.abort();
+	}
 }
 // src/player/protocol.ts
 var DEFAULT_PROTOCOL = "llhls";
@@ -705,6 +984,22 @@ var StallWatch = class {
 		this.inStall = false;
 	}
 };
+// src/player/supervisor.ts
+/**
+* Decides what the player does next: load, wait, reconnect, rest, give up.
+*
+* In: the clock, readings of the playhead, faults of the engine, verdicts of look-ups, the viewer's wishes.
+* Out: {@link Action}s for the shell, and the {@link State} to show. Pure: no timer, element or request in
+* here, so every path can be replayed in a test. It is the one owner of retries; engines only report.
+*
+* A playhead that stands still has two causes that look alike: the player froze, or the publisher went
+* silent. Reloading cures the first and, in the second, would replay the last second for ever. So a stall is
+* settled by two look-ups: if the playlist's head moved between them, the player is at fault.
+*/
+/** Into a stall, when the server is first asked how the room is. */
+var SUSPECT_AFTER_MS = 1500;
+/** Into a stall, when it is asked again and the player reloaded if it is to blame. */
+var FROZEN_AFTER_MS = 3e3;
 /** Between look-ups while the publisher is silent. */
 var WAITING_POLL_MS = 1e3;
 /** Between look-ups of a room that is offline or over: at first, after {@link PATIENT_AFTER_MS}, and unseen. */
@@ -916,6 +1211,7 @@ var Supervisor = class {
 	judgeStall(stillMs, nowMs) {
 		if (stillMs === 0) {
 			this.suspectHead = null;
+			this.lookUpAtMs = null;
 			return;
 		}
 		if (stillMs >= 6e3) {
@@ -929,8 +1225,10 @@ var Supervisor = class {
 	}
 	verdictOnStall(nowMs, verdict) {
 		if (!this.watch.isStill) return;
-		if (verdict.kind === "live" && this.suspectHead === null) this.suspectHead = verdict.head;
-		else if (verdict.kind === "live" && verdict.head === this.suspectHead) {
+		if (verdict.kind === "live" && this.suspectHead === null) {
+			this.suspectHead = verdict.head;
+			this.lookUpAtMs = nowMs + FROZEN_AFTER_MS - SUSPECT_AFTER_MS;
+		} else if (verdict.kind === "live" && verdict.head === this.suspectHead) {
 			const head = verdict.head;
 			this.enter(nowMs, { name: "waiting" });
 			this.suspectHead = head;
@@ -1047,6 +1345,8 @@ var Supervisor = class {
 * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
 */
 var FPS_WINDOW_MS = 2e3;
+/** Share of the target latency below which the buffer is about to run out. */
+var LOW_BUFFER = .5;
 var Player = class {
 	video;
 	room;
@@ -1057,6 +1357,12 @@ var Player = class {
 	wanted;
 	supervisor = new Supervisor();
 	urls;
+	/** The multivariant playlist at the server that the player was given. */
+	entryUrl;
+	/** Those at the edges that content steering has offered. */
+	steered = [];
+	adapter = new Adapter((name) => probe(playlistUrl(this.urls.hls, name)), () => this.applyCeiling());
+	isSoundOnly = false;
 	fps = new CounterMeter(FPS_WINDOW_MS);
 	lifetime = new AbortController();
 	timer;
@@ -1082,6 +1388,7 @@ var Player = class {
 		this.events = events;
 		this.wanted = wanted;
 		this.urls = endpoints(room, origin, token);
+		this.entryUrl = this.urls.hls;
 	}
 	get state() {
 		return this.supervisor.state;
@@ -1113,6 +1420,8 @@ var Player = class {
 	/** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
 	setToken(token) {
 		this.urls = endpoints(this.room, this.origin, token);
+		this.entryUrl = this.urls.hls;
+		this.steered = [];
 		if (this.state.name !== "paused") this.run(this.supervisor.start(performance.now()));
 	}
 	setProtocol(protocol) {
@@ -1123,9 +1432,10 @@ var Player = class {
 	}
 	setQuality(quality) {
 		if (quality === this.wanted) return;
-		const isWhole = quality !== "audio" && this.wanted !== "audio";
+		const isWhole = quality !== "audio" && !this.isSoundOnly;
 		this.wanted = quality;
-		if (isWhole && this.engine?.setQuality(quality)) return;
+		this.adapter.reset();
+		if (isWhole && this.engine?.setCeiling(null) && this.engine.setQuality(quality)) return;
 		this.run(this.supervisor.start(performance.now()));
 	}
 	/** Tries at once whatever is being waited for, or starts over if nothing is. */
@@ -1160,9 +1470,8 @@ var Player = class {
 		this.setMuted(this.video.volume === 0);
 	}
 	stats() {
-		const now = performance.now();
 		const { video, supervisor } = this;
-		const figures = this.engine?.figures(now) ?? NO_FIGURES;
+		const figures = this.engine?.figures() ?? NO_FIGURES;
 		const state = supervisor.state;
 		const fault = "fault" in state ? state.fault : null;
 		const quality = this.playback();
@@ -1225,6 +1534,7 @@ var Player = class {
 		}));
 	}
 	onVisibility() {
+		this.video.playbackRate = 1;
 		this.run(this.supervisor.visibility(performance.now(), !document.hidden));
 		if (!document.hidden && this.resumeWhenShown) {
 			this.resumeWhenShown = false;
@@ -1244,6 +1554,25 @@ var Player = class {
 		if (this.engine === null || document.hidden || video.paused) return;
 		if (supervisor.stalls > before) this.engine.stalled(now);
 		this.engine.tick(now);
+		if (this.wanted === null) this.adapt(now, this.engine);
+	}
+	adapt(nowMs, engine) {
+		const { buffered, currentTime, muted } = this.video;
+		const { rendition, targetS } = engine.figures();
+		const endS = bufferedEndS(buffered);
+		if (endS === null || targetS === null) return;
+		const ladder = this.offered.filter(({ name }) => name !== "audio" || !muted || this.isSoundOnly);
+		this.adapter.observe(nowMs, {
+			ladder,
+			playing: rendition,
+			endS,
+			isLow: endS - currentTime < targetS * LOW_BUFFER
+		});
+	}
+	applyCeiling() {
+		const { ceiling } = this.adapter;
+		if (ceiling !== "audio" && !this.isSoundOnly && this.engine?.setCeiling(ceiling)) return;
+		this.run(this.supervisor.start(performance.now()));
 	}
 	/** Runs what the supervisor decided and tells the page if that changed its state. */
 	run(actions) {
@@ -1255,6 +1584,8 @@ var Player = class {
 		const state = this.supervisor.state;
 		if (state === this.shown) return;
 		this.shown = state;
+		if (state.name === "paused") this.adapter.interrupt();
+		if (state.name === "ended" || state.name === "offline") this.adapter.reset();
 		if (state.name === "playing") {
 			this.startupMs ??= performance.now() - this.attachedMs;
 			this.learnRenditions();
@@ -1294,7 +1625,14 @@ var Player = class {
 		const isCurrent = () => attachment === this.attachment;
 		const events = {
 			fault: (fault) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.fault(performance.now(), fault))),
-			ended: (certain) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain)))
+			ended: (certain) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain))),
+			steered: (urls) => {
+				this.steered = urls;
+				this.urls = {
+					...this.urls,
+					hls: urls[0] ?? this.urls.hls
+				};
+			}
 		};
 		try {
 			const engine = await this.createEngine(events);
@@ -1312,11 +1650,13 @@ var Player = class {
 	/** Throws if the code of an engine that is loaded on demand cannot be had. */
 	async createEngine(events) {
 		const { hls, flv, wsflv } = this.urls;
-		const quality = this.wanted;
+		const { ceiling } = this.adapter;
+		const quality = this.wanted ?? ceiling;
+		this.isSoundOnly = quality === AUDIO;
 		switch (engineFor(this.chosen, this.abilities)) {
 			case "hls.js": {
 				const url = quality === "audio" ? playlistUrl(hls, quality) : hls;
-				return new HlsEngine(this.video, url, this.chosen === "llhls", quality, events);
+				return new HlsEngine(this.video, url, this.chosen === "llhls", this.wanted, ceiling, events);
 			}
 			case "native": return new NativeEngine(this.video, quality === null ? hls : playlistUrl(hls, quality), events);
 			case "mpegts.js": {
@@ -1333,6 +1673,7 @@ var Player = class {
 	}
 	detach() {
 		this.attachment += 1;
+		this.adapter.interrupt();
 		if (this.engine === null) return;
 		const quality = this.playback();
 		this.droppedBefore.dropped += quality.dropped;
@@ -1343,8 +1684,18 @@ var Player = class {
 	}
 	async askServer() {
 		const question = ++this.lookUps;
-		const verdict = await lookUp(this.urls.hls);
-		if (question === this.lookUps) this.run(this.supervisor.verdict(performance.now(), verdict));
+		const { urls } = this;
+		const { url, verdict } = await lookUpAny([.../* @__PURE__ */ new Set([
+			urls.hls,
+			...this.steered,
+			this.entryUrl
+		])]);
+		if (question !== this.lookUps) return;
+		if (urls === this.urls) this.urls = {
+			...urls,
+			hls: url
+		};
+		this.run(this.supervisor.verdict(performance.now(), verdict));
 	}
 	/** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */
 	async play() {

@@ -21,14 +21,16 @@ export const START_BUFFER_S = 0.45;
 /** and less than this is chased. */
 export const MIN_SKIP_S = 0.15;
 
-/** What a stall adds to the target. */
-export const STALL_STEP_S = 0.2;
-/** All that stalls may add. */
-export const MAX_EXTRA_S = 2;
-/** After so long without a stall the target comes down again, one step at a time. */
-export const CALM_MS = 30_000;
-/** How much each calm period takes off. */
-export const CALM_STEP_S = 0.1;
+/** Spare buffer from which playback speeds up, */
+const CHASE_FROM_S = 0.03;
+/** and from which it is skipped: chasing it would take four seconds. */
+export const SKIP_FROM_S = 0.4;
+/** Time for which buffer must have gone unused before it is given up: at first, and after many stalls. */
+export const PATIENCE_MS = { least: 1_500, most: 24_000 };
+/** Stalls closer together than this have one cause. */
+const EPISODE_MS = 3_000;
+/** After so long without a stall, patience is the least again. */
+export const CALM_MS = 60_000;
 
 export interface Chase {
   /** Seconds behind the live edge. */
@@ -36,11 +38,6 @@ export interface Chase {
   readonly targetS: number;
   /** Seconds buffered ahead of the playhead. */
   readonly aheadS: number;
-}
-
-/** The playback rate for this moment. */
-export function chaseRate({ latencyS, targetS, aheadS }: Chase): number {
-  return latencyS > targetS && aheadS > MIN_AHEAD_S ? CHASE_RATE : 1;
 }
 
 /** Whether to seek to the live edge rather than to chase it. */
@@ -67,26 +64,55 @@ export class StartSkip {
   }
 }
 
-/**
- * The target latency: what the playlist asks for (PART-HOLD-BACK), plus what this viewer's network has
- * shown to need. A viewer who stalled once at 0.6 s would stall there again.
- */
-export class LatencyTarget {
-  private extraS = 0;
-  private changedMs = 0;
+export interface Advice {
+  readonly rate: number;
+  /** Seconds to go forward by, inside the buffer; 0 for none. */
+  readonly skipS: number;
+}
 
-  /** Seconds, for a hold-back of `holdBackS`. */
-  valueS(nowMs: number, holdBackS: number): number {
-    while (this.extraS > 0 && nowMs - this.changedMs >= CALM_MS) {
-      this.extraS = Math.max(0, this.extraS - CALM_STEP_S);
-      this.changedMs += CALM_MS;
-    }
-    return holdBackS + this.extraS;
+/**
+ * Gives up the buffer that the network has not needed lately. So latency stays as high as a bad network requires, and is
+ * back at its target soon after the network is. A stall soon after catching up doubles what counts as lately.
+ */
+export class Chaser {
+  /** End of the buffer minus the clock: constant while media arrives in real time. */
+  private leads: { nowMs: number; leadS: number }[] = [];
+  private patienceMs = PATIENCE_MS.least;
+  private stalledMs = -Infinity;
+  /** The playhead minus the clock: now, and at the last stall. */
+  private playheadS = 0;
+  private stalledAtS = 0;
+  private spareS = 0;
+  private isChasing = false;
+
+  /** Takes a reading with the playhead at `timeS`. */
+  advise(nowMs: number, timeS: number, { latencyS, targetS, aheadS }: Chase): Advice {
+    if (nowMs - this.stalledMs >= CALM_MS) this.patienceMs = PATIENCE_MS.least;
+    const playheadS = (this.playheadS = timeS - nowMs / 1000);
+    this.leads = this.leads.filter((lead) => nowMs - lead.nowMs < this.patienceMs);
+    this.leads.push({ nowMs, leadS: playheadS + aheadS });
+    const leastAheadS = Math.min(...this.leads.map(({ leadS }) => leadS)) - playheadS;
+    const spareS = Math.min(leastAheadS - MIN_AHEAD_S, latencyS - targetS);
+    this.isChasing = spareS > (this.isChasing ? 0 : CHASE_FROM_S);
+    // A backlog arrives piece by piece, and is skipped as one.
+    const isGrowing = spareS > this.spareS + CHASE_FROM_S;
+    this.spareS = spareS;
+    if (spareS >= SKIP_FROM_S && !isGrowing) return { rate: 1, skipS: spareS };
+    return { rate: this.isChasing ? CHASE_RATE : 1, skipS: 0 };
   }
 
   /** A stall began. */
   stalled(nowMs: number): void {
-    this.extraS = Math.min(MAX_EXTRA_S, this.extraS + STALL_STEP_S);
-    this.changedMs = nowMs;
+    const sinceMs = nowMs - this.stalledMs;
+    const hadCaughtUp = sinceMs >= EPISODE_MS && sinceMs < CALM_MS && this.playheadS > this.stalledAtS - MIN_SKIP_S;
+    if (hadCaughtUp) this.patienceMs = Math.min(PATIENCE_MS.most, this.patienceMs * 2);
+    this.stalledMs = nowMs;
+    this.stalledAtS = this.playheadS;
   }
+}
+
+/** Does as advised. */
+export function follow(video: Pick<HTMLMediaElement, 'currentTime' | 'playbackRate'>, { rate, skipS }: Advice): void {
+  if (skipS > 0) video.currentTime += skipS;
+  if (video.playbackRate !== rate) video.playbackRate = rate;
 }

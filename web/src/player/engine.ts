@@ -48,6 +48,8 @@ export interface EngineEvents {
   fault(fault: Fault): void;
   /** `certain`: the playlist said so; otherwise a connection was closed in good order. */
   ended(certain: boolean): void;
+  /** Content steering offers the stream by these multivariant playlists, best first. */
+  steered(urls: readonly string[]): void;
 }
 
 export interface Engine {
@@ -61,6 +63,8 @@ export interface Engine {
   goLive(): void;
   /** Changes to another rendition while it plays. False if that takes another engine. */
   setQuality(quality: Quality): boolean;
-  figures(nowMs: number): Figures;
+  /** Limits its own choice of renditions while it plays. False if that takes another engine. */
+  setCeiling(ceiling: Quality): boolean;
+  figures(): Figures;
   destroy(): void;
 }

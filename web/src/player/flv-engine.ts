@@ -2,21 +2,20 @@
  * HTTP-FLV and WS-FLV by mpegts.js.
  *
  * In: an http(s) or ws(s) URL and a video element. Out: pictures, figures, one fault or end. The stream
- * carries no clock, so its latency is what is buffered and not yet shown; mpegts.js keeps that near its
- * target by itself. Loaded on demand: most viewers never need it.
+ * carries no clock, so its latency is what is buffered and not yet shown; `chaser.ts` keeps that near its
+ * target. Loaded on demand: most viewers never need it.
  */
 import mpegts from 'mpegts.js';
-import { shouldJump } from './chaser';
+import { Chaser, follow } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultKindOfStatus, type FaultKind } from './fault';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { MAIN } from './renditions';
 
-/** Buffered and not yet shown: where mpegts.js steers to, and from where it begins to. */
+/** Buffered and not yet shown: the target, and what still counts as live. */
 const TARGET_LATENCY_S = 0.3;
 const MAX_LATENCY_S = 0.6;
-const CATCH_UP_RATE = 1.2;
 /** mpegts.js reports its network speed this often. */
 const REPORT_MS = 500;
 const BITRATE_WINDOW_S = 4;
@@ -36,6 +35,7 @@ export class FlvEngine implements Engine {
   readonly library = 'mpegts.js';
   private readonly player: Player;
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
+  private readonly chaser = new Chaser();
   private formatTimer: ReturnType<typeof setTimeout> | undefined;
   private over = false;
 
@@ -49,10 +49,6 @@ export class FlvEngine implements Engine {
       {
         enableStashBuffer: false,
         lazyLoad: false,
-        liveSync: true,
-        liveSyncTargetLatency: TARGET_LATENCY_S,
-        liveSyncMaxLatency: MAX_LATENCY_S,
-        liveSyncPlaybackRate: CATCH_UP_RATE,
         statisticsInfoReportInterval: REPORT_MS,
         autoCleanupSourceBuffer: true,
         autoCleanupMaxBackwardDuration: 30,
@@ -73,12 +69,18 @@ export class FlvEngine implements Engine {
     this.player.load();
   }
 
-  tick(): void {
-    const latencyS = this.behindS();
-    if (latencyS !== null && shouldJump(latencyS, MAX_LATENCY_S)) this.goLive();
+  tick(nowMs: number): void {
+    const { video } = this;
+    const endS = bufferedEndS(video.buffered);
+    if (endS === null || video.seeking) return;
+    // Over gaps, too: an edge skips ahead for a viewer that lags.
+    const aheadS = endS - video.currentTime;
+    follow(video, this.chaser.advise(nowMs, video.currentTime, { latencyS: aheadS, targetS: TARGET_LATENCY_S, aheadS }));
   }
 
-  stalled(): void {}
+  stalled(nowMs: number): void {
+    this.chaser.stalled(nowMs);
+  }
 
   goLive(): void {
     const end = bufferedEndS(this.video.buffered);
@@ -86,6 +88,10 @@ export class FlvEngine implements Engine {
   }
 
   setQuality(): boolean {
+    return false;
+  }
+
+  setCeiling(): boolean {
     return false;
   }
 

@@ -6,18 +6,22 @@
  * second in the buffer and so holds LL-HLS a second behind. Where MediaSource is missing it uses
  * ManagedMediaSource (iOS 17.1 and later).
  */
-import Hls, { ErrorDetails, ErrorTypes, Events, type ErrorData, type HlsConfig, type RetryConfig } from 'hls.js/light';
-import { chaseRate, LatencyTarget, shouldJump, StartSkip } from './chaser';
+import Hls, { ErrorDetails, ErrorTypes, Events } from 'hls.js/light';
+import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
+import { Chaser, follow, shouldJump, StartSkip } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents, type Figures, type Latency } from './engine';
 import { faultKindOfStatus, type Fault } from './fault';
 import { SpanMeter } from './meter';
-import { bufferedAheadS } from './playhead';
-import { renditionOf, type Quality } from './renditions';
+import { bufferedAheadS, bufferedEndS } from './playhead';
+import { Prefetcher } from './prefetch';
+import { MAIN, multivariantUrl, renditionOf, type Quality } from './renditions';
 
 /** Seconds of media that the bitrate is averaged over. */
 const BITRATE_WINDOW_S = 4;
 /** Played media kept in the buffer; nobody rewinds here. */
 const BACK_BUFFER_S = 10;
+/** Classic HLS is not sped up, and skips no less than this. */
+const CLASSIC_SKIP_FROM_S = 0.5;
 /** Media buffered ahead at most. */
 const AHEAD_BUFFER_S = 30;
 /**
@@ -29,14 +33,15 @@ const PLAUSIBLE_CLOCK_S = { earlier: 0.2, later: 10 };
 /**
  * Inside one playlist or segment request hls.js retries by itself, so that an edge replaced under the same
  * URL is not seen at all: a refused connection (status 0) and 5xx, but never a 4xx, which is an answer.
+ * Where content steering offers another edge, a refused connection leads there at once.
  */
-const REQUEST_RETRY: RetryConfig = {
+const requestRetry = (hasOtherEdge: () => boolean): RetryConfig => ({
   maxNumRetry: 4,
   retryDelayMs: 250,
   maxRetryDelayMs: 2_000,
   shouldRetry: (config, count, _isTimeout, response, retry) =>
-    retry || (count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0),
-};
+    retry || (count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0 && !hasOtherEdge()),
+});
 const TIMEOUT_RETRY: RetryConfig = { maxNumRetry: 1, retryDelayMs: 0, maxRetryDelayMs: 0 };
 /** A blocking playlist request is held for up to three target durations, which are at most 10 s. */
 const PLAYLIST_FIRST_BYTE_MS = 32_000;
@@ -55,7 +60,8 @@ const PLAYLIST_ERRORS: ReadonlySet<string> = new Set([
 export class HlsEngine implements Engine {
   readonly library = 'hls.js';
   private readonly hls: Hls;
-  private readonly target = new LatencyTarget();
+  private readonly chaser = new Chaser();
+  private readonly prefetcher = new Prefetcher();
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly startSkip = new StartSkip();
   private over = false;
@@ -70,13 +76,28 @@ export class HlsEngine implements Engine {
     private readonly url: string,
     private readonly lowLatency: boolean,
     quality: Quality,
+    ceiling: Quality,
     private readonly events: EngineEvents,
   ) {
-    this.hls = new Hls(config(lowLatency));
+    const retry = requestRetry(() => this.hls.pathways.length > 1);
+    this.hls = new Hls(config(lowLatency, retry));
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
-    this.hls.on(Events.MANIFEST_PARSED, () => this.setQuality(quality));
+    this.hls.on(Events.MANIFEST_PARSED, () => {
+      // Time 0 is the start of the first playlist loaded, and hls.js stalls on one that reaches further back. A young
+      // rendition's playlist is shorter than that of the stream.
+      this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
+      this.setQuality(quality);
+      this.setCeiling(ceiling);
+    });
+    this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
+    this.hls.on(Events.LEVEL_UPDATED, (_event, data) => {
+      markLoaded(data.details);
+      this.prefetch(data.details);
+    });
     this.hls.on(Events.FRAG_LOADED, (_event, data) => {
-      this.bitrate.add(data.payload.byteLength * 8, (data.part ?? data.frag).duration);
+      const { url, duration, stats } = data.part ?? data.frag;
+      this.bitrate.add(data.payload.byteLength * 8, duration);
+      this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
     });
     this.hls.on(Events.LEVEL_LOADED, (_event, data) => {
       // A list that was complete before we came has nothing live to show; one that completes is played out.
@@ -92,19 +113,18 @@ export class HlsEngine implements Engine {
 
   tick(nowMs: number): void {
     const edgeLatencyS = this.edgeLatencyS();
-    const targetS = this.targetS(nowMs);
+    const targetS = this.hls.targetLatency;
     if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
-    if (shouldJump(edgeLatencyS, targetS)) this.goLive();
-    if (!this.lowLatency) return;
+    if (shouldJump(edgeLatencyS, targetS)) return this.goLive();
     const aheadS = bufferedAheadS(this.video.buffered, this.video.currentTime);
     const chase = { latencyS: edgeLatencyS, targetS, aheadS };
-    const skipS = this.startSkip.skipS(nowMs, chase);
-    if (skipS > 0) this.video.currentTime += skipS;
-    this.setRate(chaseRate(chase));
+    const { rate, skipS } = this.chaser.advise(nowMs, this.video.currentTime, chase);
+    if (this.lowLatency) follow(this.video, { rate, skipS: this.startSkip.skipS(nowMs, chase) || skipS });
+    else if (skipS >= CLASSIC_SKIP_FROM_S) follow(this.video, { rate, skipS });
   }
 
   stalled(nowMs: number): void {
-    this.target.stalled(nowMs);
+    this.chaser.stalled(nowMs);
   }
 
   goLive(): void {
@@ -116,15 +136,19 @@ export class HlsEngine implements Engine {
   }
 
   setQuality(quality: Quality): boolean {
-    const known = this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
-    const level = quality === null ? -1 : known;
+    const level = this.levelOf(quality);
     if (quality !== null && level < 0) return false;
     // From the next part on; what is buffered is played. -1 leaves it to hls.js.
     this.hls.loadLevel = level;
     return true;
   }
 
-  figures(nowMs: number): Figures {
+  setCeiling(ceiling: Quality): boolean {
+    this.hls.autoLevelCapping = this.levelOf(ceiling);
+    return true;
+  }
+
+  figures(): Figures {
     if (!this.started()) return NO_FIGURES;
     const edgeLatencyS = this.edgeLatencyS();
     const level = this.hls.levels[Math.max(0, this.hls.currentLevel)];
@@ -132,7 +156,7 @@ export class HlsEngine implements Engine {
     return {
       latency: this.latency(edgeLatencyS),
       edgeLatencyS,
-      targetS: this.targetS(nowMs),
+      targetS: this.hls.targetLatency,
       bitrateBps: this.bitrate.perSecond(),
       codecs: codecs === '' ? null : codecs,
       rendition: renditionOf(level?.uri ?? ''),
@@ -143,7 +167,8 @@ export class HlsEngine implements Engine {
     this.over = true;
     this.video.removeEventListener('ended', this.onEnded);
     this.hls.destroy();
-    this.setRate(1);
+    this.prefetcher.destroy();
+    this.video.playbackRate = 1;
   }
 
   private readonly onEnded = (): void => this.finish(true);
@@ -159,12 +184,6 @@ export class HlsEngine implements Engine {
     return details.edge + details.age - this.video.currentTime;
   }
 
-  private targetS(nowMs: number): number | null {
-    const holdBackS = this.hls.targetLatency;
-    if (holdBackS === null) return null;
-    return this.lowLatency ? this.target.valueS(nowMs, holdBackS) : holdBackS;
-  }
-
   private latency(edgeLatencyS: number | null): Latency | null {
     if (edgeLatencyS === null) return null;
     const playingDate = this.hls.playingDate;
@@ -177,8 +196,25 @@ export class HlsEngine implements Engine {
     return { seconds: edgeLatencyS, basis: 'live-edge' };
   }
 
-  private setRate(rate: number): void {
-    if (this.video.playbackRate !== rate) this.video.playbackRate = rate;
+  private prefetch({ partList, partTarget }: LevelDetails): void {
+    const endS = bufferedEndS(this.video.buffered) ?? Infinity;
+    // Further behind, hls.js loads whole segments.
+    if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
+    const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
+    this.prefetcher.listed(urls, partTarget * 1000);
+  }
+
+  private onSteering(manifest: SteeringManifest): void {
+    const urlOf = (pathway: string): string => {
+      const clone = manifest['PATHWAY-CLONES']?.find(({ ID }) => ID === pathway);
+      const main = clone?.['URI-REPLACEMENT']['PER-VARIANT-URIS']?.[MAIN];
+      return main === undefined ? this.url : multivariantUrl(main);
+    };
+    this.events.steered(manifest['PATHWAY-PRIORITY'].map(urlOf));
+  }
+
+  private levelOf(quality: Quality): number {
+    return this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
   }
 
   private onError(data: ErrorData): void {
@@ -194,7 +230,19 @@ export class HlsEngine implements Engine {
   }
 }
 
-function config(lowLatency: boolean): Partial<HlsConfig> {
+/**
+ * Of parts that hls.js 1.7 loads in a row, some do not count as loaded. It then waits at the end of their segment until
+ * the playlist drops its parts, two segments later. A part before a loaded one of the same segment is not needed.
+ */
+function markLoaded({ partList }: LevelDetails): void {
+  let later: Part | undefined;
+  for (const part of [...(partList ?? [])].reverse()) {
+    if (part.loaded) later = part;
+    else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
+  }
+}
+
+function config(lowLatency: boolean, errorRetry: RetryConfig): Partial<HlsConfig> {
   return {
     lowLatencyMode: lowLatency,
     // fMP4 passes through untouched, so a worker would only cost a thread and a wider CSP.
@@ -202,7 +250,7 @@ function config(lowLatency: boolean): Partial<HlsConfig> {
     backBufferLength: BACK_BUFFER_S,
     maxBufferLength: AHEAD_BUFFER_S,
     maxLiveSyncPlaybackRate: 1,
-    liveSyncOnStallIncrease: lowLatency ? 0 : 1,
+    liveSyncOnStallIncrease: 0,
     manifestLoadPolicy: {
       default: { maxTimeToFirstByteMs: Infinity, maxLoadTimeMs: 20_000, timeoutRetry: null, errorRetry: null },
     },
@@ -211,7 +259,7 @@ function config(lowLatency: boolean): Partial<HlsConfig> {
         maxTimeToFirstByteMs: PLAYLIST_FIRST_BYTE_MS,
         maxLoadTimeMs: PLAYLIST_FIRST_BYTE_MS + 8_000,
         timeoutRetry: TIMEOUT_RETRY,
-        errorRetry: REQUEST_RETRY,
+        errorRetry,
       },
     },
     fragLoadPolicy: {
@@ -219,7 +267,7 @@ function config(lowLatency: boolean): Partial<HlsConfig> {
         maxTimeToFirstByteMs: SEGMENT_FIRST_BYTE_MS,
         maxLoadTimeMs: 60_000,
         timeoutRetry: TIMEOUT_RETRY,
-        errorRetry: REQUEST_RETRY,
+        errorRetry,
       },
     },
   };

@@ -9,6 +9,8 @@ import { faultKindOfStatus } from './fault';
 
 /** The server may hold a request for a room that is just starting for 10 s. */
 export const LOOKUP_TIMEOUT_MS = 15_000;
+/** Time for which an edge is asked alone before the next one is, too. */
+export const HEAD_START_MS = 700;
 /** Retry-After beyond this is not waited for. */
 export const MAX_RETRY_AFTER_MS = 30_000;
 
@@ -45,6 +47,21 @@ export async function lookUp(multivariantUrl: string, fetcher: Fetch = (url, ini
   } finally {
     clearTimeout(timer);
   }
+}
+
+/** Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts. */
+export function lookUpAny(urls: readonly string[], ask = lookUp): Promise<{ url: string; verdict: Verdict }> {
+  return new Promise((resolve) => {
+    let pending = urls.length;
+    const timers = urls.map((url, index) =>
+      setTimeout(async () => {
+        const verdict = await ask(url);
+        if (verdict.kind === 'unreachable' && --pending > 0) return;
+        for (const timer of timers) clearTimeout(timer);
+        resolve({ url, verdict });
+      }, index * HEAD_START_MS),
+    );
+  });
 }
 
 /** The first variant of a multivariant playlist, absolute; null if there is none. */

@@ -41,6 +41,10 @@ export class NativeEngine implements Engine {
     return false;
   }
 
+  setCeiling(): boolean {
+    return false;
+  }
+
   figures(): Figures {
     const end = this.seekableEndS();
     if (end === null) return NO_FIGURES;

@@ -5,13 +5,15 @@
  * notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
  * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
  */
+import { Adapter } from './adapter';
 import { CHASE_PERIOD_MS } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import { HlsEngine } from './hls-engine';
-import { lookUp } from './lookup';
+import { lookUpAny } from './lookup';
 import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
-import { bufferedAheadS } from './playhead';
+import { bufferedAheadS, bufferedEndS } from './playhead';
+import { probe } from './probe';
 import { engineFor, type Abilities, type Protocol } from './protocol';
 import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
 import { endpoints, roomLabel, type Endpoints, type Room } from './room';
@@ -19,6 +21,8 @@ import type { Stats } from './stats';
 import { Supervisor, type Action, type State } from './supervisor';
 
 const FPS_WINDOW_MS = 2_000;
+/** Share of the target latency below which the buffer is about to run out. */
+const LOW_BUFFER = 0.5;
 
 /** What the page wants to hear. */
 export interface PlayerEvents {
@@ -31,6 +35,15 @@ export interface PlayerEvents {
 export class Player {
   private readonly supervisor = new Supervisor();
   private urls: Endpoints;
+  /** The multivariant playlist at the server that the player was given. */
+  private entryUrl: string;
+  /** Those at the edges that content steering has offered. */
+  private steered: readonly string[] = [];
+  private readonly adapter = new Adapter(
+    (name) => probe(playlistUrl(this.urls.hls, name)),
+    () => this.applyCeiling(),
+  );
+  private isSoundOnly = false;
   private readonly fps = new CounterMeter(FPS_WINDOW_MS);
   private readonly lifetime = new AbortController();
   private timer: ReturnType<typeof setInterval> | undefined;
@@ -56,6 +69,7 @@ export class Player {
     private wanted: Quality = null,
   ) {
     this.urls = endpoints(room, origin, token);
+    this.entryUrl = this.urls.hls;
   }
 
   get state(): State {
@@ -91,6 +105,8 @@ export class Player {
   /** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
   setToken(token: string): void {
     this.urls = endpoints(this.room, this.origin, token);
+    this.entryUrl = this.urls.hls;
+    this.steered = [];
     if (this.state.name !== 'paused') this.run(this.supervisor.start(performance.now()));
   }
 
@@ -104,9 +120,10 @@ export class Player {
   setQuality(quality: Quality): void {
     if (quality === this.wanted) return;
     // Sound alone has no place among the levels of hls.js.
-    const isWhole = quality !== AUDIO && this.wanted !== AUDIO;
+    const isWhole = quality !== AUDIO && !this.isSoundOnly;
     this.wanted = quality;
-    if (isWhole && this.engine?.setQuality(quality)) return;
+    this.adapter.reset();
+    if (isWhole && this.engine?.setCeiling(null) && this.engine.setQuality(quality)) return;
     this.run(this.supervisor.start(performance.now()));
   }
 
@@ -148,9 +165,8 @@ export class Player {
   }
 
   stats(): Stats {
-    const now = performance.now();
     const { video, supervisor } = this;
-    const figures = this.engine?.figures(now) ?? NO_FIGURES;
+    const figures = this.engine?.figures() ?? NO_FIGURES;
     const state = supervisor.state;
     const fault = 'fault' in state ? state.fault : null;
     const quality = this.playback();
@@ -216,6 +232,8 @@ export class Player {
   }
 
   private onVisibility(): void {
+    // A hidden page gets no ticks that would end a chase.
+    this.video.playbackRate = 1;
     this.run(this.supervisor.visibility(performance.now(), !document.hidden));
     if (!document.hidden && this.resumeWhenShown) {
       this.resumeWhenShown = false;
@@ -236,6 +254,23 @@ export class Player {
     if (this.engine === null || document.hidden || video.paused) return;
     if (supervisor.stalls > before) this.engine.stalled(now);
     this.engine.tick(now);
+    if (this.wanted === null) this.adapt(now, this.engine);
+  }
+
+  private adapt(nowMs: number, engine: Engine): void {
+    const { buffered, currentTime, muted } = this.video;
+    const { rendition, targetS } = engine.figures();
+    const endS = bufferedEndS(buffered);
+    if (endS === null || targetS === null) return;
+    // With the sound off, a picture that stalls is better than none.
+    const ladder = this.offered.filter(({ name }) => name !== AUDIO || !muted || this.isSoundOnly);
+    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, isLow: endS - currentTime < targetS * LOW_BUFFER });
+  }
+
+  private applyCeiling(): void {
+    const { ceiling } = this.adapter;
+    if (ceiling !== AUDIO && !this.isSoundOnly && this.engine?.setCeiling(ceiling)) return;
+    this.run(this.supervisor.start(performance.now()));
   }
 
   /** Runs what the supervisor decided and tells the page if that changed its state. */
@@ -250,6 +285,9 @@ export class Player {
     const state = this.supervisor.state;
     if (state === this.shown) return;
     this.shown = state;
+    if (state.name === 'paused') this.adapter.interrupt();
+    // The next broadcast may have other renditions.
+    if (state.name === 'ended' || state.name === 'offline') this.adapter.reset();
     if (state.name === 'playing') {
       this.startupMs ??= performance.now() - this.attachedMs;
       void this.learnRenditions();
@@ -297,6 +335,10 @@ export class Player {
       fault: (fault) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.fault(performance.now(), fault))),
       ended: (certain) =>
         queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain))),
+      steered: (urls) => {
+        this.steered = urls;
+        this.urls = { ...this.urls, hls: urls[0] ?? this.urls.hls };
+      },
     };
     try {
       const engine = await this.createEngine(events);
@@ -312,11 +354,13 @@ export class Player {
   /** Throws if the code of an engine that is loaded on demand cannot be had. */
   private async createEngine(events: EngineEvents): Promise<Engine | null> {
     const { hls, flv, wsflv } = this.urls;
-    const quality = this.wanted;
+    const { ceiling } = this.adapter;
+    const quality = this.wanted ?? ceiling;
+    this.isSoundOnly = quality === AUDIO;
     switch (engineFor(this.chosen, this.abilities)) {
       case 'hls.js': {
         const url = quality === AUDIO ? playlistUrl(hls, quality) : hls;
-        return new HlsEngine(this.video, url, this.chosen === 'llhls', quality, events);
+        return new HlsEngine(this.video, url, this.chosen === 'llhls', this.wanted, ceiling, events);
       }
       case 'native':
         return new NativeEngine(this.video, quality === null ? hls : playlistUrl(hls, quality), events);
@@ -332,6 +376,7 @@ export class Player {
 
   private detach(): void {
     this.attachment += 1;
+    this.adapter.interrupt();
     if (this.engine === null) return;
     const quality = this.playback();
     this.droppedBefore.dropped += quality.dropped;
@@ -343,8 +388,11 @@ export class Player {
 
   private async askServer(): Promise<void> {
     const question = ++this.lookUps;
-    const verdict = await lookUp(this.urls.hls);
-    if (question === this.lookUps) this.run(this.supervisor.verdict(performance.now(), verdict));
+    const { urls } = this;
+    const { url, verdict } = await lookUpAny([...new Set([urls.hls, ...this.steered, this.entryUrl])]);
+    if (question !== this.lookUps) return;
+    if (urls === this.urls) this.urls = { ...urls, hls: url };
+    this.run(this.supervisor.verdict(performance.now(), verdict));
   }
 
   /** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */

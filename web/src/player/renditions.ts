@@ -2,7 +2,7 @@
  * Renditions of a stream: what the multivariant playlist offers beside the stream itself, and where each is.
  *
  * In: the playlist's text, the URLs of a room. Out: names as the server has them (`main`, `480p`, `audio`) and URLs of
- * single renditions. Which one suits the network is decided by the engine.
+ * single renditions. Which one suits the network is decided by the engine and `adapter.ts`.
  */
 
 /** The stream as the encoder sends it. */
@@ -47,6 +47,11 @@ export function renditionOf(url: string): string | null {
 /** The media playlist of one rendition, by the URL of the multivariant playlist. */
 export function playlistUrl(multivariantUrl: string, name: string): string {
   return multivariantUrl.replace(/\.m3u8(\?|$)/, `/${name}.m3u8$1`);
+}
+
+/** The reverse of {@link playlistUrl}. */
+export function multivariantUrl(mediaUrl: string): string {
+  return mediaUrl.replace(/\/[^/?]+\.m3u8(\?|$)/, '.m3u8$1');
 }
 
 /** The FLV of one rendition, by that of the stream. */

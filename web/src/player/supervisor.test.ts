@@ -378,3 +378,11 @@ test('an impatient viewer gets the next look-up at once', () => {
   expect(bench.take(bench.supervisor.hurry())).toEqual(['look-up']);
   expect(bench.take(bench.supervisor.hurry())).toEqual([]);
 });
+
+test('the second look-up of a stall keeps its distance from a late first answer', () => {
+  const bench = playing();
+  expect(bench.stand(FROZEN_AFTER_MS + 500)).toEqual(['look-up']);
+  bench.answer(live());
+  expect(bench.stand(1_000)).toEqual([]);
+  expect(bench.next()).toEqual(['look-up']);
+});

@@ -288,6 +288,7 @@ export class Supervisor {
   private judgeStall(stillMs: number, nowMs: number): void {
     if (stillMs === 0) {
       this.suspectHead = null;
+      this.lookUpAtMs = null;
       return;
     }
     if (stillMs >= HUNG_AFTER_MS) {
@@ -302,6 +303,8 @@ export class Supervisor {
     if (!this.watch.isStill) return; // it went on by itself
     if (verdict.kind === 'live' && this.suspectHead === null) {
       this.suspectHead = verdict.head;
+      // From the answer, which may be late: two look-ups in a row would find the same head.
+      this.lookUpAtMs = nowMs + FROZEN_AFTER_MS - SUSPECT_AFTER_MS;
     } else if (verdict.kind === 'live' && verdict.head === this.suspectHead) {
       const head = verdict.head;
       this.enter(nowMs, { name: 'waiting' });

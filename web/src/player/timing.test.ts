@@ -1,7 +1,7 @@
 /** The small clocks of the player: back-off, chaser, stall watch, meters. */
 import { describe, expect, test } from 'vitest';
 import { FIRST_RETRY_MS, MAX_DELAY_MS, retryDelayMs } from './backoff';
-import { CALM_MS, chaseRate, LatencyTarget, MAX_EXTRA_S, shouldJump, STALL_STEP_S, START_MS, StartSkip } from './chaser';
+import { shouldJump, START_MS, StartSkip } from './chaser';
 import { CounterMeter, SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { BLIND_MS, STALL_AFTER_MS, StallWatch } from './stall';
@@ -21,12 +21,6 @@ describe('back-off', () => {
 });
 
 describe('chaser', () => {
-  test('speeds up only while behind and with something in the buffer', () => {
-    expect(chaseRate({ latencyS: 0.9, targetS: 0.6, aheadS: 0.5 })).toBe(1.1);
-    expect(chaseRate({ latencyS: 0.6, targetS: 0.6, aheadS: 0.5 })).toBe(1);
-    expect(chaseRate({ latencyS: 0.9, targetS: 0.6, aheadS: 0.3 })).toBe(1);
-  });
-
   test('jumps rather than chase for a minute', () => {
     expect(shouldJump(5.5, 0.6)).toBe(false);
     expect(shouldJump(6, 0.6)).toBe(true);
@@ -41,17 +35,6 @@ describe('chaser', () => {
     const late = new StartSkip();
     late.skipS(0, { latencyS: 1.4, targetS: 0.6, aheadS: 0.2 });
     expect(late.skipS(START_MS + 100, { latencyS: 1.4, targetS: 0.6, aheadS: 5 })).toBe(0);
-  });
-
-  test('a stall raises the target, calm brings it back, and both have limits', () => {
-    const target = new LatencyTarget();
-    expect(target.valueS(0, 0.6)).toBe(0.6);
-    target.stalled(1_000);
-    expect(target.valueS(1_000, 0.6)).toBeCloseTo(0.6 + STALL_STEP_S);
-    expect(target.valueS(1_000 + CALM_MS, 0.6)).toBeCloseTo(0.7);
-    expect(target.valueS(1_000 + 20 * CALM_MS, 0.6)).toBe(0.6);
-    for (let i = 0; i < 100; i++) target.stalled(2_000);
-    expect(target.valueS(2_000, 0.6)).toBeCloseTo(0.6 + MAX_EXTRA_S);
   });
 });
 

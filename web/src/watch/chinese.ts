@@ -83,7 +83,6 @@ export const CHINESE: Readonly<Record<string, string>> = {
   'Lowest latency: over a WebSocket': '最低延迟：WebSocket',
   'This browser cannot play FLV': '浏览器不支持 FLV',
   'This browser cannot play HLS': '浏览器不支持 HLS',
-  'FLV does not adapt: the stream as it is sent': 'FLV 不会自适应：原画',
   'As good as your network allows': '根据网络自动选择',
   'up to # Mbit/s': '最高 # Mbit/s',
   'Latency': '延迟',

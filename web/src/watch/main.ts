@@ -79,7 +79,7 @@ function watch(room: Room): void {
     card.show(messageOf(state));
     controls.refresh();
     menu.show(player.protocol);
-    qualities.show(player.renditions, player.quality, player.protocol);
+    qualities.show(player.renditions, player.quality);
     if (state.name === 'playing') still.clear();
     else stage.wake();
     if (!player.soundBlocked) rememberSound(video);

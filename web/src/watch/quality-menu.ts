@@ -1,9 +1,6 @@
 /**
  * The menu of renditions. It shows where there is more than the stream itself.
- *
- * HLS chooses by itself unless told otherwise; FLV is the stream itself then.
  */
-import type { Protocol } from '../player/protocol';
 import { renditionLabel, type Quality, type Rendition } from '../player/renditions';
 import { byId } from '../page/element';
 import { Menu } from './menu';
@@ -22,13 +19,11 @@ export class QualityMenu {
     return this.menu.isOpen;
   }
 
-  show(renditions: readonly Rendition[], quality: Quality, protocol: Protocol): void {
+  show(renditions: readonly Rendition[], quality: Quality): void {
     this.holder.hidden = renditions.length < 2;
     if (this.holder.hidden) return;
-    const isFlv = protocol === 'flv' || protocol === 'wsflv';
-    const detail = isFlv ? 'FLV does not adapt: the stream as it is sent' : 'As good as your network allows';
     this.menu.offer([
-      { value: AUTOMATIC, label: 'Auto', detail, obstacle: null },
+      { value: AUTOMATIC, label: 'Auto', detail: 'As good as your network allows', obstacle: null },
       ...renditions.map((rendition) => ({
         value: rendition.name,
         label: renditionLabel(rendition),

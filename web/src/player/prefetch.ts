@@ -1,0 +1,55 @@
+/**
+ * Loads parts side by side on links with a long round trip.
+ *
+ * hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
+ * Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks.
+ */
+
+/** Round trip from which parts are prefetched, as a share of a part's duration. */
+const FAR = 0.7;
+/** Requests at a time; browsers open six connections to a host. */
+const MAX_REQUESTS = 3;
+/** URLs remembered; the oldest is forgotten. */
+const MAX_KNOWN = 32;
+
+export class Prefetcher {
+  private readonly lifetime = new AbortController();
+  private known: string[] = [];
+  private requests = 0;
+  /** The last two, so that one lost packet starts nothing. */
+  private roundTripsMs: [number, number] = [0, 0];
+
+  /** hls.js has loaded `url`, and waited so long for its first byte. */
+  loaded(url: string, firstByteMs: number): void {
+    if (!this.known.includes(url)) this.measured(firstByteMs);
+  }
+
+  /** A playlist lists these parts beyond the buffer. */
+  listed(urls: readonly string[], partMs: number): void {
+    if (Math.min(...this.roundTripsMs) < partMs * FAR) return;
+    const missing = urls.filter((url) => !this.known.includes(url));
+    for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) void this.load(url);
+  }
+
+  destroy(): void {
+    this.lifetime.abort();
+  }
+
+  private async load(url: string): Promise<void> {
+    this.known = [...this.known, url].slice(-MAX_KNOWN);
+    this.requests += 1;
+    try {
+      const beganMs = performance.now();
+      const response = await fetch(url, { signal: this.lifetime.signal });
+      this.measured(performance.now() - beganMs);
+      await response.arrayBuffer();
+    } catch {
+      // hls.js asks for the part itself, and handles the error.
+    }
+    this.requests -= 1;
+  }
+
+  private measured(roundTripMs: number): void {
+    this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
+  }
+}
