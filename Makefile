@@ -13,6 +13,7 @@ SOAK_SECONDS ?= 3600
 BENCH_ARGS ?= --runs 1
 COMPARE_ARGS ?= --runs 1
 FAULTS ?=
+ROWS ?=
 LOAD_ARGS ?= --flv 200 --llhls 100 --publishers 1 --secs 30
 
 .PHONY: help
@@ -143,6 +144,14 @@ upgrade: ## upgrade a cluster of the released build under load, and take it back
 .PHONY: faults
 faults: ## break a cluster in network namespaces (root) and print what viewers saw; half an hour
 	@scripts/faults.sh $(FAULTS)
+
+.PHONY: bad-networks
+bad-networks: ## lose, limit and delay packets on each link (root); prints stalls and latency (12 minutes; ROWS=viewer)
+	@scripts/lab.sh network '$(ROWS)'
+
+.PHONY: players
+players: ## publishers × codecs × players (root); prints what plays (8 minutes; ROWS=Opus)
+	@scripts/lab.sh players '$(ROWS)'
 
 .PHONY: scale
 scale: ## what a cluster of 1,000 edges, 100,000 rooms and 1,000,000 viewers costs, by the real placement code

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what building and testing Tidewater needs, on Debian and its kin. Run by `make setup`; says nothing and
-# takes a second when everything is there.
+# takes a second when everything is there. `setup.sh lab` adds what scripts/lab.sh needs.
 #
 # Rust and Node are yours to install (rustup.rs, nodejs.org): their versions are named below.
 set -euo pipefail
@@ -125,6 +125,19 @@ install_helm() {
   rm -r target/helm/*.whl target/helm/package
 }
 
+# An ffmpeg that speaks Enhanced RTMP; under target/, too.
+install_new_ffmpeg() {
+  [ -x "${LAB_FFMPEG:-target/ffmpeg/bin}/ffmpeg" ] && return
+  need micromamba "install it, or name a folder with ffmpeg and ffplay 8 or newer in LAB_FFMPEG"
+  say "installing ffmpeg from conda-forge into target/ffmpeg"
+  micromamba create --yes --quiet --prefix "$PWD/target/ffmpeg" --channel conda-forge "ffmpeg=9.0.2=gpl*"
+}
+
+if [ "${1:-}" = lab ]; then
+  packages+=("nft:nftables" "vde_switch:vde-switch" "wirefilter:vde-wirefilter" "vlc:vlc-bin" "mpv:mpv")
+  plugins+=(vlc-plugin-base)
+  install_new_ffmpeg
+fi
 need cargo "install Rust 1.95 or newer from https://rustup.rs"
 need npm "install Node 20.19 or newer from https://nodejs.org"
 install_packages

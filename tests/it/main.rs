@@ -49,6 +49,7 @@ mod rtmp;
 mod secrets;
 mod separate;
 mod starts;
+mod steering;
 mod takeover;
 mod traces;
 mod upgrade;

@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Runs real encoders and players against a cluster and prints a table of what they did. Needs root.
+#
+#   sudo scripts/lab.sh network [PATTERN]   bad networks; PATTERN chooses rows, as in 'viewer.*loss'
+#   sudo scripts/lab.sh players [PATTERN]   publishers × codecs × players, as in 'Opus|FLAC'
+#
+# The run has namespaces of its own for network, mounts and processes: it reaches no other host and leaves nothing
+# behind. PROFILE=dev uses the build that `make demo` made. Clips, logs and samples stay in LAB_DIR if that is set.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+case ${1:-} in network | players) ;; *) echo "usage: $0 network|players [PATTERN]" >&2; exit 2 ;; esac
+if [ "$(id -u)" != 0 ]; then
+  echo "lab: needs root, for network namespaces" >&2
+  exit 1
+fi
+profile=${PROFILE:-release}
+case $profile in dev) folder=debug ;; *) folder=$profile ;; esac
+if [ -z "${NO_BUILD:-}" ]; then
+  scripts/setup.sh lab
+  cargo build --locked --profile "$profile" -p tidewater
+fi
+if [ -z "${LAB_DIR:-}" ]; then
+  LAB_DIR=$(mktemp -d)
+  trap 'rm -rf "$LAB_DIR"' EXIT
+fi
+mkdir -p "$LAB_DIR" /run/netns
+LAB_DIR=$(realpath "$LAB_DIR")
+LAB_SERVER=$(realpath "${CARGO_TARGET_DIR:-target}/$folder/tidewater")
+LAB_FFMPEG=$(realpath "${LAB_FFMPEG:-target/ffmpeg/bin}")
+export LAB_DIR LAB_SERVER LAB_FFMPEG
+
+cd web
+script=node_modules/.cache/lab-$1.mjs
+npm run --silent bundle -- "e2e/lab/$1.ts" --file "$script" >/dev/null
+unshare --net --mount --pid --mount-proc --kill-child \
+  bash -ec 'mount -t tmpfs lab /run/netns; ip link set lo up; node "$@"; exit' lab "$script" "${2:-}"
