@@ -28,6 +28,7 @@ pub(crate) mod recorded;
 pub(crate) mod reply;
 mod request_body;
 pub(crate) mod route;
+mod steering;
 mod stream;
 mod stream_health;
 
@@ -78,6 +79,8 @@ pub(crate) struct App {
     pub(crate) node: Option<String>,
     /// Redirects viewers that arrive at the wrong edge.
     pub(crate) redirect: bool,
+    /// Offers HLS players other edges to fail over to.
+    pub(crate) steering: bool,
     pub(crate) is_tls: bool,
     /// Proxies that are trusted to name the client.
     pub(crate) proxies: client_info::Proxies,
@@ -174,6 +177,8 @@ enum Route<'a> {
     Readyz,
     /// HLS of a room, or of a rendition.
     Hls(FeedId, Asset),
+    /// `/{app}/{name}/steering.json`
+    Steering(RoomId),
     /// `/{app}/{name}.flv`
     Flv(RoomId),
     /// DVR, replays, clips and the thumbnail of a room.
@@ -237,6 +242,9 @@ impl<'a> Route<'a> {
                     Self::nothing()
                 }
             }
+            [Some(app), Some(name), Some(steering::FILE), None, _] => {
+                room(app, name, Self::Steering)
+            }
             [Some(app), Some(name), Some("replay"), None, _] => {
                 room(app, name, |_| Self::ReplayPage)
             }
@@ -279,6 +287,7 @@ impl<'a> Route<'a> {
     fn request_kind(&self) -> RequestKind {
         match self {
             Self::Hls(_, asset) => asset.request_kind(),
+            Self::Steering(_) => RequestKind::Playlist,
             Self::Flv(_) => RequestKind::Flv,
             Self::Recorded(..) | Self::ReplayPage => RequestKind::Page,
             Self::HealthPage | Self::Health(_) | Self::Qoe(_) => RequestKind::Page,
@@ -351,6 +360,7 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
     let (viewer, path, kind) = (caller.peer, request.path, route.request_kind());
     let reply = match route {
         Route::Hls(FeedId { ref room, .. }, _)
+        | Route::Steering(ref room)
         | Route::Flv(ref room)
         | Route::Recorded(ref room, _) => {
             match authorize(app, room, caller.query, caller.headers, viewer.ip()).await {
@@ -478,6 +488,7 @@ async fn media(
             Some(reply) => reply,
             None => recorded::live_or_stored(app, caller, feed, asset, grant.as_ref()).await,
         },
+        Route::Steering(room) => steering::answer(app, caller, room),
         Route::Flv(room) => match sent_on(app, caller, path, room, None) {
             Some(reply) => reply,
             None => flv::answer(app, caller, room, grant).await,

@@ -157,6 +157,7 @@ impl Edge {
             draining: drain.sender.clone(),
             node: config.node.clone(),
             redirect: config.redirect,
+            steering: config.steering,
             is_tls: certificate.is_some(),
             proxies: config.proxies.clone(),
             limits: Arc::clone(&config.limits),

@@ -52,6 +52,7 @@ mod secrets;
 mod separate;
 mod slate;
 mod starts;
+mod steering;
 mod takeover;
 mod traces;
 mod transcoding;
