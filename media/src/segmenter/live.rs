@@ -26,12 +26,14 @@ const LATE_MS: u64 = 80;
 /// Declared time that a segment may lose before players are told of a discontinuity.
 const LOSS_MS: u64 = 500;
 
-/// Step by which a segment's program date may follow the wall clock, in milliseconds: encoders' clocks run up to a
-/// hundred parts per million fast or slow, which is 0.1 ms a second.
-const PDT_STEP_MS: u64 = 1;
+/// Step by which a segment's program date follows the wall clock, in milliseconds.
+const PDT_STEP_MS: u64 = 20;
 
-/// The step where it is [`PDT_LATE_MS`] late: a publisher was away.
-const PDT_LONG_STEP_MS: u64 = 20;
+/// Time between steps. Shaka drops the rest of a segment at a step of any size, so they are rare. One a minute follows
+/// encoders' clocks, which run up to a hundred parts per million fast or slow.
+const PDT_STEP_EVERY_TICKS: u64 = 60 * 90_000;
+
+/// Lateness from which every segment takes a step: a publisher was away.
 const PDT_LATE_MS: u64 = 200;
 
 /// Greatest difference of the tracks' lengths where a publish ends, for the last segment to last as long.
@@ -57,6 +59,8 @@ pub(super) struct Clock {
     anchor: Anchor,
     last_pdt_ms: u64,
     last_open: u64,
+    /// Time at which program dates last followed the wall clock.
+    last_step: u64,
 }
 
 /// The wall time of a time of the clock.
@@ -106,6 +110,7 @@ impl Clock {
             anchor: Anchor { unix_ms: pdt_ms, time: opened },
             last_pdt_ms: pdt_ms,
             last_open: opened,
+            last_step: opened,
         }
     }
 
@@ -144,9 +149,16 @@ impl Clock {
         } else if time.saturating_sub(self.last_open) >= PDT_FOLLOWS_TICKS {
             let estimated = self.anchor.at(time);
             let is_late = now.unix_ms > estimated + PDT_LATE_MS;
-            let step = if is_late { PDT_LONG_STEP_MS } else { PDT_STEP_MS };
-            let followed = now.unix_ms.clamp(estimated.saturating_sub(step), estimated + step);
-            self.anchor.unix_ms = (self.anchor.unix_ms + followed).saturating_sub(estimated);
+            let is_due = now.unix_ms.abs_diff(estimated) >= PDT_STEP_MS
+                && time.saturating_sub(self.last_step.max(self.anchor.time))
+                    >= PDT_STEP_EVERY_TICKS;
+            if is_late || is_due {
+                let followed = now
+                    .unix_ms
+                    .clamp(estimated.saturating_sub(PDT_STEP_MS), estimated + PDT_STEP_MS);
+                self.anchor.unix_ms = (self.anchor.unix_ms + followed).saturating_sub(estimated);
+                self.last_step = time;
+            }
         }
         self.last_pdt_ms = self.anchor.at(time);
         self.last_open = time;

@@ -205,6 +205,9 @@ fn program_dates_follow_the_wall_clock() {
     let last = room.segments().last().unwrap();
     let (announced_ms, due) = (last.open.pdt_ms - UNIX_MS, last.frames[0].dts / 90);
     assert!(announced_ms.abs_diff(due + due / 10_000) <= 40, "{announced_ms} for {due}");
+    let dates: Vec<_> = room.segments().iter().map(|segment| segment.open.pdt_ms).collect();
+    let steps = dates.windows(2).filter(|pair| (pair[1] - pair[0]) % 1_000 != 0).count();
+    assert!((1..=15).contains(&steps), "{steps} steps in 15 minutes");
 }
 
 #[test]
