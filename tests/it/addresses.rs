@@ -116,7 +116,9 @@ async fn control_nodes_change_their_addresses() -> Result<()> {
         ready(place, 8081, node).await?;
     }
     pushed(&x1, "after-all-at-once").await?;
-    e1.json(&["key", "create", "live/asked-again"]).await?;
+    // The edge learns of each dead connection by a second of silence, which may outlast one request.
+    let create = async || e1.json(&["key", "create", "live/asked-again"]).await.ok();
+    eventually("the edge reaches the leader", create).await?;
     let so_far = viewer.seen().video;
     ensure!(!viewer.watch(|seen| seen.video > so_far + 30).await?.ended, "the room runs on");
     pushing.abort();

@@ -106,15 +106,11 @@ impl Links {
         let mut state = link.state.lock().await;
         match &mut *state {
             State::Up { peer, known } if !peer.is_closed() => {
-                if !known.contains(&address) {
-                    if known.len() >= MAX_STALE {
-                        known.remove(0);
-                    }
-                    known.push(address);
-                    if let Ok(moved) = self.endpoint.connect(node, address).await {
-                        peer.close(CloseCode::Replaced, "the node has moved to another address");
-                        *peer = moved;
-                    }
+                if remember(known, address)
+                    && let Ok(moved) = self.endpoint.connect(node, address).await
+                {
+                    peer.close(CloseCode::Replaced, "the node has moved to another address");
+                    *peer = moved;
                 }
                 return Ok(Arc::clone(peer));
             }
@@ -134,6 +130,28 @@ impl Links {
                 *state = State::Failed { error: error.clone(), address, at: Instant::now() };
                 Err(error)
             }
+        }
+    }
+
+    /// Looks for a node that has stopped answering at the address that the directory has for it now. Without this, the
+    /// connection to a node that crashed and came back elsewhere is used until it times out.
+    pub async fn look_again(&self, node: &NodeId) {
+        let (Some(directory), Ok(link)) = (&self.directory, self.link(node)) else { return };
+        let silent = match link.state.try_lock().as_deref() {
+            Ok(State::Up { peer, .. }) => Arc::clone(peer),
+            _ => return,
+        };
+        let best = directory.addresses(node).await.first().copied();
+        let Some(address) = best.filter(|best| *best != silent.address()) else { return };
+        let Ok(moved) = self.endpoint.connect(node, address).await else { return };
+        match &mut *link.state.lock().await {
+            State::Up { peer, known } if Arc::ptr_eq(peer, &silent) => {
+                silent.close(CloseCode::Replaced, "the node has moved to another address");
+                *peer = moved;
+                remember(known, silent.address());
+                remember(known, address);
+            }
+            _ => moved.close(CloseCode::Unneeded, "another dial was first"),
         }
     }
 
@@ -212,6 +230,18 @@ impl Links {
     fn links(&self) -> std::sync::MutexGuard<'_, HashMap<NodeId, Arc<Link>>> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Adds `address` to those of a connection; false if it is among them.
+fn remember(known: &mut Vec<SocketAddr>, address: SocketAddr) -> bool {
+    if known.contains(&address) {
+        return false;
+    }
+    if known.len() >= MAX_STALE {
+        known.remove(0);
+    }
+    known.push(address);
+    true
 }
 
 impl std::fmt::Debug for Links {

@@ -120,7 +120,12 @@ impl ControlLink {
                     refusal.to_string()
                 }
                 Ok(Err(error)) => self.note_failure(&target, error.to_string()),
-                Err(_) => self.note_failure(&target, "no response in time".to_owned()),
+                Err(_) => {
+                    let (links, node) = (self.links.clone(), target.0.clone());
+                    // Beside the next attempt; the time limit of a dial ends it.
+                    tokio::spawn(async move { links.look_again(&node).await });
+                    self.note_failure(&target, "no response in time".to_owned())
+                }
             };
             self.metrics.attempts_failed.inc();
             tracing::debug!(node = %target.0, why = %last, "retrying a control request");

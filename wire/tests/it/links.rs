@@ -98,6 +98,19 @@ async fn stale_address_is_replaced_by_the_directory() {
 }
 
 #[tokio::test]
+async fn silent_node_is_found_by_the_directory() {
+    let cluster = Cluster::new();
+    let (here, there, edge) = (cluster.node("o1"), cluster.node("o1"), cluster.node("e1"));
+    let links = Links::with_directory(edge.endpoint.clone(), Arc::new(Fixed(vec![there.address])));
+    let first = within(links.get(&here.id, here.address)).await.unwrap();
+    within(links.look_again(&here.id)).await;
+    let second = within(links.get(&here.id, first.address())).await.unwrap();
+    assert_eq!(second.address(), there.address);
+    within(links.look_again(&here.id)).await;
+    assert!(!second.is_closed(), "a node that is only slow keeps its connection");
+}
+
+#[tokio::test]
 async fn stale_address_does_not_end_a_connection() {
     let cluster = Cluster::new();
     let (a, b, other) = (cluster.node("o1"), cluster.node("e1"), cluster.node("o2"));
