@@ -128,16 +128,7 @@ impl Edge {
         let recorded = http::recorded::Recorded::new(&config, &source);
         let rooms =
             Rooms::new(source, config.room_grace, Arc::clone(&metrics), ending.drain.clone());
-        let (drained, aborted) = ending.tokens();
-        let flv = FlvContext::new(
-            Arc::clone(&metrics),
-            config.writer_tasks(),
-            config.flv_max_flush,
-            config.timeouts,
-            drained,
-            aborted,
-            tasks.clone(),
-        );
+        let flv = flv_context(&config, &metrics, &ending, &tasks);
         let drain = Drain { sender: watch::Sender::default() };
         let playback = PlaybackHooks::new(config.hooks.clone());
         let chat = homes.map(|homes| {
@@ -254,6 +245,24 @@ fn lifecycle(ending: &Ending, drain: &Drain, tasks: &TaskTracker) -> Lifecycle {
     let (drained, aborted) = ending.tokens();
     let (leaving, tasks) = (drain.sender.subscribe(), tasks.clone());
     Lifecycle { drain: drained, abort: aborted, leaving, tasks }
+}
+
+fn flv_context(
+    config: &Config,
+    metrics: &Arc<Metrics>,
+    ending: &Ending,
+    tasks: &TaskTracker,
+) -> Arc<FlvContext> {
+    let (drained, aborted) = ending.tokens();
+    FlvContext::new(
+        Arc::clone(metrics),
+        config.writer_tasks(),
+        config.flv_max_flush,
+        config.timeouts,
+        drained,
+        aborted,
+        tasks.clone(),
+    )
 }
 
 fn chat_config(config: &Config, refused: &IntCounterVec, metrics: &Metrics) -> chat::edge::Config {

@@ -203,9 +203,7 @@ impl Node {
             metrics: &metrics,
         };
         let origin = origin_role::start(&plan, config, parts).await?;
-        if let Some(origin) = &origin {
-            facts.add_origin(origin.rooms());
-        }
+        let origin = origin.inspect(|origin| facts.add_origin(origin.rooms()));
         let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts).await?;
