@@ -1,8 +1,7 @@
 //! FLV for viewers, over HTTP, WebSocket and RTMP: one chunk per room and flush, shared by all of them.
 //!
 //! In: frames, read from the room's feed by one cursor. Out: [`chunk::Chunk`]s in a [`ring::Ring`],
-//! from which every viewer is served: sockets by the room's [`writer`]s, TLS by a [`session`] each,
-//! HTTP/2 through hyper by a [`body`].
+//! from which every viewer is served: sockets by the room's [`writer`]s, HTTP/2 through hyper by a [`body`].
 //!
 //! A room's [`FlvBroadcast`] begins with its first FLV viewer and ends a while after the last, or when the
 //! stream does. The rules are pure ([`chunker`], [`ring`], [`cursor`], [`outlet`]); this file is the task around
@@ -15,7 +14,6 @@ mod cursor;
 mod outlet;
 mod player;
 mod ring;
-mod session;
 mod writer;
 
 use std::sync::Arc;
@@ -32,7 +30,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use transport::socket::{Socket, Transport};
+use transport::socket::Socket;
 use transport::workers::WorkerPool;
 use wire::events::ClientKind;
 
@@ -203,11 +201,6 @@ impl ViewerGuard {
     pub(crate) fn tasks(&self) -> &TaskTracker {
         &self.context.tasks
     }
-
-    /// Cancelled when nothing may be finished any more.
-    pub(crate) fn abort(&self) -> &CancellationToken {
-        &self.context.abort
-    }
 }
 
 impl Drop for ViewerGuard {
@@ -219,20 +212,12 @@ impl Drop for ViewerGuard {
     }
 }
 
-/// Serves a connection that has said what it wants: TCP by the room's writers, TLS here until it ends.
+/// Gives a connection that has said what it wants to the room's writers.
 pub(crate) async fn serve(socket: Socket, viewing_guard: ViewerGuard, mut outlet: Outlet) {
-    match socket.stream {
-        Transport::Tcp(stream) => {
-            if outlet.received(&socket.ahead).is_none()
-                && let Ok(viewer) = Viewer::new(stream, socket.guard, viewing_guard, outlet)
-            {
-                writer::join(viewer).await;
-            }
-        }
-        Transport::Tls(stream) => {
-            let _guard = socket.guard;
-            session::serve(stream, socket.ahead, viewing_guard, outlet).await;
-        }
+    if outlet.received(&socket.ahead).is_none()
+        && let Ok(viewer) = Viewer::new(socket.stream, socket.guard, viewing_guard, outlet)
+    {
+        writer::join(viewer).await;
     }
 }
 
@@ -460,6 +445,12 @@ impl FlvMuxTask {
     /// Puts finished chunks into the ring, and the open one when it is due or the last.
     fn flush(&self, state: &mut MuxState, end: Option<Close>) {
         let now = Instant::now();
+        let mut chunks: Vec<_> = state.chunker.finished().collect();
+        // A chunk that a key frame has closed goes out now, so the next one has a whole interval. A new broadcast
+        // does not wait.
+        if chunks.first().is_some_and(|chunk| chunk.sequence > 0) {
+            state.last_flush = now;
+        }
         if state.chunker.is_empty() {
             state.flush_at = None;
         } else {
@@ -471,7 +462,7 @@ impl FlvMuxTask {
                 state.flush_at = None;
             }
         }
-        let chunks: Vec<_> = state.chunker.finished().collect();
+        chunks.extend(state.chunker.finished());
         if !chunks.is_empty() {
             self.broadcast
                 .update(|ring| chunks.into_iter().for_each(|chunk| ring.push(chunk, now)));

@@ -155,6 +155,8 @@ fn read(files: &TlsFiles, protocols: Protocols) -> Result<Loaded, Error> {
         .with_no_client_auth()
         .with_single_cert(chain, key)
         .map_err(unusable)?;
+    // Clients keep their sessions as tickets; the cache of rustls has room for 256.
+    config.ticketer = rustls::crypto::ring::Ticketer::new().map_err(unusable)?;
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     Ok(Loaded { config: Arc::new(config), expires })
 }

@@ -377,10 +377,9 @@ impl Member {
             }
             (Message::Ping(payload), _) => {
                 let pong = frame::control(Opcode::Pong, &payload);
-                // Of pings that came together the newest is answered (RFC 6455, 5.5.3). The front of the queue
-                // may be half sent.
+                // Of pings that came together the newest is answered (RFC 6455, 5.5.3).
                 let waits = |last: &Bytes| last.first() == pong.first();
-                if self.out.len() > 1 && self.out.back().is_some_and(waits) {
+                if self.out.back().is_some_and(waits) && ctx.socket.can_withdraw_last(&self.out) {
                     self.out.pop_back();
                 }
                 self.push(pong.into());

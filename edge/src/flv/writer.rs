@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::SockRef;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
-use transport::socket::ConnectionGuard;
+use transport::socket::{ConnectionGuard, Transport};
 use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
 
 use super::chunk::{Chunk, Framing};
@@ -67,7 +66,7 @@ pub(crate) async fn join(viewer: Viewer) {
 /// finds none of them in its caches.
 #[derive(Debug)]
 pub(crate) struct Viewer {
-    stream: TcpStream,
+    stream: Transport,
     /// The chunk it awaits, if it is in step; its [`Outlet`] is told when that is needed.
     awaits: Option<Awaited>,
     rest: Box<Rest>,
@@ -98,12 +97,12 @@ struct Rest {
 impl Viewer {
     /// A viewer whose response begins with `head`; `ahead` is what it sent behind its request.
     pub(crate) fn new(
-        stream: TcpStream,
+        stream: Transport,
         guard: ConnectionGuard,
         viewing_guard: ViewerGuard,
         outlet: Outlet,
     ) -> io::Result<Self> {
-        SockRef::from(&stream).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES)?;
+        SockRef::from(stream.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES)?;
         let rest = Rest { viewing_guard, _guard: guard, outlet, blocked: false, closing: None };
         Ok(Self { stream, awaits: None, rest: Box::new(rest) })
     }
@@ -113,8 +112,7 @@ impl Viewer {
     fn hand(&mut self, chunk: &Chunk, now: Instant) -> Option<(Framing, usize)> {
         let awaited = self.awaits.as_mut().filter(|awaited| awaited.sequence == chunk.sequence)?;
         let (framing, bytes) = (awaited.framing, chunk.bytes(awaited.framing));
-        // Past tokio, which would look up whether it believes the socket to be writable.
-        let sent = SockRef::from(&self.stream).send(bytes).ok()?;
+        let sent = self.stream.send(bytes).ok()?;
         awaited.sequence += 1;
         if sent < bytes.len() {
             let rest = Some(bytes.slice(sent..));
@@ -154,6 +152,9 @@ impl Viewer {
             let mut slices = [IoSlice::new(&[]); MAX_SLICES];
             let count = self.rest.outlet.slices(&mut slices);
             match self.stream.try_write_vectored(&slices[..count]) {
+                Ok(0) if slices.iter().any(|slice| !slice.is_empty()) => {
+                    served.close = Some(Close::Left);
+                }
                 Ok(n) => {
                     self.rest.outlet.advance(n, now);
                     served.bytes += n;
@@ -180,8 +181,11 @@ impl Viewer {
         {
             // As much as the socket takes: the peer may be gone, or the reason for closing.
             if why != Close::Left {
-                let _ = self.stream.try_write(&farewell);
+                let _ = self.stream.send(&farewell);
             }
+        }
+        if served.close.is_some() {
+            self.stream.finish();
         }
         served
     }

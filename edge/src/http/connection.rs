@@ -23,11 +23,9 @@ use http::Request;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
-use tokio_rustls::server::TlsStream;
-use transport::socket::{ConnectionGuard, Socket, Transport};
+use transport::socket::{ConnectionGuard, Corked, Socket, Transport};
 
 use super::ending::{End, Ending, Ends};
 use super::progress::{InFlight, Progress};
@@ -80,23 +78,6 @@ impl Default for Protocols {
 
 /// Continuation of a socket once it has left hyper.
 pub(crate) type Handover = Box<dyn FnOnce(Socket) -> BoxFuture<'static, ()> + Send>;
-
-/// Streams that HTTP runs on.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    fn into_transport(self) -> Transport;
-}
-
-impl Stream for TcpStream {
-    fn into_transport(self) -> Transport {
-        Transport::Tcp(self)
-    }
-}
-
-impl Stream for Box<TlsStream<TcpStream>> {
-    fn into_transport(self) -> Transport {
-        Transport::Tls(self)
-    }
-}
 
 /// State shared by the handlers and the driver of a connection.
 #[derive(Debug)]
@@ -246,10 +227,10 @@ enum Outcome {
 }
 
 /// Serves HTTP/1.x until the connection ends or its socket is handed over.
-pub(super) async fn serve_http1<S: Stream>(
+pub(super) async fn serve_http1(
     app: Arc<App>,
     protocols: &Protocols,
-    stream: S,
+    stream: Transport,
     ahead: Bytes,
     conn: Arc<Conn>,
     ending: &Ending,
@@ -282,7 +263,7 @@ pub(super) async fn serve_http1<S: Stream>(
             let (stream, unread) = parts.io.into_inner().into_inner();
             let ahead = joined(parts.read_buf, unread);
             drop((parts.service, conn, app));
-            handover(Socket { stream: stream.into_transport(), ahead, guard }).await;
+            handover(Socket { stream, ahead, guard }).await;
         }
         Outcome::Done(result) => {
             note(&app, &conn, result);
@@ -294,23 +275,26 @@ pub(super) async fn serve_http1<S: Stream>(
 }
 
 /// Serves HTTP/2 until the connection ends.
-pub(super) async fn serve_http2<S: Stream>(
+pub(super) async fn serve_http2(
     app: Arc<App>,
     protocols: &Protocols,
-    stream: S,
+    stream: Transport,
     ahead: Bytes,
     conn: Arc<Conn>,
     ending: &Ending,
     _guard: ConnectionGuard,
 ) {
-    let io = TokioIo::new(Watched::new(stream, ahead, Arc::clone(&conn)));
+    let stream = Corked::new(stream);
+    let io = TokioIo::new(Watched::new(stream.clone(), ahead, Arc::clone(&conn)));
     let service = Service { app: Arc::clone(&app), conn: Arc::clone(&conn) };
     let mut http = std::pin::pin!(protocols.http2.serve_connection(io, service));
     let mut ends = Ends::new(&conn, ending, app.timeouts);
     let outcome = std::future::poll_fn(|cx| {
         loop {
-            if let Poll::Ready(result) = http.as_mut().poll(cx) {
-                return Poll::Ready(Outcome::Done(result));
+            match (http.as_mut().poll(cx), stream.poll_uncork(cx)) {
+                (Poll::Ready(result), _) => return Poll::Ready(Outcome::Done(result)),
+                (_, Poll::Ready(Err(_))) => return Poll::Ready(Outcome::Cut(None)),
+                _ => {}
             }
             match ready!(ends.poll(cx)) {
                 End::Politely => http.as_mut().graceful_shutdown(),

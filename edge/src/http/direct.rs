@@ -1,4 +1,4 @@
-//! HLS over cleartext HTTP/1.1, answered without hyper: the requests of a crowd, at half the cost.
+//! HLS over HTTP/1.1, answered without hyper: the requests of a crowd, at half the cost.
 //!
 //! In: an accepted socket. Out: answered requests, until one arrives that is not a plain GET of HLS; then the
 //! socket goes on to hyper with every byte not yet answered ([`Left::ToHyper`]), which judges malformed requests
@@ -13,7 +13,7 @@ mod fast_path;
 mod head;
 pub(crate) mod ready;
 
-use std::io::{self, Read as _};
+use std::io;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,9 +23,7 @@ use std::task::{Poll, ready};
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::FutureExt;
 use http::header::CONNECTION;
-use socket2::SockRef;
-use tokio::io::Interest;
-use tokio::net::TcpStream;
+use transport::socket::Transport;
 
 use super::connection::{Conn, MAX_HEAD_BYTES};
 use super::ending::{End, Ending, Ends};
@@ -54,7 +52,7 @@ pub(super) enum Left {
 pub(super) async fn serve(
     app: &Arc<App>,
     conn: &Arc<Conn>,
-    stream: &Arc<TcpStream>,
+    stream: &Arc<Transport>,
     ahead: Bytes,
     ending: &Ending,
 ) -> Left {
@@ -86,7 +84,7 @@ pub(super) async fn serve(
 struct Direct<'a> {
     app: &'a Arc<App>,
     conn: &'a Arc<Conn>,
-    stream: &'a Arc<TcpStream>,
+    stream: &'a Arc<Transport>,
     /// Whether the connection ends with the answer in progress.
     last: &'a AtomicBool,
 }
@@ -140,7 +138,7 @@ impl Direct<'_> {
     /// Looks at what is `kept`, and if `more` at what the socket has, for a request.
     fn next(&self, kept: &mut BytesMut, more: bool) -> Next {
         let mut scratch = [0; READ_BYTES];
-        let fresh = match if more { self.read(&mut scratch) } else { Ok(0) } {
+        let fresh = match if more { self.stream.try_read(&mut scratch) } else { Ok(0) } {
             Ok(0) if more => return Next::Leave(Left::Closed),
             Ok(read) => scratch.get(..read).unwrap_or_default(),
             Err(error) if is_no_error(&error) => return Next::Read,
@@ -173,24 +171,6 @@ impl Direct<'_> {
             Parsed::Partial if bytes.len() < MAX_HEAD_BYTES => (Next::Read, 0),
             Parsed::Partial | Parsed::Other => (leave(), bytes.len()),
         }
-    }
-
-    /// Reads what is there.
-    fn read(&self, scratch: &mut [u8; READ_BYTES]) -> io::Result<usize> {
-        let mut read = 0;
-        let tried = self.stream.try_io(Interest::READABLE, || {
-            read = (&*SockRef::from(&**self.stream)).read(scratch)?;
-            if (1..READ_BYTES).contains(&read) {
-                // The socket is empty, and what comes next wakes the task: epoll is edge-triggered. Said
-                // here, it need not be asked of the kernel before every wait.
-                return Err(io::ErrorKind::WouldBlock.into());
-            }
-            Ok(())
-        });
-        if read > 0 {
-            return Ok(read);
-        }
-        tried.map(|()| 0)
     }
 
     /// Has the handler answer; false when the connection is over. Callers box this: handlers need ten
@@ -247,7 +227,7 @@ impl Direct<'_> {
     /// Reads what the viewer sends ahead; false when it has left.
     fn take(&self, behind: &mut BytesMut) -> bool {
         let mut scratch = [0; READ_BYTES];
-        match self.read(&mut scratch) {
+        match self.stream.try_read(&mut scratch) {
             Ok(0) => false,
             Ok(read) => {
                 behind.extend_from_slice(scratch.get(..read).unwrap_or_default());
@@ -308,7 +288,7 @@ impl Direct<'_> {
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.conn.progress().write(true);
-                    self.stream.writable().await?;
+                    self.stream.tcp().writable().await?;
                 }
                 Err(error) if is_no_error(&error) => {}
                 Err(error) => return Err(error),

@@ -20,11 +20,10 @@ use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 use transport::certificate::Certificate;
-use transport::socket::ConnectionGuard;
+use transport::socket::{ConnectionGuard, Transport};
 use wire::control::Network;
 use wire::proxy_header;
 
@@ -152,12 +151,7 @@ impl Listener {
         let certificate = self.certificate.clone();
         self.tasks.spawn(async move {
             let metrics = Arc::clone(&connection.app.metrics);
-            let serve = async move {
-                match certificate {
-                    Some(certificate) => connection.serve_tls(tcp, &certificate, guard).await,
-                    None => connection.serve_clear(tcp, guard).await,
-                }
-            };
+            let serve = connection.serve(tcp, certificate.as_deref(), guard);
             // Shared state is behind locks that do not poison.
             if AssertUnwindSafe(serve).catch_unwind().await.is_err() {
                 metrics.panics.inc();
@@ -182,56 +176,61 @@ struct Connection {
     peer: SocketAddr,
 }
 
+/// A connection whose protocol is known.
+struct Opened {
+    stream: Transport,
+    /// Bytes that were read to find it.
+    ahead: Bytes,
+    is_http2: bool,
+}
+
 impl Connection {
-    async fn serve_clear(self, mut tcp: TcpStream, guard: ConnectionGuard) {
-        let sniff = tokio::time::timeout(self.app.timeouts.head, sniff(&mut tcp));
-        let sniffed = tokio::select! {
-            biased;
-            sniffed = sniff => sniffed,
-            () = self.ending.drain.cancelled() => return,
-        };
-        let (ahead, http2) = match sniffed {
-            Ok(Ok(sniffed)) => sniffed,
-            Ok(Err(_)) => return,
-            Err(_) => return self.app.refuse(Refusal::SlowRequest),
-        };
-        let conn = Conn::new(self.peer, !http2);
-        if http2 {
-            let protocols = &self.protocols;
-            serve_http2(self.app, protocols, tcp, ahead, conn, &self.ending, guard).await;
+    async fn serve(
+        self,
+        tcp: TcpStream,
+        certificate: Option<&Certificate>,
+        guard: ConnectionGuard,
+    ) {
+        let opened = self.ending.drain.run_until_cancelled(self.open(tcp, certificate));
+        let Some(Opened { stream, ahead, is_http2 }) = Box::pin(opened).await.flatten() else {
             return;
+        };
+        let Self { app, protocols, ending, peer } = self;
+        let conn = Conn::new(peer, !is_http2);
+        // Boxed, so that connections of the direct path keep no room for hyper.
+        if is_http2 {
+            return Box::pin(serve_http2(app, &protocols, stream, ahead, conn, &ending, guard))
+                .await;
         }
-        let tcp = Arc::new(tcp);
-        let direct = direct::serve(&self.app, &conn, &tcp, ahead, &self.ending).await;
+        let stream = Arc::new(stream);
+        let Left::ToHyper(ahead) = direct::serve(&app, &conn, &stream, ahead, &ending).await else {
+            return stream.finish();
+        };
         // Tasks that wrote to the socket in the meantime have released it: see `PendingResponse::poll`.
-        if let (Left::ToHyper(ahead), Some(tcp)) = (direct, Arc::into_inner(tcp)) {
-            let protocols = &self.protocols;
-            serve_http1(self.app, protocols, tcp, ahead, conn, &self.ending, guard).await;
+        if let Some(stream) = Arc::into_inner(stream) {
+            Box::pin(serve_http1(app, &protocols, stream, ahead, conn, &ending, guard)).await;
         }
     }
 
-    async fn serve_tls(self, tcp: TcpStream, certificate: &Certificate, guard: ConnectionGuard) {
-        let handshake = TlsAcceptor::from(certificate.current()).accept(tcp);
-        let handshake = tokio::time::timeout(self.app.timeouts.head, handshake);
-        let stream = tokio::select! {
-            biased;
-            result = handshake => match result {
-                Ok(Ok(stream)) => Box::new(stream),
-                Ok(Err(error)) => {
-                    tracing::debug!(peer = %self.peer, %error, "TLS handshake failed");
-                    return self.app.refuse(Refusal::Tls);
-                }
-                Err(_) => return self.app.refuse(Refusal::Tls),
-            },
-            () = self.ending.drain.cancelled() => return,
+    /// Finds the protocol by the TLS handshake, or by the first bytes.
+    async fn open(&self, mut tcp: TcpStream, certificate: Option<&Certificate>) -> Option<Opened> {
+        let limit = self.app.timeouts.head;
+        let Some(certificate) = certificate else {
+            let sniffed = timeout(limit, sniff(&mut tcp)).await;
+            let sniffed = sniffed.inspect_err(|_| self.app.refuse(Refusal::SlowRequest));
+            let (ahead, is_http2) = sniffed.ok()?.ok()?;
+            return Some(Opened { stream: tcp.into(), ahead, is_http2 });
         };
-        let http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        let (ahead, conn) = (Bytes::new(), Conn::new(self.peer, !http2));
-        let protocols = &self.protocols;
-        if http2 {
-            serve_http2(self.app, protocols, stream, ahead, conn, &self.ending, guard).await;
-        } else {
-            serve_http1(self.app, protocols, stream, ahead, conn, &self.ending, guard).await;
+        let handshake = timeout(limit, Transport::accept(tcp, certificate.current())).await;
+        match handshake.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(stream) => {
+                Some(Opened { is_http2: stream.has_negotiated(b"h2"), stream, ahead: Bytes::new() })
+            }
+            Err(error) => {
+                tracing::debug!(peer = %self.peer, %error, "TLS handshake failed");
+                self.app.refuse(Refusal::Tls);
+                None
+            }
         }
     }
 }

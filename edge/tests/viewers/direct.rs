@@ -1,6 +1,6 @@
 //! Requests that are answered without hyper, and the way from there to hyper: one connection throughout.
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::support::reel::Reel;
@@ -8,12 +8,12 @@ use super::support::{House, demo, eventually, soon};
 
 const SEGMENT: &str = "/live/demo/main/s100-7.m4s";
 
-fn get(path: &str) -> String {
+pub(super) fn get(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nHost: e\r\n\r\n")
 }
 
 /// Reads one answer with a length: its head and its body.
-async fn answer(stream: &mut TcpStream) -> (String, Vec<u8>) {
+pub(super) async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> (String, Vec<u8>) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(soon(stream.read_u8()).await.unwrap());

@@ -1,21 +1,10 @@
 //! Rules for every request: methods, CORS, problems, pages, HTTP/2, TLS, guests.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use bytes::Bytes;
-use edge::TlsFiles;
 use edge::room::OpenError;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
-use media::flv::TagKind;
-use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
-use super::support::client::{FlvViewer, http2_over, is_key};
 use super::support::reel::Reel;
 use super::support::{House, demo, eventually, soon};
 
@@ -215,101 +204,4 @@ async fn drain_finishes_http2_connections() {
     let mut again = house.client.http2().await;
     let status = soon(again.send_request(get(MAIN.into()))).await.unwrap().status();
     assert_eq!(status, StatusCode::OK, "whoever has no other edge stays");
-}
-
-/// Writes a fresh certificate for localhost; returns it for a client to trust.
-fn certificate(folder: &Path) -> CertificateDer<'static> {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    std::fs::write(folder.join("key.pem"), made.signing_key.serialize_pem()).unwrap();
-    std::fs::write(folder.join("cert.pem"), made.cert.pem()).unwrap();
-    made.cert.der().clone()
-}
-
-async fn tls(
-    house: &House,
-    trusted: &CertificateDer<'static>,
-    alpn: &[&[u8]],
-) -> TlsStream<TcpStream> {
-    try_tls(house, trusted, alpn).await.unwrap()
-}
-
-async fn try_tls(
-    house: &House,
-    trusted: &CertificateDer<'static>,
-    alpn: &[&[u8]],
-) -> std::io::Result<TlsStream<TcpStream>> {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(trusted.clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    config.alpn_protocols = alpn.iter().map(|p| p.to_vec()).collect();
-    let stream = house.client.raw().await;
-    let name = ServerName::try_from("localhost").unwrap();
-    soon(TlsConnector::from(Arc::new(config)).connect(name, stream)).await
-}
-
-#[tokio::test]
-async fn tls_serves_all_protocols() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = certificate(folder.path());
-    let files =
-        TlsFiles { cert: folder.path().join("cert.pem"), key: folder.path().join("key.pem") };
-    let house = House::with(|config| config.tls = Some(files));
-    let mut reel = Reel::running(2);
-    house.source.put(demo(), reel.feed.clone());
-
-    let mut http2 = http2_over(tls(&house, &first, &[b"h2", b"http/1.1"]).await).await;
-    let request = Request::get(format!("https://localhost{MAIN}")).body(Empty::new()).unwrap();
-    let response = soon(http2.send_request(request)).await.unwrap();
-    assert_eq!(response.status(), StatusCode::OK);
-
-    let mut stream = tls(&house, &first, &[b"http/1.1"]).await;
-    let request = "GET /live/demo.flv HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut viewer = FlvViewer::begin(stream).await;
-    assert!(viewer.head.contains("connection: close"));
-    assert!(is_key(&viewer.picture().await.unwrap()));
-
-    let stream = tls(&house, &first, &[]).await;
-    let (mut socket, _) = tokio_websockets::ClientBuilder::new()
-        .uri("wss://localhost/live/demo.flv")
-        .unwrap()
-        .connect_on(stream)
-        .await
-        .unwrap();
-    use futures_util::StreamExt;
-    assert!(soon(socket.next()).await.unwrap().unwrap().is_binary());
-
-    // A renewal: new connections get the new certificate, none is dropped.
-    let second = certificate(folder.path());
-    let mut renewed = None;
-    while renewed.is_none() {
-        renewed = try_tls(&house, &second, &[b"http/1.1"]).await.ok();
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-    for _ in 1..30 {
-        viewer.picture().await.unwrap();
-    }
-    reel.segment();
-    assert_eq!(viewer.picture().await.unwrap().timestamp_ms, 2000);
-    reel.end();
-    for _ in 0..29 {
-        viewer.picture().await.unwrap();
-    }
-    assert_eq!(viewer.picture().await.map(|t| t.kind), None::<TagKind>, "and a clean end");
-    eventually("both ended", || {
-        house.metric("tidewater_edge_flv_closed_total{reason=\"ended\"}") == 2.0
-    })
-    .await;
-
-    // Clear text on the TLS port costs its own connection.
-    let mut clear = house.client.raw().await;
-    clear.write_all(b"GET / HTTP/1.1\r\nHost: e\r\n\r\n").await.unwrap();
-    let mut rest = Vec::new();
-    let _ = soon(clear.read_to_end(&mut rest)).await;
-    house.reaches("tidewater_refused_total{reason=\"tls\",role=\"edge\"}", 1.0).await;
 }

@@ -14,3 +14,4 @@ mod http;
 mod limits;
 mod rtmp;
 mod support;
+mod tls;

@@ -38,7 +38,7 @@ async fn serve(players: RtmpPlayers, listener: TcpListener) {
         match players.admit(request).await {
             Ok(admitted) => {
                 let unread = Bytes::copy_from_slice(unread);
-                return admitted.serve(Transport::Tcp(stream), session, unread);
+                return admitted.serve(Transport::from(stream), session, unread);
             }
             Err(refusal) => {
                 session.close(refusal.reason.code(), &refusal.description);

@@ -8,7 +8,6 @@ use std::{io, time::Duration};
 
 use rtmp::Error;
 use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::TlsAcceptor;
 use transport::{certificate::Certificate, socket::Transport};
 
 /// Time limit for the first byte of a connection, and for the TLS handshake.
@@ -34,14 +33,12 @@ pub(super) async fn accept(
     certificate: Option<&Certificate>,
     port: Port,
 ) -> Result<Transport, Error> {
-    let Some(certificate) = certificate else { return Ok(Transport::Tcp(tcp)) };
+    let Some(certificate) = certificate else { return Ok(tcp.into()) };
     let accepted = async {
         if port == Port::Plain && !begins_with_tls(&tcp).await? {
-            return Ok(Transport::Tcp(tcp));
+            return Ok(tcp.into());
         }
-        let stream =
-            TlsAcceptor::from(certificate.current()).accept(tcp).await.map_err(Error::Tls)?;
-        Ok(Transport::Tls(Box::new(stream)))
+        Transport::accept(tcp, certificate.current()).await.map_err(Error::Tls)
     };
     let timed_out = |_| Err(Error::TimedOut { what: "handshake", after: HANDSHAKE_TIME });
     timeout(HANDSHAKE_TIME, accepted).await.unwrap_or_else(timed_out)

@@ -3,12 +3,12 @@
 //! In: the room's window. Out: bytes on the socket. The buffers are shared; only what this socket has not taken yet
 //! is kept here.
 
+use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use wire::room::Server;
 
@@ -56,13 +56,11 @@ impl MemberSocket {
         tick: &Tick,
         sent: &mut SentCounts,
     ) -> TickSent {
-        let Transport::Tcp(tcp) = &self.io else { return TickSent::Skipped };
         if !self.is_plain || self.cursor != number || tick.is_private() || tick.has_direct() {
             return TickSent::Skipped;
         }
         let frame = tick.frame(self.encoding, false);
-        // Past tokio, which would look up whether it believes the socket to be writable.
-        let Ok(written) = SockRef::from(tcp).send(frame) else { return TickSent::Skipped };
+        let Ok(written) = self.io.send(frame) else { return TickSent::Skipped };
         self.cursor += 1;
         sent.frames += 1;
         sent.bytes += written as u64;
@@ -77,6 +75,12 @@ impl MemberSocket {
     pub(crate) fn update(&mut self, member: &Member) {
         self.is_plain =
             member.out.is_empty() && member.closing.is_none() && !member.permissions.moderate;
+    }
+
+    /// Whether the last buffer of `out` can be withdrawn: the first may be half sent, and more may be encrypted.
+    pub(super) fn can_withdraw_last(&self, out: &VecDeque<Bytes>) -> bool {
+        let before: usize = out.iter().rev().skip(1).map(Bytes::len).sum();
+        before >= self.io.committed().max(1)
     }
 
     pub(super) fn poll_read(

@@ -16,10 +16,10 @@ use std::time::Duration;
 use futures_util::task::AtomicWaker;
 use media::manifest::Manifest;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use transport::socket::Transport;
 
 use super::super::App;
 use super::super::connection::Conn;
@@ -85,7 +85,7 @@ const ANSWERED: State = State::Ended(BlockEnd::Answered, None);
 /// State of a request while it waits.
 #[derive(Debug)]
 struct Seat {
-    stream: Arc<TcpStream>,
+    stream: Arc<Transport>,
     room: Viewing,
     in_flight: InFlight,
 }
@@ -143,7 +143,7 @@ pub(super) fn join(
     app: &Arc<App>,
     room: Viewing,
     conn: &Arc<Conn>,
-    stream: &Arc<TcpStream>,
+    stream: &Arc<Transport>,
     requested: Requested,
     seen: &Arc<Manifest>,
 ) -> PendingResponse {

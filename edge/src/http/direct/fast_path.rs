@@ -13,8 +13,8 @@ use media::feed::Part;
 use media::fmp4;
 use media::manifest::{Epoch, Msn, PartNumber};
 use media::playlist::reload::{self, Decision, ReloadQuery};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
+use transport::socket::Transport;
 
 use super::super::body::Body;
 use super::super::client_info::agent_kind;
@@ -63,7 +63,7 @@ pub(super) enum Document {
 pub(super) fn answer(
     app: &Arc<App>,
     conn: &Arc<Conn>,
-    stream: &Arc<TcpStream>,
+    stream: &Arc<Transport>,
     request: &PlainGet<'_>,
 ) -> FastPath {
     if request.ranged || app.drain.is_cancelled() || *app.draining.borrow() {
@@ -191,8 +191,8 @@ impl Requested {
                     Decision::BadRequest(_) => Document::Unknown,
                 }
             }
-            Self::Part(epoch, number) => file(room, FileName::Part(epoch, number)),
-            Self::Segment(epoch, msn) => file(room, FileName::Segment(epoch, msn)),
+            Self::Part(epoch, number) => file(app, room, FileName::Part(epoch, number)),
+            Self::Segment(epoch, msn) => file(app, room, FileName::Segment(epoch, msn)),
         }
     }
 }
@@ -208,8 +208,11 @@ fn rendered(app: &App, room: &Room, query: ReloadQuery, coding: Coding) -> Docum
 }
 
 /// A part or segment, from the cache of files or from its parts.
-fn file(room: &Room, name: FileName) -> Document {
-    if let Some(cached) = room.sendfile().request(name) {
+fn file(app: &App, room: &Room, name: FileName) -> Document {
+    // TLS needs the bytes. Documents that the cache is not asked for are not put into it.
+    if !app.is_tls
+        && let Some(cached) = room.sendfile().request(name)
+    {
         return from_cache(cached).map_or(Document::Unknown, Document::Ready);
     }
     match lookup::file(room.feed(), name) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use socket2::SockRef;
 use tokio::io::Interest;
-use tokio::net::TcpStream;
+use transport::socket::Transport;
 
 use super::super::body::Content;
 use super::super::reply::Reply;
@@ -75,10 +75,10 @@ impl Ready {
     }
 
     /// Gives `stream` what follows the first `done` bytes, as much as it takes.
-    pub(crate) fn send(&self, stream: &TcpStream, done: usize) -> io::Result<usize> {
+    pub(crate) fn send(&self, stream: &Transport, done: usize) -> io::Result<usize> {
         let head = self.head.get(done..).unwrap_or_default();
         match &self.body {
-            Body::Joined => stream.try_write(head),
+            Body::Joined => stream.try_write_vectored(&[IoSlice::new(head)]),
             Body::Buffers(buffers) => {
                 let mut slices = [IoSlice::new(&[]); MAX_SLICES];
                 let mut skip = done.saturating_sub(self.head.len());
@@ -91,7 +91,8 @@ impl Ready {
                 let count = slices.iter_mut().zip(all).map(|(s, b)| *s = IoSlice::new(b)).count();
                 stream.try_write_vectored(slices.get(..count).unwrap_or_default())
             }
-            Body::CachedFile(cached) => stream.try_io(Interest::WRITABLE, || {
+            Body::CachedFile(cached) => stream.tcp().try_io(Interest::WRITABLE, || {
+                let stream = stream.cleartext().ok_or(io::ErrorKind::Unsupported)?;
                 if head.is_empty() {
                     return cached.send(stream, done - self.head.len());
                 }
@@ -113,7 +114,7 @@ impl Ready {
 mod tests {
     use http::HeaderValue;
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::super::super::body;
     use super::super::super::reply::{self, IMMUTABLE};
@@ -125,7 +126,7 @@ mod tests {
         let mut whole: Option<Vec<u8>> = None;
         for from in (0..ready.len()).step_by(ready.len() / 7 + 1) {
             let mut viewer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-            let (socket, _) = listener.accept().await.unwrap();
+            let socket = Transport::from(listener.accept().await.unwrap().0);
             let reading = tokio::spawn(async move {
                 let mut got = Vec::new();
                 viewer.read_to_end(&mut got).await.unwrap();
@@ -137,7 +138,7 @@ mod tests {
                     Ok(sent) => done += sent,
                     Err(error) => {
                         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
-                        socket.writable().await.unwrap();
+                        socket.tcp().writable().await.unwrap();
                     }
                 }
             }
