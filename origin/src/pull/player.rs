@@ -32,11 +32,11 @@ pub(super) enum Failure {
     Url(String),
     #[error(transparent)]
     Connect(#[from] hooks::Error),
-    #[error("the server sends no stream for {} s", super::TIMEOUT.as_secs())]
+    #[error("the server sends no stream for {} s; check that the stream is live there", super::TIMEOUT.as_secs())]
     Silent(#[from] tokio::time::error::Elapsed),
-    #[error("the server answers {0}")]
+    #[error("the server answers {0}; check the source's path and credentials")]
     Status(StatusCode),
-    #[error("more than {MAX_REDIRECTS} redirects")]
+    #[error("more than {MAX_REDIRECTS} redirects; give the final URL as the source")]
     Redirects,
     #[error("the server refused or ended the stream: {0}")]
     Ended(String),
