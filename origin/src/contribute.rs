@@ -32,8 +32,9 @@ use self::replay::Replay;
 use crate::error::Error;
 use crate::publish::Pushed;
 use crate::registry::{Place, Registry};
-use crate::room::Room;
+use crate::room::{Room, elapsed_ms};
 use crate::rtmp_server::publication::Undelivered;
+use crate::rtmp_server::shortcut::{Consumer, Loan, Shortcut};
 use crate::rtmp_server::{End, IngestMessage, Intake, Publication};
 
 /// Time limit for a home's answer: as long as it judges an incumbent, and a little more.
@@ -89,6 +90,23 @@ enum Way {
     Here(Publication),
     /// To another node.
     There(Sender, Receiver),
+}
+
+/// The relay to a room of this node, run by the publisher's connection.
+struct LocalRelay {
+    room: Shortcut,
+    replay: Replay,
+    started: Instant,
+}
+
+impl Consumer for LocalRelay {
+    fn consume(&mut self, message: &IngestMessage) -> bool {
+        let is_taken = self.room.offer(message);
+        if is_taken {
+            self.replay.push(elapsed_ms(self.started), message.clone());
+        }
+        is_taken
+    }
 }
 
 /// Ends of a link to a home.
@@ -166,19 +184,32 @@ impl Relay {
             }
         }
         loop {
+            let loan = self.lend(&link.way).inspect(|loan| intake.shortcut().open(loan));
             let message = tokio::select! {
                 biased;
-                ended = ended(&mut link.way) => return ended,
-                () = moved(&mut self.watch, epoch) => return Ended::Lost,
-                message = intake.recv() => message,
+                ended = ended(&mut link.way) => Err(ended),
+                () = moved(&mut self.watch, epoch) => Err(Ended::Lost),
+                message = intake.recv() => message.ok_or(Ended::Left),
             };
-            let Some(message) = message else { return Ended::Left };
-            let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-            self.replay.push(now_ms, message.clone());
+            if let Some(loan) = loan {
+                self.replay = loan.end().replay;
+            }
+            let message = match message {
+                Ok(message) => message,
+                Err(ended) => return ended,
+            };
+            self.replay.push(elapsed_ms(self.started), message.clone());
             if let Some(ended) = send(&mut link.way, message, &mut self.watch, epoch).await {
                 return ended;
             }
         }
+    }
+
+    /// Lets the publisher's connection do this task's work, if the room is on this node.
+    fn lend(&mut self, way: &Way) -> Option<Loan<LocalRelay>> {
+        let Way::Here(publication) = way else { return None };
+        let (room, replay) = (publication.shortcut().clone(), std::mem::take(&mut self.replay));
+        Some(Loan::new(LocalRelay { room, replay, started: self.started }))
     }
 
     /// Finds the home that takes the push, asking placement again until there is one.

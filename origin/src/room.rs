@@ -1,13 +1,14 @@
 //! The home of one room: owns its segmenter, its feed, and the choice of its publisher.
 //!
 //! In: pushes that want the room and the messages of the one that has it. Out: a feed that [`crate::replicate`]
-//! serves to edges. One task, one loop: wait for an input, apply it synchronously, publish the result. The rules
-//! are in [`life`] and [`media::segmenter`]; this file only moves data between them.
+//! serves to edges. This file is the handle; [`task`] is the loop behind it. The rules are in [`life`] and
+//! [`media::segmenter`].
 
 mod audience_stats;
 mod authority;
 mod core;
 mod health;
+mod lent_core;
 mod life;
 mod lifecycle_events;
 mod metrics;
@@ -16,9 +17,10 @@ pub(crate) mod renditions;
 #[cfg(test)]
 mod sim;
 pub(crate) mod stream_info;
+mod task;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use chat::home::RetainedState;
@@ -31,32 +33,29 @@ use media::segmenter::Settings;
 use parking_lot::Mutex;
 use rtmp::Refusal;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{Instrument, info, info_span};
+use tracing::{Instrument, info_span};
 use wire::contribute::Admission;
 use wire::{Epoch, NodeId, Region, RoomId};
 
 pub(crate) use self::audience_stats::AudienceTracker;
 pub use self::audience_stats::Viewers;
 pub(crate) use self::authority::Authority;
+use self::core::Core;
 pub(crate) use self::core::Past;
-use self::core::{Core, Decision};
 pub use self::health::describe_warnings;
 use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
 use self::renditions::RenditionFeeds;
+use self::task::Task;
 use crate::publish::{self, Pushed};
 use crate::pull::Demand;
-use crate::rtmp_server::IngestMessage;
 use crate::tasks::Statuses;
 pub use chat::home::ledger::AudienceStats;
 
 /// Commands a room takes before their senders wait.
 const COMMANDS: usize = 16;
-
-/// Messages taken from a publisher before other inputs are looked at again.
-const MESSAGES_PER_TURN: usize = 64;
 
 /// Interval of checks whether a room may serve again after a pause of the process.
 const CONFIRM_POLL: Duration = Duration::from_millis(20);
@@ -191,28 +190,13 @@ impl Room {
             audience_tracker: Arc::clone(&audience_tracker),
             subscribers: AtomicU64::new(0),
             metrics: Arc::clone(metrics),
-            authority: Arc::clone(&authority),
-            confirmed: Arc::clone(&confirmed),
+            authority,
+            confirmed,
             chat_state: Mutex::default(),
             statuses: Statuses::default(),
             demand: Demand::default(),
         });
-        let task = Task {
-            core,
-            epoch: room.epoch(),
-            pauses: authority.watch(),
-            authority,
-            confirmed,
-            metrics: Arc::clone(metrics),
-            inbox,
-            incumbent: None,
-            waiting: Vec::new(),
-            facts: facts_sender,
-            closed: room.closed.clone(),
-            started: Instant::now(),
-            lifecycle_events,
-            _counted: metrics.room(),
-        };
+        let task = Task::new(&room, core, inbox, facts_sender, lifecycle_events);
         tokio::spawn(task.run().instrument(span));
         room
     }
@@ -287,7 +271,7 @@ impl Room {
     }
 
     /// Contends for the room. On success the room reads the push's messages until one side ends:
-    /// first a [`IngestMessage::Numbered`], then from the message that this returns on; none leaves it
+    /// first a `IngestMessage::Numbered`, then from the message that this returns on; none leaves it
     /// to the push where to begin.
     ///
     /// # Errors
@@ -381,244 +365,7 @@ impl replication::Source for Room {
     }
 }
 
-/// The room's one loop.
-struct Task {
-    core: Core,
-    epoch: Epoch,
-    authority: Arc<Authority>,
-    pauses: watch::Receiver<u64>,
-    confirmed: Arc<AtomicU64>,
-    metrics: Arc<Metrics>,
-    inbox: mpsc::Receiver<Command>,
-    /// The push that has the room.
-    incumbent: Option<(life::PublishId, Box<Pushed>)>,
-    /// Pushes that contend for it.
-    waiting: Vec<Waiting>,
-    facts: watch::Sender<Facts>,
-    closed: CancellationToken,
-    started: Instant,
-    lifecycle_events: LifecycleEvents,
-    _counted: metrics::Gauged,
-}
-
-struct Waiting {
-    id: life::PublishId,
-    pushed: Box<Pushed>,
-    answer: Answer,
-}
-
-impl Task {
-    async fn run(mut self) {
-        let mut batch = Vec::with_capacity(MESSAGES_PER_TURN);
-        let mut decisions = Vec::new();
-        while !self.core.is_closed() {
-            let deadline =
-                self.core.deadline_ms().map(|ms| self.started + Duration::from_millis(ms));
-            if !self.authority.is_confirmed(&self.confirmed) {
-                self.confirm(&mut decisions).await;
-                continue;
-            }
-            tokio::select! {
-                biased;
-                _ = self.pauses.changed() => {}
-                command = self.inbox.recv() => match command {
-                    Some(command) => self.command(command, &mut decisions),
-                    // Every handle is gone; the registry keeps one while the room is wanted.
-                    None => self.core.close(&mut decisions),
-                },
-                count = messages(&mut self.incumbent, &mut batch) => {
-                    // Stopped and resumed in this wait, the room may have another home by now.
-                    if !self.authority.is_confirmed(&self.confirmed) {
-                        self.confirm(&mut decisions).await;
-                    }
-                    if self.core.is_closed() {
-                        break;
-                    }
-                    if count == 0 {
-                        self.core.left(self.now_ms(), &mut decisions);
-                        self.incumbent = None;
-                    }
-                    for message in batch.drain(..) {
-                        self.message(message, &mut decisions);
-                    }
-                }
-                () = until(deadline) => self.poll(&mut decisions),
-            }
-            for decision in std::mem::take(&mut decisions) {
-                self.decide(decision);
-            }
-            self.forget_who_left();
-            self.tell();
-            let publisher = self.incumbent.as_ref().map(|(id, pushed)| (*id, pushed.source));
-            self.lifecycle_events.see(publisher);
-            self.lifecycle_events.follow(self.core.state());
-            // The stream of a room that closes may go on at another home.
-            if !self.core.is_closed() {
-                self.lifecycle_events.report_health(&self.facts.borrow().warnings);
-            }
-        }
-        self.closed.cancel();
-    }
-
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
-    fn poll(&mut self, decisions: &mut Vec<Decision>) {
-        let now_ms = self.now_ms();
-        let absence = self.core.absence(now_ms);
-        // A revoked stream must not be continued without its publisher.
-        if absence.is_some_and(|time| self.authority.has_revoked(self.core.room(), time)) {
-            info!("room revoked; its stream ends");
-            return self.core.stop(now_ms, decisions);
-        }
-        self.core.poll(now_ms, decisions);
-    }
-
-    /// This process was stopped for a while: the room may have another home.
-    async fn confirm(&mut self, decisions: &mut Vec<Decision>) {
-        let pauses = self.authority.settled().await;
-        if self.authority.confirm(self.core.room(), self.epoch).await {
-            self.confirmed.store(pauses, Ordering::Release);
-        } else {
-            self.fence(decisions);
-        }
-    }
-
-    /// Another home has the room, or will have it.
-    fn fence(&mut self, decisions: &mut Vec<Decision>) {
-        info!("room has another home; given up here");
-        self.metrics.fenced();
-        self.core.fence(decisions);
-        if let Some((_, incumbent)) = self.incumbent.take() {
-            incumbent.intake.kick(publish::closing());
-        }
-    }
-
-    fn command(&mut self, command: Command, decisions: &mut Vec<Decision>) {
-        let now_ms = self.now_ms();
-        match command {
-            Command::Publish(pushed, answer) => {
-                let id =
-                    self.core.request_publish(now_ms, pushed.publish, pushed.standing, decisions);
-                self.waiting.push(Waiting { id, pushed, answer });
-            }
-            Command::Stop(reason) => {
-                if let Some((_, incumbent)) = self.incumbent.take() {
-                    incumbent.intake.kick(reason);
-                }
-                self.core.stop(now_ms, decisions);
-            }
-            Command::Hold(held) => self.core.hold(now_ms, held),
-            Command::Transcoded(rendition, output) => self.core.transcoded(&rendition, output),
-            Command::Fence => self.fence(decisions),
-            Command::Close => self.core.close(decisions),
-        }
-    }
-
-    fn message(&mut self, message: IngestMessage, decisions: &mut Vec<Decision>) {
-        // The incumbent may have been refused by an earlier message of the same turn.
-        if self.incumbent.is_none() {
-            return;
-        }
-        if let Err(error) = self.core.message(self.now_ms(), message, decisions) {
-            if let Some((_, incumbent)) = self.incumbent.take() {
-                let remedy = match error {
-                    media::Error::Unsupported { .. } => "; send H.264 video and AAC audio",
-                    _ => "",
-                };
-                let why = format!("this stream cannot be served: {error}{remedy}");
-                incumbent.intake.kick(Refusal::bad_media(why));
-            }
-            self.core.left(self.now_ms(), decisions);
-        }
-    }
-
-    fn decide(&mut self, decision: Decision) {
-        match decision {
-            Decision::Accept { id, replaces, from } => {
-                let Some(at) = self.waiting.iter().position(|w| w.id == id) else { return };
-                let Waiting { pushed, answer, .. } = self.waiting.swap_remove(at);
-                if let Some((old, incumbent)) = self.incumbent.take() {
-                    let again = incumbent.publish == pushed.publish;
-                    debug_assert!(again || Some(old) == replaces, "only the incumbent is replaced");
-                    incumbent.intake.kick(Refusal::replaced(self.core.room()));
-                }
-                // A push that gave up in this very moment shows as an ended one.
-                let _ = answer.send(Ok(from));
-                self.incumbent = Some((id, pushed));
-            }
-            Decision::Refuse { id } => self.refuse(id, Refusal::busy(self.core.room())),
-            Decision::Outrank { id } => self.refuse(id, Refusal::outranked(self.core.room())),
-        }
-    }
-
-    fn refuse(&mut self, id: life::PublishId, refusal: Refusal) {
-        let Some(at) = self.waiting.iter().position(|w| w.id == id) else { return };
-        let _ = self.waiting.swap_remove(at).answer.send(Err(refusal));
-    }
-
-    fn forget_who_left(&mut self) {
-        let core = &mut self.core;
-        self.waiting.retain(|waiting| {
-            let stays = !waiting.answer.is_closed();
-            if !stays {
-                core.withdraw(waiting.id);
-            }
-            stays
-        });
-    }
-
-    fn tell(&self) {
-        let pushed = self.incumbent.as_ref().map(|(_, pushed)| pushed);
-        let state = self.core.state();
-        let warnings = self.core.warnings();
-        self.facts.send_if_modified(|facts| {
-            let since = pushed.map(|p| p.since_unix_ms);
-            let changed =
-                facts.state != state || facts.since_unix_ms != since || facts.warnings != warnings;
-            if changed {
-                for warning in warnings.iter().filter(|found| !facts.warnings.contains(found)) {
-                    info!(code = warning.code(), advice = %warning, "push served with a warning");
-                }
-                *facts = Facts {
-                    state,
-                    ingest: pushed.map(|p| p.ingest.clone()),
-                    source: pushed.map(|p| p.source),
-                    encoder: pushed.map(|p| p.encoder.clone()),
-                    since_unix_ms: since,
-                    admission: pushed.map(|p| p.admission.clone()).unwrap_or_default(),
-                    warnings,
-                };
-            }
-            changed
-        });
-    }
-}
-
-/// The incumbent's next messages; 0 once it has ended.
-async fn messages(
-    incumbent: &mut Option<(life::PublishId, Box<Pushed>)>,
-    batch: &mut Vec<IngestMessage>,
-) -> usize {
-    match incumbent {
-        Some((_, pushed)) => {
-            batch.extend(pushed.intake.recv().await);
-            while batch.len() < MESSAGES_PER_TURN
-                && !batch.is_empty()
-                && let Some(message) = pushed.intake.try_recv()
-            {
-                batch.push(message);
-            }
-            batch.len()
-        }
-        None => std::future::pending().await,
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(at) => sleep_until(at).await,
-        None => std::future::pending().await,
-    }
+/// Milliseconds since `started`.
+pub(crate) fn elapsed_ms(started: Instant) -> u64 {
+    u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
 }

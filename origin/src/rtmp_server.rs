@@ -9,6 +9,7 @@ pub mod listener;
 mod players;
 pub mod publication;
 mod server;
+pub(crate) mod shortcut;
 mod tls;
 
 use std::net::SocketAddr;

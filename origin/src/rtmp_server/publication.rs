@@ -18,6 +18,8 @@ use tokio::sync::{
 
 use rtmp::Refusal;
 
+use super::shortcut::Shortcut;
+
 /// Most messages that may wait for the room: about 4 s of 60 fps video with its audio. When full the connection
 /// waits.
 pub const QUEUE_MESSAGES: usize = 512;
@@ -93,6 +95,7 @@ pub enum End {
 #[derive(Debug)]
 pub struct Publication {
     messages: mpsc::Sender<Queued>,
+    shortcut: Shortcut,
     bytes: Arc<Semaphore>,
     kick: watch::Receiver<Option<Refusal>>,
     end: Arc<OnceLock<End>>,
@@ -102,6 +105,7 @@ pub struct Publication {
 #[derive(Debug)]
 pub struct Intake {
     messages: mpsc::Receiver<Queued>,
+    shortcut: Shortcut,
     kicker: Kicker,
     end: Arc<OnceLock<End>>,
 }
@@ -129,12 +133,24 @@ impl Publication {
         let (kick_sender, kick) = watch::channel(None);
         let end = Arc::new(OnceLock::new());
         let bytes = Arc::new(Semaphore::new(QUEUE_BYTES));
-        let publication = Self { messages: sender, bytes, kick, end: Arc::clone(&end) };
-        let intake = Intake { messages: receiver, kicker: Kicker(kick_sender), end };
+        let shortcut = Shortcut::default();
+        let publication = Self {
+            messages: sender,
+            shortcut: shortcut.clone(),
+            bytes,
+            kick,
+            end: Arc::clone(&end),
+        };
+        let intake = Intake { messages: receiver, shortcut, kicker: Kicker(kick_sender), end };
         (publication, intake)
     }
 
-    /// Queues a message, waiting at most `within` for room in the queue.
+    /// The way past the queue.
+    pub(crate) fn shortcut(&self) -> &Shortcut {
+        &self.shortcut
+    }
+
+    /// Hands a message over or queues it, waiting at most `within` for room in the queue.
     ///
     /// # Errors
     /// [`Undelivered`] if the room wants the publish to end, or takes nothing.
@@ -143,6 +159,10 @@ impl Publication {
         message: IngestMessage,
         within: Duration,
     ) -> Result<(), Undelivered> {
+        if self.shortcut.offer(&message) {
+            return Ok(());
+        }
+        self.shortcut.note_queued();
         let bytes = u32::try_from(message.payload_bytes().min(QUEUE_BYTES)).unwrap_or(u32::MAX);
         let Self { messages, bytes: budget, kick, .. } = self;
         // Almost always there is room, and nothing is to be waited for.
@@ -210,12 +230,21 @@ async fn kicked(
 impl Intake {
     /// The next message; `None` when the publish is over, see [`Intake::end`].
     pub async fn recv(&mut self) -> Option<IngestMessage> {
-        self.messages.recv().await.map(|(message, _)| message)
+        let (message, _) = self.messages.recv().await?;
+        self.shortcut.note_received();
+        Some(message)
     }
 
     /// The next message if one is there.
     pub fn try_recv(&mut self) -> Option<IngestMessage> {
-        self.messages.try_recv().ok().map(|(message, _)| message)
+        let (message, _) = self.messages.try_recv().ok()?;
+        self.shortcut.note_received();
+        Some(message)
+    }
+
+    /// The way past the queue.
+    pub(crate) fn shortcut(&self) -> &Shortcut {
+        &self.shortcut
     }
 
     /// The end of the publish, once [`Intake::recv`] gave `None`.

@@ -1,0 +1,345 @@
+//! The loop of a room: waits for an input, applies it synchronously, publishes the result.
+//!
+//! In: commands of the room's handle, messages of its push, time. Out: answers to pushes, facts and events.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use rtmp::Refusal;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tracing::{Span, info};
+use wire::Epoch;
+
+use super::core::{Core, Decision};
+use super::lent_core::{LentCore, REVIEW_MS};
+use super::lifecycle_events::LifecycleEvents;
+use super::{Answer, Authority, Command, Facts, Metrics, Room, elapsed_ms, life, metrics};
+use crate::publish::{self, Pushed};
+use crate::rtmp_server::IngestMessage;
+use crate::rtmp_server::shortcut::Loan;
+
+/// Messages taken from a publisher before other inputs are looked at again.
+const MESSAGES_PER_TURN: usize = 64;
+
+/// The room's one loop.
+pub(super) struct Task {
+    core: Box<Core>,
+    /// Wakes the task while its core is lent.
+    review: Arc<Notify>,
+    epoch: Epoch,
+    authority: Arc<Authority>,
+    pauses: watch::Receiver<u64>,
+    confirmed: Arc<AtomicU64>,
+    metrics: Arc<Metrics>,
+    inbox: mpsc::Receiver<Command>,
+    /// The push that has the room.
+    incumbent: Option<(life::PublishId, Box<Pushed>)>,
+    /// Pushes that contend for it.
+    waiting: Vec<Waiting>,
+    facts: watch::Sender<Facts>,
+    closed: CancellationToken,
+    started: Instant,
+    lifecycle_events: LifecycleEvents,
+    _counted: metrics::Gauged,
+}
+
+/// Reasons why the task wakes.
+enum Input {
+    Command(Command),
+    /// The incumbent's messages; none once it has ended.
+    Messages,
+    /// Time has passed, or the lent core has changed.
+    Review,
+}
+
+struct Waiting {
+    id: life::PublishId,
+    pushed: Box<Pushed>,
+    answer: Answer,
+}
+
+impl Task {
+    pub(super) fn new(
+        room: &Room,
+        core: Core,
+        inbox: mpsc::Receiver<Command>,
+        facts: watch::Sender<Facts>,
+        lifecycle_events: LifecycleEvents,
+    ) -> Self {
+        Self {
+            core: Box::new(core),
+            review: Arc::default(),
+            epoch: room.epoch(),
+            pauses: room.authority.watch(),
+            authority: Arc::clone(&room.authority),
+            confirmed: Arc::clone(&room.confirmed),
+            metrics: Arc::clone(&room.metrics),
+            inbox,
+            incumbent: None,
+            waiting: Vec::new(),
+            facts,
+            closed: room.closed.clone(),
+            started: Instant::now(),
+            lifecycle_events,
+            _counted: room.metrics.room(),
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut batch = Vec::with_capacity(MESSAGES_PER_TURN);
+        let mut decisions = Vec::new();
+        while !self.core.is_closed() {
+            if !self.authority.is_confirmed(&self.confirmed) {
+                self.confirm(&mut decisions).await;
+                continue;
+            }
+            let input;
+            (self, input) = self.wait(&mut batch).await;
+            // Stopped and resumed in this wait, the room may have another home by now.
+            if !self.authority.is_confirmed(&self.confirmed) && !matches!(input, Input::Command(_))
+            {
+                self.confirm(&mut decisions).await;
+            }
+            match input {
+                _ if self.core.is_closed() => break,
+                Input::Command(command) => self.command(command, &mut decisions),
+                Input::Messages if batch.is_empty() => {
+                    self.core.left(self.now_ms(), &mut decisions);
+                    self.incumbent = None;
+                }
+                Input::Messages => {
+                    batch.drain(..).for_each(|message| self.message(message, &mut decisions));
+                }
+                Input::Review => self.poll(&mut decisions),
+            }
+            for decision in std::mem::take(&mut decisions) {
+                self.decide(decision);
+            }
+            self.forget_who_left();
+            self.tell();
+            let publisher = self.incumbent.as_ref().map(|(id, pushed)| (*id, pushed.source));
+            self.lifecycle_events.see(publisher);
+            self.lifecycle_events.follow(self.core.state());
+            // The stream of a room that closes may go on at another home.
+            if !self.core.is_closed() {
+                self.lifecycle_events.report_health(&self.facts.borrow().warnings);
+            }
+        }
+        self.closed.cancel();
+    }
+
+    /// Waits for an input. Meanwhile the core is lent to the push, whose messages then need no wake-up.
+    async fn wait(mut self, batch: &mut Vec<IngestMessage>) -> (Self, Input) {
+        let deadline_ms = self.core.deadline_ms();
+        let loan = Loan::new(LentCore {
+            review_ms: self.now_ms() + REVIEW_MS,
+            core: self.core,
+            authority: Arc::clone(&self.authority),
+            confirmed: Arc::clone(&self.confirmed),
+            started: self.started,
+            deadline_ms,
+            task: Arc::clone(&self.review),
+            span: Span::current(),
+            decisions: Vec::new(),
+            error: None,
+        });
+        if let Some((_, pushed)) = &self.incumbent {
+            pushed.intake.shortcut().open(&loan);
+        }
+        let mut input = tokio::select! {
+            biased;
+            _ = self.pauses.changed() => Input::Review,
+            // Without a handle the room closes; the registry keeps one while it is wanted.
+            command = self.inbox.recv() => Input::Command(command.unwrap_or(Command::Close)),
+            () = messages(&mut self.incumbent, batch) => Input::Messages,
+            () = self.review.notified() => Input::Review,
+            () = until(deadline_ms.map(|ms| self.started + Duration::from_millis(ms))) => Input::Review,
+        };
+        let LentCore { core, mut decisions, error, .. } = loan.end();
+        self.core = core;
+        let sender = self.incumbent.as_ref().map(|(id, _)| *id);
+        if let Some(error) = error {
+            self.reject(&error, &mut decisions);
+        }
+        decisions.into_iter().for_each(|decision| self.decide(decision));
+        // Messages of a push that has lost the room are not those of the next one.
+        if matches!(input, Input::Messages) && self.incumbent.as_ref().map(|(id, _)| *id) != sender
+        {
+            batch.clear();
+            input = Input::Review;
+        }
+        (self, input)
+    }
+
+    fn now_ms(&self) -> u64 {
+        elapsed_ms(self.started)
+    }
+
+    fn poll(&mut self, decisions: &mut Vec<Decision>) {
+        let now_ms = self.now_ms();
+        if self.core.deadline_ms().is_none_or(|due_ms| now_ms < due_ms) {
+            return;
+        }
+        let absence = self.core.absence(now_ms);
+        // A revoked stream must not be continued without its publisher.
+        if absence.is_some_and(|time| self.authority.has_revoked(self.core.room(), time)) {
+            info!("room revoked; its stream ends");
+            return self.core.stop(now_ms, decisions);
+        }
+        self.core.poll(now_ms, decisions);
+    }
+
+    /// This process was stopped for a while: the room may have another home.
+    async fn confirm(&mut self, decisions: &mut Vec<Decision>) {
+        let pauses = self.authority.settled().await;
+        if self.authority.confirm(self.core.room(), self.epoch).await {
+            self.confirmed.store(pauses, Ordering::Release);
+        } else {
+            self.fence(decisions);
+        }
+    }
+
+    /// Another home has the room, or will have it.
+    fn fence(&mut self, decisions: &mut Vec<Decision>) {
+        info!("room has another home; given up here");
+        self.metrics.fenced();
+        self.core.fence(decisions);
+        if let Some((_, incumbent)) = self.incumbent.take() {
+            incumbent.intake.kick(publish::closing());
+        }
+    }
+
+    fn command(&mut self, command: Command, decisions: &mut Vec<Decision>) {
+        let now_ms = self.now_ms();
+        match command {
+            Command::Publish(pushed, answer) => {
+                let id =
+                    self.core.request_publish(now_ms, pushed.publish, pushed.standing, decisions);
+                self.waiting.push(Waiting { id, pushed, answer });
+            }
+            Command::Stop(reason) => {
+                if let Some((_, incumbent)) = self.incumbent.take() {
+                    incumbent.intake.kick(reason);
+                }
+                self.core.stop(now_ms, decisions);
+            }
+            Command::Hold(held) => self.core.hold(now_ms, held),
+            Command::Transcoded(rendition, output) => self.core.transcoded(&rendition, output),
+            Command::Fence => self.fence(decisions),
+            Command::Close => self.core.close(decisions),
+        }
+    }
+
+    fn message(&mut self, message: IngestMessage, decisions: &mut Vec<Decision>) {
+        // The incumbent may have been refused by an earlier message of the same turn.
+        if self.incumbent.is_none() {
+            return;
+        }
+        if let Err(error) = self.core.message(self.now_ms(), message, decisions) {
+            self.reject(&error, decisions);
+        }
+    }
+
+    /// Ends a push whose media cannot be served.
+    fn reject(&mut self, error: &media::Error, decisions: &mut Vec<Decision>) {
+        if let Some((_, incumbent)) = self.incumbent.take() {
+            let remedy = match error {
+                media::Error::Unsupported { .. } => "; send H.264 video and AAC audio",
+                _ => "",
+            };
+            let why = format!("this stream cannot be served: {error}{remedy}");
+            incumbent.intake.kick(Refusal::bad_media(why));
+        }
+        self.core.left(self.now_ms(), decisions);
+    }
+
+    fn decide(&mut self, decision: Decision) {
+        match decision {
+            Decision::Accept { id, replaces, from } => {
+                let Some(at) = self.waiting.iter().position(|w| w.id == id) else { return };
+                let Waiting { pushed, answer, .. } = self.waiting.swap_remove(at);
+                if let Some((old, incumbent)) = self.incumbent.take() {
+                    let again = incumbent.publish == pushed.publish;
+                    debug_assert!(again || Some(old) == replaces, "only the incumbent is replaced");
+                    incumbent.intake.kick(Refusal::replaced(self.core.room()));
+                }
+                // A push that gave up in this very moment shows as an ended one.
+                let _ = answer.send(Ok(from));
+                self.incumbent = Some((id, pushed));
+            }
+            Decision::Refuse { id } => self.refuse(id, Refusal::busy(self.core.room())),
+            Decision::Outrank { id } => self.refuse(id, Refusal::outranked(self.core.room())),
+        }
+    }
+
+    fn refuse(&mut self, id: life::PublishId, refusal: Refusal) {
+        let Some(at) = self.waiting.iter().position(|w| w.id == id) else { return };
+        let _ = self.waiting.swap_remove(at).answer.send(Err(refusal));
+    }
+
+    fn forget_who_left(&mut self) {
+        let core = &mut self.core;
+        self.waiting.retain(|waiting| {
+            let stays = !waiting.answer.is_closed();
+            if !stays {
+                core.withdraw(waiting.id);
+            }
+            stays
+        });
+    }
+
+    fn tell(&self) {
+        let pushed = self.incumbent.as_ref().map(|(_, pushed)| pushed);
+        let state = self.core.state();
+        let warnings = self.core.warnings();
+        self.facts.send_if_modified(|facts| {
+            let since = pushed.map(|p| p.since_unix_ms);
+            let changed =
+                facts.state != state || facts.since_unix_ms != since || facts.warnings != warnings;
+            if changed {
+                for warning in warnings.iter().filter(|found| !facts.warnings.contains(found)) {
+                    info!(code = warning.code(), advice = %warning, "push served with a warning");
+                }
+                *facts = Facts {
+                    state,
+                    ingest: pushed.map(|p| p.ingest.clone()),
+                    source: pushed.map(|p| p.source),
+                    encoder: pushed.map(|p| p.encoder.clone()),
+                    since_unix_ms: since,
+                    admission: pushed.map(|p| p.admission.clone()).unwrap_or_default(),
+                    warnings,
+                };
+            }
+            changed
+        });
+    }
+}
+
+/// The incumbent's next messages; none once it has ended.
+async fn messages(
+    incumbent: &mut Option<(life::PublishId, Box<Pushed>)>,
+    batch: &mut Vec<IngestMessage>,
+) {
+    match incumbent {
+        Some((_, pushed)) => {
+            batch.extend(pushed.intake.recv().await);
+            while batch.len() < MESSAGES_PER_TURN
+                && !batch.is_empty()
+                && let Some(message) = pushed.intake.try_recv()
+            {
+                batch.push(message);
+            }
+        }
+        None => std::future::pending().await,
+    }
+}
+
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(at) => sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}
