@@ -209,3 +209,15 @@ async fn rendition_outlives_transcoder_and_home() -> Result<()> {
     pushing.abort();
     Ok(())
 }
+
+#[tokio::test]
+async fn confined_ffmpeg_opens_no_socket() -> Result<()> {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let args = format!(
+        "run-confined -- 1000000000 ffmpeg -v error -i tcp://{}?timeout=1000000",
+        listener.local_addr()?
+    );
+    let (_, _, errors) = Tidewater::command(&args.split(' ').collect::<Vec<_>>()).await?;
+    ensure!(errors.contains("Operation not permitted"), "{errors}");
+    Ok(())
+}
