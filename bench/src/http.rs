@@ -1,17 +1,21 @@
-//! A small HTTP/1.1 client that can count a body instead of reading it.
+//! A small HTTP client that can count a body instead of reading it.
 //!
 //! In: paths. Out: response heads and bodies; for endless bodies, the bytes as they come. One request
 //! at a time on one kept connection, which is what a viewer's player does.
 
-use std::net::{IpAddr, SocketAddr};
+mod http2;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
+use transport::socket::Transport;
 
+use crate::dial::Dialer;
 use crate::net;
+use http2::Body;
 
 /// The longest head taken.
 const MAX_HEAD_BYTES: usize = 16 * 1024;
@@ -32,6 +36,9 @@ pub(crate) enum Error {
     /// The connection failed.
     #[error("connection: {0}")]
     Broken(#[from] std::io::Error),
+    /// A stream or connection of HTTP/2 failed.
+    #[error("HTTP/2: {0}")]
+    Http2(#[from] h2::Error),
     /// The connection ended where more was due.
     #[error("closed early")]
     Closed,
@@ -93,10 +100,8 @@ impl Head {
 /// A connection to a server, opened on the first request and again when the server has closed it.
 #[derive(Debug)]
 pub(crate) struct Client {
-    to: SocketAddr,
-    source: Option<IpAddr>,
-    host: String,
-    socket: Option<TcpStream>,
+    dialer: Arc<Dialer>,
+    socket: Option<Transport>,
     ahead: BytesMut,
     arrival: Arrival,
 }
@@ -111,11 +116,15 @@ enum Arrival {
 }
 
 impl Client {
-    /// For requests to `host` at `to`, from `source` if there is one.
+    /// For requests over the connections of `dialer`.
     #[must_use]
-    pub(crate) fn new(to: SocketAddr, source: Option<IpAddr>, host: &str) -> Self {
-        let (host, ahead) = (host.to_owned(), BytesMut::new());
-        Self { to, source, host, socket: None, ahead, arrival: Arrival::Unasked }
+    pub(crate) fn new(dialer: &Arc<Dialer>) -> Self {
+        Self {
+            dialer: Arc::clone(dialer),
+            socket: None,
+            ahead: BytesMut::new(),
+            arrival: Arrival::Unasked,
+        }
     }
 
     /// Keeps [`Self::arrived`].
@@ -138,6 +147,14 @@ impl Client {
     /// # Errors
     /// When it cannot be had, [`Error::Status`] for any answer but 200.
     pub(crate) async fn get(&mut self, path: &str) -> Result<Bytes, Error> {
+        if self.dialer.target.http2 {
+            let mut body = BytesMut::new();
+            Body::request(&self.dialer, path)
+                .await?
+                .read(|bytes| body.extend_from_slice(bytes))
+                .await?;
+            return Ok(body.freeze());
+        }
         let head = self.request(path).await?;
         let body = timeout(RESPONSE_TIMEOUT, self.read_body(head)).await;
         self.finish(head, body)
@@ -148,6 +165,9 @@ impl Client {
     /// # Errors
     /// As [`Self::get`].
     pub(crate) async fn count(&mut self, path: &str) -> Result<usize, Error> {
+        if self.dialer.target.http2 {
+            return Body::request(&self.dialer, path).await?.read(|_| {}).await;
+        }
         let head = self.request(path).await?;
         let Framing::Length(length) = head.framing else {
             return Ok(self.read_whole(head).await?.len());
@@ -156,23 +176,38 @@ impl Client {
         self.finish(head, body)
     }
 
-    /// Requests `path` for a body without end, with further head lines.
+    /// Requests `path` for a body without end.
     ///
     /// # Errors
-    /// As [`Self::get`], for any answer but `wanted`.
-    pub(crate) async fn stream(
+    /// As [`Self::get`].
+    pub(crate) async fn stream(self, path: &str) -> Result<Stream, Error> {
+        if self.dialer.target.http2 {
+            return Body::request(&self.dialer, path).await.map(Stream::Http2);
+        }
+        self.take_over(path, "", 200).await.map(Stream::Http1)
+    }
+
+    /// Asks for another protocol with these head lines.
+    ///
+    /// # Errors
+    /// As [`Self::get`], for any answer but 101.
+    pub(crate) async fn upgrade(self, path: &str, lines: &str) -> Result<SocketStream, Error> {
+        self.take_over(path, lines, 101).await
+    }
+
+    async fn take_over(
         mut self,
         path: &str,
         lines: &str,
         wanted: u16,
-    ) -> Result<Stream, Error> {
+    ) -> Result<SocketStream, Error> {
         let head = self.request_with(path, lines).await?;
         if head.status != wanted {
             return Err(Error::Status(head.status));
         }
         let socket = self.socket.ok_or(Error::Closed)?;
         let chunked = (head.framing == Framing::Chunked).then(Chunked::default);
-        Ok(Stream { socket, ahead: self.ahead, chunked })
+        Ok(SocketStream { socket, ahead: self.ahead, chunked })
     }
 
     async fn request(&mut self, path: &str) -> Result<Head, Error> {
@@ -197,14 +232,14 @@ impl Client {
             Some(socket) => socket,
             none => {
                 self.ahead.clear();
-                let socket = net::connect(self.to, self.source).await.map_err(Error::Connect)?;
+                let socket = self.dialer.http1().await.map_err(Error::Connect)?;
                 if self.arrival != Arrival::Unasked {
-                    net::stamp_arrivals(&socket)?;
+                    net::stamp_arrivals(socket.tcp())?;
                 }
                 none.insert(socket)
             }
         };
-        let host = &self.host;
+        let host = &self.dialer.target.authority;
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: bench\r\n{lines}\r\n");
         socket.write_all(request.as_bytes()).await?;
@@ -270,7 +305,7 @@ impl Client {
         let mut missing = length.saturating_sub(self.ahead.len());
         self.ahead.clear();
         while missing > 0 {
-            let count = net::discard(socket, missing).await?;
+            let count = net::skip(socket, missing).await?;
             if count == 0 {
                 return Err(Error::Closed);
             }
@@ -282,15 +317,40 @@ impl Client {
 
 /// A body without end.
 #[derive(Debug)]
-pub(crate) struct Stream {
-    socket: TcpStream,
+pub(crate) enum Stream {
+    Http1(SocketStream),
+    Http2(Body),
+}
+
+impl Stream {
+    /// See [`SocketStream::next`].
+    pub(crate) async fn next(&mut self) -> Result<Bytes, Error> {
+        match self {
+            Self::Http1(stream) => stream.next().await,
+            Self::Http2(body) => body.next().await,
+        }
+    }
+
+    /// See [`SocketStream::count`].
+    pub(crate) async fn count(&mut self) -> Result<usize, Error> {
+        match self {
+            Self::Http1(stream) => stream.count().await,
+            Self::Http2(body) => Ok(body.next().await?.len()),
+        }
+    }
+}
+
+/// A body without end that has its connection to itself.
+#[derive(Debug)]
+pub(crate) struct SocketStream {
+    socket: Transport,
     ahead: BytesMut,
     chunked: Option<Chunked>,
 }
 
-impl Stream {
+impl SocketStream {
     /// The socket, and what was read of it behind the head: after an upgrade.
-    pub(crate) fn into_parts(self) -> (TcpStream, BytesMut) {
+    pub(crate) fn into_parts(self) -> (Transport, BytesMut) {
         (self.socket, self.ahead)
     }
 
@@ -316,7 +376,7 @@ impl Stream {
         }
     }
 
-    /// Number of received bytes, transfer coding included; 0 at the end.
+    /// Number of received bytes, transfer coding and TLS records included; 0 at the end.
     ///
     /// # Errors
     /// When the connection fails.
@@ -327,7 +387,7 @@ impl Stream {
             self.ahead = BytesMut::new();
             return Ok(count);
         }
-        Ok(net::discard(&self.socket, usize::MAX).await?)
+        Ok(net::discard(self.socket.tcp(), usize::MAX).await?)
     }
 }
 
@@ -371,7 +431,7 @@ impl Chunked {
 }
 
 async fn read_head(
-    socket: &mut TcpStream,
+    socket: &mut Transport,
     ahead: &mut BytesMut,
     arrival: &mut Arrival,
 ) -> Result<Head, Error> {
@@ -388,14 +448,14 @@ async fn read_head(
 }
 
 async fn read_more(
-    socket: &mut TcpStream,
+    socket: &mut Transport,
     ahead: &mut BytesMut,
     arrival: &mut Arrival,
 ) -> Result<(), Error> {
     ahead.reserve(4096);
-    let read = match arrival {
-        Arrival::Unasked => socket.read_buf(ahead).await?,
-        Arrival::At(at) => {
+    let read = match (arrival, socket.cleartext()) {
+        (Arrival::Unasked, _) | (_, None) => socket.read_buf(ahead).await?,
+        (Arrival::At(at), Some(socket)) => {
             let read;
             (read, *at) = net::read_stamped(socket, ahead).await?;
             read
@@ -429,7 +489,7 @@ mod tests {
                 }
             }
         });
-        Client::new(to, None, "test")
+        Client::new(&Dialer::new(&to.into(), 0))
     }
 
     const LENGTH: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n0123456789";
@@ -445,7 +505,7 @@ mod tests {
                 assert_eq!(client.get("/x").await.unwrap(), "0123456789");
                 assert_eq!(client.count("/x").await.unwrap(), 10);
             }
-            let mut stream = serve(answer).await.stream("/x", "", 200).await.unwrap();
+            let mut stream = serve(answer).await.stream("/x").await.unwrap();
             let mut body = Vec::new();
             while body.len() < 10 {
                 body.extend(stream.next().await.unwrap());

@@ -14,6 +14,7 @@
 mod baseline;
 pub mod card;
 pub mod cli;
+mod dial;
 mod html;
 mod http;
 mod limits;

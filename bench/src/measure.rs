@@ -7,40 +7,34 @@
 mod builds;
 mod cases;
 mod child;
+mod documents;
 mod outputs;
 mod peers;
 mod results;
 mod rooms;
 mod servers;
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::report::Report;
-use crate::requests::{self, Answered};
+use crate::requests::Answered;
 use crate::run::{self, Show};
 use crate::scenario::{Form, Options, Scenario};
-use crate::tail::{self, Tail};
-pub(crate) use cases::{CASES, Case, Document, Figure, Peer, Setting};
-use child::get;
+pub(crate) use cases::{CASES, Case, Figure, Peer, Scheme, Setting};
+use child::Cores;
 use peers::{Nginx, NodeMediaServer};
 use results::{Results, Row};
 use rooms::Repeater;
-use servers::{Cluster, SendLoop};
+use servers::{Cluster, SendLoop, Upstreams};
 
-/// Connections that ask for a document.
-const ASKING: u32 = 64;
 /// Size of messages to other servers: as many bytes as ours have with the protocol's fields around them.
 const PLAIN_BYTES: usize = 200;
-/// Time for which documents are asked for; those of a live stream stay longer.
-const ASK_WARMUP: Duration = Duration::from_secs(1);
-const ASK: Duration = Duration::from_secs(4);
 
 /// The options of `bench measure`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct MeasureArgs {
     /// Which; all of them by default
     names: Vec<String>,
@@ -50,12 +44,15 @@ pub(crate) struct MeasureArgs {
     /// Another build of the server: both run in turn, and the table has the ratio of their figures
     #[arg(long, value_name = "FILE", conflicts_with_all = ["out", "peers"])]
     against: Option<PathBuf>,
+    /// Other cores for the server, compared in the same way
+    #[arg(long, value_name = "CORES", conflicts_with_all = ["out", "peers"])]
+    against_core: Option<Cores>,
     /// Runs of each, of which the median counts
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     runs: u32,
-    /// The core of the server
-    #[arg(long, value_name = "CORE", default_value_t = 0)]
-    server_core: usize,
+    /// The core of the server, or several, as in 0-3
+    #[arg(long, value_name = "CORES", default_value = "0")]
+    server_core: Cores,
     /// The core of the load generator
     #[arg(long, value_name = "CORE", default_value_t = 1)]
     core: usize,
@@ -77,7 +74,7 @@ pub(crate) struct MeasureArgs {
 pub(crate) fn measure(args: &MeasureArgs) -> Result<bool> {
     if args.list {
         for case in CASES {
-            println!("{:<18}{}", case.name, case.about);
+            println!("{:<22}{}", case.name, case.about);
         }
         return Ok(true);
     }
@@ -85,10 +82,12 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<bool> {
     for server in [Some(&args.server), args.against.as_ref()].into_iter().flatten() {
         ensure!(server.exists(), "{} is not there: cargo build --release", server.display());
     }
-    ensure!(args.server_core != args.core, "server and load generator need a core each");
+    ensure!(args.server_core != args.core.into(), "server and load generator need a core each");
     crate::limits::pin(args.core)?;
-    if let Some(old) = &args.against {
-        return builds::compare(&cases, args, old);
+    if args.against.is_some() || args.against_core.is_some() {
+        let server = args.against.as_ref().unwrap_or(&args.server).clone();
+        let server_core = args.against_core.unwrap_or(args.server_core);
+        return builds::compare(&cases, &MeasureArgs { server, server_core, ..args.clone() }, args);
     }
     let mut results = match &args.out {
         Some(path) => Results::read(path)?,
@@ -102,7 +101,7 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<bool> {
         let count = args.runs.min(case.max_runs);
         for number in 1..=count {
             eprintln!("{} {number}/{count}: {}", case.name, case.about);
-            let (figures, found) = once(case, args).with_context(|| case.name)?;
+            let (figures, found) = once(case, case.peers(), args).with_context(|| case.name)?;
             for figure in &figures {
                 eprintln!("  {}: {:.2} {}", figure.name, figure.value, figure.unit);
             }
@@ -137,7 +136,7 @@ fn chosen(args: &MeasureArgs) -> Result<Vec<&'static Case>> {
 /// Whether the case can be measured with what is installed; says what is missing.
 fn is_possible(case: &Case, args: &MeasureArgs) -> bool {
     let possible = match case.setting {
-        Setting::Requests(_) => peers::has_nginx(&args.installed),
+        Setting::Requests(..) => peers::has_nginx(&args.installed),
         _ => true,
     };
     if !possible {
@@ -154,68 +153,65 @@ pub(crate) struct Outcome {
     /// Ours without the output that is measured.
     pub(crate) baseline: Option<Report>,
     /// The most upstream subscriptions the edge had at once.
-    pub(crate) upstreams: f64,
+    pub(crate) upstreams: Option<f64>,
     /// The runs of the servers beside it.
     pub(crate) peers: Vec<(Peer, Report)>,
     /// Our answers and nginx's, where documents were asked for.
     pub(crate) answered: Option<(Answered, Answered)>,
 }
 
-/// One run of a measurement, every side of it in turn; the figures and what is wrong with them.
-fn once(case: &Case, args: &MeasureArgs) -> Result<(Vec<Figure>, Vec<String>)> {
-    let options: Options =
-        toml::from_str(case.preset).with_context(|| format!("the preset of {}", case.name))?;
-    let mut problems = Vec::new();
-    let outcome = match case.setting {
-        Setting::Requests(document) => {
-            let answered = ask(case, options, document, args, &args.server)?;
-            problems.extend(answered.0.problems.iter().cloned());
-            problems.extend(answered.1.problems.iter().map(|p| format!("nginx: {p}")));
-            Outcome { answered: Some(answered), ..Outcome::default() }
+impl Outcome {
+    /// Reasons why its figures cannot be believed.
+    fn problems(&self) -> Vec<String> {
+        let mut problems: Vec<_> =
+            self.report.iter().flat_map(|report| report.problems.clone()).collect();
+        if let Some((ours, theirs)) = &self.answered {
+            problems.extend(ours.problems.iter().cloned());
+            problems.extend(theirs.problems.iter().map(|problem| format!("nginx: {problem}")));
         }
-        Setting::Output(output) => {
-            let outcome = outputs::measure(case, options, output, args, &args.server)?;
-            problems.extend(outcome.report.iter().flat_map(|r| r.problems.clone()));
-            outcome
+        for (peer, report) in &self.peers {
+            problems.extend(
+                report.problems.iter().map(|problem| format!("{}: {problem}", peer.name())),
+            );
         }
-        Setting::Cluster | Setting::Beside(_) => {
-            let mut outcome = watch(case, options.clone(), &args.server, args.server_core)?;
-            problems.extend(outcome.report.iter().flat_map(|r| r.problems.clone()));
-            let Setting::Beside(others) = case.setting else {
-                return figures(case, &outcome, problems);
-            };
-            for peer in others {
-                let Some(report) = beside(*peer, options.clone(), args)? else {
-                    eprintln!("  {} is not installed (scripts/compare.sh)", peer.name());
-                    continue;
-                };
-                let name = peer.name();
-                problems.extend(report.problems.iter().map(|p| format!("{name}: {p}")));
-                outcome.peers.push((*peer, report));
-            }
-            outcome
-        }
-    };
-    figures(case, &outcome, problems)
+        problems
+    }
 }
 
-fn figures(
-    case: &Case,
-    outcome: &Outcome,
-    problems: Vec<String>,
-) -> Result<(Vec<Figure>, Vec<String>)> {
-    let figures = (case.figures)(outcome);
+/// One run of a measurement, then of each of `peers`; the figures and what is wrong with them.
+fn once(case: &Case, peers: &[Peer], args: &MeasureArgs) -> Result<(Vec<Figure>, Vec<String>)> {
+    let options: Options =
+        toml::from_str(case.preset).with_context(|| format!("the preset of {}", case.name))?;
+    let options = Options { http2: case.scheme == Scheme::Http2, ..options };
+    let mut outcome = match case.setting {
+        Setting::Requests(document, pattern) => {
+            documents::measure(case, options.clone(), document, pattern, args)?
+        }
+        Setting::Output(output) => outputs::measure(case, options.clone(), output, args)?,
+        Setting::Cluster | Setting::Beside(_) => watch(case, options.clone(), args)?,
+    };
+    for peer in peers {
+        match beside(*peer, case, options.clone(), args)? {
+            Some(report) => outcome.peers.push((*peer, report)),
+            None => eprintln!("  {} is not installed (scripts/compare.sh)", peer.name()),
+        }
+    }
+    let problems = outcome.problems();
     let too_little =
         || format!("a figure is missing: the run gave too little data: {}", problems.join("; "));
-    Ok((figures.with_context(too_little)?, problems))
+    Ok(((case.figures)(&outcome).with_context(too_little)?, problems))
 }
 
 /// Our own servers under the case's load.
-fn watch(case: &Case, options: Options, server: &Path, core: usize) -> Result<Outcome> {
-    let cluster = Cluster::start(server, core, case.settings)?;
-    let upstreams = cluster.watch_upstreams();
+fn watch(case: &Case, options: Options, args: &MeasureArgs) -> Result<Outcome> {
+    let cluster = Cluster::of(case, args)?;
+    let upstreams = case.counts_upstreams.then(|| cluster.watch_upstreams());
     let report = load(&cluster, options)?;
-    Ok(Outcome { report: Some(report), upstreams: upstreams.most(), ..Outcome::default() })
+    Ok(Outcome {
+        report: Some(report),
+        upstreams: upstreams.map(Upstreams::most),
+        ..Outcome::default()
+    })
 }
 
 /// Runs a scenario against `cluster`.
@@ -223,6 +219,7 @@ fn load(cluster: &Cluster, options: Options) -> Result<Report> {
     let own = Options {
         target: vec![cluster.edge_url()],
         rtmp: Some(cluster.rtmp_url()),
+        ca: Some(cluster.ca()),
         pid: cluster.pids(),
         ..Options::default()
     };
@@ -230,7 +227,7 @@ fn load(cluster: &Cluster, options: Options) -> Result<Report> {
 }
 
 /// Another server under the same load; none if it is not installed.
-fn beside(peer: Peer, options: Options, args: &MeasureArgs) -> Result<Option<Report>> {
+fn beside(peer: Peer, case: &Case, options: Options, args: &MeasureArgs) -> Result<Option<Report>> {
     let core = args.server_core;
     let run = |own: Options| {
         run::run(&Scenario::new(own.over(options.clone()))?, Show::Nothing).map(Some)
@@ -246,10 +243,20 @@ fn beside(peer: Peer, options: Options, args: &MeasureArgs) -> Result<Option<Rep
                 ..Options::default()
             })
         }
+        Peer::NginxRtmp { .. } | Peer::NginxTls if !peers::has_nginx(&args.installed) => Ok(None),
+        Peer::NginxTls => {
+            let cluster = Cluster::start(&args.server, core, case.settings, Scheme::Http)?;
+            let (edge, identity) = (cluster.edge_address(), cluster.edge_identity());
+            let proxy = Nginx::proxy(&args.installed, core, edge, &identity)?;
+            run(Options {
+                target: vec![proxy.url()],
+                rtmp: Some(cluster.rtmp_url()),
+                ca: Some(cluster.ca()),
+                pid: vec![cluster.pids()[cases::EDGE], proxy.pid()?],
+                ..Options::default()
+            })
+        }
         Peer::NginxRtmp { hls } => {
-            if !peers::has_nginx(&args.installed) {
-                return Ok(None);
-            }
             let server = Nginx::rtmp(&args.installed, core, hls)?;
             run(Options {
                 rtmp: Some(server.rtmp_url()),
@@ -285,51 +292,4 @@ fn beside(peer: Peer, options: Options, args: &MeasureArgs) -> Result<Option<Rep
             })
         }
     }
-}
-
-/// Asks the edge for a document of a live stream, then nginx for a file with the same bytes.
-fn ask(
-    case: &Case,
-    options: Options,
-    document: Document,
-    args: &MeasureArgs,
-    server: &Path,
-) -> Result<(Answered, Answered)> {
-    let cluster = Cluster::start(server, args.server_core, case.settings)?;
-    let own = Options { rtmp: Some(cluster.rtmp_url()), ..Options::default() };
-    let scenario = Scenario::new(own.over(options))?;
-    let load = |to, path: &str, pid| requests::Load {
-        to,
-        path: path.to_owned(),
-        connections: ASKING,
-        warmup: ASK_WARMUP,
-        measure: ASK,
-        pid,
-    };
-    let edge = cluster.edge_address();
-    let pid = cluster.pids()[0];
-    let (path, bytes, ours) = run::while_publishing(&scenario, || {
-        let (path, bytes) = find(edge, document)?;
-        let ours = requests::ask(&load(edge, &path, pid))?;
-        Ok((path, bytes, ours))
-    })?;
-    drop(cluster);
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let nginx = Nginx::files(&args.installed, args.server_core, &[(name, &bytes)])?;
-    let theirs = requests::ask(&load(nginx.address(), &format!("/{name}"), nginx.pid()?))?;
-    Ok((ours, theirs))
-}
-
-/// The path and bytes of the newest such document, once the window is full.
-fn find(edge: std::net::SocketAddr, document: Document) -> Result<(String, Vec<u8>)> {
-    let playlist = "/live/bench/main.m3u8";
-    let text = String::from_utf8(get(edge, playlist)?).context("the playlist is no text")?;
-    let tail = Tail::read(&text).context("no media playlist")?;
-    let path = match document {
-        Document::Playlist => playlist.to_owned(),
-        Document::Part => tail::resolve(playlist, tail.part.context("no part is listed")?),
-        Document::Segment => tail::resolve(playlist, tail.segment.context("no segment is listed")?),
-    };
-    let bytes = get(edge, &path)?;
-    Ok((path, bytes))
 }

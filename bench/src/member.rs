@@ -11,7 +11,6 @@ mod frames;
 mod glance;
 mod turns;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -25,6 +24,7 @@ use self::connection::Connection;
 use self::follow::Follower;
 use self::frames::Kind;
 use self::turns::{Flight, Schedule};
+use crate::dial::Dialer;
 use crate::scenario::{Form, Talk};
 use crate::stats::{RoomTally, Tally};
 use crate::viewer::Trouble;
@@ -97,12 +97,8 @@ pub(crate) struct Member {
     pub(crate) rank: u32,
     /// Whether it reads all it is sent.
     pub(crate) timed: bool,
-    /// The edges, and where in them to begin.
-    pub(crate) to: SocketAddr,
-    /// Its name, for the `Host` field.
-    pub(crate) host: String,
-    /// From which address.
-    pub(crate) source: Option<IpAddr>,
+    /// Its way to the server.
+    pub(crate) dialer: Arc<Dialer>,
     /// Its room.
     pub(crate) stage: Arc<Stage>,
     /// Time of its arrival.

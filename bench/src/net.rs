@@ -18,6 +18,7 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
+use transport::socket::Transport;
 
 /// Time limit for a connection: a viewer would have left.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -86,6 +87,25 @@ pub(crate) async fn discard(stream: &TcpStream, limit: usize) -> io::Result<usiz
             (Some(count), _) => return Ok(count),
             (None, Err(error)) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
             _ => {}
+        }
+    }
+}
+
+/// As [`discard`] for a connection that stays in use: TLS has to see every record.
+///
+/// # Errors
+/// As the system says.
+pub(crate) async fn skip(stream: &Transport, limit: usize) -> io::Result<usize> {
+    if let Some(tcp) = stream.cleartext() {
+        return discard(tcp, limit).await;
+    }
+    loop {
+        stream.readable().await?;
+        match STAMPED
+            .with_borrow_mut(|(bytes, _)| stream.try_read(&mut bytes[..limit.min(STAMPED_BYTES)]))
+        {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            read => return read,
         }
     }
 }

@@ -1,21 +1,23 @@
-//! Asks for one document over and over on kept connections: what a server's requests cost it.
+//! Asks for one document over and over: what a server's requests cost it.
 //!
 //! In: a path, a number of connections and a process to watch. Out: requests, bytes, the server's
 //! CPU-seconds and the times of a closed loop, each connection asking as soon as it has been answered.
 //! Of an answer the head is read; the body is counted without being copied.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use futures_util::TryFutureExt as _;
 use hdrhistogram::Histogram;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
+use transport::socket::Transport;
 
+use crate::dial::{Dialer, Target};
+use crate::http::Client;
 use crate::process::{self, Usage};
 use crate::report::{MAX_BUSY, Own, Quantiles};
 use crate::{limits, net};
@@ -24,7 +26,9 @@ use crate::{limits, net};
 #[derive(Debug, Clone)]
 pub(crate) struct Load {
     /// The server.
-    pub(crate) to: SocketAddr,
+    pub(crate) to: Target,
+    /// Use of connections.
+    pub(crate) pattern: Pattern,
     /// The document.
     pub(crate) path: String,
     /// Connections, one request at a time on each.
@@ -37,6 +41,20 @@ pub(crate) struct Load {
     pub(crate) pid: u32,
 }
 
+/// Uses of connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pattern {
+    /// Each is kept for all its requests.
+    Kept,
+    /// Each request has a new one.
+    Handshakes {
+        /// Whether it resumes the TLS session of the one before.
+        resumed: bool,
+    },
+    /// Each makes one request in the first half of the measurement, and stays open.
+    Once,
+}
+
 /// Result of the requests.
 #[derive(Debug, Clone)]
 pub(crate) struct Answered {
@@ -46,6 +64,8 @@ pub(crate) struct Answered {
     pub(crate) bytes: u64,
     /// The server's CPU-seconds.
     pub(crate) cpu_s: f64,
+    /// Growth of its resident memory in bytes.
+    pub(crate) grown: f64,
     /// From a request to its last byte.
     pub(crate) times: Option<Quantiles>,
     /// Reasons why the figures cannot be believed.
@@ -67,6 +87,12 @@ pub(crate) fn ask(load: &Load) -> Result<Answered> {
     LocalSet::new().block_on(&runtime, run(load))
 }
 
+/// Fetches one document.
+pub(crate) fn get(from: &Target, path: &str) -> Result<bytes::Bytes> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(Client::new(&Dialer::new(from, 0)).get(path)).with_context(|| path.to_owned())
+}
+
 /// Readings and counts that all connections share.
 #[derive(Default)]
 struct Counts {
@@ -81,12 +107,7 @@ async fn run(load: &Load) -> Result<Answered> {
     for number in 0..load.connections {
         let (load, counts) = (load.clone(), Rc::clone(&counts));
         tokio::task::spawn_local(async move {
-            let source = net::source(load.to, number);
-            let asked = async {
-                let mut socket = net::connect(load.to, source).await?;
-                keep_asking(&mut socket, &load, &counts).await
-            };
-            if let Err(error) = asked.await {
+            if let Err(error) = client(number, &load, &counts).await {
                 counts.failed.borrow_mut().get_or_insert(error);
             }
         });
@@ -113,7 +134,8 @@ async fn run(load: &Load) -> Result<Answered> {
         let waited = own.waited * 100.0;
         problems.push(format!("invalid: the load generator waited {waited:.0} % for its core"));
     }
-    Ok(Answered { requests, bytes: after.bytes - before.bytes, cpu_s, times, problems })
+    let grown = after.server.rss as f64 - before.server.rss as f64;
+    Ok(Answered { requests, bytes: after.bytes - before.bytes, cpu_s, grown, times, problems })
 }
 
 struct Reading {
@@ -134,24 +156,62 @@ fn reading(load: &Load, counts: &Counts) -> Result<Reading> {
     })
 }
 
-async fn keep_asking(socket: &mut TcpStream, load: &Load, counts: &Counts) -> Result<()> {
-    let request = format!("GET {} HTTP/1.1\r\nHost: {}\r\n\r\n", load.path, load.to);
-    let mut look = vec![0; LOOK_BYTES];
-    loop {
-        let asked = Instant::now();
-        socket.write_all(request.as_bytes()).await?;
-        let answer = answer(socket, &mut look);
-        let body = timeout(ANSWER_TIMEOUT, answer).await.context("no answer in time")??;
-        counts.requests.set(counts.requests.get() + 1);
-        counts.bytes.set(counts.bytes.get() + body as u64);
-        if let Some(times) = counts.times.borrow_mut().as_mut() {
-            times.saturating_record(asked.elapsed().as_micros() as u64);
+async fn client(number: u32, load: &Load, counts: &Counts) -> Result<()> {
+    let mut dialer = Dialer::new(&load.to, number);
+    match load.pattern {
+        Pattern::Kept if !load.to.http2 => {
+            // Spares the load generator the work of a full client.
+            let mut socket = dialer.http1().await?;
+            let request =
+                format!("GET {} HTTP/1.1\r\nHost: {}\r\n\r\n", load.path, load.to.authority);
+            let mut look = vec![0; LOOK_BYTES];
+            loop {
+                counts
+                    .time(async {
+                        socket.write_all(request.as_bytes()).await?;
+                        answer(&mut socket, &mut look).await
+                    })
+                    .await?;
+            }
+        }
+        Pattern::Kept => loop {
+            counts.time(Client::new(&dialer).count(&load.path).err_into()).await?;
+        },
+        Pattern::Handshakes { resumed } => {
+            Client::new(&dialer).count(&load.path).await?;
+            loop {
+                if !resumed {
+                    dialer = Dialer::new(&load.to, number);
+                }
+                counts.time(Client::new(&dialer).count(&load.path).err_into()).await?;
+                ensure!(dialer.has_resumed() == resumed, "the server did not resume a TLS session");
+            }
+        }
+        Pattern::Once => {
+            sleep(load.warmup + load.measure * (number + 1) / (2 * load.connections)).await;
+            let mut client = Client::new(&dialer);
+            counts.time(client.count(&load.path).err_into()).await?;
+            std::future::pending().await
         }
     }
 }
 
+impl Counts {
+    /// Counts a request, which yields the length of its answer's body.
+    async fn time(&self, request: impl Future<Output = Result<usize>>) -> Result<()> {
+        let asked = Instant::now();
+        let body = timeout(ANSWER_TIMEOUT, request).await.context("no answer in time")??;
+        self.requests.set(self.requests.get() + 1);
+        self.bytes.set(self.bytes.get() + body as u64);
+        if let Some(times) = self.times.borrow_mut().as_mut() {
+            times.saturating_record(asked.elapsed().as_micros() as u64);
+        }
+        Ok(())
+    }
+}
+
 /// Takes one answer; returns the length of its body.
-async fn answer(socket: &mut TcpStream, look: &mut [u8]) -> Result<usize> {
+async fn answer(socket: &mut Transport, look: &mut [u8]) -> Result<usize> {
     let mut count = 0;
     let (head, body) = loop {
         let got = socket.read(&mut look[count..]).await?;
@@ -163,7 +223,7 @@ async fn answer(socket: &mut TcpStream, look: &mut [u8]) -> Result<usize> {
         }
     };
     while count < head + body {
-        let got = net::discard(socket, head + body - count).await?;
+        let got = net::skip(socket, head + body - count).await?;
         ensure!(got > 0, "closed early");
         count += got;
     }
@@ -185,7 +245,7 @@ fn length(bytes: &[u8]) -> Result<Option<(usize, usize)>> {
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::TcpListener;
+    use std::net::{SocketAddr, TcpListener};
 
     use super::*;
 
@@ -209,7 +269,15 @@ mod tests {
     fn load(to: SocketAddr) -> Load {
         let pid = std::process::id();
         let (warmup, measure) = (Duration::from_millis(20), Duration::from_millis(50));
-        Load { to, path: "/x".into(), connections: 1, warmup, measure, pid }
+        Load {
+            to: to.into(),
+            pattern: Pattern::Kept,
+            path: "/x".into(),
+            connections: 1,
+            warmup,
+            measure,
+            pid,
+        }
     }
 
     #[test]

@@ -7,7 +7,6 @@
 pub(crate) mod found;
 pub(crate) mod progress;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
@@ -20,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::card::{Card, Shape};
+use crate::dial::{self, Dialer, Target};
 use crate::member::{self, Member};
 use crate::process::{self, OwnUsage, Usage};
 use crate::publisher::{Habits, Publisher, Pushes};
@@ -294,11 +294,13 @@ impl Run<'_> {
         let scenario = self.scenario;
         let options = &scenario.options;
         let mut targets = Vec::new();
+        let roots = scenario.is_tls.then(|| dial::roots(options.ca.as_deref())).transpose()?;
         for host in &scenario.targets {
-            targets.push((net::resolve(host).await?, host));
+            let (address, authority) = (net::resolve(host).await?, host.clone());
+            targets.push(Target { address, authority, roots: roots.clone(), http2: options.http2 });
         }
         let play = match &scenario.play {
-            Some(host) => Some((net::resolve(host).await?, host)),
+            Some(host) => Some(Target::from(net::resolve(host).await?)),
             None => None,
         };
         let stages: Vec<_> = scenario.rooms.iter().map(|room| Arc::new(self.stage(room))).collect();
@@ -310,9 +312,9 @@ impl Run<'_> {
                 continue;
             }
             for index in 0..tally.wanted {
-                let (to, host) = match play {
+                let target = match &play {
                     Some(play) if tally.protocol == Protocol::Rtmp => play,
-                    _ => targets[number as usize % targets.len()],
+                    _ => &targets[number as usize % targets.len()],
                 };
                 let room = options.popularity.unwrap_or_default();
                 let room = room.room(index, tally.wanted, stages.len());
@@ -320,9 +322,7 @@ impl Run<'_> {
                 let viewer = Viewer {
                     index,
                     timed: scenario.is_timed(index),
-                    to,
-                    host: host.clone(),
-                    source: net::source(to, number),
+                    dialer: Dialer::new(target, number),
                     stage: Arc::clone(&stages[room]),
                     arrives: begin + scenario.ramp.mul_f64(share),
                     parts: options.parts.unwrap_or_default(),
@@ -345,7 +345,7 @@ impl Run<'_> {
         &self,
         tally: &Arc<Tally>,
         begin: Instant,
-        targets: &[(SocketAddr, &String)],
+        targets: &[Target],
         mut number: u32,
         set: &mut JoinSet<()>,
     ) -> u32 {
@@ -371,14 +371,12 @@ impl Run<'_> {
             .collect();
         let mut ranks = vec![0; stages.len()];
         for (index, room) in (0..).zip(chosen) {
-            let (to, host) = targets[number as usize % targets.len()];
+            let target = &targets[number as usize % targets.len()];
             let member = Member {
                 index,
                 rank: ranks[room],
                 timed: scenario.is_timed(index),
-                to,
-                host: host.clone(),
-                source: net::source(to, number),
+                dialer: Dialer::new(target, number),
                 stage: Arc::clone(&stages[room]),
                 arrives: begin + scenario.ramp.mul_f64(arrivals.share(index, tally.wanted)),
                 tally: Arc::clone(tally),

@@ -54,9 +54,15 @@ impl Protocol {
 #[derive(Debug, Clone, Default, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Options {
-    /// Address for viewers: http://HOST:PORT, or with /APP/NAME to watch one room. Repeat for more edges
+    /// Address for viewers: http(s)://HOST:PORT, or with /APP/NAME to watch one room. Repeat for more edges
     #[arg(long, value_name = "URL")]
     pub target: Vec<String>,
+    /// Certificates to trust for https, PEM; by default those of the system
+    #[arg(long, value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+    /// Use HTTP/2 for HLS and HTTP-FLV, one connection for each viewer
+    #[arg(long)]
+    pub http2: bool,
     /// Address for publishers: rtmp://HOST[:PORT]
     #[arg(long, value_name = "URL")]
     pub rtmp: Option<String>,
@@ -180,6 +186,20 @@ pub struct Options {
 }
 
 impl Options {
+    /// Number of viewers of each protocol that has any.
+    fn viewers_by_protocol(&self) -> Vec<(Protocol, u32)> {
+        let asked = [
+            (Protocol::Flv, self.flv),
+            (Protocol::WsFlv, self.wsflv),
+            (Protocol::Hls, self.hls),
+            (Protocol::LlHls, self.llhls),
+            (Protocol::Rtmp, self.rtmpplay),
+            (Protocol::Ws, self.members),
+        ];
+
+        asked.into_iter().filter_map(|(p, n)| n.filter(|n| *n > 0).map(|n| (p, n))).collect()
+    }
+
     /// Reads a preset.
     ///
     /// # Errors
@@ -195,6 +215,8 @@ impl Options {
         let either = |own: Vec<_>, other| if own.is_empty() { other } else { own };
         Self {
             target: either(self.target, preset.target),
+            ca: self.ca.or(preset.ca),
+            http2: self.http2 || preset.http2,
             rtmp: self.rtmp.or(preset.rtmp),
             room: self.room.or(preset.room),
             flv: self.flv.or(preset.flv),
@@ -268,6 +290,8 @@ impl Room {
 pub struct Scenario {
     /// Edges, as `host:port`.
     pub targets: Vec<String>,
+    /// Whether they speak TLS.
+    pub is_tls: bool,
     /// The origin, as `host:port`; present if there are publishers.
     pub rtmp: Option<String>,
     /// The address RTMP is played from, as `host:port`; present if there are such players.
@@ -323,8 +347,10 @@ impl Scenario {
         );
         let mut targets = Vec::new();
         let mut watched = None;
+        let is_tls = options.target.first().is_some_and(|url| url.starts_with("https:"));
+        let (scheme, port) = if is_tls { ("https", 443) } else { ("http", 80) };
         for target in &options.target {
-            let url = crate::net::Url::parse(target, "http", 80)?;
+            let url = crate::net::Url::parse(target, scheme, port)?;
             if !url.path.is_empty() {
                 watched = Some(url.path.trim_start_matches('/').to_owned());
             }
@@ -354,16 +380,7 @@ impl Scenario {
                 .map(|i| Room { app: stem.app.clone(), name: format!("{}-{i}", stem.name) })
                 .collect(),
         };
-        let asked = [
-            (Protocol::Flv, options.flv),
-            (Protocol::WsFlv, options.wsflv),
-            (Protocol::Hls, options.hls),
-            (Protocol::LlHls, options.llhls),
-            (Protocol::Rtmp, options.rtmpplay),
-            (Protocol::Ws, options.members),
-        ];
-        let viewers: Vec<_> =
-            asked.into_iter().filter_map(|(p, n)| n.filter(|n| *n > 0).map(|n| (p, n))).collect();
+        let viewers = options.viewers_by_protocol();
         let total: u32 = viewers.iter().map(|(_, n)| n).sum();
         let seconds = |name: &str, value: f64| {
             Duration::try_from_secs_f64(value).with_context(|| format!("--{name} {value}"))
@@ -372,6 +389,7 @@ impl Scenario {
         let talk = Talk::new(&options, rooms.len() as u32)?;
         Ok(Self {
             targets,
+            is_tls,
             rtmp,
             play,
             rooms,
@@ -427,7 +445,7 @@ mod tests {
     #[test]
     fn impossible_scenarios_are_rejected() {
         assert!(refused("flv = 1").contains("--target"));
-        assert!(refused("target = ['https://a']\nflv = 1").contains("http://"));
+        assert!(refused("target = ['http://a', 'https://b']\nflv = 1").contains("http://"));
         assert!(refused("target = ['http://a']").contains("nothing to do"));
         assert!(refused("members = 5").contains("--target"));
         assert!(refused("target = ['http://a']\nmembers = 5\nchat_rate = 9").contains("--members"));

@@ -11,7 +11,6 @@ mod rtmp;
 mod stamps;
 mod ws;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use crate::dial::Dialer;
 use crate::http;
 use crate::scenario::{Parts, Protocol};
 use crate::stamp::now_micros;
@@ -48,12 +48,8 @@ pub(crate) struct Viewer {
     pub(crate) index: u32,
     /// Whether it looks at what it is sent.
     pub(crate) timed: bool,
-    /// The edge.
-    pub(crate) to: SocketAddr,
-    /// Its name, for the `Host` field.
-    pub(crate) host: String,
-    /// From which address.
-    pub(crate) source: Option<IpAddr>,
+    /// Its way to the server.
+    pub(crate) dialer: Arc<Dialer>,
     /// The room it watches.
     pub(crate) stage: Arc<Stage>,
     /// Time of its arrival.
@@ -114,7 +110,7 @@ impl Viewer {
     }
 
     fn client(&self) -> http::Client {
-        http::Client::new(self.to, self.source, &self.host)
+        http::Client::new(&self.dialer)
     }
 
     /// Counts bytes of media or playlists; the first ones of all say how long the viewer waited.

@@ -27,6 +27,7 @@ mod joining;
 mod kubernetes;
 mod lifecycle;
 mod light;
+mod load;
 mod members;
 mod metrics;
 mod moves;

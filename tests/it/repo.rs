@@ -151,7 +151,7 @@ fn crates_depend_downward_only() -> Result<()> {
                 "hooks",
             ],
         ),
-        ("bench", &["media", "wire", "rtmp"]),
+        ("bench", &["media", "wire", "rtmp", "transport"]),
         ("testkit", &["media", "rtmp"]),
     ];
     let ours = workspace()?;

@@ -1,15 +1,12 @@
-//! Two builds of the server under the same load, in turn.
+//! Two builds of the server, or one on two sets of cores, under the same load, in turn.
 //!
 //! In: their binaries and the measurements. Out: a table with the figures of both and their ratio. Each pair of
 //! runs gives a ratio, whose median counts, so that a busy machine disturbs both builds alike.
 
-use std::path::Path;
-
 use anyhow::{Context, Result, ensure};
 
 use super::results::short;
-use super::{Case, Figure, MeasureArgs, Outcome, Setting, ask, figures, watch};
-use crate::scenario::Options;
+use super::{Case, Figure, MeasureArgs, once};
 
 const TABLE: &str =
     "| measurement | figure | old | new | new ÷ old | of each pair |\n|---|---|---|---|---|---|";
@@ -18,17 +15,17 @@ const TABLE: &str =
 type Pair = [Vec<Figure>; 2];
 
 /// Measures both builds; says whether every figure can be believed.
-pub(super) fn compare(cases: &[&Case], args: &MeasureArgs, old: &Path) -> Result<bool> {
+pub(super) fn compare(cases: &[&Case], old: &MeasureArgs, new: &MeasureArgs) -> Result<bool> {
     let mut believed = true;
     let mut rows = Vec::new();
     for case in cases {
-        let count = args.runs.min(case.max_runs);
+        let count = new.runs.min(case.max_runs);
         let mut pairs = Vec::new();
         for number in 1..=count {
             let mut pair = Pair::default();
-            for (build, server) in [old, &args.server].into_iter().enumerate() {
-                eprintln!("{} {number}/{count}: {}", case.name, server.display());
-                let (figures, problems) = once(case, args, server).with_context(|| case.name)?;
+            for (build, args) in [old, new].into_iter().enumerate() {
+                eprintln!("{} {number}/{count}: {}", case.name, args.server.display());
+                let (figures, problems) = once(case, &[], args).with_context(|| case.name)?;
                 problems.iter().for_each(|problem| eprintln!("  {problem}"));
                 believed &= problems.is_empty();
                 pair[build] = figures;
@@ -40,22 +37,6 @@ pub(super) fn compare(cases: &[&Case], args: &MeasureArgs, old: &Path) -> Result
     println!("{TABLE}");
     rows.iter().for_each(|row| println!("{row}"));
     Ok(believed)
-}
-
-/// One run of a build, without servers of other makes where the measurement allows it.
-fn once(case: &Case, args: &MeasureArgs, server: &Path) -> Result<(Vec<Figure>, Vec<String>)> {
-    let options: Options =
-        toml::from_str(case.preset).with_context(|| format!("the preset of {}", case.name))?;
-    let outcome = match case.setting {
-        Setting::Requests(document) => {
-            let answered = ask(case, options, document, args, server)?;
-            Outcome { answered: Some(answered), ..Outcome::default() }
-        }
-        Setting::Output(output) => super::outputs::measure(case, options, output, args, server)?,
-        Setting::Cluster | Setting::Beside(_) => watch(case, options, server, args.server_core)?,
-    };
-    let problems = outcome.report.iter().flat_map(|report| report.problems.clone()).collect();
-    figures(case, &outcome, problems)
 }
 
 /// A row for each figure.

@@ -19,6 +19,31 @@ const END_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const POLL: Duration = Duration::from_millis(100);
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Neighbouring cores, written as `0` or `0-3`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Cores {
+    first: usize,
+    last: usize,
+}
+
+impl From<usize> for Cores {
+    fn from(core: usize) -> Self {
+        Self { first: core, last: core }
+    }
+}
+
+impl std::str::FromStr for Cores {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        match (first.trim().parse(), last.trim().parse()) {
+            (Ok(first), Ok(last)) if first <= last => Ok(Self { first, last }),
+            _ => Err("write one core or a range, as in 0 or 0-3"),
+        }
+    }
+}
+
 /// One process, ended when dropped.
 pub(super) struct Process(Child);
 
@@ -27,12 +52,18 @@ impl Process {
     pub(super) fn start(
         program: &Path,
         args: &[&str],
-        core: usize,
+        core: Cores,
         stdout: Stdio,
         log: Stdio,
     ) -> Result<Self> {
         let child = Command::new("setpriv")
-            .args(["--pdeathsig", "TERM", "taskset", "-c", &core.to_string()])
+            .args([
+                "--pdeathsig",
+                "TERM",
+                "taskset",
+                "-c",
+                &format!("{}-{}", core.first, core.last),
+            ])
             .arg(program)
             .args(args)
             .env_remove("RUST_LOG")

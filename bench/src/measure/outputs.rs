@@ -2,11 +2,9 @@
 //!
 //! In: a scenario. Out: two runs of our own servers, a baseline and one with the output, and the figures of both.
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
 
-use super::cases::{EDGE, HOME, figure, per_cpu};
+use super::cases::{EDGE, HOME, Scheme, figure, per_cpu};
 use super::servers::Cluster;
 use super::{Case, Figure, MeasureArgs, Outcome, load};
 use crate::report::Report;
@@ -30,9 +28,8 @@ pub(super) fn measure(
     options: Options,
     output: Output,
     args: &MeasureArgs,
-    server: &Path,
 ) -> Result<Outcome> {
-    let start = || Cluster::start(server, args.server_core, case.settings);
+    let (start, server) = (|| Cluster::of(case, args), &args.server);
     let baseline = load(&start()?, options.clone())?;
     let cluster = start()?;
     let mut report = match output {
@@ -41,7 +38,7 @@ pub(super) fn measure(
             load(&cluster, Options { flv: Some(0), rtmpplay: options.flv, play, ..options })?
         }
         Output::Restream => {
-            let platform = Cluster::start(server, args.core, &[])?;
+            let platform = Cluster::start(server, args.core.into(), &[], Scheme::Http)?;
             for target in 0..TARGETS {
                 let id = format!("t{target}");
                 let url = format!("{}/live/{id}", platform.rtmp_url());

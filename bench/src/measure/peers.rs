@@ -10,7 +10,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use super::child::{Folder, Process, fresh_address, get};
+use super::child::{Cores, Folder, Process, fresh_address, get};
+use super::servers::Identity;
 
 /// Paths of nginx and its RTMP module in Debian's packages.
 const NGINX: &str = "usr/sbin/nginx";
@@ -72,30 +73,50 @@ struct Modules<'a> {
     locations: &'a str,
     /// The section for RTMP.
     rtmp: &'a str,
+    /// The certificate, for TLS.
+    tls: Option<&'a Identity>,
 }
 
 /// nginx, serving files or RTMP.
 pub(super) struct Nginx {
     // Ends before its folder goes.
     process: Process,
+    is_tls: bool,
     ip: Ipv4Addr,
     _folder: Folder,
 }
 
 impl Nginx {
-    /// Serves `files`, each by its path.
-    pub(super) fn files(installed: &Path, core: usize, files: &[(&str, &[u8])]) -> Result<Self> {
-        let this = Self::start(installed, core, Modules::default(), |folder| {
-            for (path, bytes) in files {
-                folder.write(path.trim_start_matches('/'), bytes)?;
-            }
-            Ok(())
-        })?;
-        Ok(this)
+    /// Serves one file.
+    pub(super) fn file(
+        installed: &Path,
+        core: Cores,
+        name: &str,
+        bytes: &[u8],
+        tls: Option<&Identity>,
+    ) -> Result<Self> {
+        let modules = Modules { tls, ..Modules::default() };
+        Self::start(installed, core, modules, |folder| folder.write(name, bytes).map(drop))
+    }
+
+    /// Terminates TLS for `edge`, which sees the addresses of its viewers.
+    pub(super) fn proxy(
+        installed: &Path,
+        core: Cores,
+        edge: SocketAddr,
+        tls: &Identity,
+    ) -> Result<Self> {
+        let locations = format!(
+            "location = /ready {{ }} location / {{ proxy_pass http://{edge}; proxy_bind $remote_addr; \
+             proxy_http_version 1.1; proxy_buffering off; proxy_buffer_size 64k; proxy_buffers 4 64k; \
+             proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; }}"
+        );
+        let modules = Modules { locations: &locations, tls: Some(tls), ..Modules::default() };
+        Self::start(installed, core, modules, |_| Ok(()))
     }
 
     /// Takes pushes and plays them; `with_hls` to write HLS of them too.
-    pub(super) fn rtmp(installed: &Path, core: usize, with_hls: bool) -> Result<Self> {
+    pub(super) fn rtmp(installed: &Path, core: Cores, with_hls: bool) -> Result<Self> {
         let hls = if with_hls {
             "hls on; hls_path HERE; hls_fragment 1s; hls_playlist_length 8s;"
         } else {
@@ -110,7 +131,7 @@ impl Nginx {
     }
 
     /// Repeats the messages on `/ws` to all its connections, by nchan.
-    pub(super) fn room(installed: &Path, core: usize) -> Result<Self> {
+    pub(super) fn room(installed: &Path, core: Cores) -> Result<Self> {
         // Nothing kept, nothing confirmed, no pings: what members are sent is messages alone.
         let room = "location = /ws { nchan_pubsub websocket; nchan_channel_id room; \
                     nchan_store_messages off; nchan_websocket_ping_interval 0; }";
@@ -120,14 +141,14 @@ impl Nginx {
 
     fn start(
         installed: &Path,
-        core: usize,
+        core: Cores,
         modules: Modules<'_>,
         fill: impl FnOnce(&Folder) -> Result<()>,
     ) -> Result<Self> {
-        let Modules { module, locations, rtmp } = modules;
+        let Modules { module, locations, rtmp, tls } = modules;
         let installed = std::path::absolute(installed)?;
         let folder = Folder::new()?;
-        let ip = fresh_address();
+        let ip = tls.map_or_else(fresh_address, |identity| identity.ip);
         let here = folder.path("");
         fill(&folder)?;
         folder.write("ready", "yes")?;
@@ -137,61 +158,36 @@ impl Nginx {
         };
         let user = if rustix::process::geteuid().is_root() { "user root;" } else { "" };
         let rtmp = rtmp.replace("HERE", &here).replace("IP", &ip.to_string());
+        let tls = tls.map(|identity| listen_tls(&folder, identity)).transpose()?;
+        let is_tls = tls.is_some();
         let configuration = format!(
-            r#"
-{module}
-{user}
-daemon off;
-worker_processes 1;
-pid {here}nginx.pid;
-error_log {here}error.log error;
-worker_rlimit_nofile 20000;
-events {{ worker_connections 16384; }}
-http {{
-    access_log off;
-    sendfile on;
-    tcp_nopush on;
-    keepalive_requests 1000000000;
-    open_file_cache max=100 inactive=60s;
-    open_file_cache_valid 60s;
-    client_body_temp_path {here}body;
-    proxy_temp_path {here}proxy;
-    fastcgi_temp_path {here}fastcgi;
-    uwsgi_temp_path {here}uwsgi;
-    scgi_temp_path {here}scgi;
-    types {{
-        application/vnd.apple.mpegurl m3u8;
-        video/mp4 m4s mp4;
-    }}
-    server {{
-        listen {ip}:8080 backlog=4096;
-        root {here};
-        add_header Access-Control-Allow-Origin *;
-        add_header Cache-Control "public, max-age=31536000, immutable";
-        {locations}
-    }}
-}}
-{rtmp}
-"#
+            include_str!("../../peers/nginx.conf"),
+            module = module,
+            user = user,
+            here = here,
+            ip = ip,
+            tls = tls.unwrap_or_default(),
+            locations = locations,
+            rtmp = rtmp
         );
         let path = folder.write("nginx.conf", configuration)?;
         let log = std::fs::File::create(folder.path("nginx.log"))?;
         let args = ["-p", &here, "-c", &path, "-e", &folder.path("error.log")];
         let program = installed.join(NGINX);
         let mut process = Process::start(&program, &args, core, Stdio::null(), log.into())?;
-        let address = SocketAddr::from((ip, 8080));
+        let address = SocketAddr::from((ip, 8000));
         process
             .wait_until(|| get(address, "/ready").is_ok())
             .with_context(|| folder.read("nginx.log") + &folder.read("error.log"))?;
-        Ok(Self { process, ip, _folder: folder })
+        Ok(Self { process, is_tls, ip, _folder: folder })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
-        SocketAddr::from((self.ip, 8080))
+        SocketAddr::from((self.ip, if self.is_tls { 8443 } else { 8000 }))
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}", self.address())
+        format!("{}://{}", if self.is_tls { "https" } else { "http" }, self.address())
     }
 
     pub(super) fn rtmp_url(&self) -> String {
@@ -204,6 +200,15 @@ http {{
     }
 }
 
+/// Directives of a server that speaks TLS with HTTP/1.1 and HTTP/2. Sessions are resumed by tickets.
+fn listen_tls(folder: &Folder, Identity { ip, cert, key }: &Identity) -> Result<String> {
+    let (cert, key) = (folder.write("cert.pem", cert)?, folder.write("key.pem", key)?);
+    Ok(format!(
+        "listen {ip}:8443 ssl http2 backlog=4096; ssl_protocols TLSv1.3; http2_chunk_size 16k; \
+         ssl_certificate {cert}; ssl_certificate_key {key};"
+    ))
+}
+
 /// node-media-server: RTMP in, HTTP-FLV out.
 pub(super) struct NodeMediaServer {
     process: Process,
@@ -213,7 +218,7 @@ pub(super) struct NodeMediaServer {
 
 impl NodeMediaServer {
     /// Starts what is installed in `installed`.
-    pub(super) fn start(core: usize, installed: &Path) -> Result<Self> {
+    pub(super) fn start(core: Cores, installed: &Path) -> Result<Self> {
         let folder = Folder::new()?;
         let ip = fresh_address();
         let config = folder.write(

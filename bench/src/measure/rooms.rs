@@ -12,7 +12,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, ensure};
 
 use super::cases::Peer;
-use super::child::{Folder, Process, fresh_address};
+use super::child::{Cores, Folder, Process, fresh_address};
 use super::peers::{self, Nginx};
 
 const ENV: &str = "/usr/bin/env";
@@ -34,7 +34,7 @@ pub(super) struct Repeater {
 
 impl Repeater {
     /// Starts it; none if it is not installed.
-    pub(super) fn start(peer: Peer, installed: &Path, core: usize) -> Result<Option<Self>> {
+    pub(super) fn start(peer: Peer, installed: &Path, core: Cores) -> Result<Option<Self>> {
         match peer {
             Peer::Repeater { by } => Self::own(by, core).map(Some),
             Peer::Ws if !installed.join(WS_INSTALLED).exists() => Ok(None),
@@ -60,7 +60,7 @@ impl Repeater {
     }
 
     /// One of this binary's.
-    fn own(by: &str, core: usize) -> Result<Self> {
+    fn own(by: &str, core: Cores) -> Result<Self> {
         let own = std::env::current_exe()?;
         let args = ["repeater", "--by", by];
         let mut process = Process::start(&own, &args, core, Stdio::piped(), Stdio::inherit())?;
@@ -74,7 +74,7 @@ impl Repeater {
     }
 
     /// A script of ours on another server.
-    fn script(text: &str, name: &str, with: &[&str], core: usize) -> Result<Self> {
+    fn script(text: &str, name: &str, with: &[&str], core: Cores) -> Result<Self> {
         let folder = Folder::new()?;
         let script = folder.write(name, text)?;
         let address = SocketAddr::from((fresh_address(), PORT));

@@ -5,7 +5,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -13,7 +13,19 @@ use std::thread::{self, JoinHandle};
 
 use anyhow::{Context, Result, ensure};
 
-use super::child::{Folder, POLL, Process, fresh_address, get};
+use super::MeasureArgs;
+use super::cases::{Case, Scheme};
+use super::child::{Cores, Folder, POLL, Process, fresh_address, get};
+use crate::dial::{self, Target};
+
+const EDGE_TLS: &str = "[http.tls]\ncert = 'certs/e1.pem'\nkey = 'certs/e1.key'\n";
+
+/// A certificate and its key as PEM, and the address that it names.
+pub(super) struct Identity {
+    pub(super) ip: Ipv4Addr,
+    pub(super) cert: String,
+    pub(super) key: String,
+}
 
 /// A home and an edge.
 pub(super) struct Cluster {
@@ -22,14 +34,26 @@ pub(super) struct Cluster {
     home: Process,
     edge_ip: Ipv4Addr,
     home_ip: Ipv4Addr,
-    _folder: Folder,
+    is_tls: bool,
+    folder: Folder,
 }
 
 impl Cluster {
+    /// Starts the servers of a measurement.
+    pub(super) fn of(case: &Case, args: &MeasureArgs) -> Result<Self> {
+        Self::start(&args.server, args.server_core, case.settings, case.scheme)
+    }
+
     /// Starts both and waits until they are ready.
     ///
-    /// `settings` are given to both as `--set`.
-    pub(super) fn start(binary: &Path, core: usize, settings: &[&str]) -> Result<Self> {
+    /// `settings` are given to both as `--set`. For TLS the edge shows viewers its certificate as a node.
+    pub(super) fn start(
+        binary: &Path,
+        core: Cores,
+        settings: &[&str],
+        scheme: Scheme,
+    ) -> Result<Self> {
+        let is_tls = scheme != Scheme::Http;
         let folder = Folder::new()?;
         let [home_ip, edge_ip] = [fresh_address(), fresh_address()];
         let certs = folder.path("certs");
@@ -39,7 +63,8 @@ impl Cluster {
         }
         let start = |id: &str, ip: Ipv4Addr, roles: &str| {
             let config = folder.path(&format!("{id}.toml"));
-            std::fs::write(&config, configuration(id, ip, roles, home_ip))?;
+            let tls = if is_tls && ip == edge_ip { EDGE_TLS } else { "" };
+            std::fs::write(&config, configuration(id, ip, roles, home_ip) + tls)?;
             let log = std::fs::File::create(folder.path(&format!("{id}.log")))?;
             let mut args = vec!["run", "--config", &config];
             args.extend(settings.iter().flat_map(|setting| ["--set", setting]));
@@ -50,11 +75,26 @@ impl Cluster {
         };
         let home = start("o1", home_ip, r#""control", "origin""#)?;
         let edge = start("e1", edge_ip, r#""edge""#)?;
-        Ok(Self { edge, home, edge_ip, home_ip, _folder: folder })
+        Ok(Self { edge, home, edge_ip, home_ip, is_tls, folder })
     }
 
     pub(super) fn edge_url(&self) -> String {
-        format!("http://{}:8080", self.edge_ip)
+        format!("{}://{}", if self.is_tls { "https" } else { "http" }, self.edge_address())
+    }
+
+    pub(super) fn edge_target(&self) -> Result<Target> {
+        let roots = self.is_tls.then(|| dial::roots(Some(&self.ca()))).transpose()?;
+        Ok(Target { roots, ..self.edge_address().into() })
+    }
+
+    /// The file of the authority behind the edge's certificate.
+    pub(super) fn ca(&self) -> PathBuf {
+        self.folder.path("certs/ca.pem").into()
+    }
+
+    pub(super) fn edge_identity(&self) -> Identity {
+        let [cert, key] = ["certs/e1.pem", "certs/e1.key"].map(|name| self.folder.read(name));
+        Identity { ip: self.edge_ip, cert, key }
     }
 
     pub(super) fn edge_address(&self) -> SocketAddr {
@@ -126,7 +166,7 @@ pub(super) struct SendLoop {
 }
 
 impl SendLoop {
-    pub(super) fn start(interval_ms: u64, kbits: u64, core: usize) -> Result<Self> {
+    pub(super) fn start(interval_ms: u64, kbits: u64, core: Cores) -> Result<Self> {
         let own = std::env::current_exe()?;
         let (interval, bitrate) = (interval_ms.to_string(), kbits.to_string());
         let args = ["baseline", "--interval", &interval, "--bitrate", &bitrate];

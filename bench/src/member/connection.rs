@@ -5,13 +5,12 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::io::{self, Read as _};
+use std::io;
 use std::time::Duration;
 
-use socket2::SockRef;
-use tokio::io::{AsyncWriteExt, Interest};
-use tokio::net::TcpStream;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep_until, timeout};
+use transport::socket::Transport;
 use wire::room::model::{Batch, Empty, Form as Wire, Give, Hello, Like, Position, Say, Welcome};
 use wire::room::{Body, Client, Server};
 
@@ -56,7 +55,7 @@ struct Asked {
 
 #[derive(Debug)]
 pub(super) struct Connection {
-    socket: TcpStream,
+    socket: Transport,
     frames: Frames,
     asked: VecDeque<Asked>,
     /// The message of a window that was sent last, and until when it may take.
@@ -70,15 +69,14 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects and upgrades.
     pub(super) async fn open(member: &Member) -> Result<Self, Trouble> {
-        let client = http::Client::new(member.to, member.source, &member.host);
+        let client = http::Client::new(&member.dialer);
         let protocol = match member.stage.talk.form {
             Form::Json => "Sec-WebSocket-Protocol: tidewater.v1.json\r\n",
             Form::Pb => "Sec-WebSocket-Protocol: tidewater.v1.pb\r\n",
             Form::Plain => "",
         };
         let lines = format!("{UPGRADE}{protocol}");
-        let (socket, ahead) =
-            client.stream(&member.stage.talk.path, &lines, 101).await?.into_parts();
+        let (socket, ahead) = client.upgrade(&member.stage.talk.path, &lines).await?.into_parts();
         let mut connection = Self {
             socket,
             frames: Frames::default(),
@@ -284,21 +282,9 @@ impl Connection {
         mut act: impl FnMut(&mut Self, Kind, &[u8]) -> Result<(), Trouble>,
     ) -> Result<(), Trouble> {
         SCRATCH.with_borrow_mut(|scratch| {
-            let mut taken = None;
-            let read = self.socket.try_io(Interest::READABLE, || {
-                let count = (&*SockRef::from(&self.socket)).read(scratch)?;
-                taken = Some(count);
-                if count > 0 && count < scratch.len() {
-                    // The socket is empty: saying so spares the system call that would find out.
-                    return Err(io::ErrorKind::WouldBlock.into());
-                }
-                Ok(())
-            });
-            let count = match (taken, read) {
-                (Some(count), _) => count,
-                (None, Err(error)) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                (None, Err(error)) => return Err(http::Error::Broken(error).into()),
-                (None, Ok(())) => return Ok(()),
+            let count = match self.socket.try_read(scratch) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+                read => read.map_err(http::Error::Broken)?,
             };
             member.tally.received(member.index, count);
             let mut frames = std::mem::take(&mut self.frames);

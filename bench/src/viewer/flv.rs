@@ -19,8 +19,11 @@ const BUFFER_MICROS: u64 = 500_000;
 
 pub(super) async fn watch(viewer: &Viewer, began: &mut bool) -> Result<(), Trouble> {
     let is_ws = viewer.tally.protocol == Protocol::WsFlv;
-    let (lines, wanted) = if is_ws { (ws::UPGRADE, 101) } else { ("", 200) };
-    let mut stream = viewer.client().stream(&viewer.stage.flv, lines, wanted).await?;
+    let (client, path) = (viewer.client(), &viewer.stage.flv);
+    let mut stream = match is_ws {
+        true => Stream::Http1(client.upgrade(path, ws::UPGRADE).await?),
+        false => client.stream(path).await?,
+    };
     if viewer.timed {
         return Timed::new(viewer).read(&mut stream, is_ws.then(Frames::default), began).await;
     }

@@ -4,10 +4,11 @@
 
 use super::super::Outcome;
 use super::Promise::{AtLeast, AtMost};
-use super::{EDGE, Figure, Peer, figure, pair};
+use super::viewers::pair;
+use super::{EDGE, Figure, Peer, figure};
 use crate::report::{Report, RoomRow};
 
-const UNIT: &str = "deliveries per CPU-s";
+pub(super) const UNIT: &str = "deliveries per CPU-s";
 
 /// Against the bare loop, and against each server beside it.
 pub(super) fn fanout(outcome: &Outcome, loop_ratio: f64, ratio: f64) -> Option<Vec<Figure>> {
@@ -71,7 +72,7 @@ pub(super) fn storm(outcome: &Outcome) -> Option<Vec<Figure>> {
     let members = f64::from(report.rows.first()?.viewers);
     let mut figures = vec![figure("accepted", f64::from(room.connects_per_s), "in a second", None)];
     let resume = room.resume_ms?;
-    figures.extend(pair(["resume p50", "resume p99"], resume, [None, Some(AtMost(300.0))]));
+    figures.extend(pair(["resume p50", "resume p99"], resume, [None, Some(AtMost(200.0))]));
     figures.push(figure("resumed", room.recovered as f64, "", Some(AtLeast(members))));
     let cpu = report.servers.get(EDGE)?.cpu_s;
     figures.push(figure("edge", cpu / members * 1e6, "CPU-µs per return, talk included", None));
@@ -94,7 +95,7 @@ fn frame_bytes(report: &Report) -> Option<f64> {
     (frames > 0).then(|| report.rows[0].bytes as f64 / frames as f64)
 }
 
-fn per_cpu(report: &Report, process: usize) -> Option<f64> {
+pub(super) fn per_cpu(report: &Report, process: usize) -> Option<f64> {
     let cpu = report.servers.get(process)?.cpu_s;
     (cpu > 0.0).then(|| row(report).map(|room| room.deliveries as f64 / cpu))?
 }

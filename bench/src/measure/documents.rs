@@ -1,0 +1,126 @@
+//! Requests for a document of a live stream, and for a file with the same bytes at nginx.
+//!
+//! In: which document, and how it is asked for. Out: the answers of both servers, and their figures. With TLS both have
+//! the same certificate.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::cases::{EDGE, Promise, figure};
+use super::peers::Nginx;
+use super::servers::Cluster;
+use super::{Case, Figure, MeasureArgs, Outcome};
+use crate::dial::Target;
+use crate::requests::{self, Answered, Load, Pattern, get};
+use crate::run;
+use crate::scenario::{Options, Scenario};
+use crate::tail::{self, Tail};
+
+/// Connections that keep asking.
+const ASKING: u32 = 64;
+/// Connections whose memory is measured.
+const IDLE: u32 = 3000;
+/// Time for which documents are asked for; those of a live stream stay longer.
+const WARMUP: Duration = Duration::from_millis(500);
+const MEASURE: Duration = Duration::from_secs(3);
+/// Seconds until the stream has a segment. Only a playlist needs the preset's time, to have its full length.
+const FIRST_SEGMENT_S: f64 = 3.5;
+
+/// Documents that are requested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Document {
+    /// The media playlist.
+    Playlist,
+    /// The same while it lists one segment.
+    ShortPlaylist,
+    /// A part.
+    Part,
+    /// A segment.
+    Segment,
+}
+
+/// Asks the edge, then nginx.
+pub(super) fn measure(
+    case: &Case,
+    options: Options,
+    document: Document,
+    pattern: Pattern,
+    args: &MeasureArgs,
+) -> Result<Outcome> {
+    let cluster = Cluster::of(case, args)?;
+    let edge = Target { http2: options.http2, ..cluster.edge_target()? };
+    let warmup = (document != Document::Playlist).then_some(FIRST_SEGMENT_S);
+    let own = Options { rtmp: Some(cluster.rtmp_url()), warmup, ..Options::default() };
+    let connections = if pattern == Pattern::Once { IDLE } else { ASKING };
+    let ask = |to, path, pid| {
+        requests::ask(&Load {
+            to,
+            pattern,
+            path,
+            connections,
+            warmup: WARMUP,
+            measure: MEASURE,
+            pid,
+        })
+    };
+    let (path, bytes, ours) = run::while_publishing(&Scenario::new(own.over(options))?, || {
+        let path = find(&edge, document)?;
+        let bytes = get(&edge, &path)?;
+        Ok((path.clone(), bytes, ask(edge.clone(), path, cluster.pids()[EDGE])?))
+    })?;
+    let identity = edge.roots.is_some().then(|| cluster.edge_identity());
+    drop(cluster);
+    let name = path.rsplit('/').next().unwrap_or_default();
+    let nginx = Nginx::file(&args.installed, args.server_core, name, &bytes, identity.as_ref())?;
+    let theirs =
+        ask(Target { address: nginx.address(), ..edge }, format!("/{name}"), nginx.pid()?)?;
+    Ok(Outcome { answered: Some((ours, theirs)), ..Outcome::default() })
+}
+
+/// The path of the newest such document.
+fn find(edge: &Target, document: Document) -> Result<String> {
+    let playlist = "/live/bench/main.m3u8";
+    let text = String::from_utf8(get(edge, playlist)?.into()).context("the playlist is no text")?;
+    let tail = Tail::read(&text).context("no media playlist")?;
+    Ok(match document {
+        Document::Playlist | Document::ShortPlaylist => playlist.to_owned(),
+        Document::Part => tail::resolve(playlist, tail.part.context("no part is listed")?),
+        Document::Segment => tail::resolve(playlist, tail.segment.context("no segment is listed")?),
+    })
+}
+
+/// Figures of [`Pattern::Kept`].
+pub(super) fn requests(outcome: &Outcome, ratio: Option<Promise>) -> Option<Vec<Figure>> {
+    let (ours, theirs) = outcome.answered.as_ref()?;
+    let mut figures = beside(rate(ours)?, rate(theirs)?, "requests per CPU-s", ratio);
+    figures.push(figure("size", ours.bytes as f64 / ours.requests as f64 / 1e3, "KB", None));
+    figures.push(figure("edge: p99", ours.times?.p99, "ms", None));
+    figures.push(figure("nginx: p99", theirs.times?.p99, "ms", None));
+    Some(figures)
+}
+
+/// Figures of [`Pattern::Handshakes`].
+pub(super) fn handshakes(outcome: &Outcome) -> Option<Vec<Figure>> {
+    let (ours, theirs) = outcome.answered.as_ref()?;
+    Some(beside(rate(ours)?, rate(theirs)?, "handshakes per CPU-s", None))
+}
+
+/// Figures of [`Pattern::Once`].
+pub(super) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
+    let (ours, theirs) = outcome.answered.as_ref()?;
+    let each = |answered: &Answered| answered.grown / 1024.0 / answered.requests as f64;
+    Some(beside(each(ours), each(theirs), "KiB per connection", None))
+}
+
+fn rate(answered: &Answered) -> Option<f64> {
+    (answered.cpu_s > 0.0).then(|| answered.requests as f64 / answered.cpu_s)
+}
+
+fn beside(edge: f64, nginx: f64, unit: &'static str, ratio: Option<Promise>) -> Vec<Figure> {
+    vec![
+        figure("edge", edge, unit, None),
+        figure("nginx", nginx, unit, None),
+        figure("edge ÷ nginx", edge / nginx, "", ratio),
+    ]
+}
