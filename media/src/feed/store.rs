@@ -402,13 +402,20 @@ impl Store {
         self.counters
     }
 
+    fn index_of(&self, msn: Msn) -> Option<usize> {
+        // Each frame asks for the newest; a search would read segments that are in no cache.
+        if self.segments.back()?.open.msn == msn {
+            return Some(self.segments.len() - 1);
+        }
+        self.segments.binary_search_by_key(&msn, |s| s.open.msn).ok()
+    }
+
     fn find(&self, msn: Msn) -> Option<&Stored> {
-        let index = self.segments.binary_search_by_key(&msn, |s| s.open.msn).ok()?;
-        self.segments.get(index)
+        self.segments.get(self.index_of(msn)?)
     }
 
     fn find_mut(&mut self, msn: Msn) -> Option<&mut Stored> {
-        let index = self.segments.binary_search_by_key(&msn, |s| s.open.msn).ok()?;
+        let index = self.index_of(msn)?;
         self.segments.get_mut(index)
     }
 }
