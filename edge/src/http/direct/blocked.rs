@@ -30,8 +30,9 @@ use crate::room::{Viewing, target_s};
 
 /// Waiters of a room per task before another task begins, up to one per CPU.
 const PER_WALK: usize = 64;
-/// Waiters served before other tasks get the CPU: some two milliseconds.
-const YIELD_EVERY: usize = 256;
+/// Time for which waiters are served before other tasks get the CPU. Those are mostly the next requests of the
+/// viewers just answered, which are in no hurry.
+const YIELD_AFTER: Duration = Duration::from_millis(20);
 /// Interval of the search for waits that take too long.
 const SWEEP: Duration = Duration::from_secs(1);
 /// Time for which a task without waiting requests stays.
@@ -299,17 +300,16 @@ impl Worker {
         let any = !self.ahead.is_empty();
         let published = Instant::now();
         let (mut now, mut memo) = (published, None);
-        let mut served = 0;
         while let Some(request) = self.ahead.pop_front() {
             if request.serve(&self.app, now, &mut memo) {
                 self.behind.push_back(request);
                 continue;
             }
+            let served = Instant::now();
             if news && matches!(request.requested, Requested::Playlist(..)) {
-                self.app.metrics.wake_seconds.observe(published.elapsed().as_secs_f64());
+                self.app.metrics.wake_seconds.observe((served - published).as_secs_f64());
             }
-            served += 1;
-            if served % YIELD_EVERY == 0 {
+            if served - now >= YIELD_AFTER {
                 tokio::task::yield_now().await;
                 (now, memo) = (Instant::now(), None);
             }
