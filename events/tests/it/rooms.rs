@@ -66,6 +66,16 @@ async fn counters(store: &Store) {
     assert_eq!(change(again()).await, [Err(Code::UnknownCounter)]);
     change(set(Some(rules))).await;
     assert_eq!(change(again()).await, [Ok(1)], "a new counter has no entries");
+
+    change(CounterChange::Add(vec![vote("leaves", "b")])).await;
+    ask(store, Request::Erase(Id::clip("leaves"))).await;
+    let page =
+        Request::CounterEntries { room: room("c"), name: Name::clip("poll"), after: 0, limit: 9 };
+    let Response::CounterEntries(entries) = ask(store, page).await else { panic!() };
+    assert_eq!(
+        Vec::from_iter(entries.iter().map(|e| (&*e.user, e.value))),
+        [("u2", 1), ("~erased", 2)]
+    );
 }
 
 async fn history(store: &Store) {
