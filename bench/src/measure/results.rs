@@ -21,7 +21,7 @@ const HEADING: &str = "# Results\n\n\
     CPU-second of the server's process, so that a busy machine disturbs both alike; absolute times it does\n\
     disturb: see the load. MB are 10^6 bytes. A row is marked doubtful where the load generator's core was\n\
     over 85 % busy or data was missing in some run.\n\n";
-/// Begin of the line that names the machine.
+/// Begin of the paragraph that names the machine.
 const TAKEN_ON: &str = "Taken on ";
 const TABLE: &str = "| measurement | figure | median | runs | wanted | kept | load |\n\
     |---|---|---|---|---|---|---|\n";
@@ -84,7 +84,10 @@ impl Results {
         // Tables behind the first heading are people's.
         let notes_at = text.find("\n## ").unwrap_or(text.len());
         let (ours, notes) = text.split_at(notes_at);
-        let taken_on = ours.lines().find(|line| line.starts_with(TAKEN_ON)).unwrap_or_default();
+        let taken_on = ours
+            .split("\n\n")
+            .find(|paragraph| paragraph.starts_with(TAKEN_ON))
+            .unwrap_or_default();
         let rows = ours.lines().filter(is_row).map(str::to_owned).collect();
         Self { rows, taken_on: taken_on.to_owned(), notes: notes.to_owned() }
     }
@@ -103,7 +106,7 @@ impl Results {
 
     /// Notes where, and with which versions, rows are taken.
     pub(crate) fn taken_here(&mut self, versions: &[String]) {
-        self.taken_on = format!("{TAKEN_ON}{}. {}.", machine(), versions.join(", "));
+        self.taken_on = format!("{TAKEN_ON}{}.\n{}.", machine(), versions.join(",\n"));
     }
 
     /// The whole file.
