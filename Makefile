@@ -88,14 +88,14 @@ fuzz: ## run every fuzz target for FUZZ_SECONDS (60) each
 	@scripts/fuzz.sh $(FUZZ_SECONDS)
 
 .PHONY: bench
-bench: ## make every named measurement, optimised, and write bench/RESULTS.md (16 minutes; BENCH_ARGS="--runs 3" for medians)
+bench: ## make every named measurement, optimised, and write bench/RESULTS.md (22 minutes; BENCH_ARGS="--runs 3" for medians)
 	@scripts/compare.sh
 	$(CARGO) build --locked --release -p tidewater -p bench
 	@"$${CARGO_TARGET_DIR:-target}/release/bench" measure \
 	  --server "$${CARGO_TARGET_DIR:-target}/release/tidewater" --out bench/RESULTS.md $(BENCH_ARGS)
 
 .PHONY: compare
-compare: ## the same load for Tidewater, nginx and others, alternating; prints the ratios (9 minutes)
+compare: ## the same load for Tidewater, nginx and others, alternating; prints the ratios (15 minutes)
 	@scripts/compare.sh
 	$(CARGO) build --locked --release -p tidewater -p bench
 	@"$${CARGO_TARGET_DIR:-target}/release/bench" measure --peers \
