@@ -1,4 +1,4 @@
-//! Cost of processes, read from /proc: the server's CPU and memory, and our own.
+//! Cost of processes: the server's CPU and memory, and our own.
 //!
 //! In: process ids. Out: CPU-seconds, resident bytes, and how long our own threads waited for a core. Linux only,
 //! as is the server's own accounting.
@@ -7,11 +7,13 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use nix::time::{clock_getcpuclockid, clock_gettime};
+use nix::unistd::Pid;
 
 /// Resources that a process has used so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
-    /// User and system time, to the hundredth of a second.
+    /// User and system time.
     pub(crate) cpu: Duration,
     /// Resident memory in bytes.
     pub(crate) rss: u64,
@@ -34,9 +36,11 @@ pub(crate) struct OwnUsage {
 /// When there is no such process.
 pub(crate) fn usage(pid: u32) -> Result<Usage> {
     let gone = || format!("process {pid} is not there");
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).with_context(gone)?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).with_context(gone)?;
-    parse(&stat, &status, rustix::param::clock_ticks_per_second()).with_context(gone)
+    // The times in /proc have steps of 10 ms, too coarse for short turns.
+    let clock = clock_getcpuclockid(Pid::from_raw(pid.cast_signed()));
+    let cpu = clock.and_then(clock_gettime).with_context(gone)?.into();
+    Ok(Usage { cpu, rss: resident_bytes(&status).unwrap_or(0) })
 }
 
 /// The name of `pid` as the kernel keeps it.
@@ -83,15 +87,9 @@ pub(crate) fn load() -> Option<f64> {
     text.split(' ').next()?.parse().ok()
 }
 
-fn parse(stat: &str, status: &str, ticks_per_second: u64) -> Option<Usage> {
-    // The name, in parentheses, may hold anything.
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    // proc(5): utime and stime are fields 14 and 15, the first one here is field 3.
-    let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
-    let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib: u64 = rss.map_or(Some(0), |r| r.trim().strip_suffix("kB")?.trim().parse().ok())?;
-    let cpu = Duration::from_secs_f64(ticks as f64 / ticks_per_second.max(1) as f64);
-    Some(Usage { cpu, rss: kib * 1024 })
+fn resident_bytes(status: &str) -> Option<u64> {
+    let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(rss.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
 #[cfg(test)]
@@ -99,17 +97,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_counted_behind_the_name() {
-        let stat = "7 (a) b) R 1 1 1 0 -1 4194560 10 0 0 0 150 50 0 0 20 0 3 0 100 1 2";
-        let usage = parse(stat, "Name:\tx\nVmRSS:\t    2048 kB\n", 100).unwrap();
-        assert_eq!(usage, Usage { cpu: Duration::from_secs(2), rss: 2 * 1024 * 1024 });
-        assert_eq!(parse("7 (a) R", "", 100), None);
+    fn resident_memory_is_in_bytes() {
+        assert_eq!(resident_bytes("Name:\tx\nVmRSS:\t    2048 kB\n"), Some(2 * 1024 * 1024));
     }
 
     #[test]
     fn this_process_is_there() {
         let own = usage(std::process::id()).unwrap();
         assert!(own.rss > 0);
+        assert!(usage(std::process::id()).unwrap().cpu > own.cpu, "even this took time");
         assert!(!name(std::process::id()).is_empty());
         assert!(usage(u32::MAX).is_err());
     }

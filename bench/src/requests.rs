@@ -4,6 +4,7 @@
 //! CPU-seconds and the times of a closed loop, each connection asking as soon as it has been answered.
 //! Of an answer the head is read; the body is counted without being copied.
 
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,14 +13,15 @@ use futures_util::TryFutureExt as _;
 use hdrhistogram::Histogram;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Builder;
+use tokio::sync::Notify;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
 use transport::socket::Transport;
 
 use crate::dial::{Dialer, Target};
 use crate::http::Client;
-use crate::process::{self, Usage};
-use crate::report::{MAX_BUSY, Own, Quantiles};
+use crate::process;
+use crate::report::{MAX_BUSY, Quantiles};
 use crate::{limits, net};
 
 /// The request, its target and its form.
@@ -56,7 +58,7 @@ pub(crate) enum Pattern {
 }
 
 /// Result of the requests.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Answered {
     /// Requests answered in full.
     pub(crate) requests: u64,
@@ -74,17 +76,30 @@ pub(crate) struct Answered {
 
 /// The answer to any request takes no longer, or the run has failed.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Turns into which the time of a server is divided.
+const TURNS: u32 = 20;
 /// Bytes of an answer that are looked at: heads are shorter.
 const LOOK_BYTES: usize = 2 * 1024;
 
-/// Asks until the time is over.
+/// Asks the servers in short turns, each for its time, so that a machine whose speed varies treats them alike.
 ///
 /// # Errors
-/// When an answer is not a 200 with a length, or the server is not there.
-pub(crate) fn ask(load: &Load) -> Result<Answered> {
-    limits::allow_sockets(u64::from(load.connections))?;
+/// When an answer is not a 200 with a length, or a server is not there.
+pub(crate) fn ask<const N: usize>(loads: [Load; N]) -> Result<[Answered; N]> {
+    limits::allow_sockets(loads.iter().map(|load| u64::from(load.connections)).sum())?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, run(load))
+    LocalSet::new().block_on(&runtime, async {
+        let mut servers = loads.map(Server::start);
+        for server in &servers {
+            server.warm_up().await?;
+        }
+        while servers.iter().any(|server| server.measured < server.load.measure) {
+            for server in &mut servers {
+                server.take_turn().await?;
+            }
+        }
+        Ok(servers.map(Server::finish))
+    })
 }
 
 /// Fetches one document.
@@ -93,67 +108,94 @@ pub(crate) fn get(from: &Target, path: &str) -> Result<bytes::Bytes> {
     runtime.block_on(Client::new(&Dialer::new(from, 0)).get(path)).with_context(|| path.to_owned())
 }
 
-/// Readings and counts that all connections share.
+/// State that all connections to a server share.
 #[derive(Default)]
 struct Counts {
-    requests: std::cell::Cell<u64>,
-    bytes: std::cell::Cell<u64>,
-    times: std::cell::RefCell<Option<Histogram<u64>>>,
-    failed: std::cell::RefCell<Option<anyhow::Error>>,
+    requests: Cell<u64>,
+    bytes: Cell<u64>,
+    times: RefCell<Option<Histogram<u64>>>,
+    failed: RefCell<Option<anyhow::Error>>,
+    /// Whether requests may begin.
+    has_turn: Cell<bool>,
+    turn_begins: Notify,
+    /// Requests that have begun and not ended.
+    open: Cell<u32>,
 }
 
-async fn run(load: &Load) -> Result<Answered> {
-    let counts = Rc::new(Counts::default());
-    for number in 0..load.connections {
-        let (load, counts) = (load.clone(), Rc::clone(&counts));
-        tokio::task::spawn_local(async move {
-            if let Err(error) = client(number, &load, &counts).await {
-                counts.failed.borrow_mut().get_or_insert(error);
-            }
-        });
-    }
-    sleep(load.warmup).await;
-    *counts.times.borrow_mut() = Some(Histogram::new_with_bounds(1, 60_000_000, 3)?);
-    let before = reading(load, &counts)?;
-    sleep(load.measure).await;
-    let after = reading(load, &counts)?;
-    if let Some(error) = counts.failed.borrow_mut().take() {
-        return Err(error.context(load.path.clone()));
-    }
-    let own = Own::between(before.own, after.own, after.at - before.at);
-    let times = counts.times.borrow().as_ref().and_then(Quantiles::of);
-    let cpu_s = after.server.cpu.saturating_sub(before.server.cpu).as_secs_f64();
-    let mut problems = Vec::new();
-    let requests = after.requests - before.requests;
-    if requests == 0 {
-        problems.push("partial: no request was answered".to_owned());
-    }
-    // A closed loop asks no faster than it can: a busy core costs requests, not truth, as long as the
-    // server's own CPU is what is counted. A core taken away by something else is another matter.
-    if own.waited > 1.0 - MAX_BUSY {
-        let waited = own.waited * 100.0;
-        problems.push(format!("invalid: the load generator waited {waited:.0} % for its core"));
-    }
-    let grown = after.server.rss as f64 - before.server.rss as f64;
-    Ok(Answered { requests, bytes: after.bytes - before.bytes, cpu_s, grown, times, problems })
+/// A server under load, and the sums of its turns.
+struct Server {
+    load: Load,
+    counts: Rc<Counts>,
+    answered: Answered,
+    measured: Duration,
+    /// Time for which the load generator waited for its core.
+    waited: Duration,
 }
 
-struct Reading {
-    at: Instant,
-    requests: u64,
-    bytes: u64,
-    server: Usage,
-    own: process::OwnUsage,
-}
+impl Server {
+    fn start(load: Load) -> Self {
+        let counts = Rc::new(Counts::default());
+        for number in 0..load.connections {
+            let (load, counts) = (load.clone(), Rc::clone(&counts));
+            tokio::task::spawn_local(async move {
+                if let Err(error) = client(number, &load, &counts).await {
+                    counts.failed.borrow_mut().get_or_insert(error);
+                }
+            });
+        }
+        let answered = Answered::default();
+        Self { load, counts, answered, measured: Duration::ZERO, waited: Duration::ZERO }
+    }
 
-fn reading(load: &Load, counts: &Counts) -> Result<Reading> {
-    Ok(Reading {
-        at: Instant::now(),
-        requests: counts.requests.get(),
-        bytes: counts.bytes.get(),
-        server: process::usage(load.pid)?,
-        own: process::own_usage(),
-    })
+    async fn warm_up(&self) -> Result<()> {
+        self.ask_for(self.load.warmup).await?;
+        self.counts.requests.set(0);
+        self.counts.bytes.set(0);
+        self.counts.times.replace(Some(Histogram::new_with_bounds(1, 60_000_000, 3)?));
+        Ok(())
+    }
+
+    async fn take_turn(&mut self) -> Result<()> {
+        let (began, own) = (Instant::now(), process::own_usage());
+        let before = process::usage(self.load.pid)?;
+        self.ask_for(self.load.measure / TURNS).await?;
+        let after = process::usage(self.load.pid)?;
+        self.answered.cpu_s += after.cpu.saturating_sub(before.cpu).as_secs_f64();
+        self.answered.grown += after.rss as f64 - before.rss as f64;
+        self.waited += process::own_usage().waited.saturating_sub(own.waited);
+        self.measured += began.elapsed();
+        Ok(())
+    }
+
+    /// Lets requests begin for `time`, and waits for their answers.
+    async fn ask_for(&self, time: Duration) -> Result<()> {
+        self.counts.has_turn.set(true);
+        self.counts.turn_begins.notify_waiters();
+        sleep(time).await;
+        self.counts.has_turn.set(false);
+        while self.counts.open.get() > 0 {
+            sleep(Duration::from_millis(1)).await;
+        }
+        self.counts.failed.take().map_or(Ok(()), |error| Err(error.context(self.load.path.clone())))
+    }
+
+    fn finish(self) -> Answered {
+        let (requests, bytes) = (self.counts.requests.get(), self.counts.bytes.get());
+        let times = self.counts.times.borrow().as_ref().and_then(Quantiles::of);
+        let mut problems = Vec::new();
+        if requests == 0 {
+            problems.push("partial: no request was answered".to_owned());
+        }
+        // A closed loop asks no faster than it can: a busy core costs requests, not truth, as long as the
+        // server's own CPU is what is counted. A core taken away by something else is another matter.
+        let waited = self.waited.div_duration_f64(self.measured);
+        if waited > 1.0 - MAX_BUSY {
+            let percent = waited * 100.0;
+            problems
+                .push(format!("invalid: the load generator waited {percent:.0} % for its core"));
+        }
+        Answered { requests, bytes, times, problems, ..self.answered }
+    }
 }
 
 async fn client(number: u32, load: &Load, counts: &Counts) -> Result<()> {
@@ -197,10 +239,16 @@ async fn client(number: u32, load: &Load, counts: &Counts) -> Result<()> {
 }
 
 impl Counts {
-    /// Counts a request, which yields the length of its answer's body.
+    /// Makes a request in the server's turn and counts it. It yields the length of its answer's body.
     async fn time(&self, request: impl Future<Output = Result<usize>>) -> Result<()> {
+        while !self.has_turn.get() {
+            self.turn_begins.notified().await;
+        }
         let asked = Instant::now();
-        let body = timeout(ANSWER_TIMEOUT, request).await.context("no answer in time")??;
+        self.open.update(|open| open + 1);
+        let body = timeout(ANSWER_TIMEOUT, request).await;
+        self.open.update(|open| open - 1);
+        let body = body.context("no answer in time")??;
         self.requests.set(self.requests.get() + 1);
         self.bytes.set(self.bytes.get() + body as u64);
         if let Some(times) = self.times.borrow_mut().as_mut() {
@@ -283,10 +331,27 @@ mod tests {
     #[test]
     fn answers_are_counted_by_their_bodies() {
         let to = server(|_| "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".into());
-        let answered = ask(&load(to)).unwrap();
+        let [answered] = ask([load(to)]).unwrap();
         assert!(answered.requests > 0);
         assert_eq!(answered.bytes, answered.requests * 5);
         assert!(answered.times.unwrap().samples >= answered.requests);
+    }
+
+    #[test]
+    fn servers_are_asked_in_turns() {
+        let order = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
+        let loads = ["a", "bb"].map(|body| {
+            let order = order.clone();
+            let to = server(move |_| {
+                order.lock().unwrap().push(body);
+                format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            });
+            Load { measure: Duration::from_millis(500), ..load(to) }
+        });
+        let [first, second] = ask(loads).unwrap();
+        assert_eq!((first.bytes, second.bytes), (first.requests, 2 * second.requests));
+        let turns = order.lock().unwrap().chunk_by(PartialEq::eq).count() as u32;
+        assert!((5..=2 * (TURNS + 1)).contains(&turns), "{turns} turns");
     }
 
     #[test]
@@ -296,6 +361,6 @@ mod tests {
             3 => "HTTP/1.1 503 No\r\nContent-Length: 5\r\n\r\nhello".into(),
             _ => good.into(),
         });
-        assert!(format!("{:#}", ask(&load(to)).unwrap_err()).contains("503"));
+        assert!(format!("{:#}", ask([load(to)]).unwrap_err()).contains("503"));
     }
 }

@@ -40,7 +40,7 @@ pub(crate) enum Document {
     Segment,
 }
 
-/// Asks the edge, then nginx.
+/// Asks the edge and nginx.
 pub(super) fn measure(
     case: &Case,
     options: Options,
@@ -53,28 +53,34 @@ pub(super) fn measure(
     let warmup = (document != Document::Playlist).then_some(FIRST_SEGMENT_S);
     let own = Options { rtmp: Some(cluster.rtmp_url()), warmup, ..Options::default() };
     let connections = if pattern == Pattern::Once { IDLE } else { ASKING };
-    let ask = |to, path, pid| {
-        requests::ask(&Load {
-            to,
-            pattern,
-            path,
-            connections,
-            warmup: WARMUP,
-            measure: MEASURE,
-            pid,
-        })
+    let load = |to, path, pid| Load {
+        to,
+        pattern,
+        path,
+        connections,
+        warmup: WARMUP,
+        measure: MEASURE,
+        pid,
     };
-    let (path, bytes, ours) = run::while_publishing(&Scenario::new(own.over(options))?, || {
-        let path = find(&edge, document)?;
-        let bytes = get(&edge, &path)?;
-        Ok((path.clone(), bytes, ask(edge.clone(), path, cluster.pids()[EDGE])?))
-    })?;
     let identity = edge.roots.is_some().then(|| cluster.edge_identity());
-    drop(cluster);
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let nginx = Nginx::file(&args.installed, args.server_core, name, &bytes, identity.as_ref())?;
-    let theirs =
-        ask(Target { address: nginx.address(), ..edge }, format!("/{name}"), nginx.pid()?)?;
+    let [ours, theirs] = run::while_publishing(&Scenario::new(own.over(options))?, || {
+        let path = find(&edge, document)?;
+        let (name, bytes) = (path.rsplit('/').next().unwrap_or_default(), get(&edge, &path)?);
+        let nginx =
+            Nginx::file(&args.installed, args.server_core, name, &bytes, identity.as_ref())?;
+        let theirs = load(
+            Target { address: nginx.address(), ..edge.clone() },
+            format!("/{name}"),
+            nginx.pid()?,
+        );
+        let ours = load(edge, path, cluster.pids()[EDGE]);
+        if pattern != Pattern::Once {
+            return requests::ask([ours, theirs]);
+        }
+        // Turns would make idle connections arrive in bursts.
+        let ([ours], [theirs]) = (requests::ask([ours])?, requests::ask([theirs])?);
+        Ok([ours, theirs])
+    })?;
     Ok(Outcome { answered: Some((ours, theirs)), ..Outcome::default() })
 }
 

@@ -20,7 +20,7 @@ const HEADING: &str = "# Results\n\n\
     run one after the other on that core, alternating, under the same drivers, and the figure is per\n\
     CPU-second of the server's process, so that a busy machine disturbs both alike; absolute times it does\n\
     disturb: see the load. MB are 10^6 bytes. A row is marked doubtful where the load generator's core was\n\
-    over 85 % busy or data was missing in some run.\n\n";
+    over 85 % busy or data was missing in some run. For requests and handshakes the turns last 150 ms.\n\n";
 /// Begin of the paragraph that names the machine.
 const TAKEN_ON: &str = "Taken on ";
 const TABLE: &str = "| measurement | figure | median | runs | wanted | kept | load |\n\

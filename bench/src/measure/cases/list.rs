@@ -192,7 +192,15 @@ pub(crate) const CASES: &[Case] = &[
         about: "CPU of the home for each of 20 publishers of 2 Mbit/s, replicating all to one edge, against nginx-rtmp with HLS",
         preset: include_str!("../../../presets/ingest.toml"),
         setting: Setting::Beside(&[Peer::NginxRtmp { hls: true }]),
-        figures: ingest,
+        figures: |o| ingest(o, Some(AtMost(0.6))),
+        ..PLAIN
+    },
+    Case {
+        name: "ingest-unwatched",
+        about: "the same without viewers, so that neither server sends the streams on",
+        preset: include_str!("../../../presets/ingest-unwatched.toml"),
+        setting: Setting::Beside(&[Peer::NginxRtmp { hls: true }]),
+        figures: |o| ingest(o, None),
         ..PLAIN
     },
     Case {

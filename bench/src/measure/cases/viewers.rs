@@ -70,7 +70,7 @@ pub(super) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
     Some(vec![figure("memory", grown, "KiB per viewer", Some(AtMost(24.0)))])
 }
 
-pub(super) fn ingest(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(super) fn ingest(outcome: &Outcome, promise: Option<Promise>) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let each = |report: &Report, process: usize| {
         let cpu = report.servers.get(process)?.cpu_s;
@@ -84,7 +84,7 @@ pub(super) fn ingest(outcome: &Outcome) -> Option<Vec<Figure>> {
         let other = each(report, 0)?;
         figures.push(figure(peer.name(), other, unit, None));
         let ratio = format!("home ÷ {}", peer.name());
-        figures.push(figure(ratio, home / other, "", Some(AtMost(0.6))));
+        figures.push(figure(ratio, home / other, "", promise));
     }
     Some(figures)
 }
