@@ -1,18 +1,15 @@
 //! The end of a connection: the clock, the node and its own handlers are watched here.
 //!
-//! In: a connection's progress, the node's tokens. Out: an [`End`]. The watched state sits behind locks that all
-//! connections share, so it is read only after a signal, not whenever a packet comes.
+//! In: a connection's progress, the node's tokens. Out: an [`End`].
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::task::AtomicWaker;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use transport::signal::Signal;
 
 use super::connection::Conn;
 use super::progress::Verdict;
@@ -86,65 +83,29 @@ pub(super) struct Ends {
     conn: Arc<Conn>,
     ending: Ending,
     limits: Timeouts,
-    watch: BoxFuture<'static, End>,
-    bell: Arc<Bell>,
-    waker: Waker,
+    watch: Signal<End>,
     polite: bool,
 }
 
 impl Ends {
     pub(super) fn new(conn: &Arc<Conn>, ending: &Ending, limits: Timeouts) -> Self {
-        let bell = Arc::new(Bell { rung: AtomicBool::new(true), task: AtomicWaker::new() });
-        let watch = Box::pin(watch(Arc::clone(conn), ending.clone(), limits));
-        Self {
-            conn: Arc::clone(conn),
-            ending: ending.clone(),
-            limits,
-            watch,
-            waker: Waker::from(Arc::clone(&bell)),
-            bell,
-            polite: false,
-        }
+        let watch = Signal::new(watch(Arc::clone(conn), ending.clone(), limits));
+        Self { conn: Arc::clone(conn), ending: ending.clone(), limits, watch, polite: false }
     }
 
     /// The next end that is due. After a polite one a second means that politeness did not help.
-    pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<End> {
-        self.bell.task.register(cx.waker());
-        if !self.bell.rung.swap(false, Ordering::AcqRel) {
-            return Poll::Pending;
-        }
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        // This end is no sign that the peer is slow.
         if self.conn.take_dismissal() {
-            // The state is read the next time; this end is no sign that the peer is slow.
-            self.bell.rung.store(true, Ordering::Release);
             return Poll::Ready(End::Politely);
         }
-        let mut cx = Context::from_waker(&self.waker);
-        let end = ready!(Pin::new(&mut self.watch).poll(&mut cx));
+        let end = ready!(Pin::new(&mut self.watch).poll(cx));
         if end == End::Politely && self.polite {
             return Poll::Ready(End::Now(None));
         }
         self.polite = true;
-        let watch = watch(Arc::clone(&self.conn), self.ending.clone(), self.limits);
-        self.watch = Box::pin(watch);
-        self.bell.rung.store(true, Ordering::Release);
+        self.watch = Signal::new(watch(Arc::clone(&self.conn), self.ending.clone(), self.limits));
         Poll::Ready(end)
-    }
-}
-
-/// Wakes the connection's task, and remembers that it was not for a packet.
-struct Bell {
-    rung: AtomicBool,
-    task: AtomicWaker,
-}
-
-impl Wake for Bell {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.rung.store(true, Ordering::Release);
-        self.task.wake();
     }
 }
 

@@ -29,6 +29,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
+use transport::signal::Signal;
 use transport::socket::Transport;
 use wire::RoomId;
 
@@ -133,6 +134,8 @@ impl<P: Publishes> Actor<P> {
     async fn run(&mut self) -> Result<Done, Error> {
         self.connection.stream.tcp().set_nodelay(true)?;
         let mut timer = Box::pin(sleep_until(self.deadline()));
+        let mut shutdown = Signal::new(self.connection.shutdown.clone().cancelled_owned());
+        let mut drain = Signal::new(drain_begins(self.connection.draining.clone()));
         loop {
             while let Some(event) = self.next_event()? {
                 self.flush().await?;
@@ -144,13 +147,14 @@ impl<P: Publishes> Actor<P> {
             let connection = &mut self.connection;
             tokio::select! {
                 biased;
-                () = connection.shutdown.cancelled() => {
+                () = &mut shutdown => {
                     return self.last_word(Refusal::shutting_down(), End::ShuttingDown).await;
                 }
                 refusal = kicked(&mut self.live) => {
                     return self.last_word(refusal, End::Kicked).await;
                 }
-                () = drain_begins(&mut connection.draining), if self.live.is_some() => {
+                draining = &mut drain, if self.live.is_some() => {
+                    drain = Signal::new(drain_begins(draining));
                     let is_asked = self.session.request_reconnect();
                     info!(is_asked, "publisher asked to reconnect elsewhere");
                 }
@@ -426,14 +430,14 @@ impl Drop for Counted {
     }
 }
 
-/// Waits until a drain begins.
-async fn drain_begins(draining: &mut watch::Receiver<bool>) {
+/// Waits until a drain begins; returns `draining` for the next wait.
+async fn drain_begins(mut draining: watch::Receiver<bool>) -> watch::Receiver<bool> {
     while draining.changed().await.is_ok() {
         if *draining.borrow_and_update() {
-            return;
+            return draining;
         }
     }
-    std::future::pending::<()>().await;
+    std::future::pending().await
 }
 
 /// Has the kernel acknowledge now what was read, where it can be told to.

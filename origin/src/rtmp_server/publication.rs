@@ -17,6 +17,7 @@ use tokio::sync::{
 };
 
 use rtmp::Refusal;
+use transport::signal::Signal;
 
 use super::shortcut::Shortcut;
 
@@ -98,6 +99,8 @@ pub struct Publication {
     shortcut: Shortcut,
     bytes: Arc<Semaphore>,
     kick: watch::Receiver<Option<Refusal>>,
+    /// The wait of [`Self::kicked`], kept between its calls.
+    kicked: Option<Signal<Refusal>>,
     end: Arc<OnceLock<End>>,
 }
 
@@ -139,6 +142,7 @@ impl Publication {
             shortcut: shortcut.clone(),
             bytes,
             kick,
+            kicked: None,
             end: Arc::clone(&end),
         };
         let intake = Intake { messages: receiver, shortcut, kicker: Kicker(kick_sender), end };
@@ -197,7 +201,13 @@ impl Publication {
 
     /// Waits until the room wants the publish to end, or its intake is gone.
     pub async fn kicked(&mut self) -> Refusal {
-        kicked(&mut self.kick, &self.messages).await
+        let wait = || {
+            let (mut kick, messages) = (self.kick.clone(), self.messages.clone());
+            Signal::new(async move { kicked(&mut kick, &messages).await })
+        };
+        let refusal = self.kicked.get_or_insert_with(wait).await;
+        self.kicked = None;
+        refusal
     }
 
     /// Tells the room how the publish ended.
