@@ -271,10 +271,10 @@ impl<'a> Route<'a> {
 
     /// A file of the playlist with this name.
     fn hls(app: &str, name: &str, list: &str, asset: Asset) -> Self {
-        let rendition = match (list, Rendition::new(list)) {
-            ("main", _) => None,
-            (_, None) => return Self::nothing(),
-            (_, rendition) => rendition,
+        let rendition = match list {
+            "main" => None,
+            _ if let Some(rendition) = Rendition::new(list) => Some(rendition),
+            _ => return Self::nothing(),
         };
         room(app, name, |room| Self::Hls(FeedId { room, rendition }, asset))
     }

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -16,14 +15,11 @@ use http_body::{Frame, SizeHint};
 use prometheus::IntCounter;
 
 use super::progress::InFlight;
-use crate::room::sendfile::CachedFile;
 
 /// The body of every response.
 pub(crate) struct Body {
     kind: Kind,
     sent: Option<IntCounter>,
-    /// The bytes, where the kernel can send them from; `kind` is empty then.
-    cached: Option<Arc<CachedFile>>,
     /// Keeps the request counted as in progress until the last byte is taken.
     in_flight: Option<InFlight>,
 }
@@ -33,14 +29,6 @@ enum Kind {
     /// Buffers still to send and their length.
     List(VecDeque<Bytes>, u64),
     Endless(BoxStream<'static, Bytes>),
-}
-
-/// A body with a length, for the path without hyper.
-pub(super) enum Content {
-    /// These buffers.
-    List(VecDeque<Bytes>),
-    /// This document.
-    CachedFile(Arc<CachedFile>),
 }
 
 impl std::fmt::Debug for Body {
@@ -81,24 +69,18 @@ impl Body {
         self
     }
 
-    /// A body that is in the cache of files alone, for the path without hyper.
-    pub(super) fn cached_file(cached: Arc<CachedFile>) -> Self {
-        Self { cached: Some(cached), ..Self::empty() }
-    }
-
     /// The content and its length, which counts as sent; none if it is endless.
-    pub(super) fn into_content(self) -> Option<(Content, usize)> {
+    pub(super) fn into_content(self) -> Option<(VecDeque<Bytes>, usize)> {
         let (list, len) = match self.kind {
             Kind::Empty => (VecDeque::new(), 0),
             Kind::List(list, len) => (list, len),
             Kind::Endless(_) => return None,
         };
-        let len = self.cached.as_ref().map_or(len, |cached| cached.len() as u64);
         if let Some(sent) = &self.sent {
             sent.inc_by(len);
         }
         // Lengths of buffers in memory.
-        Some((self.cached.map_or(Content::List(list), Content::CachedFile), len as usize))
+        Some((list, len as usize))
     }
 
     /// Keeps `in_flight` until the body is sent or given up.
@@ -142,7 +124,7 @@ impl Body {
     }
 
     fn new(kind: Kind) -> Self {
-        Self { kind, sent: None, cached: None, in_flight: None }
+        Self { kind, sent: None, in_flight: None }
     }
 }
 

@@ -263,7 +263,7 @@ impl Direct<'_> {
 
     /// Sends an answer that is usually taken whole.
     async fn send(&self, ready: &Ready) -> io::Result<()> {
-        let sent = match ready.send(self.stream, 0) {
+        let sent = match ready.begin(self.stream) {
             Ok(sent) if sent == ready.len() => {
                 self.conn.progress().answered();
                 return Ok(());

@@ -1,12 +1,11 @@
-//! Documents with many requests, kept where the kernel can send them from without a copy.
+//! Responses with many requests, kept where the kernel can send them from without a copy.
 //!
-//! In: a part's or a segment's name and buffers, for each request. Out: from the [`CACHE_AFTER`]th request on a
-//! [`CachedFile`] document: a file that `sendfile` takes, in memory, or for large ones in the folder for temporary
-//! files: the kernel keeps those in larger pieces and sends them at half the cost. Names are immutable, so a kept
-//! document never changes; it leaves when newer documents come, and its memory is released when its last response has
-//! ended.
+//! In: a part's or a segment's name, for each request, and its response. Out: from the [`CACHE_AFTER`]th request on a
+//! [`CachedFile`] with head and body, which one `sendfile` takes. It is in memory, or if large in the folder for
+//! temporary files: the kernel keeps those in larger pieces and sends them at less cost. A file never changes; it
+//! leaves when newer ones come, and its memory is released when its last response has ended.
 //!
-//! A shelf is a cache: without it everything is served just the same, from the buffers.
+//! Without this cache everything is served just the same, from the buffers.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -14,25 +13,30 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use media::manifest::{Epoch, Msn, PartNumber};
 use parking_lot::Mutex;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create, open, sendfile};
+use socket2::SockRef;
+use tokio::time::Instant;
 
-use crate::dated::Dated;
-
-/// A document asked for so often is shelved: writing it costs about as much as sending it twice.
+/// A document asked for so often is cached: writing it costs about as much as sending it twice.
 const CACHE_AFTER: u32 = 4;
-/// Documents a room's shelf counts or holds; the oldest leaves.
+/// Documents a room's cache counts or holds; the oldest leaves.
 const MAX_DOCUMENTS: usize = 64;
-/// Bytes a room's shelf holds; the oldest leaves.
+/// Bytes a room's cache holds; the oldest leaves.
 const MAX_BYTES: usize = 32 << 20;
+/// Time for which a file is used: its head has the date of its making.
+const MAX_AGE: Duration = Duration::from_secs(5);
+/// Most bytes that `sendfile` hands to a socket in one step.
+const STEP_BYTES: usize = 64 << 10;
 /// Least size of documents kept as files on disk, whose pages seldom get there: they are gone before.
 const LARGE_BYTES: usize = 128 << 10;
 /// Bytes of such files of this process. Over it, and where there is no disk to be had, they are in memory.
 const MAX_DISK_BYTES: usize = 1 << 30;
-/// Documents shelved on all shelves of this process: each is an open file. Over it nothing is added.
+/// Documents cached for all rooms of this process: each is an open file. Over it nothing is added.
 const MAX_FILES: usize = 1024;
 
 /// Files open now.
@@ -47,7 +51,7 @@ pub(crate) enum FileName {
     Segment(Epoch, Msn),
 }
 
-/// The shelf of one room.
+/// The cache of one room.
 #[derive(Debug, Default)]
 pub(crate) struct SendfileCache(Mutex<VecDeque<Entry>>);
 
@@ -55,32 +59,41 @@ pub(crate) struct SendfileCache(Mutex<VecDeque<Entry>>);
 struct Entry {
     name: FileName,
     requests: u32,
-    /// Whether shelving it was tried.
+    /// Whether caching it was tried.
     tried: bool,
     cached: Arc<OnceLock<Arc<CachedFile>>>,
 }
 
+impl Entry {
+    fn new(name: FileName) -> Self {
+        Self { name, requests: 1, tried: false, cached: Arc::default() }
+    }
+}
+
 impl SendfileCache {
-    /// Notes that `name` is asked for; returns it if it is shelved.
+    /// Notes that `name` is asked for; returns it if it is cached.
     pub(crate) fn request(&self, name: FileName) -> Option<Arc<CachedFile>> {
         let mut entries = self.0.lock();
         let Some(entry) = entries.iter_mut().rev().find(|entry| entry.name == name) else {
             if entries.len() >= MAX_DOCUMENTS {
                 entries.pop_front();
             }
-            entries.push_back(Entry { name, requests: 1, tried: false, cached: Arc::default() });
+            entries.push_back(Entry::new(name));
             return None;
         };
         entry.requests = entry.requests.saturating_add(1);
+        if entry.cached.get().is_some_and(|cached| cached.made.elapsed() >= MAX_AGE) {
+            *entry = Entry::new(name);
+        }
         entry.cached.get().cloned()
     }
 
-    /// Shelves `name`, which was asked for, if it was often enough.
+    /// Caches `name`, which was asked for, if it was often enough.
     pub(crate) fn offer(
         &self,
         name: FileName,
-        content_type: &'static str,
-        buffers: &[Bytes],
+        response: &[Bytes],
+        body_len: usize,
     ) -> Option<Arc<CachedFile>> {
         let mut entries = self.0.lock();
         let entry = entries.iter_mut().rev().find(|entry| entry.name == name)?;
@@ -89,16 +102,16 @@ impl SendfileCache {
         }
         entry.tried = true;
         let slot = Arc::clone(&entry.cached);
-        let (len, buffers) = (buffers.iter().map(Bytes::len).sum::<usize>(), buffers.to_vec());
-        let shelve = move || {
-            if let Ok(Some(cached)) = CachedFile::new(content_type, &buffers) {
+        let buffers = response.to_vec();
+        let write = move || {
+            if let Ok(Some(cached)) = CachedFile::new(&buffers, body_len) {
                 let _ = slot.set(Arc::new(cached));
             }
         };
         match tokio::runtime::Handle::try_current() {
             // A disk may take its time; until then it is served as before.
-            Ok(runtime) if len >= LARGE_BYTES => drop(runtime.spawn_blocking(shelve)),
-            _ => shelve(),
+            Ok(runtime) if body_len >= LARGE_BYTES => drop(runtime.spawn_blocking(write)),
+            _ => write(),
         }
         let cached = entry.cached.get().cloned();
         let mut bytes: usize = entries.iter().filter_map(|e| e.cached.get()).map(|s| s.len).sum();
@@ -111,23 +124,22 @@ impl SendfileCache {
     }
 }
 
-/// A document as a file.
+/// A response as a file.
 #[derive(Debug)]
 pub(crate) struct CachedFile {
     file: File,
     len: usize,
-    content_type: &'static str,
-    /// Head of an answer with it.
-    head: Dated<Bytes>,
+    body_len: usize,
+    made: Instant,
     _counted: (Counted, Option<OnDisk>),
 }
 
 impl CachedFile {
     /// None when there are too many.
-    pub(crate) fn new(content_type: &'static str, buffers: &[Bytes]) -> io::Result<Option<Self>> {
+    pub(crate) fn new(buffers: &[Bytes], body_len: usize) -> io::Result<Option<Self>> {
         let Some(counted) = Counted::new() else { return Ok(None) };
         let len = buffers.iter().map(Bytes::len).sum();
-        let on_disk = if len >= LARGE_BYTES { on_disk(len, buffers) } else { None };
+        let on_disk = if body_len >= LARGE_BYTES { on_disk(len, buffers) } else { None };
         let (file, on_disk) = match on_disk {
             Some((file, on_disk)) => (file, Some(on_disk)),
             None => {
@@ -137,26 +149,31 @@ impl CachedFile {
             }
         };
         let _counted = (counted, on_disk);
-        Ok(Some(Self { file, len, content_type, head: Dated::default(), _counted }))
+        Ok(Some(Self { file, len, body_len, made: Instant::now(), _counted }))
     }
 
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub(crate) fn content_type(&self) -> &'static str {
-        self.content_type
-    }
-
-    /// The place for the heads of its answers.
-    pub(crate) fn head(&self) -> &Dated<Bytes> {
-        &self.head
+    pub(crate) fn body_len(&self) -> usize {
+        self.body_len
     }
 
     /// Gives `socket` what follows the first `done` bytes, as much as it takes.
     pub(crate) fn send(&self, socket: impl AsFd, done: usize) -> io::Result<usize> {
         let mut offset = done as u64;
-        Ok(sendfile(socket, &self.file, Some(&mut offset), self.len - done)?)
+        let left = self.len - done;
+        let mut send = || sendfile(&socket, &self.file, Some(&mut offset), left);
+        if left <= STEP_BYTES {
+            return Ok(send()?);
+        }
+        // Or an acknowledgement between two steps would send off a short packet.
+        let options = SockRef::from(&socket);
+        options.set_tcp_cork(true)?;
+        let sent = send();
+        options.set_tcp_cork(false)?;
+        Ok(sent?)
     }
 }
 
@@ -214,8 +231,11 @@ mod tests {
     }
 
     fn hot(sendfile: &SendfileCache, name: FileName, buffers: &[Bytes]) -> Option<Arc<CachedFile>> {
-        let request =
-            || sendfile.request(name).or_else(|| sendfile.offer(name, "video/mp4", buffers));
+        let request = || {
+            sendfile
+                .request(name)
+                .or_else(|| sendfile.offer(name, buffers, buffers.iter().map(Bytes::len).sum()))
+        };
         (1..CACHE_AFTER).for_each(|_| assert!(request().is_none()));
         request()
     }
@@ -236,6 +256,7 @@ mod tests {
             let mut done = 0;
             while done < cached.len() {
                 done += cached.send(&socket, done).unwrap();
+                assert!(!SockRef::from(&socket).tcp_cork().unwrap(), "the last bytes would wait");
             }
         });
         let mut got = Vec::new();
@@ -244,8 +265,18 @@ mod tests {
         assert_eq!(got, buffers.concat());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn old_files_are_made_anew() {
+        let sendfile = SendfileCache::default();
+        hot(&sendfile, part(1), &["old".into()]);
+        tokio::time::advance(MAX_AGE / 2).await;
+        assert_eq!(sendfile.request(part(1)).unwrap().len(), 3);
+        tokio::time::advance(MAX_AGE / 2).await;
+        assert_eq!(hot(&sendfile, part(1), &["newer".into()]).unwrap().len(), 5);
+    }
+
     #[test]
-    fn a_shelf_holds_so_many_bytes() {
+    fn oldest_files_leave_over_the_byte_limit() {
         let sendfile = SendfileCache::default();
         let large = [Bytes::from(vec![0; MAX_BYTES / 2])];
         for number in 0..4 {

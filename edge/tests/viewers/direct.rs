@@ -39,7 +39,7 @@ async fn direct_path_matches_hyper() {
     let response = soon(client.send_request(request)).await.unwrap();
     let expected = http_body_util::BodyExt::collect(response.into_body()).await.unwrap().to_bytes();
     let mut stream = house.client.raw().await;
-    // From the fourth time on it comes from the shelf.
+    // From the fourth time on it comes from a file.
     for time in 0..8 {
         stream.write_all(get(SEGMENT).as_bytes()).await.unwrap();
         let (head, body) = answer(&mut stream).await;
@@ -51,6 +51,24 @@ async fn direct_path_matches_hyper() {
     let (head, body) = answer(&mut stream).await;
     assert!(head.starts_with("HTTP/1.1 206 "), "{head}");
     assert_eq!(body, expected[5..10]);
+}
+
+#[tokio::test]
+async fn cached_file_has_the_same_head_and_body() {
+    let house = House::open();
+    house.source.put(demo(), Reel::running(2).feed.clone());
+    let mut stream = house.client.raw().await;
+    let mut answers = Vec::new();
+    for _ in 0..8 {
+        stream.write_all(get(SEGMENT).as_bytes()).await.unwrap();
+        let (head, body) = answer(&mut stream).await;
+        let (dates, lines): (Vec<_>, Vec<_>) =
+            head.lines().partition(|line| line.starts_with("date: "));
+        assert_eq!((lines[0], dates.len()), ("HTTP/1.1 200 OK", 1));
+        answers.push((lines.join("\n"), body));
+    }
+    answers.dedup();
+    assert_eq!(answers.len(), 1, "{answers:?}");
 }
 
 #[tokio::test]

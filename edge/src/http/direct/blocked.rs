@@ -240,7 +240,7 @@ impl BlockedRequest {
             Document::Ready(ready) => {
                 self.requested.note(app, ready, self.since);
                 // An error is found by the connection's task itself.
-                let sent = ready.send(&seat.stream, 0).unwrap_or(0);
+                let sent = ready.begin(&seat.stream).unwrap_or(0);
                 if sent == ready.len() {
                     *state = ANSWERED;
                     return false;

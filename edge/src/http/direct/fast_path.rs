@@ -28,7 +28,7 @@ use super::head::{FullRequest, PlainGet};
 use super::ready::Ready;
 use crate::dated::second;
 use crate::metrics::{Protocol, RequestKind, Resource};
-use crate::room::sendfile::{CachedFile, FileName};
+use crate::room::sendfile::FileName;
 use crate::room::{Coding, Room, RoomState};
 
 /// Answers of the fast path.
@@ -213,7 +213,7 @@ fn file(app: &App, room: &Room, name: FileName) -> Document {
     if !app.is_tls
         && let Some(cached) = room.sendfile().request(name)
     {
-        return from_cache(cached).map_or(Document::Unknown, Document::Ready);
+        return Document::Ready(cached.into());
     }
     match lookup::file(room.feed(), name) {
         File::Ready(parts) => media(room, name, &parts).map_or(Document::Unknown, Document::Ready),
@@ -227,22 +227,8 @@ fn media(room: &Room, name: FileName, parts: &[Arc<Part>]) -> Option<Ready> {
     let tracks = room.tracks();
     let content_type = fmp4::content_type(&parts.first()?.config.select(tracks));
     let buffers = parts.iter().map(|part| part.rendition(tracks)).collect::<Result<Vec<_>, _>>();
-    let buffers = buffers.ok()?;
-    if let Some(cached) = room.sendfile().offer(name, content_type, &buffers) {
-        return from_cache(cached);
-    }
-    immutable(content_type, Body::list(buffers))
-}
-
-fn from_cache(cached: Arc<CachedFile>) -> Option<Ready> {
-    let head = cached.head().of(second(), || {
-        let body = Body::cached_file(Arc::clone(&cached));
-        immutable(cached.content_type(), body).map(|ready| ready.head().clone()).ok_or(())
-    });
-    head.ok().map(|head| Ready::cached(head, cached))
-}
-
-fn immutable(content_type: &'static str, body: Body) -> Option<Ready> {
-    let reply = reply::ok(HeaderValue::from_static(content_type), IMMUTABLE, body);
-    Ready::new(range::apply(&HeaderMap::new(), reply), false)
+    let reply =
+        reply::ok(HeaderValue::from_static(content_type), IMMUTABLE, Body::list(buffers.ok()?));
+    let ready = Ready::new(range::apply(&HeaderMap::new(), reply), false)?;
+    Some(ready.offer_to(room.sendfile(), name))
 }

@@ -3,8 +3,10 @@
 //! In: bytes of a connection; a reply. Out: what a plain GET of HLS asks; a head to be sent. What is not
 //! plain is not judged here: hyper reads it again.
 
+use std::mem::MaybeUninit;
+
 use bytes::{Bytes, BytesMut};
-use http::header::{ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, DATE, RANGE, USER_AGENT};
+use http::header::{CONNECTION, CONTENT_LENGTH, DATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, response};
 
 use super::super::{RequestHead, accept};
@@ -80,9 +82,9 @@ impl FullRequest {
 
 /// Reads the head that `bytes` begin with.
 pub(super) fn parse(bytes: &[u8]) -> Parsed<'_> {
-    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut request = httparse::Request::new(&mut headers);
-    let length = match request.parse(bytes) {
+    let mut headers = [const { MaybeUninit::uninit() }; MAX_HEADERS];
+    let mut request = httparse::Request::new(&mut []);
+    let length = match request.parse_with_uninit_headers(bytes, &mut headers) {
         Ok(httparse::Status::Complete(length)) => length,
         Ok(httparse::Status::Partial) => return Parsed::Partial,
         Err(_) => return Parsed::Other,
@@ -112,22 +114,23 @@ fn plain<'a>(head: &'a [u8], request: &httparse::Request<'_, 'a>) -> Option<Plai
     let mut plain = PlainGet { head, path, query, agent: None, gzip: false, ranged: false };
     let mut codes = false;
     for header in request.headers.iter() {
-        let is = |name: HeaderName| header.name.eq_ignore_ascii_case(name.as_str());
+        // Literals, unlike the names of `http`, are ruled out by their length without a call.
+        let is = |name| header.name.eq_ignore_ascii_case(name);
         if is_about_the_connection(header.name) && !header.value.eq_ignore_ascii_case(b"keep-alive")
         {
             return None;
         }
-        if is(USER_AGENT) {
+        if is("user-agent") {
             plain.agent = plain.agent.or(Some(header.value));
         }
-        plain.ranged |= is(RANGE);
-        codes |= is(ACCEPT_ENCODING);
+        plain.ranged |= is("range");
+        codes |= is("accept-encoding");
     }
     if codes {
         let codings = request
             .headers
             .iter()
-            .filter(|header| header.name.eq_ignore_ascii_case(ACCEPT_ENCODING.as_str()));
+            .filter(|header| header.name.eq_ignore_ascii_case("accept-encoding"));
         plain.gzip =
             accept::takes_gzip(codings.filter_map(|header| std::str::from_utf8(header.value).ok()));
     }
@@ -136,10 +139,9 @@ fn plain<'a>(head: &'a [u8], request: &httparse::Request<'_, 'a>) -> Option<Plai
 
 /// Headers that say how the connection goes on, or that more follows than the head.
 fn is_about_the_connection(name: &str) -> bool {
-    use http::header::{EXPECT, TE, TRAILER, TRANSFER_ENCODING, UPGRADE};
-    [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING, UPGRADE, EXPECT, TE, TRAILER]
+    ["connection", "content-length", "transfer-encoding", "upgrade", "expect", "te", "trailer"]
         .iter()
-        .any(|other| name.eq_ignore_ascii_case(other.as_str()))
+        .any(|other| name.eq_ignore_ascii_case(other))
 }
 
 /// The head of an answer with a body of `length` bytes; `last` when the connection ends with it. There is

@@ -6,15 +6,13 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use socket2::SockRef;
 use tokio::io::Interest;
 use transport::socket::Transport;
 
-use super::super::body::Content;
 use super::super::reply::Reply;
 use super::JOINED_BYTES;
 use super::head;
-use crate::room::sendfile::CachedFile;
+use crate::room::sendfile::{CachedFile, FileName, SendfileCache};
 
 /// Buffers in one `writev`, the head among them.
 const MAX_SLICES: usize = 32;
@@ -22,18 +20,24 @@ const MAX_SLICES: usize = 32;
 /// One answer. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Ready {
-    head: Bytes,
-    body: Body,
-    /// Bytes of the body, wherever they are.
-    length: usize,
+    content: Content,
+    len: usize,
+    body_len: usize,
 }
 
+/// Head and body.
 #[derive(Debug, Clone)]
-enum Body {
-    /// Behind the head, in the same buffer: cheaper than naming two to the kernel.
-    Joined,
+enum Content {
+    /// In one buffer: cheaper than naming two to the kernel.
+    Joined(Bytes),
     Buffers(Arc<[Bytes]>),
-    CachedFile(Arc<CachedFile>),
+    File(Arc<CachedFile>),
+}
+
+impl From<Arc<CachedFile>> for Ready {
+    fn from(file: Arc<CachedFile>) -> Self {
+        Self { len: file.len(), body_len: file.body_len(), content: Content::File(file) }
+    }
 }
 
 impl Ready {
@@ -41,71 +45,68 @@ impl Ready {
     /// they are counted. None if it has no end.
     pub(crate) fn new(reply: Reply, last: bool) -> Option<Self> {
         let (parts, body) = reply.into_parts();
-        let (content, length) = body.into_content()?;
-        let mut head = head::render(&parts, length, last);
-        let body = match content {
-            Content::CachedFile(cached) => Body::CachedFile(cached),
-            Content::List(list) if length <= JOINED_BYTES => {
-                list.iter().for_each(|bytes| head.extend_from_slice(bytes));
-                Body::Joined
-            }
-            Content::List(list) => Body::Buffers(list.into_iter().collect()),
+        let (body, body_len) = body.into_content()?;
+        let mut head = head::render(&parts, body_len, last);
+        let len = head.len() + body_len;
+        let content = if body_len <= JOINED_BYTES {
+            body.iter().for_each(|bytes| head.extend_from_slice(bytes));
+            Content::Joined(head.freeze())
+        } else {
+            Content::Buffers([head.freeze()].into_iter().chain(body).collect())
         };
-        Some(Self { head: head.freeze(), body, length })
+        Some(Self { content, len, body_len })
     }
 
-    /// The answer with `cached` behind the head that another such answer had.
-    pub(crate) fn cached(head: Bytes, cached: Arc<CachedFile>) -> Self {
-        Self { head, length: cached.len(), body: Body::CachedFile(cached) }
-    }
-
-    /// The head in front of a body that is not joined to it.
-    pub(crate) fn head(&self) -> &Bytes {
-        &self.head
+    /// The same answer from a file, if `cache` wants it.
+    pub(crate) fn offer_to(self, cache: &SendfileCache, name: FileName) -> Self {
+        let buffers = match &self.content {
+            Content::Joined(bytes) => std::slice::from_ref(bytes),
+            Content::Buffers(buffers) => buffers,
+            Content::File(_) => return self,
+        };
+        cache.offer(name, buffers, self.body_len).map_or(self, Self::from)
     }
 
     /// All bytes there are to send.
     pub(crate) fn len(&self) -> usize {
-        self.head.len() + if matches!(self.body, Body::Joined) { 0 } else { self.length }
+        self.len
     }
 
     /// The bytes of the body.
     pub(crate) fn body_len(&self) -> usize {
-        self.length
+        self.body_len
+    }
+
+    /// Gives `stream` as much as it takes, in the cheapest way: no wake-up follows `WouldBlock`.
+    pub(crate) fn begin(&self, stream: &Transport) -> io::Result<usize> {
+        match (&self.content, stream.cleartext()) {
+            (Content::Joined(bytes), _) => stream.send(bytes),
+            (Content::File(file), Some(tcp)) => file.send(tcp, 0),
+            _ => self.send(stream, 0),
+        }
     }
 
     /// Gives `stream` what follows the first `done` bytes, as much as it takes.
     pub(crate) fn send(&self, stream: &Transport, done: usize) -> io::Result<usize> {
-        let head = self.head.get(done..).unwrap_or_default();
-        match &self.body {
-            Body::Joined => stream.try_write_vectored(&[IoSlice::new(head)]),
-            Body::Buffers(buffers) => {
+        match &self.content {
+            Content::Joined(bytes) => {
+                stream.try_write_vectored(&[IoSlice::new(bytes.get(done..).unwrap_or_default())])
+            }
+            Content::Buffers(buffers) => {
                 let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-                let mut skip = done.saturating_sub(self.head.len());
+                let mut skip = done;
                 let rest = buffers.iter().filter_map(|bytes| {
                     let rest = bytes.get(skip.min(bytes.len())..).unwrap_or_default();
                     skip -= bytes.len() - rest.len();
                     (!rest.is_empty()).then_some(rest)
                 });
-                let all = (!head.is_empty()).then_some(head).into_iter().chain(rest);
-                let count = slices.iter_mut().zip(all).map(|(s, b)| *s = IoSlice::new(b)).count();
+                let count = slices.iter_mut().zip(rest).map(|(s, b)| *s = IoSlice::new(b)).count();
                 stream.try_write_vectored(slices.get(..count).unwrap_or_default())
             }
-            Body::CachedFile(cached) => stream.tcp().try_io(Interest::WRITABLE, || {
-                let stream = stream.cleartext().ok_or(io::ErrorKind::Unsupported)?;
-                if head.is_empty() {
-                    return cached.send(stream, done - self.head.len());
-                }
-                let sent = SockRef::from(stream).send_with_flags(head, libc::MSG_MORE)?;
-                if sent < head.len() {
-                    return Ok(sent);
-                }
-                // The head waits for the document: both leave in one go.
-                match cached.send(stream, 0) {
-                    Ok(more) => Ok(sent + more),
-                    Err(_) => Ok(sent),
-                }
-            }),
+            Content::File(file) => {
+                let tcp = stream.cleartext().ok_or(io::ErrorKind::Unsupported)?;
+                tcp.try_io(Interest::WRITABLE, || file.send(tcp, done))
+            }
         }
     }
 }
@@ -158,7 +159,7 @@ mod tests {
         holds(&of(body::Body::list(small)), b"onetwo").await;
         let large = [Bytes::from(vec![1; 100_000]), Bytes::from(vec![2; 3_000_000])];
         holds(&of(body::Body::list(large.clone())), &large.concat()).await;
-        let cached = Arc::new(CachedFile::new("video/mp4", &large).unwrap().unwrap());
-        holds(&of(body::Body::cached_file(cached)), &large.concat()).await;
+        let cached = Arc::new(CachedFile::new(&large, large[1].len()).unwrap().unwrap());
+        holds(&cached.into(), &large.concat()).await;
     }
 }
