@@ -8,6 +8,7 @@
 //! the last clone aborts them.
 
 mod accept;
+mod batching;
 mod dispatch;
 mod peer;
 mod transport;
@@ -108,7 +109,7 @@ impl Endpoint {
     ) -> Result<Self, Error> {
         let failed =
             |error: std::io::Error| Error::Listen { address: listen, why: error.to_string() };
-        let runtime: Arc<dyn Runtime> = Arc::new(quinn::TokioRuntime);
+        let runtime: Arc<dyn Runtime> = Arc::new(batching::BatchingRuntime);
         let socket = runtime.wrap_udp_socket(transport::bind_socket(listen)?).map_err(failed)?;
         let backend = UdpBackend { socket, runtime, seed: None };
         Self::bind_abstract(backend, identity, hello, limits, metrics)
