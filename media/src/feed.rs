@@ -27,6 +27,7 @@ pub use part::Part;
 
 use crate::frame::Frame;
 use crate::manifest::{ApplyError, Entry, Epoch, Header, Manifest, Msn, PartNumber, Status};
+use crate::track::TrackId;
 use store::Store;
 
 /// Batches of entries kept for subscribers that follow; one that falls further behind is told
@@ -141,6 +142,7 @@ struct Shared {
     published: watch::Sender<Arc<Manifest>>,
     entries: watch::Sender<()>,
     activity: watch::Sender<u64>,
+    sendable: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -158,6 +160,8 @@ struct State {
     /// Sequence number of the first batch in `log`.
     log_start: u64,
     store: Store,
+    /// Frames of sound that may still come without waking [`Feed::sendable`].
+    sound_allowance: u8,
 }
 
 /// A batch that was announced and not yet published.
@@ -194,6 +198,7 @@ impl Feed {
             log: VecDeque::new(),
             log_start: 0,
             store: Store::new(limits.max_bytes),
+            sound_allowance: 0,
         };
         Self {
             shared: Arc::new(Shared {
@@ -201,6 +206,7 @@ impl Feed {
                 published: watch::Sender::new(Arc::new(manifest)),
                 entries: watch::Sender::new(()),
                 activity: watch::Sender::new(0),
+                sendable: watch::Sender::new(()),
             }),
         }
     }
@@ -247,7 +253,7 @@ impl Feed {
             if state.pending.len() > MAX_PENDING_BATCHES {
                 result = result.and(Err(Error::Pending));
             }
-            self.publish(state, false);
+            self.publish(state, false, false);
             self.shared.entries.send_replace(());
         }
         result
@@ -259,7 +265,7 @@ impl Feed {
     /// # Errors
     /// [`Error::Gap`] when a frame before it is missing.
     pub fn push(&self, msn: Msn, index: u32, frame: Frame) -> Result<bool, Error> {
-        self.push_into(self.shared.state.lock(), msn, index, frame)
+        self.push_into(self.shared.state.lock(), msn, index, frame, false)
     }
 
     /// As [`Self::push`], for a segment opened under `epoch`. Frames of a home whose segment was taken
@@ -272,7 +278,7 @@ impl Feed {
         match state.store.epoch_of(msn) {
             Some(known) if known > epoch => Ok(true),
             Some(known) if known < epoch => Ok(false),
-            _ => self.push_into(state, msn, index, frame),
+            _ => self.push_into(state, msn, index, frame, false),
         }
     }
 
@@ -282,9 +288,10 @@ impl Feed {
         msn: Msn,
         index: u32,
         frame: Frame,
+        can_wait: bool,
     ) -> Result<bool, Error> {
         let Some(completes) = state.store.push(msn, index, frame)? else { return Ok(false) };
-        self.publish(state, completes);
+        self.publish(state, completes, can_wait);
         Ok(true)
     }
 
@@ -293,9 +300,9 @@ impl Feed {
     /// # Errors
     /// As [`Self::push`].
     pub fn push_next(&self, msn: Msn, frame: Frame) -> Result<bool, Error> {
-        let state = self.shared.state.lock();
-        let index = state.store.len(msn);
-        self.push_into(state, msn, index, frame)
+        let mut state = self.shared.state.lock();
+        let (index, can_wait) = (state.store.len(msn), state.defer(frame.track));
+        self.push_into(state, msn, index, frame, can_wait)
     }
 
     /// Number of frames of segment `msn` in the feed: a resumed link continues there.
@@ -380,6 +387,13 @@ impl Feed {
         self.shared.entries.subscribe()
     }
 
+    /// As [`Self::activity`], but at a home sound waits for the next picture or entry. It comes before it is needed,
+    /// and in the packet of a picture it costs no system call and no wake-up of its own.
+    #[must_use]
+    pub fn sendable(&self) -> watch::Receiver<()> {
+        self.shared.sendable.subscribe()
+    }
+
     /// Everything announced so far, as the entries of one batch, and the position after it.
     #[must_use]
     pub fn attach(&self) -> (Vec<Entry>, LogCursor) {
@@ -424,7 +438,12 @@ impl Feed {
     }
 
     /// Publishes what can be; `completes` says that a part published before has its bytes now.
-    fn publish(&self, mut state: parking_lot::MutexGuard<'_, State>, completes: bool) {
+    fn publish(
+        &self,
+        mut state: parking_lot::MutexGuard<'_, State>,
+        completes: bool,
+        can_wait: bool,
+    ) {
         let changed = state.advance() || completes;
         let manifest = changed.then(|| Arc::new(state.published.clone()));
         // Sent under the lock so that two producers' manifests cannot overtake each other.
@@ -432,11 +451,30 @@ impl Feed {
             self.shared.published.send_replace(manifest);
         }
         drop(state);
-        self.shared.activity.send_modify(|count| *count = count.wrapping_add(1));
+        // Even without a receiver, a notification takes eight locks.
+        let Shared { activity, sendable, .. } = &*self.shared;
+        if !activity.is_closed() {
+            activity.send_modify(|count| *count = count.wrapping_add(1));
+        }
+        if (changed || !can_wait) && !sendable.is_closed() {
+            sendable.send_replace(());
+        }
     }
 }
 
 impl State {
+    /// Notes a frame; returns whether it can wait for the next. At 24 fps and more, two frames of sound at most lie
+    /// between pictures. Without pictures they go in pairs.
+    fn defer(&mut self, track: TrackId) -> bool {
+        let (can_wait, allowance) = match (track, self.sound_allowance) {
+            (TrackId::Video, _) => (false, 2),
+            (TrackId::Audio, 0) => (false, 1),
+            (TrackId::Audio, left) => (true, left - 1),
+        };
+        self.sound_allowance = allowance;
+        can_wait
+    }
+
     fn remember(&mut self, batch: Arc<[Entry]>) {
         if self.log.len() == LOG_BATCHES {
             self.log.pop_front();

@@ -27,15 +27,14 @@ pub async fn pump(
     sender: &mut Sender,
     sent: &(dyn Fn(usize) + Sync),
 ) -> Result<(), Error> {
-    let mut activity = feed.activity();
+    let mut sendable = feed.sendable();
     loop {
-        activity.borrow_and_update();
+        sendable.borrow_and_update();
         let Some(news) = feed.segment_frames(msn, next) else {
             sender.reset(GONE);
             return Ok(());
         };
-        let waits = news.total.is_none() && is_lone_sound(&news.frames);
-        for frame in news.frames.into_iter().filter(|_| !waits) {
+        for frame in news.frames {
             let record = record(frame);
             sent(record.payload.len());
             sender.write_frame_parts(&[record.header(), record.payload]).await?;
@@ -45,17 +44,11 @@ pub async fn pump(
             sender.finish();
             return Ok(());
         }
-        if activity.changed().await.is_err() {
+        if sendable.changed().await.is_err() {
             sender.reset(GONE);
             return Ok(());
         }
     }
-}
-
-/// Whether these frames can wait for the next: one of sound, which comes before it is needed. With the picture or
-/// the sound behind it, some 20 ms later, it costs no packet and no wake-up of its own.
-fn is_lone_sound(frames: &[Frame]) -> bool {
-    matches!(frames, [frame] if frame.track == TrackId::Audio)
 }
 
 /// A frame as the wire carries it.

@@ -305,3 +305,23 @@ fn old_playlist_stays_until_a_new_one_is_ready() {
     assert!(manifest.is_playable());
     assert_eq!((manifest.header().epoch, manifest.window().first), (Epoch(9), Msn(500)));
 }
+
+#[test]
+fn sound_waits_for_a_picture_at_the_home_only() {
+    let feed = feed();
+    feed.apply(vec![open(10, 1, 0)]).unwrap();
+    let mut sendable = feed.sendable();
+    let mut has_woken = || sendable.borrow_and_update().has_changed();
+    let sound = || Frame { track: TrackId::Audio, ..frame(0, true) };
+    let push = |track| {
+        feed.push_next(Msn(10), if track == 'v' { frame(0, true) } else { sound() }).unwrap();
+        if has_woken() { '!' } else { '.' }
+    };
+    assert_eq!("vavaavaaaaaa".chars().map(push).collect::<String>(), "!.!..!..!.!.");
+    feed.apply(vec![part(10, 1, 12, 2 * FRAME)]).unwrap();
+    assert!(has_woken(), "a part needs its last sound");
+    for index in 12..15 {
+        feed.push(Msn(10), index, sound()).unwrap();
+        assert!(has_woken(), "a relay passes on what it receives");
+    }
+}
