@@ -213,13 +213,13 @@ impl Reader {
         if self.stashed > 0 {
             let taken = left.min(self.stashed);
             let stash = self.stash;
-            self.append(index, &stash[..taken])?;
+            self.append(index, &stash[..taken], input.len())?;
             self.stash.copy_within(taken..self.stashed, 0);
             self.stashed -= taken;
             left -= taken;
         }
         let taken = left.min(input.len());
-        self.append(index, &input[..taken])?;
+        self.append(index, &input[..taken], input.len() - taken)?;
         *input = &input[taken..];
         left -= taken;
         if left > 0 {
@@ -229,7 +229,8 @@ impl Reader {
         Ok(Some(index))
     }
 
-    fn append(&mut self, index: usize, bytes: &[u8]) -> Result<(), Error> {
+    /// Adds `bytes` to a message; `following` more have been received behind them.
+    fn append(&mut self, index: usize, bytes: &[u8], following: usize) -> Result<(), Error> {
         let stream = &mut self.streams[index];
         stream.received += bytes.len();
         let kept = stream.kept;
@@ -252,6 +253,10 @@ impl Reader {
                     self.limits.partial_bytes,
                 ));
             }
+            // What follows is mostly the rest of this message, which then needs no second buffer. Half the limit
+            // stays free for messages in between.
+            let spare = (self.limits.partial_bytes / 2).saturating_sub(held);
+            let target = (needed + following.min(spare)).clamp(target, kept);
             partial.reserve_exact(target - partial.len());
             self.partial_bytes += partial.capacity() - before;
         }

@@ -395,6 +395,15 @@ fn a_message_has_a_buffer_of_its_own_without_slack() {
     }
 }
 
+#[test]
+fn buffer_is_sized_for_the_whole_read() {
+    let mut encoder = Encoder::new(128);
+    encoder.message(&video(6, 0, vec![5; 100_000]));
+    let mut reader = Reader::new(Limits::PUBLISHER);
+    read(&mut reader, &encoder.out[..9000]).unwrap();
+    assert!((8900..=9000).contains(&reader.partial_bytes()), "{}", reader.partial_bytes());
+}
+
 fn any_sent() -> impl Strategy<Value = Sent> {
     let time = prop_oneof![
         0..200_000u32,
