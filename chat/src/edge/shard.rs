@@ -4,6 +4,7 @@
 //! a single member: a socket that is ready queues the number of its slot and wakes this task, which looks at those
 //! alone; a tick is written to all of them in one pass.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
@@ -137,6 +138,8 @@ struct Shard {
     queue: WorkerQueue<ShardMessage>,
     slots: Vec<Option<Slot>>,
     free: Vec<usize>,
+    /// Slots by session id: after a network failure, every member replaces its connection.
+    sessions: HashMap<Box<str>, usize>,
     ready: Arc<ReadyQueue>,
     generations: u64,
     scratch: Box<[u8]>,
@@ -150,6 +153,7 @@ impl Shard {
             queue,
             slots: Vec::new(),
             free: Vec::new(),
+            sessions: HashMap::new(),
             ready: Arc::default(),
             generations: 0,
             scratch: vec![0; SCRATCH_BYTES].into(),
@@ -297,6 +301,7 @@ impl Shard {
             self.slots.len() - 1
         });
         self.generations += 1;
+        self.sessions.insert(member.sid().into(), slot);
         let queue = Arc::clone(&self.ready);
         let ready = Arc::new(ReadyWaker { slot, is_queued: AtomicBool::new(false), ready: queue });
         let waker = Waker::from(Arc::clone(&ready));
@@ -319,12 +324,10 @@ impl Shard {
     }
 
     fn replace(&mut self, sid: &str, uid: &str) {
-        let is_replaced = |slot: &Option<Slot>| {
-            slot.as_ref().is_some_and(|slot| slot.connection.member.is_session(sid, uid))
-        };
-        if let Some(slot) = self.slots.iter().position(is_replaced) {
-            self.with_member(slot, |member, ctx, _| member.close(ctx, CloseReason::Replaced, None));
-        }
+        let Some(&slot) = self.sessions.get(sid) else { return };
+        self.with_member(slot, |member, ctx, _| {
+            member.is_session(sid, uid).then(|| member.close(ctx, CloseReason::Replaced, None))?
+        });
     }
 
     fn answer(&mut self, slot: usize, generation: u64, answer: &Server) {
@@ -379,6 +382,7 @@ impl Shard {
     fn remove(&mut self, slot: usize, reason: CloseReason) {
         let Some(removed) = self.slots.get_mut(slot).and_then(Option::take) else { return };
         let member = removed.connection.member;
+        self.sessions.remove(member.sid());
         if !member.is_closing() {
             self.room.shared.metrics.ended(reason);
         }
