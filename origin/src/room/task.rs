@@ -89,6 +89,8 @@ impl Task {
     }
 
     pub(super) async fn run(mut self) {
+        // Also after a panic, so that the next push gets a new room.
+        let _closes = self.closed.clone().drop_guard();
         let mut batch = Vec::with_capacity(MESSAGES_PER_TURN);
         let mut decisions = Vec::new();
         while !self.core.is_closed() {
@@ -128,7 +130,6 @@ impl Task {
                 self.lifecycle_events.report_health(&self.facts.borrow().warnings);
             }
         }
-        self.closed.cancel();
     }
 
     /// Waits for an input. Meanwhile the core is lent to the push, whose messages then need no wake-up.

@@ -16,23 +16,37 @@ pub(crate) trait Consumer: Send + 'static {
     fn consume(&mut self, message: &IngestMessage) -> bool;
 }
 
-impl<C: Consumer> Consumer for Option<C> {
+struct Lent<C> {
+    consumer: Option<C>,
+    /// Stays set after a panic.
+    is_consuming: bool,
+}
+
+impl<C: Consumer> Consumer for Lent<C> {
     fn consume(&mut self, message: &IngestMessage) -> bool {
-        self.as_mut().is_some_and(|consumer| consumer.consume(message))
+        self.is_consuming = true;
+        let is_taken = self.consumer.as_mut().is_some_and(|consumer| consumer.consume(message));
+        self.is_consuming = false;
+        is_taken
     }
 }
 
 /// A consumer that a sender may use until [`Self::end`].
-pub(crate) struct Loan<C>(Arc<Mutex<Option<C>>>);
+pub(crate) struct Loan<C>(Arc<Mutex<Lent<C>>>);
 
 impl<C: Consumer> Loan<C> {
     pub(crate) fn new(consumer: C) -> Self {
-        Self(Arc::new(Mutex::new(Some(consumer))))
+        Self(Arc::new(Mutex::new(Lent { consumer: Some(consumer), is_consuming: false })))
     }
 
     /// Takes the consumer back, after the message that it may be handling.
+    ///
+    /// # Panics
+    /// If the consumer has panicked: its state is not to be used again.
     pub(crate) fn end(self) -> C {
-        self.0.lock().take().expect("only this takes the consumer")
+        let mut lent = self.0.lock();
+        assert!(!lent.is_consuming, "a message of the push caused a panic");
+        lent.consumer.take().expect("only this takes the consumer")
     }
 }
 
@@ -92,6 +106,23 @@ mod tests {
             self.0.extend(is_taken.then(|| message.clone()));
             is_taken
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "caused a panic")]
+    fn panic_of_a_consumer_reaches_its_owner() {
+        struct Broken;
+        impl Consumer for Broken {
+            fn consume(&mut self, _: &IngestMessage) -> bool {
+                panic!("broken")
+            }
+        }
+        let (shortcut, loan) = (Shortcut::default(), Loan::new(Broken));
+        shortcut.open(&loan);
+        let sender =
+            std::thread::spawn(move || shortcut.offer(&IngestMessage::Numbered { next: 0 }));
+        sender.join().unwrap_err();
+        loan.end();
     }
 
     #[tokio::test]
