@@ -426,15 +426,22 @@ impl FlvMuxTask {
                         Err(broken) => break Some(broken.close()),
                     }
                 }
-                Read::Waiting => break None,
+                Read::Waiting => {
+                    state.stalled_since = None;
+                    break None;
+                }
                 Read::Ended => break Some(Close::Ended),
                 Read::Behind => true,
                 Read::Stalled => now - *state.stalled_since.get_or_insert(now) >= STALL_PATIENCE,
             };
-            if !jump || !self.feed.skip(cursor) {
+            if !jump {
                 break None;
             }
+            // A deadline that has passed would wake this task at once, again and again.
             state.stalled_since = None;
+            if !self.feed.skip(cursor) {
+                break None;
+            }
             state.chunker.jump();
             self.context.metrics.flv_jumps.inc();
         };

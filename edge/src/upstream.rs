@@ -7,6 +7,7 @@
 
 mod choice;
 mod demand;
+mod detour;
 mod directory;
 mod fetch;
 mod link;
@@ -89,6 +90,7 @@ struct Inner {
     /// Live rooms of the cluster.
     directory: Directory,
     demands: demand::Demands,
+    slow_detours: detour::SlowDetours,
     /// Router for viewers, and the region of this edge.
     router: OnceLock<(cluster::Router, Region)>,
 }
@@ -111,6 +113,10 @@ struct Slot {
     id: FeedId,
     phase: watch::Sender<Phase>,
     holders: watch::Sender<usize>,
+    /// Those of the holders that are other edges.
+    guests: AtomicUsize,
+    /// Set while upstream is lost or has suspended the room: other edges are not served from here then.
+    is_cut_off: watch::Sender<bool>,
     viewers: watch::Sender<Vec<Count>>,
     /// The room's home, as placement said last.
     home: Mutex<Option<Target>>,
@@ -150,6 +156,7 @@ impl Upstreams {
         let upstreams = Self {
             inner: Arc::new(Inner {
                 demands: demand::Demands::default(),
+                slow_detours: detour::SlowDetours::default(),
                 directory: Directory::new(client.clone(), links.clone()),
                 client,
                 links,
@@ -207,15 +214,15 @@ impl Upstreams {
     /// # Errors
     /// [`OpenError`]; holds at most [`OPEN_TIMEOUT`].
     pub async fn open(&self, id: &FeedId) -> Result<Subscription, OpenError> {
-        let held = tokio::time::timeout(OPEN_TIMEOUT, self.hold(id)).await;
+        let held = tokio::time::timeout(OPEN_TIMEOUT, self.hold(id, Holder::Local)).await;
         let (feed, hold) = held.unwrap_or(Err(UNAVAILABLE))?;
         Ok(Arc::clone(&hold.slot).subscription(feed, hold))
     }
 
     /// The feed, and what keeps it subscribed.
-    async fn hold(&self, id: &FeedId) -> Result<(Feed, Hold), OpenError> {
+    async fn hold(&self, id: &FeedId, holder: Holder) -> Result<(Feed, Hold), OpenError> {
         loop {
-            let hold = Hold::new(self.slot(id)?);
+            let hold = Hold::new(self.slot(id)?, holder);
             let mut phase = hold.slot.phase.subscribe();
             let known = phase.wait_for(|p| !matches!(p, Phase::Seeking)).await;
             let known = known.map_or(Phase::Closed, |p| p.clone());
@@ -247,6 +254,13 @@ impl Upstreams {
             _ => None,
         };
         self.inner.rooms.iter().filter_map(|slot| serving(&slot)).collect()
+    }
+
+    /// Number of feeds that upstream has suspended for lack of capacity.
+    #[must_use]
+    pub fn starved_rooms(&self) -> usize {
+        let is_starved = |slot: &Slot| matches!(&*slot.phase.borrow(), Phase::Serving(feed) if feed.is_starved());
+        self.inner.rooms.iter().filter(|slot| is_starved(slot)).count()
     }
 
     /// Bytes of media passed on to other edges, to be registered with the node's metrics.
@@ -290,6 +304,8 @@ impl Upstreams {
                     id: id.clone(),
                     phase: watch::Sender::new(Phase::Seeking),
                     holders: watch::Sender::new(0),
+                    guests: AtomicUsize::new(0),
+                    is_cut_off: watch::Sender::new(false),
                     viewers: watch::Sender::new(Vec::new()),
                     home: Mutex::new(None),
                     links: self.inner.links.clone(),
@@ -384,21 +400,33 @@ fn offer_of(NodeInfo { spec, .. }: NodeInfo) -> Offer {
 /// Silence of all control nodes after which an edge without rooms cannot get any.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
+/// Kinds of holders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    /// Viewers or the recorder of this edge.
+    Local,
+    /// Another edge.
+    Guest,
+}
+
 /// Counts as a holder of the slot for as long as it lives.
 #[derive(Debug)]
 struct Hold {
     slot: Arc<Slot>,
+    holder: Holder,
 }
 
 impl Hold {
-    fn new(slot: Arc<Slot>) -> Self {
+    fn new(slot: Arc<Slot>, holder: Holder) -> Self {
+        slot.guests.fetch_add(usize::from(holder == Holder::Guest), Ordering::Relaxed);
         slot.holders.send_modify(|count| *count += 1);
-        Self { slot }
+        Self { slot, holder }
     }
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
         self.slot.holders.send_modify(|count| *count -= 1);
+        self.slot.guests.fetch_sub(usize::from(self.holder == Holder::Guest), Ordering::Relaxed);
     }
 }

@@ -14,10 +14,12 @@
 
 mod cursor;
 mod part;
+mod starvation;
 mod store;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -104,6 +106,8 @@ pub struct SegmentFrames {
     pub frames: Vec<Frame>,
     /// The number of frames of the whole segment once it is closed.
     pub total: Option<u32>,
+    /// Ticks per second of its audio frames; 0 without audio.
+    pub audio_timescale: u32,
 }
 
 /// A position in the log of batches.
@@ -143,6 +147,8 @@ struct Shared {
     entries: watch::Sender<()>,
     activity: watch::Sender<u64>,
     sendable: watch::Sender<()>,
+    /// A copy of [`State::is_starved`] for the path of requests.
+    is_starved: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -162,6 +168,10 @@ struct State {
     store: Store,
     /// Frames of sound that may still come without waking [`Feed::sendable`].
     sound_allowance: u8,
+    is_starved: bool,
+    /// The segment at which the media continued after the last suspension.
+    skipped_before: Msn,
+    refused: BTreeSet<u64>,
 }
 
 /// A batch that was announced and not yet published.
@@ -199,6 +209,9 @@ impl Feed {
             log_start: 0,
             store: Store::new(limits.max_bytes),
             sound_allowance: 0,
+            is_starved: false,
+            skipped_before: Msn(0),
+            refused: BTreeSet::new(),
         };
         Self {
             shared: Arc::new(Shared {
@@ -207,6 +220,7 @@ impl Feed {
                 entries: watch::Sender::new(()),
                 activity: watch::Sender::new(0),
                 sendable: watch::Sender::new(()),
+                is_starved: AtomicBool::new(false),
             }),
         }
     }
@@ -362,21 +376,31 @@ impl Feed {
     /// A cursor at `start`, or none while no frame is here to start at.
     #[must_use]
     pub fn cursor(&self, start: Start) -> Option<Cursor> {
-        self.shared.state.lock().store.cursor(start)
+        let state = self.shared.state.lock();
+        state.store.cursor(start).filter(|_| !state.is_starved)
     }
 
     /// Reads what came since the cursor was last here, at most `max_frames`, and moves it on.
     #[must_use]
     pub fn read(&self, cursor: &mut Cursor, max_frames: usize) -> Read {
         let state = self.shared.state.lock();
-        state.store.read(cursor, max_frames, state.announced.status())
+        if state.is_starved {
+            Read::Waiting
+        } else if cursor.msn >= state.skipped_before {
+            state.store.read(cursor, max_frames, state.announced.status())
+        } else if state.announced.status() == Status::Ended {
+            Read::Ended
+        } else {
+            Read::Behind
+        }
     }
 
     /// Moves a cursor that is [`Read::Stalled`] or [`Read::Behind`] to the next frame of a later
     /// segment at which decoding can start. Returns false while there is none.
     #[must_use]
     pub fn skip(&self, cursor: &mut Cursor) -> bool {
-        self.shared.state.lock().store.skip(cursor)
+        let state = self.shared.state.lock();
+        state.store.skip(cursor, state.skipped_before)
     }
 
     // === reading: replication
@@ -418,11 +442,12 @@ impl Feed {
         self.shared.state.lock().announced.clone()
     }
 
-    /// The oldest segment that lacks bytes, or the newest one, and how many of its frames are here:
+    /// The oldest segment that lacks bytes and was not skipped, or the newest one, and how many of its frames are here:
     /// where a new link should go on. None while no segment was opened.
     #[must_use]
     pub fn resume_point(&self) -> Option<(Msn, u32)> {
-        self.shared.state.lock().store.resume_point()
+        let state = self.shared.state.lock();
+        state.store.resume_point(state.skipped_before)
     }
 
     /// Frames of segment `msn` from `index` on; none when its bytes are gone.
@@ -520,6 +545,7 @@ impl State {
                 p.msn < pending.incomplete_before
                     || self.store.has(p.msn, p.frames_end) != Some(false)
                     || lost(p.msn)
+                    || self.is_skipped(p.msn)
             }
             _ => true,
         })

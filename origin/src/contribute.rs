@@ -305,6 +305,7 @@ impl Relay {
         }
         match receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await? {
             Reply::Accepted { from } => {
+                sender.carry_source();
                 Ok(Ok(Link { way: Way::There(sender, receiver), epoch: grant.epoch, from }))
             }
             Reply::Stop { why, description } => Ok(Err(refusal(why, description))),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::{Instrument, debug, debug_span};
+use wire::egress::Traffic;
 use wire::endpoint::Peer;
 use wire::replica::{Fetch, FetchReply, FromHome, MAX_REQUEST_BYTES, OFFER, Subscribe};
 use wire::service::{Service, Serving, Stream, StreamKind};
@@ -96,6 +97,7 @@ impl Replicate {
             return Ok(());
         };
         sender.write_message(&FetchReply::Found).await?;
+        sender.set_traffic(Traffic::Fetch);
         let sent = |bytes| self.metrics.sent(bytes);
         Ok(replication::pump(&feed, msn, fetch.first_frame, &mut sender, &sent).await?)
     }

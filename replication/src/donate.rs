@@ -12,6 +12,7 @@ use media::feed::Feed;
 use media::manifest::{Entry, Manifest, Msn, encode};
 use tracing::debug;
 use wire::RoomId;
+use wire::egress::Traffic;
 use wire::endpoint::Peer;
 use wire::replica::{Donate, Donated, Fetch, MAX_REQUEST_BYTES};
 use wire::service::{Service, Serving, Stream, StreamKind};
@@ -74,6 +75,7 @@ impl Donations {
             return Ok(());
         };
         sender.write_message(&Donated::Segment).await?;
+        sender.set_traffic(Traffic::Fetch);
         for frame in segment.frames {
             let record = record(frame);
             sender.write_frame_parts(&[record.header(), record.payload]).await?;

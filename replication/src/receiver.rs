@@ -12,7 +12,7 @@ mod tests;
 
 use bytes::Bytes;
 use media::feed::{Feed, Limits};
-use media::manifest::{Entry, Header, RENDER_VERSION, Status, decode};
+use media::manifest::{Entry, Head, Header, Msn, RENDER_VERSION, Status, decode};
 use wire::Epoch;
 use wire::replica::{BEAT_INTERVAL_MS, BEATS_MISSED, FromHome, Resume};
 
@@ -24,6 +24,9 @@ use crate::{Beat, Error, position};
 /// Silence after which the home counts as lost. A regional relay passes on the home's heartbeats, so this is about the
 /// home, too.
 const HEARTBEAT_TIMEOUT_MS: u64 = BEAT_INTERVAL_MS * (BEATS_MISSED as u64 + 1);
+
+/// Silence after which it counts as lost although its node responds. A busy node gains nothing from a new subscription.
+const BUSY_TIMEOUT_MS: u64 = 10_000;
 
 /// Time for the last messages of a home that has lost the room: it may hear of that later than this node, and the
 /// next home should know what it has sent meanwhile.
@@ -51,6 +54,8 @@ pub enum Input {
     Placed(Epoch),
     /// The node that serves the subscription says this.
     Message(FromHome),
+    /// Its messages are overdue, but its connection is alive.
+    Alive,
     /// It has nothing more to say.
     Closed,
     /// The subscription broke.
@@ -77,6 +82,10 @@ pub enum Event {
         /// in that time.
         is_stalled: bool,
     },
+    /// The link lacks capacity for the room: the feed is starved.
+    Suspended,
+    /// It no longer is.
+    Resumed,
     /// The subscription is over.
     Ended(End),
 }
@@ -106,6 +115,8 @@ pub struct Receiver {
     subscribers: u32,
     /// The highest epoch that placement or a subscription has named.
     placed: Epoch,
+    /// Time that the path adds to time limits.
+    allowance_ms: u64,
     subscription: Option<Subscription>,
 }
 
@@ -113,9 +124,11 @@ pub struct Receiver {
 #[derive(Debug)]
 struct Subscription {
     upstream: Upstream,
+    /// Time of the last message, and of the last sign of life.
+    message_ms: u64,
     heard_ms: u64,
-    /// Time since which bytes are missing that were listed.
-    behind_since_ms: Option<u64>,
+    /// A listed part whose bytes were missing, and since when.
+    awaited: Option<(Head, u64)>,
     /// Time at which a home that has lost the room is left.
     leave_at_ms: Option<u64>,
     /// Time at which missing bytes of a finished stream are given up.
@@ -133,6 +146,7 @@ impl Receiver {
             last_part_ms: now_ms,
             subscribers: 1,
             placed: Epoch(0),
+            allowance_ms: 0,
             subscription: None,
         }
     }
@@ -146,6 +160,11 @@ impl Receiver {
     /// The feed that all subscriptions fill, empty at first.
     pub fn target(&mut self) -> &Feed {
         self.feed.get_or_insert_with(|| empty_feed(self.limits))
+    }
+
+    /// Extends the time limits of subscriptions for a path on which retransmissions take `allowance_ms`.
+    pub fn set_allowance(&mut self, allowance_ms: u64) {
+        self.allowance_ms = allowance_ms;
     }
 
     /// The position from which the next subscription goes on.
@@ -172,12 +191,16 @@ impl Receiver {
             if epoch.0 > known && announced.status() == Status::Ended {
                 return Err(Error::OtherStream);
             }
+            if feed.is_starved() {
+                feed.resume(announced.last().map_or(Msn(0), |newest| newest.open.msn));
+            }
         }
         self.placed = self.placed.max(epoch);
         self.subscription = Some(Subscription {
             upstream,
+            message_ms: now_ms,
             heard_ms: now_ms,
-            behind_since_ms: None,
+            awaited: None,
             leave_at_ms: self.subscription.as_ref().and_then(|before| before.leave_at_ms),
             finish_by_ms: None,
         });
@@ -199,8 +222,12 @@ impl Receiver {
         }
         match input {
             Input::Message(message) => {
-                subscription.heard_ms = now_ms;
+                (subscription.message_ms, subscription.heard_ms) = (now_ms, now_ms);
                 self.message(now_ms, message)
+            }
+            Input::Alive => {
+                subscription.heard_ms = now_ms.min(subscription.message_ms + BUSY_TIMEOUT_MS);
+                Ok(Event::Continue)
             }
             Input::Closed => Ok(self.closed()),
             Input::Failed(error) => self.failed(error),
@@ -213,7 +240,7 @@ impl Receiver {
     #[must_use]
     pub fn deadline_ms(&self) -> Option<u64> {
         let subscription = self.subscription.as_ref()?;
-        let lost_ms = subscription.heard_ms + HEARTBEAT_TIMEOUT_MS;
+        let lost_ms = subscription.heard_ms + HEARTBEAT_TIMEOUT_MS + self.allowance_ms;
         let leave_ms = subscription.leave_at_ms.unwrap_or(u64::MAX);
         Some(subscription.finish_by_ms.unwrap_or(lost_ms.min(leave_ms)))
     }
@@ -258,6 +285,14 @@ impl Receiver {
                 }
                 Ok(self.finish(now_ms, &Input::Bytes))
             }
+            FromHome::Suspended => {
+                self.target().starve();
+                Ok(Event::Suspended)
+            }
+            FromHome::Resumed { msn } => {
+                self.target().resume(Msn(msn));
+                Ok(Event::Resumed)
+            }
             FromHome::NotHome { .. } => Ok(self.closed()),
             _ => Ok(Event::Continue),
         }
@@ -282,15 +317,12 @@ impl Receiver {
         let relayed =
             self.subscription.as_mut().filter(|it| it.upstream == Upstream::RegionalRelay);
         let Some((feed, subscription)) = feed.zip(relayed) else { return false };
-        if feed.manifest().head() == feed.announced().head() {
-            subscription.behind_since_ms = None;
-            return false;
-        }
-        let since_ms = *subscription.behind_since_ms.get_or_insert(now_ms);
-        let is_stalled = now_ms > since_ms + STALLED_AFTER_MS;
-        if is_stalled {
-            subscription.behind_since_ms = Some(now_ms);
-        }
+        let (published, announced) = (feed.manifest().head(), feed.announced().head());
+        // On a lossy path the newest part often lacks bytes; what counts is how long each one does.
+        let missing = subscription.awaited.filter(|(awaited, _)| published < *awaited);
+        let limit_ms = STALLED_AFTER_MS + self.allowance_ms;
+        let is_stalled = missing.is_some_and(|(_, since_ms)| now_ms > since_ms + limit_ms);
+        subscription.awaited = missing.filter(|_| !is_stalled).or(Some((announced, now_ms)));
         is_stalled
     }
 
@@ -329,7 +361,7 @@ impl Receiver {
         let Some(subscription) = &self.subscription else { return Ok(Event::Continue) };
         if subscription.leave_at_ms.is_some_and(|at_ms| now_ms >= at_ms) {
             Ok(self.end(End::Moved))
-        } else if now_ms >= subscription.heard_ms + HEARTBEAT_TIMEOUT_MS {
+        } else if now_ms >= subscription.heard_ms + HEARTBEAT_TIMEOUT_MS + self.allowance_ms {
             self.failed(Error::HeartbeatTimeout)
         } else {
             Ok(Event::Continue)

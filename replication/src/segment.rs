@@ -1,10 +1,13 @@
 //! The bytes of one segment on their way to one reader: frame records as they come, until the
 //! segment is whole.
 
+use std::time::Duration;
+
 use media::feed::Feed;
 use media::frame::Frame;
 use media::manifest::Msn;
-use media::track::TrackId;
+use media::track::{TrackId, VIDEO_TIMESCALE};
+use tokio::time::Instant;
 use wire::error::ResetCode;
 use wire::replica::FrameRecord;
 use wire::stream::Sender;
@@ -16,7 +19,8 @@ const GONE: ResetCode = ResetCode::OutOfWindow;
 
 /// Sends the frames of segment `msn` from index `next` on, following the segment while it grows,
 /// and ends the stream. A segment whose bytes have left the feed resets the stream: the reader
-/// learns from the manifest that it has left the window. `sent` is told the size of each frame.
+/// learns from the manifest that it has left the window. A suspension ends the stream after the last
+/// whole frame. `sent` is told the size of each frame.
 ///
 /// # Errors
 /// When the stream or its connection ends first.
@@ -28,6 +32,7 @@ pub async fn pump(
     sent: &(dyn Fn(usize) + Sync),
 ) -> Result<(), Error> {
     let mut sendable = feed.sendable();
+    let mut playback = Playback::default();
     loop {
         sendable.borrow_and_update();
         let Some(news) = feed.segment_frames(msn, next) else {
@@ -35,19 +40,56 @@ pub async fn pump(
             return Ok(());
         };
         for frame in news.frames {
+            sender.set_due(playback.due(&frame, news.audio_timescale));
             let record = record(frame);
-            sent(record.payload.len());
-            sender.write_frame_parts(&[record.header(), record.payload]).await?;
+            let bytes = record.payload.len();
+            match sender.write_frame_parts(&[record.header(), record.payload]).await {
+                Err(wire::Error::Suspended) => {
+                    sender.finish();
+                    return Ok(());
+                }
+                written => written?,
+            }
+            sent(bytes);
             next += 1;
         }
         if news.total.is_some_and(|total| next >= total) {
             sender.finish();
             return Ok(());
         }
+        if !sendable.has_changed().unwrap_or(false) {
+            playback = Playback::default();
+        }
         if sendable.changed().await.is_err() {
             sender.reset(GONE);
             return Ok(());
         }
+    }
+}
+
+/// Frames that are needed within this time count as needed now: they arrived together, or nearly.
+const DUE_SLACK: Duration = Duration::from_millis(100);
+
+/// Limit for the time by which a frame is ahead, since timestamps may jump.
+const MAX_AHEAD: Duration = Duration::from_secs(60);
+
+/// A viewer that began to play when the sender last had nothing left to send. The time by which a frame misses this
+/// schedule is the time for which viewers have stalled; a backlog that is sent in real time stalls no viewer.
+#[derive(Default)]
+struct Playback {
+    /// Start time, and timestamp at the start.
+    start: Option<(Instant, Duration)>,
+}
+
+impl Playback {
+    fn due(&mut self, frame: &Frame, audio_timescale: u32) -> Instant {
+        let timescale = match frame.track {
+            TrackId::Video => VIDEO_TIMESCALE,
+            TrackId::Audio => audio_timescale.max(1),
+        };
+        let timestamp = Duration::from_secs(frame.dts) / timescale;
+        let (at, first) = *self.start.get_or_insert_with(|| (Instant::now(), timestamp));
+        at + timestamp.saturating_sub(first).saturating_sub(DUE_SLACK).min(MAX_AHEAD)
     }
 }
 

@@ -1,8 +1,10 @@
 //! One subscription: the manifest on its control stream, one stream of bytes per segment.
 //!
-//! In: a room's [`Source`]. Out: entries in the batches the home made, and frames as they come. The
-//! control stream goes before all bytes, the newest segments before the rest of the window. A
-//! subscriber that falls behind the log of entries is sent the whole manifest again.
+//! In: a room's [`Source`]. Out: entries in the batches the home made, and frames as they come ([`segments`]). A
+//! subscriber that falls behind the log of entries is sent the whole manifest again. While the link's scheduler has
+//! suspended the subscription, only the manifest and heartbeats are sent.
+
+mod segments;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,25 +13,19 @@ use std::time::Duration;
 use media::feed::LogCursor;
 use media::manifest::{Entry, Msn, SegmentOpen, encode};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use tracing::{Instrument, debug, info};
+use tracing::{debug, info};
+use wire::audience::total;
+use wire::egress::FlowState;
 use wire::endpoint::Peer;
 use wire::replica::{
-    BEAT_INTERVAL_MS, FromEdge, FromHome, MAX_REQUEST_BYTES, Resume, SegmentHeader, Subscribe,
+    BEAT_INTERVAL_MS, FromEdge, FromHome, MAX_REQUEST_BYTES, Resume, SUSPENSION_SINCE, Subscribe,
 };
-use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
 
+use self::segments::Segments;
 use crate::subscriber::{SubscriberSlot, uncounted};
-use crate::{Beat, Error, Source, first_frame, segment};
-
-/// Priority of the control stream: before all bytes.
-const CONTROL_PRIORITY: i32 = i32::MAX;
-
-/// Priority of the newest segment at the start of a subscription and the one before it; each later
-/// segment goes one below, so that older bytes are finished first.
-const LIVE_PRIORITY: i32 = 1 << 30;
+use crate::{Beat, Error, Source};
 
 /// Time for the last bytes of a room that is given up: with them the next home has more to go on with, and its
 /// subscribers less to wait for.
@@ -46,7 +42,6 @@ pub async fn serve(
     mut sender: Sender,
     receiver: Receiver,
 ) -> Result<(), Error> {
-    sender.set_priority(CONTROL_PRIORITY);
     source.serving().await;
     let Some(slot) = SubscriberSlot::take(&source) else {
         sender.write_message(&FromHome::Busy).await?;
@@ -56,21 +51,32 @@ pub async fn serve(
     let _admitted = source.admit(&peer.hello().region);
     info!(feed = %request.feed, edge = %peer.node(), "edge subscribed");
     sender.write_message(&FromHome::Accepted { epoch: source.epoch() }).await?;
-    let id = request.subscription;
-    let subscription =
-        Subscription { source, peer, id, streams: JoinSet::new(), live_from: Msn(0) };
-    subscription.run(slot, request.resume, sender, receiver).await
+    let subscription = Subscription {
+        knows_suspension: peer.version() >= SUSPENSION_SINCE,
+        segments: Segments::new(Arc::clone(&source), peer, request.subscription),
+        source,
+        sender,
+        state: FlowState::Live,
+        newest: None,
+        viewers: 0,
+        refused: 0,
+    };
+    subscription.run(slot, request.resume, receiver).await
 }
 
 /// One subscription that is served.
 struct Subscription {
     source: Arc<dyn Source>,
-    peer: Arc<Peer>,
-    /// Its number, which the streams of segments carry.
-    id: u64,
-    /// One task per segment under way; they end with the subscription.
-    streams: JoinSet<()>,
-    live_from: Msn,
+    sender: Sender,
+    segments: Segments,
+    /// Subscribers of released builds are not notified; they skip a gap when later segments arrive.
+    knows_suspension: bool,
+    /// The state that was last acted on.
+    state: FlowState,
+    /// The newest segment that was announced.
+    newest: Option<Msn>,
+    viewers: u64,
+    refused: u64,
 }
 
 impl Subscription {
@@ -78,14 +84,13 @@ impl Subscription {
         mut self,
         slot: SubscriberSlot,
         resume: Option<Resume>,
-        mut sender: Sender,
         mut receiver: Receiver,
     ) -> Result<(), Error> {
-        let feed = self.source.feed().clone();
-        let mut entries = feed.entries();
-        let (mut cursor, over) = self.send_all(&mut sender, resume).await?;
+        let mut entries = self.source.feed().entries();
+        let mut states = self.segments.flow.state();
+        let (mut cursor, over) = self.send_all(resume).await?;
         if over {
-            return self.finish(sender).await;
+            return self.finish().await;
         }
         let mut beats = Beats::of(&self.source);
         let closed = self.source.closed().clone();
@@ -94,114 +99,129 @@ impl Subscription {
                 biased;
                 () = closed.cancelled() => {
                     // The next home can continue from the last sealed part.
-                    let _ = self.send_news(&mut sender, &mut cursor).await?;
-                    let last_bytes = async { while self.streams.join_next().await.is_some() {} };
-                    let _ = tokio::time::timeout(LAST_BYTES, last_bytes).await;
+                    let _ = self.send_news(&mut cursor).await?;
+                    let _ = tokio::time::timeout(LAST_BYTES, self.last_bytes()).await;
                     let epoch = self.source.epoch();
-                    sender.write_message(&FromHome::NotHome { epoch, hint: None }).await?;
-                    sender.finish();
+                    self.sender.write_message(&FromHome::NotHome { epoch, hint: None }).await?;
+                    self.sender.finish();
                     return Ok(());
+                }
+                Ok(()) = states.changed() => {
+                    let state = *states.borrow_and_update();
+                    self.change(state).await?;
                 }
                 changed = entries.changed() => {
                     if changed.is_err() { return Ok(()); }
                     self.source.serving().await;
-                    if self.send_news(&mut sender, &mut cursor).await? {
-                        return self.finish(sender).await;
+                    if self.send_news(&mut cursor).await? {
+                        return self.finish().await;
                     }
                 }
                 said = receiver.read_message::<FromEdge>(MAX_REQUEST_BYTES) => match said? {
-                    Some(FromEdge::Viewers(count)) => slot.set_audience(uncounted(count)),
-                    Some(FromEdge::Audience(audience)) => slot.set_audience(audience),
-                    Some(_) => {}
+                    Some(report) => self.take_report(&slot, report),
                     None => return Ok(()),
                 },
                 beat = beats.next() => {
                     self.source.serving().await;
                     let Beat { number, subscribers } = beat;
-                    sender.write_message(&FromHome::Beat { number, subscribers }).await?;
+                    self.sender.write_message(&FromHome::Beat { number, subscribers }).await?;
                 }
-                Some(_) = self.streams.join_next() => {}
+                Some(_) = self.segments.tasks.join_next() => {}
             }
         }
     }
 
-    /// Sends the whole manifest, and the bytes that the subscriber lacks. Returns true if the stream is over.
-    async fn send_all(
-        &mut self,
-        sender: &mut Sender,
-        resume: Option<Resume>,
-    ) -> Result<(LogCursor, bool), Error> {
-        let (dump, cursor) = self.source.feed().attach();
-        let opened: Vec<SegmentOpen> = dump.iter().filter_map(opened).collect();
-        let over = dump.iter().any(|e| matches!(e, Entry::End));
-        send_batch(sender, &dump).await?;
-        self.live_from = Msn(opened.last().map_or(0, |open| open.msn.0.saturating_sub(1)));
-        for open in opened {
-            if let Some(frame) = first_frame(resume.as_ref(), &open) {
-                self.send_segment(open.msn, frame);
+    fn take_report(&mut self, slot: &SubscriberSlot, report: FromEdge) {
+        let audience = match report {
+            FromEdge::Viewers(count) => Some(uncounted(count)),
+            FromEdge::Audience(audience) => Some(audience),
+            FromEdge::Refused(count) => {
+                self.refused = count;
+                None
             }
+            _ => None,
+        };
+        if let Some(audience) = audience {
+            self.viewers = total(&audience.counts);
+            slot.set_audience(audience);
         }
+        // Refused viewers may still be counted as viewers, too.
+        self.segments.flow.set_viewers(self.viewers.max(self.refused));
+    }
+
+    /// Acts on a decision of the scheduler. Several may have been made since the last one, but always a suspension.
+    async fn change(&mut self, state: FlowState) -> Result<(), Error> {
+        debug!(?state, "subscription changed state");
+        let before = std::mem::replace(&mut self.state, state);
+        if before == FlowState::Live {
+            self.notify(FromHome::Suspended).await?;
+        }
+        let is_confirmed = (before, state) == (FlowState::Probing, FlowState::Live);
+        if let Some(newest) = self.newest.filter(|_| state != FlowState::Suspended && !is_confirmed)
+        {
+            self.segments.send_live(newest);
+        }
+        if state == FlowState::Live {
+            self.notify(FromHome::Resumed { msn: self.newest.unwrap_or_default().0 }).await?;
+        }
+        Ok(())
+    }
+
+    async fn notify(&mut self, message: FromHome) -> Result<(), Error> {
+        if self.knows_suspension {
+            self.sender.write_message(&message).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the whole manifest, and the bytes that the subscriber lacks. Returns true if the stream is over.
+    async fn send_all(&mut self, resume: Option<Resume>) -> Result<(LogCursor, bool), Error> {
+        let (dump, cursor) = self.source.feed().attach();
+        let listed: Vec<SegmentOpen> = dump.iter().filter_map(opened).collect();
+        let over = dump.iter().any(|e| matches!(e, Entry::End));
+        send_batch(&mut self.sender, &dump).await?;
+        self.newest = listed.last().map(|open| open.msn);
+        self.segments.send_missing(&listed, resume.as_ref());
         Ok((cursor, over))
     }
 
     /// Sends new entries, and the bytes of new segments. Returns true once the stream is over.
-    async fn send_news(
-        &mut self,
-        sender: &mut Sender,
-        cursor: &mut LogCursor,
-    ) -> Result<bool, Error> {
+    async fn send_news(&mut self, cursor: &mut LogCursor) -> Result<bool, Error> {
         let Some(batches) = self.source.feed().batches_since(cursor) else {
             debug!("subscriber fell behind; sending the whole manifest");
             let over;
-            (*cursor, over) = self.send_all(sender, None).await?;
+            (*cursor, over) = self.send_all(None).await?;
             return Ok(over);
         };
         let mut over = false;
         for batch in batches {
-            send_batch(sender, &batch).await?;
+            send_batch(&mut self.sender, &batch).await?;
             for open in batch.iter().filter_map(opened) {
-                self.send_segment(open.msn, 0);
+                self.newest = Some(open.msn);
+                if self.state != FlowState::Suspended {
+                    self.segments.send_live(open.msn);
+                }
             }
             over |= batch.iter().any(|e| matches!(e, Entry::End));
         }
         Ok(over)
     }
 
-    async fn finish(mut self, mut sender: Sender) -> Result<(), Error> {
-        while self.streams.join_next().await.is_some() {}
-        sender.write_message(&FromHome::Finished).await?;
-        sender.finish();
-        Ok(())
+    async fn last_bytes(&mut self) {
+        while self.segments.tasks.join_next().await.is_some() {}
     }
 
-    fn send_segment(&mut self, msn: Msn, first_frame: u32) {
-        let priority = if msn >= self.live_from {
-            let after = i32::try_from(msn.0 - self.live_from.0).unwrap_or(LIVE_PRIORITY);
-            LIVE_PRIORITY.saturating_sub(after)
-        } else {
-            let before = i32::try_from(self.live_from.0 - msn.0).unwrap_or(i32::MAX);
-            -before
-        };
-        let (source, peer) = (Arc::clone(&self.source), Arc::clone(&self.peer));
-        let subscription = self.id;
-        let sending = async move {
-            let sent = async {
-                let mut sender = peer.open_uni(StreamKind::Segment).await?;
-                sender.set_priority(priority);
-                let feed = source.feed();
-                let Some(segment) = feed.segment_frames(msn, u32::MAX) else { return Ok(()) };
-                let epoch = wire::Epoch(segment.epoch.0);
-                let header = SegmentHeader { subscription, epoch, msn: msn.0, first_frame };
-                sender.write_message(&header).await?;
-                let sent = |bytes| source.sent(bytes);
-                segment::pump(feed, msn, first_frame, &mut sender, &sent).await
-            };
-            let sent: Result<(), Error> = sent.await;
-            if let Err(error) = sent {
-                debug!(%msn, %error, "segment stream ended early");
-            }
-        };
-        self.streams.spawn(sending.in_current_span());
+    async fn finish(mut self) -> Result<(), Error> {
+        self.last_bytes().await;
+        let state = *self.segments.flow.state().borrow();
+        if (self.state, state) != (FlowState::Live, FlowState::Live) {
+            // The end is published without the skipped bytes.
+            self.notify(FromHome::Resumed { msn: self.newest.unwrap_or_default().next().0 })
+                .await?;
+        }
+        self.sender.write_message(&FromHome::Finished).await?;
+        self.sender.finish();
+        Ok(())
     }
 }
 

@@ -71,6 +71,7 @@ impl Job {
             return Err(Error::Transcoder(why));
         }
         let config = Config { id: 1, tracks: vec![source] };
+        sender.carry_source();
         sender.write_frame(fmp4::init(&config)?).await?;
         Ok(Self {
             feed,

@@ -83,6 +83,7 @@ impl Worker {
         let running = Running::new(self, child.id().expect("it has not been waited for"));
         info!(room = %job.room, job.width, job.height, pid = running.pid, "ffmpeg started");
         sender.write_message(&Reply::Accepted).await?;
+        sender.carry_source();
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are piped");
         let ended = async {
             let exit = async { Ok(ffmpeg::ended(child).await) };

@@ -11,6 +11,7 @@ mod accept;
 mod batching;
 mod dispatch;
 mod peer;
+mod stats;
 mod transport;
 
 use std::{
@@ -20,7 +21,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use quinn::{AsyncUdpSocket, ClientConfig, Connection, Runtime};
+use quinn::{AsyncUdpSocket, ClientConfig, Connection, Runtime, ServerConfig};
 use tokio::{
     task::JoinSet,
     time::{MissedTickBehavior, timeout},
@@ -28,6 +29,7 @@ use tokio::{
 
 use crate::{
     ClusterId, Error, NodeId,
+    egress::Egress,
     error::CloseCode,
     file_version::FileVersion,
     frame,
@@ -40,7 +42,9 @@ use crate::{
 
 pub use dispatch::{KIND_TIMEOUT, SERVICE_END_GRACE};
 pub use peer::{OPEN_TIMEOUT, Peer};
-pub use transport::{HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
+pub use stats::LinkStats;
+pub(crate) use stats::PeerSet;
+pub use transport::{DIALLER_KEEP_ALIVE, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
 
 /// Time limit for a dial, from the first packet to both hellos.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -88,6 +92,9 @@ pub(crate) struct Shared {
     limits: Limits,
     metrics: Metrics,
     hello: RwLock<Hello>,
+    /// Each accepted connection gets a copy with its own congestion controller.
+    server: RwLock<ServerConfig>,
+    peers: PeerSet,
     services: RwLock<Arc<Services>>,
     /// Accepted connections by node; an entry goes with its last connection.
     accepted: Mutex<HashMap<NodeId, usize>>,
@@ -134,13 +141,13 @@ impl Endpoint {
             );
             return Err(Error::Identity { why });
         }
-        let factory = transport::TransportFactory::new(&limits)?;
+        let factory = transport::TransportFactory::new()?;
         let server = factory.server(identity)?;
-        let client = factory.client(identity)?;
+        let client = transport::TransportFactory::client(identity)?;
         let config = transport::endpoint_config(identity, backend.seed)?;
         let quinn = quinn::Endpoint::new_with_abstract_socket(
             config,
-            Some(server),
+            Some(server.clone()),
             backend.socket,
             backend.runtime,
         )
@@ -150,6 +157,8 @@ impl Endpoint {
             limits,
             metrics: metrics.clone(),
             hello: RwLock::new(hello),
+            server: RwLock::new(server),
+            peers: PeerSet::default(),
             services: RwLock::default(),
             accepted: Mutex::default(),
         };
@@ -226,6 +235,12 @@ impl Endpoint {
         &self.inner.shared.metrics
     }
 
+    /// The state of all its connections, dialled and accepted.
+    #[must_use]
+    pub fn link_stats(&self) -> Vec<LinkStats> {
+        self.inner.shared.peers.stats()
+    }
+
     /// The cluster this node is in, once that is known.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
@@ -255,8 +270,9 @@ impl Endpoint {
             return Err(Error::Identity { why });
         }
         let server = self.inner.factory.server(identity)?;
-        let client = self.inner.factory.client(identity)?;
-        self.inner.quinn.set_server_config(Some(server));
+        let client = transport::TransportFactory::client(identity)?;
+        self.inner.quinn.set_server_config(Some(server.clone()));
+        *write(&self.inner.shared.server) = server;
         *write(&self.inner.dial_config) = DialConfig { identity: identity.clone(), client };
         self.inner.shared.metrics.set_certificate_expiry(identity.not_after());
         Ok(())
@@ -288,16 +304,18 @@ impl Endpoint {
     }
 
     async fn dial(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
-        let client = read(&self.inner.dial_config).client.clone();
+        let egress = Egress::new();
+        let mut client = read(&self.inner.dial_config).client.clone();
+        client.transport_config(self.inner.shared.limits.transport(true, &egress)?);
         let connecting = self
             .inner
             .quinn
             .connect_with(client, address, node.as_str())
             .map_err(|error| Error::from_connect(address, &error))?;
         let connection = connecting.await.map_err(|error| Error::from_connection(&error))?;
-        let exchanged = self.exchange_hello(node, &connection).await;
+        let exchanged = self.exchange_hello(node, &connection, &egress).await;
         let (hello, version) = exchanged.inspect_err(|error| refuse(&connection, error))?;
-        Ok(Arc::new(Peer::new(hello, version, true, connection)))
+        Ok(Arc::new(Peer::new(hello, version, true, connection, egress)))
     }
 
     /// The dialler's half of the hello: speaks first.
@@ -305,6 +323,7 @@ impl Endpoint {
         &self,
         node: &NodeId,
         connection: &Connection,
+        egress: &Arc<Egress>,
     ) -> Result<(Hello, u16), Error> {
         let certified = certified_node(connection)?;
         // TLS has checked that the node's name is in the certificate; here it must be the node's
@@ -315,7 +334,8 @@ impl Endpoint {
         }
         let ours = read(&self.inner.shared.hello).clone();
         let opened = connection.open_bi().await.map_err(|error| Error::from_connection(&error))?;
-        let (mut sender, mut receiver) = (Sender::new(opened.0), Receiver::new(opened.1));
+        let (mut sender, mut receiver) =
+            (Sender::new(opened.0, egress), Receiver::new(opened.1, egress));
         sender.write_kind(StreamKind::Hello).await?;
         sender.write_message(&ours).await?;
         sender.finish();

@@ -52,6 +52,9 @@ pub enum Error {
     /// The stream was used after it was finished or reset on this side.
     #[error("the stream is closed on this side")]
     StreamClosed,
+    /// The stream's flow is suspended; nothing was written.
+    #[error("the link lacks capacity for the room")]
+    Suspended,
     /// The peer closed the connection.
     #[error("closed by the peer: {code}: {reason}")]
     Closed {
@@ -141,6 +144,7 @@ impl Error {
             Self::TimedOut { .. } => "timeout",
             Self::Reset(_) => "reset",
             Self::StreamClosed | Self::LocallyClosed => "closed",
+            Self::Suspended => "suspended",
             Self::Closed { .. } => "closed_by_peer",
             Self::Refused { code, .. } => code.reason(),
             Self::Lost { .. } => "lost",
@@ -177,6 +181,7 @@ impl Error {
             | Self::Lost { .. }
             | Self::Transport { .. }
             | Self::Truncated { .. }
+            | Self::Suspended
             | Self::Full { .. } => true,
             Self::Closed { code, .. } | Self::Refused { code, .. } => code.is_retryable(),
             _ => false,

@@ -14,13 +14,14 @@ use crate::{ClusterId, Error, NodeId, Region, control::Roles, error::CloseCode};
 /// itself has to; everything else is negotiated by [`WIRE_VERSIONS`].
 pub const ALPN: &[u8] = b"tidewater/1";
 
-/// The wire versions this build speaks. A build speaks its newest and the one before, so that a
+/// The wire versions this build speaks. They include those of all releases, so that a
 /// cluster can be upgraded node by node.
 ///
 /// * 1: hello, control, watch, subscribe, fetch, contribute, raft, segment.
 /// * 2: audiences by kind, what rooms are made of, the standing of pushes.
 /// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 3 };
+/// * 4: suspended subscriptions, statistics of links, overloaded nodes.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 4 };
 
 /// Longest hello frame, in bytes. Several times what this build sends, for later fields.
 pub const MAX_HELLO_BYTES: usize = 2048;

@@ -16,6 +16,7 @@
 //! | [`id`], [`FeedId`], [`identity`], [`hello`] | identifiers, certificates, agreement on a version |
 //! | [`frame`], [`stream`], [`service`] | messages in streams, their transfer, kinds of streams |
 //! | [`endpoint`], [`links`] | accepting, dialling and dispatching; one connection per node |
+//! | [`egress`] | congestion control, and the order in which a connection sends |
 //! | [`control`] | requests to the control plane |
 //! | [`contribute`], [`replica`] | media from the ingest node to a room's home, and from there to its subscribers |
 //! | [`room`], [`events`] | chat, likes and gifts; the ledger of gifts |
@@ -23,11 +24,12 @@
 //! | [`trace`] | spans, and the ids of traces that nodes agree on |
 //! | [`file_version`], [`text_file`] | files that people edit |
 //!
-//! Only `stream`, `endpoint` and `links` use sockets and tasks; only these and `trace` read clocks.
+//! Only `stream`, `egress`, `endpoint` and `links` use sockets and tasks; only these and `trace` read clocks.
 
 pub mod audience;
 pub mod contribute;
 pub mod control;
+pub mod egress;
 pub mod endpoint;
 pub mod error;
 pub mod events;
@@ -51,7 +53,7 @@ pub mod text_file;
 pub mod trace;
 pub mod transcode;
 
-pub use endpoint::{Endpoint, Limits, Peer};
+pub use endpoint::{Endpoint, Limits, LinkStats, Peer};
 pub use error::Error;
 pub use feed_id::{FeedId, MAX_RENDITION_BYTES, Rendition};
 pub use hello::Hello;

@@ -1,6 +1,8 @@
 //! Metrics of a node's links.
 //!
-//! Labels are closed sets: directions and the reasons of [`crate::error`]; never a node or address.
+//! Labels are closed sets: directions, regions and the reasons of [`crate::error`]; never a node or address.
+
+mod links;
 
 use prometheus::{GaugeVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
 
@@ -13,6 +15,7 @@ pub struct Metrics {
     pub(crate) retries: IntCounter,
     pub(crate) streams_refused: IntCounterVec,
     pub(crate) services_failed: IntCounter,
+    pub(crate) links: links::LinkMetrics,
     certificate_expiry: GaugeVec,
 }
 
@@ -58,6 +61,7 @@ impl Metrics {
                 "tidewater_wire_services_failed_total",
                 "Streams whose service panicked; each is a bug.",
             ),
+            links: links::LinkMetrics::new(),
             certificate_expiry: GaugeVec::new(
                 Opts::new(
                     "tidewater_wire_certificate_expiry_timestamp_seconds",
@@ -80,6 +84,7 @@ impl Metrics {
         registry.register(Box::new(self.retries.clone()))?;
         registry.register(Box::new(self.streams_refused.clone()))?;
         registry.register(Box::new(self.services_failed.clone()))?;
+        registry.register(Box::new(self.links.clone()))?;
         registry.register(Box::new(self.certificate_expiry.clone()))
     }
 

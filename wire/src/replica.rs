@@ -100,7 +100,18 @@ pub enum FromHome {
     },
     /// The stream is over and everything was sent.
     Finished,
+    /// The link lacks capacity for the room. The manifest and heartbeats continue; media that arrives is a probe and
+    /// may stop again. Since [`SUSPENSION_SINCE`].
+    Suspended,
+    /// Media is live again.
+    Resumed {
+        /// The segment at which it continues. Missing bytes of earlier ones are sent only on request.
+        msn: u64,
+    },
 }
+
+/// The first wire version with [`FromHome::Suspended`], [`FromHome::Resumed`] and [`FromEdge::Refused`].
+pub const SUSPENSION_SINCE: u16 = 4;
 
 /// Milliseconds between two [`FromHome::Beat`]s.
 pub const BEAT_INTERVAL_MS: u64 = 250;
@@ -116,6 +127,8 @@ pub enum FromEdge {
     Viewers(u64),
     /// The same by kind, instead, to homes that speak wire version 2.
     Audience(Audience),
+    /// Number of viewers that were refused lately because the subscription is suspended. They count for its rank.
+    Refused(u64),
 }
 
 /// Asks for the bytes of one segment again, on its own bidirectional stream (`StreamKind::Fetch`).
@@ -338,6 +351,9 @@ mod tests {
         assert_eq!(hex(&FromHome::Manifest(vec![Bytes::from_static(&[1, 2])])), "0301020102");
         assert_eq!(hex(&FromHome::Beat { number: 300, subscribers: 2 }), "04ac0202");
         assert_eq!(hex(&FromHome::Finished), "05");
+        assert_eq!(hex(&FromHome::Suspended), "06");
+        assert_eq!(hex(&FromHome::Resumed { msn: 300 }), "07ac02");
+        assert_eq!(hex(&FromEdge::Refused(7)), "0207");
         assert_eq!(hex(&FromEdge::Viewers(7)), "0007");
         let (protocol, client) = (Protocol::FLV, ClientKind::MINI_PROGRAM);
         let counts = vec![Count { protocol, client, viewers: 300 }];

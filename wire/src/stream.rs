@@ -4,15 +4,16 @@
 //! frames (see [`crate::frame`]) and messages. Every write is under a time-out, every read under a
 //! limit of the caller's. What the messages mean is not known here.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quinn::{RecvStream, SendStream, VarInt};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     Error,
+    egress::{Egress, Traffic},
     error::ResetCode,
     frame::{FrameDecoder, decode_message, encode_message, length_prefix},
     service::StreamKind,
@@ -31,13 +32,35 @@ const READ_CHUNK_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub struct Sender {
     stream: SendStream,
+    egress: Arc<Egress>,
+    traffic: Traffic,
+    due: Option<Instant>,
     timeout: Duration,
     is_ended: bool,
 }
 
 impl Sender {
-    pub(crate) fn new(stream: SendStream) -> Self {
-        Self { stream, timeout: WRITE_TIMEOUT, is_ended: false }
+    pub(crate) fn new(stream: SendStream, egress: &Arc<Egress>) -> Self {
+        let (egress, traffic) = (Arc::clone(egress), Traffic::Control);
+        Self { stream, egress, traffic, due: None, timeout: WRITE_TIMEOUT, is_ended: false }
+    }
+
+    /// Sets the kind of traffic that further writes are; [`Traffic::Control`] before. Other kinds wait for their turn.
+    pub fn set_traffic(&mut self, traffic: Traffic) {
+        // Fails only on a stream that is closed, whose bytes no longer compete.
+        let _ = self.stream.set_priority(traffic.priority());
+        self.traffic = traffic;
+    }
+
+    /// Makes further writes live media on its way into a room: a push, or a rendition to or from a transcoder. It goes
+    /// before all subscriptions and is never skipped.
+    pub fn carry_source(&mut self) {
+        self.set_traffic(Traffic::Live(self.egress.flow(None)));
+    }
+
+    /// Sets the time at which viewers need the live media of further writes.
+    pub fn set_due(&mut self, due: Instant) {
+        self.due = Some(due);
     }
 
     /// Sets how long a write may make no progress; [`WRITE_TIMEOUT`] before.
@@ -51,7 +74,7 @@ impl Sender {
     ///
     /// # Errors
     /// [`Error::TimedOut`], [`Error::Reset`] if the peer wants no more, [`Error::TooLarge`] over
-    /// [`crate::frame::MAX_FRAME_BYTES`], or how the connection ended.
+    /// [`crate::frame::MAX_FRAME_BYTES`], [`Error::Suspended`], or how the connection ended.
     pub async fn write_message<T: Serialize>(&mut self, message: &T) -> Result<(), Error> {
         let frame = encode_message(std::any::type_name::<T>(), message)?;
         self.write_chunks(&mut [frame]).await
@@ -91,13 +114,6 @@ impl Sender {
         self.is_ended = true;
     }
 
-    /// Sets the priority of this stream's bytes over those of the connection's other streams:
-    /// higher goes first, 0 is where streams begin.
-    pub fn set_priority(&mut self, priority: i32) {
-        // Fails only on a stream that is closed, whose bytes no longer compete.
-        let _ = self.stream.set_priority(priority);
-    }
-
     /// Waits until the peer wants no more (its code), or has all of a finished stream (`None`).
     ///
     /// # Errors
@@ -117,6 +133,12 @@ impl Sender {
     /// Writes all of `chunks`. The time-out is for each step forward, so that a large frame over a
     /// slow link is no failure, and a peer that hangs is.
     async fn write_chunks(&mut self, mut chunks: &mut [Bytes]) -> Result<(), Error> {
+        let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+        let due = self.due.map(Instant::into_std);
+        if let Some(turn) = self.egress.request(&self.traffic, due, bytes)? {
+            let (what, after) = ("waiting for capacity on the link", self.timeout);
+            timeout(after, turn).await.map_err(|_| Error::TimedOut { what, after })??;
+        }
         while !chunks.is_empty() {
             let written = match timeout(self.timeout, self.stream.write_chunks(chunks)).await {
                 Ok(written) => written.map_err(|error| Error::from_write(&error))?,
@@ -146,14 +168,22 @@ impl Drop for Sender {
 #[derive(Debug)]
 pub struct Receiver {
     stream: RecvStream,
+    egress: Arc<Egress>,
+    /// Counts a stream that the peer opened for as long as it is open.
+    counted: Option<Arc<()>>,
     decoder: FrameDecoder,
     /// Bytes that came off the transport and are not yet in a frame; at most [`READ_CHUNK_BYTES`].
     unread: Bytes,
 }
 
 impl Receiver {
-    pub(crate) fn new(stream: RecvStream) -> Self {
-        Self { stream, decoder: FrameDecoder::default(), unread: Bytes::new() }
+    pub(crate) fn new(stream: RecvStream, egress: &Arc<Egress>) -> Self {
+        let (egress, decoder) = (Arc::clone(egress), FrameDecoder::default());
+        Self { stream, egress, counted: None, decoder, unread: Bytes::new() }
+    }
+
+    pub(crate) fn count_in(&mut self, open: &Arc<()>) {
+        self.counted = Some(Arc::clone(open));
     }
 
     /// Reads the next frame of at most `limit` bytes; `None` at the end of the stream.
@@ -199,7 +229,8 @@ impl Receiver {
         }
     }
 
-    /// Reads a message that must come, and within `within`: the answer to a request.
+    /// Reads a message that must come, the response to a request. The peer has `within` for it; the path's round trips
+    /// come on top ([`crate::Peer::patience`]).
     ///
     /// # Errors
     /// As [`Receiver::read_message`]; [`Error::TimedOut`]; [`Error::Truncated`] if the stream ends
@@ -208,6 +239,7 @@ impl Receiver {
     where
         T: DeserializeOwned,
     {
+        let within = self.egress.patience(within);
         match timeout(within, self.read_message(limit)).await {
             Ok(message) => message?.ok_or(Error::Truncated { what: std::any::type_name::<T>() }),
             Err(_) => Err(Error::TimedOut { what: "the peer's answer", after: within }),

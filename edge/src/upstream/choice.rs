@@ -96,9 +96,9 @@ impl Drop for RoleGuard {
     }
 }
 
-/// A relay that has failed.
+/// A node that has failed as a source.
 #[derive(Debug)]
-struct BackOff {
+pub(super) struct BackOff {
     relay: NodeId,
     until: Instant,
     /// Its length without jitter.
@@ -107,11 +107,15 @@ struct BackOff {
 
 impl BackOff {
     /// The back-off after a failure, longer than `last` if that is recent.
-    fn again(last: Option<Self>, relay: NodeId, now: Instant) -> Self {
+    pub(super) fn again(last: Option<Self>, relay: NodeId, now: Instant) -> Self {
         let is_same = |last: &Self| last.relay == relay && now < last.until + last.time;
         let last = last.filter(is_same).map(|last| last.time * 2);
         let time = last.map_or(FIRST_BACK_OFF, |time| time.min(MAX_BACK_OFF));
         Self { relay, until: now + jittered(time), time }
+    }
+
+    pub(super) fn is_active(&self, now: Instant) -> bool {
+        now < self.until
     }
 }
 
@@ -141,7 +145,7 @@ impl Choice {
     /// The relay to use now; none is the home.
     fn relay(&self) -> Option<Target> {
         let relay = self.watch.relay(self.client.region())?;
-        let is_backed_off = |last: &BackOff| last.relay == relay && Instant::now() < last.until;
+        let is_backed_off = |last: &BackOff| last.relay == relay && last.is_active(Instant::now());
         if relay == *self.client.node()
             || self.backed_off.as_ref().is_some_and(is_backed_off)
             || self.role.serves_others()
@@ -186,7 +190,7 @@ impl Choice {
 }
 
 /// Once to twice `time`, by chance, so that edges do not move in step.
-fn jittered(time: Duration) -> Duration {
+pub(super) fn jittered(time: Duration) -> Duration {
     time.mul_f64(rand::rng().random_range(1.0..=2.0))
 }
 

@@ -16,7 +16,7 @@ use wire::node_api::{NodeRequest, NodeResponse, RoomReport};
 use wire::{FeedId, RoomId};
 
 use super::directory::request;
-use super::{OPEN_TIMEOUT, Upstreams};
+use super::{Holder, OPEN_TIMEOUT, Upstreams};
 use crate::room::RoomState;
 
 /// Least time between two requests for a room.
@@ -82,7 +82,7 @@ impl Upstreams {
         // This edge may still know the room as unknown, or its last stream.
         let id = FeedId::from(room.clone());
         while !self
-            .hold(&id)
+            .hold(&id, Holder::Local)
             .await
             .is_ok_and(|(feed, _)| RoomState::of(&feed.announced()) != RoomState::Idle)
         {

@@ -3,25 +3,24 @@
 //! In: placement from the control plane, and what the home or a regional relay sends. Out: a filled feed and the slot's
 //! phase. What an input means is decided by the room's [`Receiver`]; this task owns the connections and the time. From
 //! one source to the other it changes without a break: the next [`Session`] is accepted before the last one ends, and
-//! both fill the same feed. Retries have one owner, this loop: capped and jittered.
+//! both fill the same feed (`following`). Retries have one owner, this loop: capped and jittered.
+
+mod following;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::{Grant, RoomWatch};
 use futures_util::future::BoxFuture;
 use rand::Rng;
-use replication::{End, Error, Event, Input, Receiver, Upstream};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use replication::{End, Error, Input, Receiver};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug, info, info_span, warn};
-use wire::NodeId;
-use wire::replica::FromHome;
 use wire::trace::Operation;
 
-use super::choice::{Choice, Target};
-use super::session::{self, Session};
-use super::viewers::Viewers;
+use super::choice::{BackOff, Choice, Target};
+use super::detour::{Cause, Search};
+use super::session::{self, Route, Session};
 use super::withdrawal::withdrawn;
 use super::{Inner, MAX_UNKNOWN, Phase, Slot, UNKNOWN_TTL};
 
@@ -56,6 +55,8 @@ pub(super) async fn run(inner: Arc<Inner>, slot: Arc<Slot>) {
             slot: &slot,
             receiver: Receiver::new(0, inner.limits),
             started: Instant::now(),
+            pause: FIRST_PAUSE,
+            slow_home: None,
         };
         let denylist = inner.client.denylist();
         tokio::select! {
@@ -99,11 +100,66 @@ struct Link<'a> {
     receiver: Receiver,
     /// The receiver's time 0.
     started: Instant,
+    /// The next pause after a failed try.
+    pause: Duration,
+    /// Time for which a detour is kept after the home has suspended the room.
+    slow_home: Option<BackOff>,
 }
 
 impl Link<'_> {
     async fn run(mut self) {
-        let mut pause = FIRST_PAUSE;
+        loop {
+            let detour = self.search(Cause::Cut);
+            let found = tokio::select! {
+                found = self.seek() => found,
+                session = detour => Some(self.accept(session)),
+            };
+            let (started, ended) = match found {
+                None => return,
+                Some(Err(error)) => (Instant::now(), Err(error)),
+                // Boxed: a name without a stream has a task, too, which must cost little.
+                Some(Ok(session)) => {
+                    let (started, epoch) = (Instant::now(), session.epoch);
+                    (started, Box::pin(self.follow(session)).await.map(|end| (end, epoch)))
+                }
+            };
+            match ended {
+                Ok((End::Finished, epoch)) => {
+                    info!("stream ended");
+                    self.after_the_end(epoch).await;
+                    return;
+                }
+                Ok((End::Moved | End::RelayFailed, _)) => self.pause = FIRST_PAUSE,
+                Ok((End::NotHome, _)) => self.rest().await,
+                Err(Error::OtherStream) => {
+                    info!("stream ended; another one has begun");
+                    self.slot.superseded.cancel();
+                    return;
+                }
+                Err(error) => {
+                    self.slot.is_cut_off.send_replace(true);
+                    let home = self.slot.home.lock().as_ref().map(|(home, _)| home.to_string());
+                    if started.elapsed() > MAX_PAUSE {
+                        self.pause = FIRST_PAUSE;
+                        warn!(home, %error, "subscription to the home lost; retrying");
+                    } else {
+                        debug!(home, %error, "subscription failed");
+                    }
+                    if error.is_contradiction() {
+                        // The content of this edge and the home's messages cannot both be true. Readers of the old
+                        // feed are let go and start over with a new one.
+                        warn!(%error, "feed contradicts the home; discarding it");
+                        self.slot.superseded.cancel();
+                        return;
+                    }
+                    self.rest().await;
+                }
+            }
+        }
+    }
+
+    /// Subscribes where placement says, as often as it takes. None if the room has no home and gets none.
+    async fn seek(&mut self) -> Option<Result<Session, Error>> {
         loop {
             let placement = match self.inner.client.locate(&self.slot.id.room).await {
                 // The control node asked may be behind the one that is watched.
@@ -116,63 +172,46 @@ impl Link<'_> {
                 }
                 Err(error) => {
                     debug!(%error, "placement lookup failed");
-                    self.rest(&mut pause).await;
+                    self.rest().await;
                     continue;
                 }
             };
+            *self.slot.home.lock() = placement.as_ref().map(home_of);
             let Some(grant) = placement else {
-                if self.await_placement().await {
-                    pause = FIRST_PAUSE;
-                    continue;
+                if !self.await_placement().await {
+                    return None;
                 }
-                return;
+                self.pause = FIRST_PAUSE;
+                continue;
             };
-            let started = Instant::now();
-            // Boxed: a name without a stream has a task, too, which must cost little.
-            match Box::pin(self.session(&grant)).await {
-                Ok(End::Finished) => {
-                    info!("stream ended");
-                    self.after_the_end(grant.epoch).await;
-                    return;
-                }
-                Ok(End::Moved | End::RelayFailed) => pause = FIRST_PAUSE,
-                Ok(End::NotHome) | Err(Error::NotServed | Error::Busy) => {
-                    self.rest(&mut pause).await;
-                }
-                Err(Error::OtherStream) => {
-                    info!("stream ended; another one has begun");
-                    self.slot.superseded.cancel();
-                    return;
-                }
+            match Box::pin(self.subscribe_unless_moved(&grant)).await {
+                Ok(None) => self.pause = FIRST_PAUSE,
+                Ok(Some(session)) => return Some(Ok(session)),
+                Err(Error::OtherStream) => return Some(Err(Error::OtherStream)),
                 Err(error) => {
-                    if started.elapsed() > MAX_PAUSE {
-                        pause = FIRST_PAUSE;
-                        warn!(home = %grant.home, %error, "subscription to the home lost; retrying");
-                    } else {
-                        debug!(home = %grant.home, %error, "subscription failed");
-                    }
-                    if error.is_contradiction() {
-                        // The content of this edge and the home's messages cannot both be true. Readers of the old
-                        // feed are let go and start over with a new one.
-                        warn!(%error, "feed contradicts the home; discarding it");
-                        self.slot.superseded.cancel();
-                        return;
-                    }
-                    self.rest(&mut pause).await;
+                    debug!(home = %grant.home, %error, "subscription failed");
+                    self.rest().await;
                 }
             }
         }
     }
 
+    /// A search for a detour, which runs beside the attempts to use the home.
+    fn search(&mut self, cause: Cause) -> BoxFuture<'static, Session> {
+        let (inner, slot) = (Arc::clone(self.inner), Arc::clone(self.slot));
+        let (feed, resume) = (self.receiver.target().clone(), self.receiver.resume(self.now_ms()));
+        Box::pin(Search { inner, slot, feed, resume, cause }.run())
+    }
+
     /// Pauses before the next try, or until placement says something new.
-    async fn rest(&mut self, pause: &mut Duration) {
-        let half = *pause / 2;
+    async fn rest(&mut self) {
+        let half = self.pause / 2;
         let jittered = half + rand::rng().random_range(Duration::ZERO..=half);
         tokio::select! {
             () = sleep(jittered) => {}
             _ = self.watch.changed() => {}
         }
-        *pause = (*pause * 2).min(MAX_PAUSE);
+        self.pause = (self.pause * 2).min(MAX_PAUSE);
     }
 
     /// The room has no home. Returns true when it has got one.
@@ -218,19 +257,17 @@ impl Link<'_> {
         }
     }
 
-    async fn session(&mut self, grant: &Grant) -> Result<End, Error> {
-        let home = (grant.home.clone(), grant.home_addr);
-        *self.slot.home.lock() = Some(home.clone());
+    /// Subscribes under `grant`; none if the room moves first.
+    async fn subscribe_unless_moved(&mut self, grant: &Grant) -> Result<Option<Session>, Error> {
         // Nothing is followed yet, so this only tells the receiver which epoch is no news.
         let _ = self.receiver.handle(self.now_ms(), Input::Placed(grant.epoch))?;
         // A home that does not answer must not keep this edge from the next.
         let mut watch = self.inner.client.watch_room(&self.slot.id.room);
-        let session = tokio::select! {
+        tokio::select! {
             biased;
-            () = moved(&mut watch, grant.epoch) => return Ok(End::Moved),
-            session = self.subscribe_traced(grant) => session?,
-        };
-        self.follow(session, home).await
+            () = moved(&mut watch, grant.epoch) => Ok(None),
+            session = self.subscribe_traced(grant) => session.map(Some),
+        }
     }
 
     /// [`Self::subscribe`] as a span in the trace of `grant`.
@@ -239,7 +276,7 @@ impl Link<'_> {
         span.set_epoch(grant.epoch);
         span.attribute("tidewater.home", &grant.home);
         span.attribute("tidewater.feed", &self.slot.id);
-        let subscribed = self.subscribe((grant.home.clone(), grant.home_addr)).await;
+        let subscribed = self.subscribe(home_of(grant)).await;
         if let Ok(Session { relay: Some(relay), .. }) = &subscribed {
             span.attribute("tidewater.relay", relay);
         }
@@ -254,138 +291,34 @@ impl Link<'_> {
             && let Some(relay) = self.choice.first().await
         {
             let node = relay.0.clone();
-            let opened = self.open(Upstream::RegionalRelay, relay).await;
+            let opened = self.open(Route::Relay, relay).await;
             match opened.and_then(|session| self.accept(session)) {
                 Ok(session) => return Ok(session),
                 Err(error) => debug!(relay = %node, %error, "regional relay not available"),
             }
             self.choice.back_off(node);
         }
-        let session = self.open(Upstream::Home, home).await?;
+        let session = self.open(Route::Home, home).await?;
         self.accept(session)
     }
 
-    fn open(&mut self, upstream: Upstream, target: Target) -> Opening {
+    fn open(&mut self, route: Route, target: Target) -> Opening {
         let (inner, slot) = (Arc::clone(self.inner), Arc::clone(self.slot));
         let (feed, resume) = (self.receiver.target().clone(), self.receiver.resume(self.now_ms()));
-        Box::pin(session::open(inner, slot, feed, resume, upstream, target))
+        Box::pin(session::open(inner, slot, feed, resume, route, target))
     }
 
     /// Follows `session` from now on, if it can go on with what is here.
     fn accept(&mut self, session: Session) -> Result<Session, Error> {
-        let Session { relay, epoch, .. } = &session;
+        let Session { route, relay, epoch, .. } = &session;
         self.receiver.accept(self.now_ms(), session.upstream(), *epoch)?;
-        info!(?relay, %epoch, "subscribed");
+        self.slot.is_cut_off.send_if_modified(std::mem::take);
+        info!(?route, ?relay, %epoch, "subscribed");
         Ok(session)
-    }
-
-    async fn follow(&mut self, mut session: Session, home: Target) -> Result<End, Error> {
-        let mut viewers = Viewers::new(self.slot);
-        let mut opening: Option<(Option<NodeId>, Opening)> = None;
-        loop {
-            let (relay, deadline) = (session.relay.clone(), self.deadline());
-            let input = tokio::select! {
-                input = session.next(deadline) => input,
-                location = self.watch.changed() => match location.placement {
-                    Some(grant) => Input::Placed(grant.epoch),
-                    // Placement that forgets the room, or a control plane without a leader, stops
-                    // nothing: the home goes on until it says otherwise.
-                    None => continue,
-                },
-                () = viewers.due() => match session.report_viewers(viewers.take()).await {
-                    Ok(()) => continue,
-                    Err(error) => Input::Failed(error),
-                },
-                other = self.choice.other_than(relay.as_ref()), if opening.is_none() => {
-                    let next = other.as_ref().map(|(node, _)| node.clone());
-                    opening = Some((next, match other {
-                        Some(relay) => self.open(Upstream::RegionalRelay, relay),
-                        None => self.open(Upstream::Home, home.clone()),
-                    }));
-                    continue;
-                }
-                (next, opened) = opened(&mut opening) => {
-                    match opened.and_then(|next| self.accept(next)) {
-                        Ok(next) => {
-                            session = next;
-                            viewers.report_again();
-                        }
-                        Err(error) => {
-                            debug!(relay = ?next, %error, "subscription not replaced");
-                            next.into_iter().for_each(|relay| self.choice.back_off(relay));
-                        }
-                    }
-                    continue;
-                }
-            };
-            if let Some(end) = self.take_in(input, relay)? {
-                return Ok(end);
-            }
-            if self.receiver.is_finishing() {
-                return self.last_bytes().await;
-            }
-        }
-    }
-
-    /// Passes on what is new to the receiver. Returns how the session ends, if it does.
-    fn take_in(&mut self, mut input: Input, relay: Option<NodeId>) -> Result<Option<End>, Error> {
-        match &mut input {
-            Input::Message(FromHome::Beat { subscribers, .. }) => {
-                // A home that takes the room over waits for so many: those behind this edge come, too.
-                let behind = self.slot.subscribers.load(Ordering::Relaxed);
-                *subscribers =
-                    subscribers.saturating_add(u32::try_from(behind).unwrap_or(u32::MAX));
-            }
-            Input::Failed(error) => debug!(?relay, %error, "subscription broke"),
-            _ => {}
-        }
-        match self.receiver.handle(self.now_ms(), input)? {
-            Event::Continue => {}
-            Event::Started => {
-                let feed = self.receiver.target().clone();
-                self.slot.phase.send_replace(Phase::Serving(feed));
-            }
-            Event::Beat { beat, is_stalled } => {
-                self.slot.beats.send_replace(beat);
-                if let Some(relay) = relay.filter(|_| is_stalled) {
-                    info!(%relay, "regional relay stalled; returning to the home");
-                    self.choice.back_off(relay);
-                }
-            }
-            Event::Ended(end) => {
-                if let Some(relay) = relay.filter(|_| end == End::RelayFailed) {
-                    info!(%relay, "regional relay failed; returning to the home");
-                    self.choice.back_off(relay);
-                }
-                return Ok(Some(end));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Waits for the bytes that the home's last message has overtaken: they are welcome only as long as the session is.
-    async fn last_bytes(&mut self) -> Result<End, Error> {
-        let mut activity = self.receiver.target().activity();
-        let mut input = Input::Bytes;
-        loop {
-            if let Event::Ended(end) = self.receiver.handle(self.now_ms(), input)? {
-                return Ok(end);
-            }
-            input = match timeout_at(self.deadline(), activity.changed()).await {
-                Ok(_) => Input::Bytes,
-                Err(_) => Input::Deadline,
-            };
-        }
     }
 
     fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
-    /// Time at which the receiver wants to be asked again.
-    fn deadline(&self) -> Instant {
-        let due_ms = self.receiver.deadline_ms().unwrap_or_else(|| self.now_ms());
-        self.started + Duration::from_millis(due_ms)
     }
 }
 
@@ -395,15 +328,8 @@ async fn moved(watch: &mut RoomWatch, epoch: wire::Epoch) {
     while watch.changed().await.placement.is_none_or(|now| now.epoch <= epoch) {}
 }
 
-/// Result of the session that is being opened; pending without one.
-async fn opened(
-    opening: &mut Option<(Option<NodeId>, Opening)>,
-) -> (Option<NodeId>, Result<Session, Error>) {
-    let Some((relay, session)) = opening else { return std::future::pending().await };
-    let opened = session.await;
-    let relay = relay.take();
-    *opening = None;
-    (relay, opened)
+fn home_of(grant: &Grant) -> Target {
+    (grant.home.clone(), grant.home_addr)
 }
 
 /// A place among the rooms remembered as unknown, given back on drop.

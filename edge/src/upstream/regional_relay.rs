@@ -1,9 +1,9 @@
 //! This edge as a regional relay: rooms that it passes on to the other edges of its region.
 //!
 //! In: `Relay` streams of edges. Out: the room's stream as it comes from the home, by the same code with which a home
-//! serves ([`replication::serve`]), and the home's heartbeats as they come. A request is served if the stream comes
-//! from the home itself; whether this edge is the one that placement names does not matter: while relays change, edges
-//! are ahead of each other.
+//! serves ([`replication::serve`]), and the home's heartbeats as they come. A request is served for as long as the
+//! stream comes whole from the home itself. Whether this edge is the one that placement names does not matter: edges
+//! are ahead of each other while relays change, and take detours around bad links.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -24,13 +24,13 @@ use wire::service::{Service, Serving, Stream, StreamKind};
 use wire::stream::{Receiver, Sender};
 use wire::{Epoch, Region};
 
-use super::{Hold, Inner, Slot, Upstreams};
+use super::{Hold, Holder, Inner, Slot, Upstreams};
 
 /// Time limit for an edge's request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for which an edge waits here for a room that is not received yet. It can go to the home.
-const OPEN_TIMEOUT: Duration = Duration::from_millis(800);
+/// Time limit for a room that is not received yet: several round trips to a distant home.
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The service for other edges.
 #[derive(Debug)]
@@ -43,6 +43,7 @@ struct RelayedRoom {
     sent: IntCounter,
     /// The next number for a subscriber, of whichever room.
     next_subscriber: Arc<AtomicU64>,
+    closed: CancellationToken,
     /// Keeps the room subscribed.
     _hold: Hold,
 }
@@ -58,19 +59,28 @@ impl RegionalRelay {
         let Some(inner) = self.0.upgrade() else { return Ok(()) };
         let (sent, next_subscriber) = (inner.relayed.clone(), Arc::clone(&inner.next_subscriber));
         let upstreams = Upstreams { inner };
-        let opened = timeout(OPEN_TIMEOUT, upstreams.hold(&request.feed)).await.ok();
+        let opened = timeout(OPEN_TIMEOUT, upstreams.hold(&request.feed, Holder::Guest)).await.ok();
         drop(upstreams);
         let taken = opened.and_then(Result::ok).and_then(|(feed, hold)| {
-            let role = hold.slot.role.serve_edge()?;
-            let slot = Arc::clone(&hold.slot);
-            Some((role, RelayedRoom { feed, slot, sent, next_subscriber, _hold: hold }))
+            let role = hold.slot.role.serve_edge().filter(|_| !*hold.slot.is_cut_off.borrow())?;
+            let (slot, closed) = (Arc::clone(&hold.slot), hold.slot.superseded.child_token());
+            Some((role, RelayedRoom { feed, slot, sent, next_subscriber, closed, _hold: hold }))
         });
         let Some((_role, room)) = taken else {
             sender.write_message(&FromHome::NotHome { epoch: Epoch(0), hint: None }).await?;
             sender.finish();
             return Ok(());
         };
-        replication::serve(Arc::new(room), request, peer, sender, receiver).await
+        let (mut is_cut_off, closed) = (room.slot.is_cut_off.subscribe(), room.closed.clone());
+        let close_when_cut_off = async {
+            drop(is_cut_off.wait_for(|is_cut_off| *is_cut_off).await);
+            closed.cancel();
+            std::future::pending().await
+        };
+        tokio::select! {
+            served = replication::serve(Arc::new(room), request, peer, sender, receiver) => served,
+            never = close_when_cut_off => never,
+        }
     }
 }
 
@@ -101,7 +111,7 @@ impl replication::Source for RelayedRoom {
     }
 
     fn closed(&self) -> &CancellationToken {
-        &self.slot.superseded
+        &self.closed
     }
 
     fn serving(&self) -> BoxFuture<'_, ()> {

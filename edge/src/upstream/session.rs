@@ -6,16 +6,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use media::feed::Feed;
 use replication::{Error, Input, Upstream};
 use tokio::time::{Instant, sleep_until};
 use wire::audience::{Audience, Count, MAX_COUNTS, total};
-use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Subscribe};
+use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, SUSPENSION_SINCE, Subscribe};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
-use wire::{Epoch, NodeId, Region};
+use wire::{Epoch, NodeId, Peer, Region};
 
 use super::choice::{RoleGuard, Target};
+use super::detour::Cause;
+use super::regional_relay;
 use super::sink::SinkGuard;
 use super::{Inner, Slot};
 
@@ -26,14 +29,33 @@ const HOME_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for a regional relay: the home is there as well.
 const RELAY_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Silence on a subscription after which its connection is checked for signs of life.
+const OVERDUE: Duration = Duration::from_millis(400);
+
+/// Time for that check to report before the subscription times out.
+const CHECK_MARGIN: Duration = Duration::from_millis(50);
+
+/// Kinds of source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    Home,
+    /// The relay that placement names for the region.
+    Relay,
+    /// Another edge, in place of a bad path to the home.
+    Detour(Cause),
+}
+
 /// A subscription that was accepted. Dropping it ends it.
 pub(super) struct Session {
-    /// The regional relay, if it is one.
+    pub(super) route: Route,
+    /// The edge that serves it, unless the home does.
     pub(super) relay: Option<NodeId>,
     /// The epoch that is served.
     pub(super) epoch: Epoch,
-    /// Wire version of the node.
-    version: u16,
+    peer: Arc<Peer>,
+    heard: Instant,
+    /// The check for signs of life that is under way.
+    check: Option<BoxFuture<'static, bool>>,
     /// Region of this edge.
     region: Region,
     sender: Sender,
@@ -51,14 +73,15 @@ pub(super) async fn open(
     slot: Arc<Slot>,
     feed: Feed,
     resume: Option<Resume>,
-    upstream: Upstream,
+    route: Route,
     target: Target,
 ) -> Result<Session, Error> {
     let (node, address) = target;
-    let is_relay = upstream == Upstream::RegionalRelay;
-    let (kind, answer_timeout) = match upstream {
-        Upstream::Home => (StreamKind::Subscribe, HOME_ANSWER_TIMEOUT),
-        Upstream::RegionalRelay => (StreamKind::Relay, RELAY_ANSWER_TIMEOUT),
+    let is_relay = route != Route::Home;
+    let (kind, answer_timeout) = match route {
+        Route::Home => (StreamKind::Subscribe, HOME_ANSWER_TIMEOUT),
+        Route::Relay => (StreamKind::Relay, RELAY_ANSWER_TIMEOUT),
+        Route::Detour(_) => (StreamKind::Relay, regional_relay::OPEN_TIMEOUT),
     };
     let role = is_relay.then(|| slot.role.use_relay().ok_or(Error::NotServed)).transpose()?;
     let peer = inner.links.get(&node, address).await?;
@@ -73,9 +96,12 @@ pub(super) async fn open(
         _ => return Err(Error::NotServed),
     };
     Ok(Session {
+        route,
         relay: is_relay.then_some(node),
         epoch,
-        version: peer.version(),
+        peer,
+        heard: Instant::now(),
+        check: None,
         region: inner.client.region().clone(),
         sender,
         receiver,
@@ -90,17 +116,51 @@ impl Session {
         if self.relay.is_some() { Upstream::RegionalRelay } else { Upstream::Home }
     }
 
+    /// Time that the path adds to the receiver's time limits.
+    pub(super) fn allowance(&self) -> Duration {
+        self.peer.patience(CHECK_MARGIN)
+    }
+
     /// The node's next message, or what else comes until `deadline`. Cancel-safe.
     pub(super) async fn next(&mut self, deadline: Instant) -> Input {
-        tokio::select! {
+        // A relay of a released build stays silent when it has lost the home.
+        let may_be_busy = self.route == Route::Home || self.peer.version() >= SUSPENSION_SINCE;
+        let (peer, check, overdue) = (&self.peer, &mut self.check, self.heard + OVERDUE);
+        let is_alive = async {
+            sleep_until(overdue).await;
+            loop {
+                let peer = Arc::clone(peer);
+                let start = || Box::pin(async move { peer.is_responsive().await }) as _;
+                if check.get_or_insert_with(start).await {
+                    return;
+                }
+                *check = None;
+            }
+        };
+        let input = tokio::select! {
             biased;
             message = self.receiver.read_message::<FromHome>(MAX_CONTROL_BYTES) => match message {
                 Ok(Some(message)) => Input::Message(message),
                 Ok(None) => Input::Closed,
                 Err(error) => Input::Failed(error.into()),
             },
-            () = sleep_until(deadline) => Input::Deadline,
+            () = is_alive, if may_be_busy => Input::Alive,
+            () = sleep_until(deadline) => return Input::Deadline,
+        };
+        self.check = None;
+        // After a sign of life the next check begins at once.
+        if !matches!(input, Input::Alive) {
+            self.heard = Instant::now();
         }
+        input
+    }
+
+    /// Reports the viewers that were refused while the room was suspended.
+    ///
+    /// # Errors
+    /// When the stream breaks.
+    pub(super) async fn report_refused(&mut self, count: usize) -> Result<(), Error> {
+        Ok(self.sender.write_message(&FromEdge::Refused(count as u64)).await?)
     }
 
     /// Reports the viewers, in the form that the node knows.
@@ -108,7 +168,7 @@ impl Session {
     /// # Errors
     /// When the stream breaks.
     pub(super) async fn report_viewers(&mut self, mut counts: Vec<Count>) -> Result<(), Error> {
-        let message = if self.version < 2 {
+        let message = if self.peer.version() < 2 {
             FromEdge::Viewers(total(&counts))
         } else {
             counts.truncate(MAX_COUNTS);

@@ -83,7 +83,7 @@ pub enum Read {
     /// The segment at the cursor lacks bytes while a later one has some. A live reader waits a
     /// moment, then skips.
     Stalled,
-    /// The segment at the cursor has left the feed: skip.
+    /// The segment at the cursor has left the feed, or was skipped upstream: skip.
     Behind,
     /// The stream is over and everything was read.
     Ended,

@@ -307,6 +307,7 @@ impl Store {
             sealed: segment.sealed(),
             frames: segment.frames.get(skip..).unwrap_or_default().to_vec(),
             total: segment.total(),
+            audio_timescale: segment.config.track(TrackId::Audio).map_or(0, |t| t.timescale),
         })
     }
 
@@ -382,14 +383,14 @@ impl Store {
         }
     }
 
-    pub(super) fn resume_point(&self) -> Option<(Msn, u32)> {
-        let incomplete = self.segments.iter().find(|s| !s.is_whole());
+    pub(super) fn resume_point(&self, from: Msn) -> Option<(Msn, u32)> {
+        let incomplete = self.segments.iter().find(|s| s.open.msn >= from && !s.is_whole());
         incomplete.or(self.segments.back()).map(|s| (s.open.msn, s.len()))
     }
 
-    /// Moves the cursor to the first frame after its segment at which decoding can start.
-    pub(super) fn skip(&self, cursor: &mut Cursor) -> bool {
-        for segment in self.segments.iter().filter(|s| s.open.msn > cursor.msn) {
+    /// Moves the cursor to the first frame after its segment, and not before `from`, at which decoding can start.
+    pub(super) fn skip(&self, cursor: &mut Cursor, from: Msn) -> bool {
+        for segment in self.segments.iter().filter(|s| s.open.msn >= from.max(cursor.msn.next())) {
             if let Some(index) = segment.next_start(0) {
                 *cursor = Cursor::at(segment.open.msn, index);
                 return true;

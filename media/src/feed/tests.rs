@@ -325,3 +325,35 @@ fn sound_waits_for_a_picture_at_the_home_only() {
         assert!(has_woken(), "a relay passes on what it receives");
     }
 }
+
+#[test]
+fn starved_feed_hides_probes_and_continues_after_the_gap() {
+    let (home, edge) = (feed(), feed());
+    say_segment(&home, 10);
+    copy(&home, &edge);
+    let mut cursor = edge.cursor(Start::NextKey).unwrap();
+    edge.starve();
+    let (_, mut log) = home.attach();
+    (11..=16).for_each(|msn| say_segment(&home, msn));
+    for batch in home.batches_since(&mut log).unwrap() {
+        edge.apply(batch.to_vec()).unwrap();
+    }
+    assert_eq!(edge.manifest().head().msn, Msn(13), "published late, so that nothing piles up");
+    for msn in [Msn(12), Msn(16)] {
+        for (index, frame) in (0..).zip(home.segment_frames(msn, 0).unwrap().frames) {
+            edge.push(msn, index, frame).unwrap();
+        }
+    }
+    assert_eq!(edge.read(&mut cursor, 100), Read::Waiting);
+    assert_eq!(edge.cursor(Start::LatestKey), None);
+    [7, 7, 8].into_iter().for_each(|client| edge.note_refused(client));
+    assert_eq!((edge.take_refused(), edge.take_refused()), (2, 0));
+
+    edge.resume(Msn(16));
+    assert_eq!(edge.manifest().head(), home.manifest().head());
+    assert_eq!(edge.read(&mut cursor, 100), Read::Behind);
+    assert!(edge.skip(&mut cursor));
+    assert_eq!((cursor.msn, cursor.index), (Msn(16), 0));
+    assert_eq!(edge.resume_point(), Some((Msn(16), 4)), "skipped segments are not sent again");
+    assert!(matches!(edge.segment(Epoch(7), Msn(15)), Lookup::Pending), "but can be fetched");
+}

@@ -265,3 +265,44 @@ fn lost_bytes_are_requested_again() {
     assert!(frames(10).skip(2).all(|frame| segment.insert(&frame).unwrap()));
     assert_eq!(SegmentReceiver::missing(&feed).count(), 0);
 }
+
+#[test]
+fn busy_home_is_kept_while_its_connection_is_alive() {
+    let mut receiver = receiver(Upstream::Home);
+    for now_ms in (500..BUSY_TIMEOUT_MS + 1_000).step_by(500) {
+        assert_eq!(receiver.handle(now_ms, Input::Alive).unwrap(), Event::Continue);
+        assert!(receiver.deadline_ms().unwrap() > now_ms);
+    }
+    let lost = receiver.handle(BUSY_TIMEOUT_MS + HEARTBEAT_TIMEOUT_MS, Input::Deadline);
+    assert!(matches!(lost, Err(Error::HeartbeatTimeout)), "a room that hangs is given up");
+}
+
+#[test]
+fn long_path_extends_the_heartbeat_timeout() {
+    let mut receiver = receiver(Upstream::Home);
+    receiver.set_allowance(600);
+    assert_eq!(receiver.deadline_ms(), Some(HEARTBEAT_TIMEOUT_MS + 600));
+    assert_eq!(receiver.handle(HEARTBEAT_TIMEOUT_MS, Input::Deadline).unwrap(), Event::Continue);
+}
+
+#[test]
+fn relay_that_is_always_one_part_behind_is_not_stalled() {
+    let mut receiver = receiver(Upstream::RegionalRelay);
+    for msn in 11..30 {
+        let [part, close] = end_of(msn);
+        let _ = receiver.handle(msn * 250, message(&[open(7, msn), part, close])).unwrap();
+        fill(&mut receiver, msn - 1);
+        let beat = Input::Message(FromHome::Beat { number: msn, subscribers: 1 });
+        let event = receiver.handle(msn * 250, beat).unwrap();
+        assert!(matches!(event, Event::Beat { is_stalled: false, .. }), "at segment {msn}");
+    }
+}
+
+#[test]
+fn new_subscription_ends_a_suspension() {
+    let mut receiver = receiver(Upstream::Home);
+    assert_eq!(receiver.handle(1, Input::Message(FromHome::Suspended)).unwrap(), Event::Suspended);
+    assert!(receiver.target().is_starved());
+    receiver.accept(2, Upstream::RegionalRelay, Epoch(7)).unwrap();
+    assert!(!receiver.target().is_starved());
+}

@@ -21,6 +21,7 @@ use tokio::{
 use super::{Peer, Shared, certified_node, dispatch, read, read_hello, refuse};
 use crate::{
     Error, NodeId,
+    egress::Egress,
     error::CloseCode,
     hello::Hello,
     service::StreamKind,
@@ -103,7 +104,11 @@ async fn accept(
     shared: &Arc<Shared>,
     incoming: Incoming,
 ) -> Result<(Peer, ConnectionPermit), Error> {
-    let connecting = incoming.accept().map_err(|error| Error::from_connection(&error))?;
+    let egress = Egress::new();
+    let mut config = read(&shared.server).clone();
+    config.transport_config(shared.limits.transport(false, &egress)?);
+    let connecting =
+        incoming.accept_with(Arc::new(config)).map_err(|error| Error::from_connection(&error))?;
     let after = shared.limits.handshake_timeout;
     let connection = match timeout(after, connecting).await {
         Ok(connected) => connected.map_err(|error| Error::from_connection(&error))?,
@@ -111,23 +116,25 @@ async fn accept(
             return Err(Error::TimedOut { what: "TLS handshake", after });
         }
     };
-    let exchanged = match timeout(after, exchange_hello(shared, &connection)).await {
+    let exchanged = match timeout(after, exchange_hello(shared, &connection, &egress)).await {
         Ok(exchanged) => exchanged,
         Err(_) => Err(Error::TimedOut { what: "hello", after }),
     };
     let (hello, version, slot) = exchanged.inspect_err(|error| refuse(&connection, error))?;
-    Ok((Peer::new(hello, version, false, connection), slot))
+    Ok((Peer::new(hello, version, false, connection, egress), slot))
 }
 
 /// The accepting half of the hello: reads the dialler's, then says its own.
 async fn exchange_hello(
     shared: &Arc<Shared>,
     connection: &Connection,
+    egress: &Arc<Egress>,
 ) -> Result<(Hello, u16, ConnectionPermit), Error> {
     let certified = certified_node(connection)?;
     let slot = ConnectionPermit::take(shared, &certified)?;
     let opened = connection.accept_bi().await.map_err(|error| Error::from_connection(&error))?;
-    let (mut sender, mut receiver) = (Sender::new(opened.0), Receiver::new(opened.1));
+    let (mut sender, mut receiver) =
+        (Sender::new(opened.0, egress), Receiver::new(opened.1, egress));
     if receiver.read_kind().await? != Some(StreamKind::Hello.byte()) {
         return Err(Error::invalid("hello", "the first stream is of another kind"));
     }

@@ -5,13 +5,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quinn::VarInt;
 use tokio::{
     task::{JoinError, JoinSet},
     time::timeout,
 };
 use tracing::Instrument;
 
-use super::{Peer, Shared, read};
+use super::{Peer, Shared, read, stats, transport::first_stream_limits};
 use crate::{
     Error,
     error::ResetCode,
@@ -36,7 +37,18 @@ pub(super) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
         // Named here too: at this level the span is not shown.
         tracing::info!(%node, %address, direction, version = peer.version(), "node connected");
         let mut tasks = JoinSet::new();
-        let ended = dispatch(&shared, &peer, &mut tasks).await;
+        let listed = [shared.peers.add(&peer), shared.metrics.links.peers.add(&peer)];
+        let background = async {
+            tokio::join!(peer.egress().run(), stats::sample(&peer, &shared.metrics));
+            std::future::pending().await
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = dispatch(&shared, &peer, &mut tasks) => ended,
+            never = background => never,
+        };
+        peer.egress().close();
+        drop(listed);
         tracing::info!(%node, %address, direction, why = %ended, "node disconnected");
         let all_ended = async {
             while let Some(task) = tasks.join_next().await {
@@ -54,14 +66,17 @@ pub(super) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
 
 async fn dispatch(shared: &Arc<Shared>, peer: &Arc<Peer>, tasks: &mut JoinSet<()>) -> Error {
     let max_tasks = shared.limits.max_tasks();
+    let (connection, egress) = (peer.connection(), peer.egress());
+    let [mut bidi, mut uni] = first_stream_limits(&shared.limits, peer.is_dialled())
+        .map(|(limit, max)| StreamLimit { open: Arc::default(), limit, max });
     loop {
-        let (sender, receiver) = tokio::select! {
-            opened = peer.connection().accept_bi() => match opened {
-                Ok((sender, receiver)) => (Some(Sender::new(sender)), Receiver::new(receiver)),
+        let (sender, mut receiver) = tokio::select! {
+            opened = connection.accept_bi() => match opened {
+                Ok((sender, receiver)) => (Some(Sender::new(sender, egress)), Receiver::new(receiver, egress)),
                 Err(error) => return Error::from_connection(&error),
             },
-            opened = peer.connection().accept_uni() => match opened {
-                Ok(receiver) => (None, Receiver::new(receiver)),
+            opened = connection.accept_uni() => match opened {
+                Ok(receiver) => (None, Receiver::new(receiver, egress)),
                 Err(error) => return Error::from_connection(&error),
             },
             Some(task) = tasks.join_next() => {
@@ -69,12 +84,42 @@ async fn dispatch(shared: &Arc<Shared>, peer: &Arc<Peer>, tasks: &mut JoinSet<()
                 continue;
             }
         };
+        match &sender {
+            Some(_) => {
+                bidi.count(peer, &mut receiver, |n| connection.set_max_concurrent_bi_streams(n));
+            }
+            None => {
+                uni.count(peer, &mut receiver, |n| connection.set_max_concurrent_uni_streams(n));
+            }
+        }
         if tasks.len() >= max_tasks {
             refuse(shared, sender, receiver, ResetCode::Busy, "busy");
             continue;
         }
         let serving = serve(Arc::clone(shared), Arc::clone(peer), sender, receiver);
         tasks.spawn(serving.in_current_span());
+    }
+}
+
+/// The streams of one direction that the peer may have open. quinn reserves memory for each stream that it allows, so
+/// the limit starts low and doubles when half of it is in use.
+struct StreamLimit {
+    /// Each open stream holds a clone.
+    open: Arc<()>,
+    limit: u32,
+    max: u32,
+}
+
+impl StreamLimit {
+    fn count(&mut self, peer: &Peer, receiver: &mut Receiver, raise: impl FnOnce(VarInt)) {
+        receiver.count_in(&self.open);
+        let open = Arc::strong_count(&self.open) - 1;
+        if open > self.limit as usize / 2 && self.limit < self.max {
+            self.limit = self.limit.saturating_mul(2).min(self.max);
+            raise(VarInt::from_u32(self.limit));
+        } else if open == self.max as usize {
+            tracing::warn!(node = %peer.node(), limit = self.max, "stream limit of a link reached");
+        }
     }
 }
 

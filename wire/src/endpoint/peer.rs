@@ -1,12 +1,18 @@
 //! One live connection to another node, after both sides said hello.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use quinn::Connection;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::{DIALLER_KEEP_ALIVE, LinkStats, stats::Rates};
 use crate::{
     Error, NodeId,
+    egress::{Egress, Flow},
     error::{CloseCode, MAX_REASON_BYTES},
     hello::Hello,
     service::StreamKind,
@@ -24,6 +30,8 @@ pub struct Peer {
     version: u16,
     is_dialled: bool,
     connection: Connection,
+    egress: Arc<Egress>,
+    rates: Mutex<Rates>,
 }
 
 impl Peer {
@@ -32,8 +40,9 @@ impl Peer {
         version: u16,
         is_dialled: bool,
         connection: Connection,
+        egress: Arc<Egress>,
     ) -> Self {
-        Self { hello, version, is_dialled, connection }
+        Self { hello, version, is_dialled, connection, egress, rates: Mutex::default() }
     }
 
     /// Its node id, by its certificate.
@@ -78,6 +87,61 @@ impl Peer {
         self.connection.rtt()
     }
 
+    /// A time limit for an exchange with the peer: `base` for its work, and four round trips for a path that loses
+    /// packets.
+    #[must_use]
+    pub fn patience(&self, base: Duration) -> Duration {
+        self.egress.patience(base)
+    }
+
+    /// Time that [`Peer::is_responsive`] takes: a keep-alive is sent, and acknowledged at the second attempt.
+    #[must_use]
+    pub fn response_time(&self) -> Duration {
+        2 * DIALLER_KEEP_ALIVE + 3 * self.egress.report().path.rtt.min(OPEN_TIMEOUT)
+    }
+
+    /// Whether any packet arrives from a dialled peer within [`Peer::response_time`]. A busy node passes this; a dead,
+    /// frozen or unreachable one does not.
+    pub async fn is_responsive(&self) -> bool {
+        let received = || self.connection.stats().udp_rx.datagrams;
+        let before = received();
+        sleep(self.response_time()).await;
+        received() > before && !self.is_closed()
+    }
+
+    /// Adds a subscription to the connection's scheduler, with one viewer until it reports them.
+    #[must_use]
+    pub fn flow(&self) -> Flow {
+        self.egress.flow(Some(1))
+    }
+
+    /// The state of the link to it.
+    #[must_use]
+    pub fn stats(&self) -> LinkStats {
+        let (quinn, report) = (self.connection.stats(), self.egress.report());
+        let rates = *self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let us = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+        let count = |flows: usize| u32::try_from(flows).unwrap_or(u32::MAX);
+        LinkStats {
+            node: self.hello.node.clone(),
+            region: self.hello.region.clone(),
+            address: self.address(),
+            is_dialled: self.is_dialled,
+            version: self.version,
+            rtt_us: us(quinn.path.rtt),
+            min_rtt_us: us(report.path.min_rtt.min(quinn.path.rtt)),
+            queue_delay_us: us(report.path.queue + report.lateness),
+            loss_ppm: rates.loss_ppm,
+            send_bps: rates.send_bps,
+            window_bytes: report.path.window,
+            sent_bytes: quinn.udp_tx.bytes,
+            lost_bytes: quinn.path.lost_bytes,
+            rooms: count(report.flows),
+            suspended_rooms: count(report.suspended),
+            skipped_ms: u64::try_from(report.skipped.as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+
     /// Opens a two-way stream. The peer sees it at once.
     ///
     /// # Errors
@@ -85,9 +149,9 @@ impl Peer {
     /// connection ended.
     pub async fn open_bi(&self, kind: StreamKind) -> Result<(Sender, Receiver), Error> {
         let (sender, receiver) = within_open_timeout(self.connection.open_bi()).await?;
-        let mut sender = Sender::new(sender);
+        let mut sender = Sender::new(sender, &self.egress);
         sender.write_kind(kind).await?;
-        Ok((sender, Receiver::new(receiver)))
+        Ok((sender, Receiver::new(receiver, &self.egress)))
     }
 
     /// Opens a one-way stream. The peer sees it at once.
@@ -95,7 +159,8 @@ impl Peer {
     /// # Errors
     /// As [`Peer::open_bi`].
     pub async fn open_uni(&self, kind: StreamKind) -> Result<Sender, Error> {
-        let mut sender = Sender::new(within_open_timeout(self.connection.open_uni()).await?);
+        let stream = within_open_timeout(self.connection.open_uni()).await?;
+        let mut sender = Sender::new(stream, &self.egress);
         sender.write_kind(kind).await?;
         Ok(sender)
     }
@@ -118,6 +183,14 @@ impl Peer {
 
     pub(super) fn connection(&self) -> &Connection {
         &self.connection
+    }
+
+    pub(super) fn egress(&self) -> &Arc<Egress> {
+        &self.egress
+    }
+
+    pub(super) fn set_rates(&self, rates: Rates) {
+        *self.rates.lock().unwrap_or_else(PoisonError::into_inner) = rates;
     }
 }
 

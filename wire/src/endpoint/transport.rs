@@ -7,7 +7,6 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use quinn::{
     ClientConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout,
     MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
-    congestion::CubicConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use ring::{
@@ -16,10 +15,13 @@ use ring::{
 };
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::{Error, identity::Identity};
+use crate::{Error, egress::Egress, identity::Identity};
 
 /// Silence after which a connection is probed, so that it does not idle out.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// The same at the side that dialled. After a NAT has rebound its port, the other side learns the new one from the
+/// next packet.
+pub const DIALLER_KEEP_ALIVE: Duration = Duration::from_millis(300);
 /// Silence after which a connection is given up. A node that dies is noticed sooner: placement goes by heartbeats,
 /// and a node that restarts says so at once.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -36,6 +38,8 @@ const MAX_MTU: u16 = 6500;
 /// Socket buffers asked for, in bytes: some 20 ms of 1 Gbit/s, which rides out a busy scheduler.
 /// The kernel may give less (`net.core.rmem_max`, `net.core.wmem_max`).
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+/// Overrides [`SOCKET_BUFFER_BYTES`], for measurements with the limits of an untuned host.
+const SOCKET_BUFFER_VARIABLE: &str = "TIDEWATER_UDP_BUFFER_BYTES";
 /// Life of the token that proves an address under load (RFC 9000 section 8.1.2).
 const RETRY_TOKEN_LIFE: Duration = Duration::from_secs(5);
 /// Connection attempts waiting to be looked at; beyond, they are dropped without an answer. Looking
@@ -51,6 +55,14 @@ const MIN_RESET_INTERVAL: Duration = Duration::from_millis(5);
 const CONNECTION_ID_BYTES: usize = 8;
 /// The smallest segment worth counting on, in bytes: what the stream limit is made from.
 const SMALL_SEGMENT_BYTES: u64 = 16 << 10;
+/// Streams that a peer may open at first: two-way ones of the dialler, one-way ones of the node dialled.
+const FIRST_STREAMS: u32 = 4096;
+/// The same the other way round, where few are used.
+const FIRST_OTHER_WAY_STREAMS: u32 = 128;
+/// Later packets whose acknowledgement marks a packet as lost: so many that time alone decides, since paths reorder.
+const PACKET_THRESHOLD: u32 = 1 << 16;
+/// Round trips after which a packet is lost: a quarter is allowed for reordering, as in RACK (RFC 8985 section 6.2).
+const TIME_THRESHOLD: f32 = 1.25;
 
 /// Bounds of an endpoint. What is over a bound waits, if the peer can wait for it (streams, bytes),
 /// or is refused and counted (connections).
@@ -65,13 +77,15 @@ pub struct Limits {
     pub max_handshakes: usize,
     /// Handshakes at which an attempt must first prove its address (a QUIC Retry).
     pub retry_above: usize,
-    /// Two-way streams a dialler may have open here: subscriptions, fetches, requests.
+    /// Two-way streams a peer may have open here: subscriptions, chat rooms, fetches, requests.
     pub max_bidi_streams: u32,
-    /// Bytes a peer may send on all streams before they are read.
+    /// Bytes a peer may send on all streams before they are read. Readers of media give up within seconds, long before
+    /// they hold this much and would block control traffic.
     pub receive_window_bytes: u32,
     /// Bytes a peer may send on one stream before they are read.
     pub stream_receive_window_bytes: u32,
-    /// Bytes written here and not yet acknowledged, over all streams of a connection.
+    /// Bytes written here and not yet acknowledged, over all streams of a connection. The scheduler keeps media to a few
+    /// congestion windows, so the rest is left for control traffic.
     pub send_window_bytes: u64,
     /// See [`IDLE_TIMEOUT`]; here so that a test need not wait for it.
     pub idle_timeout: Duration,
@@ -88,10 +102,10 @@ impl Default for Limits {
             max_connections_per_node: 8,
             max_handshakes: 256,
             retry_above: 32,
-            max_bidi_streams: 4096,
-            receive_window_bytes: 64 << 20,
+            max_bidi_streams: 1 << 17,
+            receive_window_bytes: 2 << 30,
             stream_receive_window_bytes: 8 << 20,
-            send_window_bytes: 32 << 20,
+            send_window_bytes: 256 << 20,
             idle_timeout: IDLE_TIMEOUT,
             keep_alive: KEEP_ALIVE,
             handshake_timeout: HANDSHAKE_TIMEOUT,
@@ -100,7 +114,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// One-way streams a node that was dialled may have open here: as many small segments as fill
+    /// One-way streams a peer may have open here: as many small segments as fill
     /// the receive window, so that the byte budget is what bounds them.
     #[must_use]
     pub fn max_uni_streams(&self) -> u32 {
@@ -113,7 +127,15 @@ impl Limits {
         (self.max_bidi_streams as usize).saturating_add(self.max_uni_streams() as usize)
     }
 
-    fn transport(&self, bidi_streams: u32, uni_streams: u32) -> Result<TransportConfig, Error> {
+    /// The settings of one connection, whose congestion controller reports to `egress`.
+    pub(super) fn transport(
+        &self,
+        is_dialled: bool,
+        egress: &Arc<Egress>,
+    ) -> Result<Arc<TransportConfig>, Error> {
+        let [(bidi_streams, _), (uni_streams, _)] = first_stream_limits(self, is_dialled);
+        let keep_alive =
+            if is_dialled { self.keep_alive.min(DIALLER_KEEP_ALIVE) } else { self.keep_alive };
         let idle = IdleTimeout::try_from(self.idle_timeout)
             .map_err(|error| Error::Transport { why: format!("idle timeout: {error}") })?;
         let mut discovery = MtuDiscoveryConfig::default();
@@ -125,39 +147,40 @@ impl Limits {
             .receive_window(VarInt::from_u32(self.receive_window_bytes))
             .stream_receive_window(VarInt::from_u32(self.stream_receive_window_bytes))
             .send_window(self.send_window_bytes)
-            // Streams of one priority go in the order they were written: a segment that is begun
-            // is finished before the next, which is what a player needs.
-            .send_fairness(false)
-            .keep_alive_interval(Some(self.keep_alive))
+            // Without fairness, a stream that has begun goes before streams of a higher priority.
+            .send_fairness(true)
+            .packet_threshold(PACKET_THRESHOLD)
+            .time_threshold(TIME_THRESHOLD)
+            .keep_alive_interval(Some(keep_alive))
             .max_idle_timeout(Some(idle))
             .initial_mtu(INITIAL_MTU)
             .mtu_discovery_config(Some(discovery))
             .datagram_receive_buffer_size(None)
-            .congestion_controller_factory(Arc::new(CubicConfig::default()));
-        Ok(transport)
+            .congestion_controller_factory(Arc::clone(egress) as _);
+        Ok(Arc::new(transport))
     }
 }
 
-/// Streams for which a side has no use today: two-way ones of the node dialled, one-way ones of the
-/// dialler. Few, because quinn sets memory aside for each stream a peer might open.
-const OTHER_WAY_STREAMS: u32 = 128;
+/// The first and the highest limit of the peer's two-way and one-way streams.
+pub(super) fn first_stream_limits(limits: &Limits, is_dialled: bool) -> [(u32, u32); 2] {
+    let (bidi, uni) = match is_dialled {
+        true => (FIRST_OTHER_WAY_STREAMS, FIRST_STREAMS),
+        false => (FIRST_STREAMS, FIRST_OTHER_WAY_STREAMS),
+    };
+    [(bidi, limits.max_bidi_streams), (uni, limits.max_uni_streams())]
+        .map(|(first, max)| (first.min(max), max))
+}
 
 /// Settings that stay the same for an endpoint while its identity changes.
 pub(super) struct TransportFactory {
-    accepted: Arc<TransportConfig>,
-    dialled: Arc<TransportConfig>,
     /// Proofs of address stay good over a change of identity.
     token_key: Arc<hkdf::Prk>,
 }
 
 impl TransportFactory {
-    pub(super) fn new(limits: &Limits) -> Result<Self, Error> {
+    pub(super) fn new() -> Result<Self, Error> {
         let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]);
-        Ok(Self {
-            accepted: Arc::new(limits.transport(limits.max_bidi_streams, OTHER_WAY_STREAMS)?),
-            dialled: Arc::new(limits.transport(OTHER_WAY_STREAMS, limits.max_uni_streams())?),
-            token_key: Arc::new(salt.extract(&random_secret()?)),
-        })
+        Ok(Self { token_key: Arc::new(salt.extract(&random_secret()?)) })
     }
 
     pub(super) fn server(&self, identity: &Identity) -> Result<ServerConfig, Error> {
@@ -166,9 +189,8 @@ impl TransportFactory {
         let token_key = Arc::clone(&self.token_key);
         let mut config = ServerConfig::new(Arc::new(crypto), token_key);
         config
-            .transport_config(Arc::clone(&self.accepted))
-            // A node does not change its address; a packet from another one is a forgery.
-            .migration(false)
+            // A NAT may rebind the dialler's port. QUIC validates the new path (RFC 9000 section 9).
+            .migration(true)
             .retry_token_lifetime(RETRY_TOKEN_LIFE)
             .max_incoming(MAX_INCOMING)
             .incoming_buffer_size(INCOMING_BUFFER_BYTES)
@@ -176,12 +198,10 @@ impl TransportFactory {
         Ok(config)
     }
 
-    pub(super) fn client(&self, identity: &Identity) -> Result<ClientConfig, Error> {
+    pub(super) fn client(identity: &Identity) -> Result<ClientConfig, Error> {
         let tls = identity.client_config().map_err(unusable)?;
         let crypto = QuicClientConfig::try_from(tls).map_err(unusable)?;
-        let mut config = ClientConfig::new(Arc::new(crypto));
-        config.transport_config(Arc::clone(&self.dialled));
-        Ok(config)
+        Ok(ClientConfig::new(Arc::new(crypto)))
     }
 }
 
@@ -248,8 +268,9 @@ pub(super) fn bind_socket(address: SocketAddr) -> Result<std::net::UdpSocket, Er
         socket.set_only_v6(false).map_err(failed)?;
     }
     // Less than asked for is no reason not to start.
-    let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
-    let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
+    let requested = std::env::var(SOCKET_BUFFER_VARIABLE).ok().and_then(|bytes| bytes.parse().ok());
+    let _ = socket.set_recv_buffer_size(requested.unwrap_or(SOCKET_BUFFER_BYTES));
+    let _ = socket.set_send_buffer_size(requested.unwrap_or(SOCKET_BUFFER_BYTES));
     if let (Ok(receive), Ok(send)) = (socket.recv_buffer_size(), socket.send_buffer_size())
         && receive.min(send) < SOCKET_BUFFER_BYTES
     {
@@ -274,7 +295,7 @@ mod tests {
 
     #[test]
     fn stream_limit_follows_the_receive_window() {
-        assert_eq!(Limits::default().max_uni_streams(), 4096);
+        assert_eq!(Limits::default().max_uni_streams(), 1 << 17);
         let small = Limits { receive_window_bytes: 1 << 10, ..Limits::default() };
         assert_eq!(small.max_uni_streams(), 16);
     }

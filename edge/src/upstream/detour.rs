@@ -1,0 +1,153 @@
+//! Detours: a room taken through another edge while the path to its home is cut or too slow.
+//!
+//! In: the node table, and whether the home responds. Out: a [`Session`] at the first candidate that receives the room
+//! whole. Any edge serves as a relay on request, so a detour needs no decision of the control plane, which may be behind
+//! the same bad link.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use cluster::{NodeState, Roles};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use media::feed::Feed;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
+use wire::NodeId;
+use wire::control::NodeInfo;
+use wire::replica::Resume;
+
+use super::choice::{BackOff, Target};
+use super::session::{self, Route, Session};
+use super::{Inner, Slot};
+
+/// Candidates of this edge's region, and as many of other regions, whose paths differ more.
+const CANDIDATES: usize = 2;
+/// Head start of each candidate before the next is tried too.
+const HEAD_START: Duration = Duration::from_millis(600);
+/// Interval of checks whether a detour is needed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Pause after all candidates have failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Time limit for a connection to the home.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Silence of all control nodes after which a room whose home is unknown is requested from other edges.
+const CONTROL_SILENCE: Duration = Duration::from_secs(3);
+/// Time for which a room is suspended before a detour is sought; the link may recover.
+const SUSPENDED_FOR: Duration = Duration::from_secs(1);
+
+/// Reasons for a detour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The home does not respond.
+    Cut,
+    /// The home has suspended the room.
+    Slow,
+}
+
+/// Edges whose link to this one had no spare capacity either. The bottleneck may be this edge's own, where detours
+/// only take capacity from the most-watched rooms. Bounded by the node table.
+#[derive(Debug, Default)]
+pub(super) struct SlowDetours(Mutex<HashMap<NodeId, BackOff>>);
+
+impl SlowDetours {
+    pub(super) fn avoid(&self, node: &NodeId) {
+        let (mut slow, now) = (self.0.lock(), Instant::now());
+        if !slow.get(node).is_some_and(|last| last.is_active(now)) {
+            let next = BackOff::again(slow.remove(node), node.clone(), now);
+            slow.insert(node.clone(), next);
+        }
+    }
+
+    pub(super) fn is_avoided(&self, node: &NodeId) -> bool {
+        self.0.lock().get(node).is_some_and(|last| last.is_active(Instant::now()))
+    }
+}
+
+/// A search for a detour for one room.
+pub(super) struct Search {
+    pub(super) inner: Arc<Inner>,
+    pub(super) slot: Arc<Slot>,
+    pub(super) feed: Feed,
+    pub(super) resume: Option<Resume>,
+    pub(super) cause: Cause,
+}
+
+impl Search {
+    /// Waits until a detour is needed and one is found.
+    pub(super) async fn run(self) -> Session {
+        loop {
+            if self.is_needed().await {
+                if let Some(session) = self.race().await {
+                    return session;
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn is_needed(&self) -> bool {
+        sleep(if self.cause == Cause::Slow { SUSPENDED_FOR } else { CHECK_INTERVAL }).await;
+        // Otherwise edges that all lack the home would keep requesting the room from each other.
+        if *self.slot.holders.borrow() <= self.slot.guests.load(Ordering::Relaxed) {
+            return false;
+        }
+        let home = self.slot.home.lock().clone();
+        match (self.cause, &home) {
+            (Cause::Slow, _) => true,
+            (Cause::Cut, None) => self.inner.client.silence() > CONTROL_SILENCE,
+            (Cause::Cut, Some((node, address))) => {
+                let is_cut = match timeout(DIAL_TIMEOUT, self.inner.links.get(node, *address)).await
+                {
+                    Ok(Ok(peer)) => !peer.is_responsive().await,
+                    _ => true,
+                };
+                is_cut && *self.slot.home.lock() == home
+            }
+        }
+    }
+
+    /// The session of the first candidate that accepts.
+    async fn race(&self) -> Option<Session> {
+        let attempt = |(place, target): (u32, Target)| async move {
+            sleep(HEAD_START * place).await;
+            let (inner, slot) = (Arc::clone(&self.inner), Arc::clone(&self.slot));
+            let (node, route) = (target.0.clone(), Route::Detour(self.cause));
+            let opened = session::open(inner, slot, self.feed.clone(), self.resume, route, target);
+            opened.await.inspect_err(|error| debug!(%node, %error, "no detour")).ok()
+        };
+        let mut attempts: FuturesUnordered<_> = (0..).zip(self.candidates()).map(attempt).collect();
+        loop {
+            if let Some(session) = attempts.next().await? {
+                return Some(session);
+            }
+        }
+    }
+
+    /// Other edges, from this region and from other regions in turn. All rooms of this edge use the same order, and
+    /// each edge has its own.
+    fn candidates(&self) -> Vec<Target> {
+        let client = &self.inner.client;
+        let home = self.slot.home.lock().clone().map(|(node, _)| node);
+        let is_usable = |row: &&NodeInfo| {
+            let id = &row.spec.id;
+            row.state == NodeState::Up
+                && row.spec.roles.has(Roles::EDGE)
+                && id != client.node()
+                && Some(id) != home.as_ref()
+                && !(self.cause == Cause::Slow && self.inner.slow_detours.is_avoided(id))
+        };
+        let table = client.nodes().borrow().clone();
+        let mut edges: Vec<_> = table.up().filter(is_usable).map(|row| &row.spec).collect();
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        edges.sort_by_cached_key(|spec| hasher.hash_one((client.node(), &spec.id)));
+        let (near, far): (Vec<_>, Vec<_>) =
+            edges.into_iter().partition(|spec| spec.region == *client.region());
+        let in_turn = (0..2 * CANDIDATES).flat_map(|place| [near.get(place), far.get(place)]);
+        in_turn.flatten().take(2 * CANDIDATES).map(|spec| (spec.id.clone(), spec.addr)).collect()
+    }
+}

@@ -1,0 +1,250 @@
+//! A room while it has a subscription: what arrives goes to the receiver, and a better source replaces the current
+//! one without a break.
+//!
+//! Better sources are the region's relay when placement names one, a detour while the home has suspended the room, and
+//! the home after a detour.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use replication::{End, Error, Event, Input};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::{debug, info};
+use wire::NodeId;
+use wire::replica::FromHome;
+
+use super::{Link, Opening, home_of};
+use crate::upstream::Phase;
+use crate::upstream::choice::{BackOff, jittered};
+use crate::upstream::detour::Cause;
+use crate::upstream::session::{Route, Session};
+use crate::upstream::viewers::Viewers;
+
+/// Interval of reports of refused viewers, and of attempts to return from a detour. Longer than players wait between
+/// retries, so that each report has them all.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The subscription that is followed, and the one that may replace it.
+struct Following {
+    session: Session,
+    viewers: Viewers,
+    /// With the relay to avoid if it fails.
+    opening: Option<(Option<NodeId>, Opening)>,
+    review_at: Instant,
+    /// Whether the last report had refused viewers.
+    has_refused: bool,
+}
+
+impl Link<'_> {
+    /// Follows `session`, and those that replace it, until one of them ends.
+    pub(super) async fn follow(&mut self, session: Session) -> Result<End, Error> {
+        let (viewers, review_at) = (Viewers::new(self.slot), next_review());
+        let mut current =
+            Following { session, viewers, opening: None, review_at, has_refused: false };
+        loop {
+            let allowance_ms = current.session.allowance().as_millis();
+            self.receiver.set_allowance(u64::try_from(allowance_ms).unwrap_or_default());
+            let (relay, deadline) = (current.session.relay.clone(), self.deadline());
+            let is_detour = matches!(current.session.route, Route::Detour(_));
+            let is_starved = self.receiver.target().is_starved();
+            let may_choose = current.opening.is_none() && !is_detour;
+            let input = tokio::select! {
+                input = current.session.next(deadline) => input,
+                location = self.watch.changed() => match location.placement {
+                    Some(grant) => {
+                        self.slot.home.lock().get_or_insert_with(|| home_of(&grant));
+                        Input::Placed(grant.epoch)
+                    }
+                    // Placement that forgets the room, or a control plane without a leader, stops
+                    // nothing: the home goes on until it says otherwise.
+                    None => continue,
+                },
+                () = current.viewers.due() => {
+                    match current.session.report_viewers(current.viewers.take()).await {
+                        Ok(()) => continue,
+                        Err(error) => Input::Failed(error),
+                    }
+                }
+                other = self.choice.other_than(relay.as_ref()), if may_choose => {
+                    current.opening = match other {
+                        Some(relay) => Some((Some(relay.0.clone()), self.open(Route::Relay, relay))),
+                        None => self.open_home(),
+                    };
+                    continue;
+                }
+                () = sleep_until(current.review_at), if is_detour || is_starved || current.has_refused => {
+                    match self.review(&mut current).await {
+                        Ok(()) => continue,
+                        Err(error) => Input::Failed(error),
+                    }
+                }
+                (next, opened) = opened(&mut current.opening) => {
+                    self.replace(&mut current, next, opened);
+                    continue;
+                }
+            };
+            if let Some(end) = self.take_in(input, &mut current)? {
+                return Ok(end);
+            }
+            if self.receiver.is_finishing() {
+                return self.last_bytes().await;
+            }
+        }
+    }
+
+    fn open_home(&mut self) -> Option<(Option<NodeId>, Opening)> {
+        let home = self.slot.home.lock().clone()?;
+        Some((None, self.open(Route::Home, home)))
+    }
+
+    fn open_detour(&mut self) -> Option<(Option<NodeId>, Opening)> {
+        Some((None, Box::pin(self.search(Cause::Slow).map(Ok))))
+    }
+
+    fn replace(
+        &mut self,
+        current: &mut Following,
+        relay: Option<NodeId>,
+        opened: Result<Session, Error>,
+    ) {
+        match opened.and_then(|next| self.accept(next)) {
+            Ok(next) => {
+                if let (Route::Detour(Cause::Slow), Some((home, _))) =
+                    (next.route, &*self.slot.home.lock())
+                {
+                    let last = self.slow_home.take();
+                    self.slow_home = Some(BackOff::again(last, home.clone(), Instant::now()));
+                }
+                (current.session, current.review_at, current.has_refused) =
+                    (next, next_review(), false);
+                current.viewers.report_again();
+            }
+            Err(error) => {
+                debug!(?relay, %error, "subscription not replaced");
+                relay.into_iter().for_each(|relay| self.choice.back_off(relay));
+            }
+        }
+    }
+
+    /// Reports refused viewers, and looks for a way out of a detour or a suspension.
+    async fn review(&mut self, current: &mut Following) -> Result<(), Error> {
+        current.review_at = next_review();
+        let feed = self.receiver.target().clone();
+        if current.opening.is_none() {
+            let is_avoided = |node| self.inner.slow_detours.is_avoided(node);
+            let is_kept =
+                self.slow_home.as_ref().is_some_and(|slow| slow.is_active(Instant::now()))
+                    && !current.session.relay.as_ref().is_some_and(is_avoided);
+            current.opening = match current.session.route {
+                Route::Detour(Cause::Slow) if is_kept => None,
+                Route::Detour(_) => self.open_home(),
+                Route::Home if feed.is_starved() => self.open_detour(),
+                Route::Home | Route::Relay => None,
+            };
+        }
+        if feed.is_starved() || current.has_refused {
+            let refused = feed.take_refused();
+            current.has_refused = refused > 0;
+            current.session.report_refused(refused).await?;
+        }
+        Ok(())
+    }
+
+    /// Passes on what is new to the receiver. Returns how the session ends, if it does.
+    fn take_in(&mut self, mut input: Input, current: &mut Following) -> Result<Option<End>, Error> {
+        let (route, relay) = (current.session.route, current.session.relay.clone());
+        match &mut input {
+            Input::Message(FromHome::Beat { subscribers, .. }) => {
+                // A home that takes the room over waits for so many: those behind this edge come, too.
+                let behind = self.slot.subscribers.load(Ordering::Relaxed);
+                *subscribers =
+                    subscribers.saturating_add(u32::try_from(behind).unwrap_or(u32::MAX));
+            }
+            Input::Failed(error) => debug!(?relay, %error, "subscription broke"),
+            _ => {}
+        }
+        match self.receiver.handle(self.now_ms(), input)? {
+            Event::Continue => {}
+            Event::Started => {
+                let feed = self.receiver.target().clone();
+                self.slot.phase.send_replace(Phase::Serving(feed));
+            }
+            Event::Beat { beat, is_stalled } => {
+                self.slot.beats.send_replace(beat);
+                if is_stalled {
+                    self.avoid(route, relay);
+                }
+            }
+            Event::Suspended => {
+                info!(?route, "room suspended; the link lacks capacity");
+                self.slot.is_cut_off.send_replace(true);
+                self.avoid(route, relay);
+                if route == Route::Home && current.opening.is_none() {
+                    current.opening = self.open_detour();
+                }
+            }
+            Event::Resumed => {
+                info!("room resumed");
+                self.slot.is_cut_off.send_replace(false);
+                current.opening = None;
+            }
+            Event::Ended(end) => {
+                if let Some(relay) = relay.filter(|_| end == End::RelayFailed) {
+                    info!(%relay, "regional relay failed; returning to the home");
+                    self.choice.back_off(relay);
+                }
+                return Ok(Some(end));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Avoids an edge that does not deliver the room in time.
+    fn avoid(&mut self, route: Route, relay: Option<NodeId>) {
+        match (route, relay) {
+            (Route::Relay, Some(relay)) => {
+                info!(%relay, "regional relay stalled; returning to the home");
+                self.choice.back_off(relay);
+            }
+            (Route::Detour(_), Some(relay)) => self.inner.slow_detours.avoid(&relay),
+            _ => {}
+        }
+    }
+
+    /// Waits for the bytes that the home's last message has overtaken: they are welcome only as long as the session is.
+    async fn last_bytes(&mut self) -> Result<End, Error> {
+        let mut activity = self.receiver.target().activity();
+        let mut input = Input::Bytes;
+        loop {
+            if let Event::Ended(end) = self.receiver.handle(self.now_ms(), input)? {
+                return Ok(end);
+            }
+            input = match timeout_at(self.deadline(), activity.changed()).await {
+                Ok(_) => Input::Bytes,
+                Err(_) => Input::Deadline,
+            };
+        }
+    }
+
+    /// Time at which the receiver wants to be asked again.
+    fn deadline(&self) -> Instant {
+        let due_ms = self.receiver.deadline_ms().unwrap_or_else(|| self.now_ms());
+        self.started + Duration::from_millis(due_ms)
+    }
+}
+
+fn next_review() -> Instant {
+    Instant::now() + jittered(REVIEW_INTERVAL)
+}
+
+/// Result of the session that is being opened; pending without one.
+async fn opened(
+    opening: &mut Option<(Option<NodeId>, Opening)>,
+) -> (Option<NodeId>, Result<Session, Error>) {
+    let Some((relay, session)) = opening else { return std::future::pending().await };
+    let opened = session.await;
+    let relay = relay.take();
+    *opening = None;
+    (relay, opened)
+}

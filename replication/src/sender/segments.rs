@@ -1,0 +1,75 @@
+//! The media of one subscription: a task and a stream for each segment that is being sent.
+//!
+//! In: segments to send, live or as backfill. Out: their frames, in the turns that the link's scheduler gives the
+//! subscription's [`Flow`]. The tasks end with the subscription.
+
+use std::sync::Arc;
+
+use media::manifest::{Msn, SegmentOpen};
+use tokio::task::JoinSet;
+use tracing::{Instrument, debug};
+use wire::egress::{Flow, Traffic};
+use wire::endpoint::Peer;
+use wire::replica::{Resume, SegmentHeader};
+use wire::service::StreamKind;
+
+use crate::{Error, Source, first_frame, segment};
+
+/// Most segments that a returning subscriber may lack and still be sent as live media, so that its viewers miss no
+/// frame. One that lacks more continues at the newest segment.
+const MAX_LIVE_SEGMENTS: usize = 3;
+
+pub(super) struct Segments {
+    source: Arc<dyn Source>,
+    peer: Arc<Peer>,
+    subscription: u64,
+    pub(super) flow: Flow,
+    pub(super) tasks: JoinSet<()>,
+}
+
+impl Segments {
+    pub(super) fn new(source: Arc<dyn Source>, peer: Arc<Peer>, subscription: u64) -> Self {
+        Self { flow: peer.flow(), source, peer, subscription, tasks: JoinSet::new() }
+    }
+
+    /// Sends what a subscriber at `resume` lacks of the `listed` segments.
+    pub(super) fn send_missing(&mut self, listed: &[SegmentOpen], resume: Option<&Resume>) {
+        let missing = |open: &SegmentOpen| Some((open.msn, first_frame(resume, open)?));
+        let mut missing: Vec<_> = listed.iter().filter_map(missing).collect();
+        let is_near = resume.is_some() && missing.len() <= MAX_LIVE_SEGMENTS;
+        let live = missing.split_off(if is_near { 0 } else { missing.len().saturating_sub(1) });
+        for (msn, frame) in live {
+            self.send(msn, frame, Traffic::Live(self.flow.clone()));
+        }
+        for (age, (msn, frame)) in (0..).zip(missing.into_iter().rev()) {
+            self.send(msn, frame, Traffic::Backfill(self.flow.clone(), age));
+        }
+    }
+
+    /// Sends a whole segment as live media.
+    pub(super) fn send_live(&mut self, msn: Msn) {
+        self.send(msn, 0, Traffic::Live(self.flow.clone()));
+    }
+
+    fn send(&mut self, msn: Msn, first_frame: u32, traffic: Traffic) {
+        let (source, peer) = (Arc::clone(&self.source), Arc::clone(&self.peer));
+        let subscription = self.subscription;
+        let sending = async move {
+            let feed = source.feed();
+            let Some(segment) = feed.segment_frames(msn, u32::MAX) else { return Ok(()) };
+            let mut sender = peer.open_uni(StreamKind::Segment).await?;
+            let epoch = wire::Epoch(segment.epoch.0);
+            let header = SegmentHeader { subscription, epoch, msn: msn.0, first_frame };
+            sender.write_message(&header).await?;
+            sender.set_traffic(traffic);
+            segment::pump(feed, msn, first_frame, &mut sender, &|bytes| source.sent(bytes)).await
+        };
+        let logged = async move {
+            let sent: Result<(), Error> = sending.await;
+            if let Err(error) = sent {
+                debug!(%msn, %error, "segment stream ended early");
+            }
+        };
+        self.tasks.spawn(logged.in_current_span());
+    }
+}

@@ -1,0 +1,309 @@
+//! The sending side of one connection: how much is sent (`congestion`), and what (`scheduler`).
+//!
+//! Bytes that quinn has accepted cannot be reordered by room or taken back. So media waits here, and quinn is given
+//! only what it sends in the next [`LEAD`]. Control traffic never waits here, and has the highest stream priority.
+//!
+//! In: writes of [`crate::Sender`]s, and what quinn reports to its congestion controller. Out: turns to write, and the
+//! state of each [`Flow`].
+
+mod congestion;
+mod controller;
+mod scheduler;
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Notify, oneshot, watch};
+
+pub use scheduler::FlowState;
+use scheduler::{Class, FlowId, Purpose, Scheduler};
+
+use crate::Error;
+
+/// Sending time that quinn is given in advance: enough to outlast the wake-up of a writer. Live media gets twice that,
+/// so that it does not wait for backfill.
+const LEAD: Duration = Duration::from_millis(20);
+/// The least bytes that quinn is given in advance.
+const MIN_LEAD_BYTES: u64 = 16 << 10;
+/// Interval of the scheduler's decisions while writes wait or flows are suspended.
+const TICK: Duration = Duration::from_millis(50);
+/// Round trips that [`Egress::patience`] adds: the exchange itself and three retransmissions.
+const PATIENCE_RTTS: u32 = 4;
+/// The most that it adds.
+const MAX_PATIENCE: Duration = Duration::from_secs(4);
+
+/// Kinds of traffic on a stream, the most urgent first.
+#[derive(Debug, Clone, Default)]
+pub enum Traffic {
+    /// Raft, heartbeats, manifests, chat, gifts and requests.
+    #[default]
+    Control,
+    /// Live media of a flow.
+    Live(Flow),
+    /// A segment that a viewer, a recorder or a new home has requested.
+    Fetch,
+    /// An older segment of a new subscription, so many segments before the live ones.
+    Backfill(Flow, u64),
+}
+
+impl Traffic {
+    /// The priority of its streams in quinn.
+    pub(crate) fn priority(&self) -> i32 {
+        match self {
+            Self::Control => 0,
+            Self::Live(_) => -1,
+            Self::Fetch | Self::Backfill(..) => -2,
+        }
+    }
+}
+
+/// One room's media on one connection. Clones are the same flow, which ends with the last of them.
+#[derive(Debug, Clone)]
+pub struct Flow(Arc<Registration>);
+
+#[derive(Debug)]
+struct Registration {
+    egress: Arc<Egress>,
+    id: FlowId,
+    state: watch::Receiver<FlowState>,
+}
+
+impl Flow {
+    /// Sets the number of viewers that depend on it, by which flows are ranked.
+    pub fn set_viewers(&self, viewers: u64) {
+        self.0.egress.state().scheduler.set_viewers(self.0.id, viewers);
+    }
+
+    /// Its state. While it is suspended, its writes fail with [`Error::Suspended`].
+    #[must_use]
+    pub fn state(&self) -> watch::Receiver<FlowState> {
+        self.0.state.clone()
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut state = self.egress.state();
+        state.scheduler.remove(self.id);
+        state.flows.remove(&self.id);
+    }
+}
+
+/// What the congestion controller knows of the path.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Path {
+    pub(crate) window: u64,
+    pub(crate) rtt: Duration,
+    pub(crate) min_rtt: Duration,
+    pub(crate) queue: Duration,
+    congested_at: Option<Instant>,
+}
+
+/// A snapshot for statistics.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Report {
+    pub(crate) path: Path,
+    pub(crate) flows: usize,
+    pub(crate) suspended: usize,
+    pub(crate) lateness: Duration,
+    pub(crate) skipped: Duration,
+}
+
+/// State shared by the streams and the congestion controller of one connection.
+#[derive(Debug)]
+pub(crate) struct Egress {
+    state: Mutex<State>,
+    /// Starts the scheduler's ticks.
+    busy: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    scheduler: Scheduler<(u64, oneshot::Sender<Turn>)>,
+    flows: HashMap<FlowId, watch::Sender<FlowState>>,
+    path: Path,
+    /// Bytes that quinn has yet to send. quinn does not report them, so this is an estimate: it errs upwards, and is
+    /// reset whenever quinn has run out of data.
+    unsent: u64,
+    /// Bytes of the turns whose writers have not woken yet.
+    promised: Arc<AtomicU64>,
+    is_ticking: bool,
+    is_closed: bool,
+}
+
+/// Permission for a waiting writer to continue.
+#[derive(Debug)]
+struct Turn {
+    bytes: u64,
+    promised: Arc<AtomicU64>,
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.promised.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl Egress {
+    pub(crate) fn new() -> Arc<Self> {
+        let (window, zero) = (congestion::INITIAL_WINDOW, Duration::ZERO);
+        let state = State {
+            scheduler: Scheduler::new(),
+            flows: HashMap::new(),
+            path: Path { window, rtt: zero, min_rtt: zero, queue: zero, congested_at: None },
+            unsent: 0,
+            promised: Arc::default(),
+            is_ticking: false,
+            is_closed: false,
+        };
+        Arc::new(Self { state: Mutex::new(state), busy: Notify::new() })
+    }
+
+    /// Adds a flow: a subscription with `viewers`, or a push.
+    pub(crate) fn flow(self: &Arc<Self>, viewers: Option<u64>) -> Flow {
+        let (sender, receiver) = watch::channel(FlowState::Live);
+        let mut state = self.state();
+        let id = state.scheduler.add(now(), viewers);
+        state.flows.insert(id, sender);
+        Flow(Arc::new(Registration { egress: Arc::clone(self), id, state: receiver }))
+    }
+
+    /// Requests to write `bytes` of `traffic`; live media is `due` at that time, or now. Returns what to wait for, if
+    /// anything.
+    pub(crate) fn request(
+        &self,
+        traffic: &Traffic,
+        due: Option<Instant>,
+        bytes: u64,
+    ) -> Result<Option<impl Future<Output = Result<(), Error>> + use<'_>>, Error> {
+        let now = now();
+        let purpose = match traffic {
+            Traffic::Control => {
+                self.charge(bytes);
+                return Ok(None);
+            }
+            Traffic::Live(flow) => Purpose::Live { flow: flow.0.id, due: due.unwrap_or(now) },
+            Traffic::Fetch => Purpose::Fetch,
+            Traffic::Backfill(flow, age) => Purpose::Backfill { flow: flow.0.id, age: *age },
+        };
+        let mut state = self.state();
+        let class = state.scheduler.class(now, purpose).ok_or(Error::Suspended)?;
+        let is_first = state.scheduler.peek().is_none_or(|next| class < next);
+        // A write to a closed connection fails with the reason.
+        if state.is_closed || (is_first && state.has_room(class)) {
+            state.charge(bytes);
+            return Ok(None);
+        }
+        let (writer, waiting) = oneshot::channel();
+        state.scheduler.push(now, purpose, (bytes, writer));
+        if !std::mem::replace(&mut state.is_ticking, true) {
+            self.busy.notify_one();
+        }
+        Ok(Some(async move {
+            let _turn = waiting.await.map_err(|_| Error::Suspended)?;
+            self.charge(bytes);
+            Ok(())
+        }))
+    }
+
+    /// `base`, and the time that an exchange may take on this path when packets are lost.
+    pub(crate) fn patience(&self, base: Duration) -> Duration {
+        base.saturating_add((self.state().path.rtt * PATIENCE_RTTS).min(MAX_PATIENCE))
+    }
+
+    pub(crate) fn report(&self) -> Report {
+        let State { scheduler, path, .. } = &*self.state();
+        Report {
+            path: *path,
+            flows: scheduler.flows(),
+            suspended: scheduler.suspended(),
+            lateness: scheduler.lateness(),
+            skipped: scheduler.skipped(),
+        }
+    }
+
+    /// Drives the scheduler. Never returns.
+    pub(crate) async fn run(&self) {
+        loop {
+            self.busy.notified().await;
+            while self.tick() {
+                tokio::time::sleep(TICK).await;
+            }
+        }
+    }
+
+    /// Releases all writers, because the connection has ended.
+    pub(crate) fn close(&self) {
+        let mut state = self.state();
+        state.is_closed = true;
+        state.release();
+    }
+
+    /// Returns whether another tick is needed.
+    fn tick(&self) -> bool {
+        let state = &mut *self.state();
+        for (id, changed) in state.scheduler.tick(now(), state.path.congested_at) {
+            if let Some(flow) = state.flows.get(&id) {
+                flow.send_replace(changed);
+            }
+        }
+        state.is_ticking = !state.scheduler.is_idle();
+        state.release();
+        state.is_ticking
+    }
+
+    fn charge(&self, bytes: u64) {
+        self.state().charge(bytes);
+    }
+
+    fn on_sent(&self, bytes: u64) {
+        let mut state = self.state();
+        state.unsent = state.unsent.saturating_sub(bytes);
+        state.release();
+    }
+
+    fn on_ack(&self, path: Path, is_out_of_data: bool) {
+        let mut state = self.state();
+        state.path = path;
+        if is_out_of_data {
+            state.unsent = 0;
+        }
+        state.release();
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Counts `bytes` with the headers of their packets, which take 3 % at the smallest packet size.
+    fn charge(&mut self, bytes: u64) {
+        self.unsent += bytes + bytes / 28;
+    }
+
+    fn has_room(&self, class: Class) -> bool {
+        let share = LEAD.as_secs_f64() / self.path.rtt.max(LEAD).as_secs_f64();
+        let lead = ((self.path.window as f64 * share) as u64).max(MIN_LEAD_BYTES);
+        let limit = if class == Class::Live { 2 * lead } else { lead };
+        self.unsent + self.promised.load(Ordering::Relaxed) < limit
+    }
+
+    /// Gives turns while quinn has room.
+    fn release(&mut self) {
+        while self.scheduler.peek().is_some_and(|class| self.is_closed || self.has_room(class))
+            && let Some((bytes, writer)) = self.scheduler.pop()
+        {
+            self.promised.fetch_add(bytes, Ordering::Relaxed);
+            // The turn of a writer that has left is dropped here.
+            let _ = writer.send(Turn { bytes, promised: Arc::clone(&self.promised) });
+        }
+    }
+}
+
+/// The runtime's time, which simulations control.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}

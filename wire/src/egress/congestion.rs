@@ -1,0 +1,311 @@
+//! Congestion control for live media. Pure: acknowledgements and losses in, a window out.
+//!
+//! quinn paces at 1.25 windows per round trip, so the window is the only output. It changes once per round:
+//!
+//! | the round had | window |
+//! |---|---|
+//! | no standing queue | grows exponentially while it limits the sender; loss is taken to be random |
+//! | a standing queue | follows CUBIC (RFC 9438), so that TCP keeps its share of the bottleneck |
+//! | heavy loss at the full delivery rate | falls to the bandwidth-delay product: a policer, or a very short queue |
+//! | a long queue, or an old minimum RTT | drains for two rounds to measure the minimum RTT, as BBR does |
+//!
+//! Telling random loss from congestion by the queue is the idea of TCP Veno; two modes of growth are that of YeAH-TCP.
+//! A delay that remains during a drain belongs to another flow, a longer route or a busy host, and becomes the new
+//! minimum.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+/// A key frame fits into the first round trip.
+pub(super) const INITIAL_WINDOW: u64 = 256 << 10;
+const MIN_WINDOW: u64 = 32 << 10;
+/// 1 Gbit/s at 250 ms.
+const MAX_WINDOW: u64 = 32 << 20;
+/// The window may grow to this many bandwidth-delay products, because live media comes in bursts.
+const BURST_GAIN: f64 = 4.0;
+/// The window may grow this far at any rate.
+const BURST_WINDOW: u64 = 1 << 20;
+
+/// Shortest round. A queue that lasts less is a burst or jitter.
+const MIN_ROUND: Duration = Duration::from_millis(60);
+/// Shortest round trip that windows are sized for: hosts add this much by scheduling and delayed acknowledgements.
+const MIN_SIZING_RTT: Duration = Duration::from_millis(25);
+/// Rounds over which the highest delivery rate is kept.
+const RATE_ROUNDS: usize = 12;
+/// Age at which the minimum RTT is measured again.
+const MIN_RTT_LIFE: Duration = Duration::from_secs(10);
+
+/// Queue delay that counts if it is steady; jitter is not.
+const STEADY_QUEUE: Duration = Duration::from_millis(5);
+/// Queue delay that always counts.
+const CERTAIN_QUEUE: Duration = Duration::from_millis(35);
+/// Queue delay that starts a drain. Half of it is allowed afterwards.
+const MAX_QUEUE: Duration = Duration::from_millis(150);
+
+/// Share of lost bytes that random loss and reordering together do not reach.
+const HEAVY_LOSS: f64 = 0.15;
+/// Lost bytes below which that share is chance.
+const HEAVY_LOSS_BYTES: u64 = 8 << 10;
+/// Rounds of heavy loss that a short outage does not explain.
+const HEAVY_ROUNDS: u32 = 4;
+
+/// CUBIC's constants (RFC 9438 sections 4.6 and 5.1), and the segment size that its curve is scaled to.
+const BETA: f64 = 0.7;
+const CUBIC_C: f64 = 0.4;
+const SEGMENT_BYTES: f64 = 1448.0;
+/// Time after a reduction without exponential growth: other flows have backed off too, and need to recover.
+const HOLD: Duration = Duration::from_secs(1);
+/// First step of exponential growth after congestion. Each further step is twice the last, up to the whole window.
+const FIRST_GROWTH: f64 = 1.0 / 32.0;
+
+/// The congestion state of one network path.
+#[derive(Debug, Clone)]
+pub(super) struct Congestion {
+    window: u64,
+    round: Round,
+    /// Delivery rates of the last rounds in bytes per second, newest first.
+    rates: [f64; RATE_ROUNDS],
+    min_rtt: Duration,
+    min_rtt_at: Instant,
+    queue: Duration,
+    growth: f64,
+    phase: Phase,
+    reduction: Option<Reduction>,
+    /// Consecutive rounds with a standing queue, with heavy loss, and with both a queue and any loss.
+    queued_rounds: u32,
+    heavy_rounds: u32,
+    overflow_rounds: u32,
+    congested_at: Option<Instant>,
+}
+
+/// What was observed since a round began. It ends when a packet that was sent in it is acknowledged.
+#[derive(Debug, Clone)]
+struct Round {
+    start: Instant,
+    acked: u64,
+    lost: u64,
+    is_marked: bool,
+    is_limited: bool,
+    min_rtt: Duration,
+    rtt_sum: Duration,
+    rtt_count: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Phase {
+    Normal,
+    /// The round after a reduction still reports on the window before it.
+    Settling,
+    Draining {
+        rounds_left: u8,
+        window: u64,
+        rate: f64,
+        min_rtt: Duration,
+    },
+}
+
+/// The origin of CUBIC's curve.
+#[derive(Debug, Clone, Copy)]
+struct Reduction {
+    at: Instant,
+    from: u64,
+    to: u64,
+}
+
+impl Congestion {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            window: INITIAL_WINDOW,
+            round: Round::new(now),
+            rates: [0.0; RATE_ROUNDS],
+            min_rtt: Duration::MAX,
+            min_rtt_at: now,
+            queue: Duration::ZERO,
+            growth: 1.0,
+            phase: Phase::Normal,
+            reduction: None,
+            queued_rounds: 0,
+            heavy_rounds: 0,
+            overflow_rounds: 0,
+            congested_at: None,
+        }
+    }
+
+    /// Bytes that may be in flight.
+    pub(super) fn window(&self) -> u64 {
+        self.window
+    }
+
+    /// The round trip without queues; none before the first acknowledgement.
+    pub(super) fn min_rtt(&self) -> Option<Duration> {
+        Some(self.min_rtt).filter(|rtt| *rtt != Duration::MAX)
+    }
+
+    /// Delay of the standing queue in the last round.
+    pub(super) fn queue(&self) -> Duration {
+        self.queue
+    }
+
+    /// End of the last round in which the path was full.
+    pub(super) fn congested_at(&self) -> Option<Instant> {
+        self.congested_at
+    }
+
+    /// Takes one acknowledgement of `bytes`, whose newest packet was `sent` then. `is_limited` tells whether data was
+    /// waiting for the window or the pacer.
+    pub(super) fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_limited: bool) {
+        let rtt = now.saturating_duration_since(sent);
+        let round = &mut self.round;
+        round.acked += bytes;
+        round.is_limited |= is_limited;
+        round.min_rtt = round.min_rtt.min(rtt);
+        round.rtt_sum += rtt;
+        round.rtt_count += 1;
+        self.min_rtt = self.min_rtt.min(rtt);
+        if sent >= round.start && now >= round.start + MIN_ROUND {
+            let round = std::mem::replace(round, Round::new(now));
+            self.end_round(now, &round);
+            self.window = self.window.clamp(MIN_WINDOW, MAX_WINDOW);
+        }
+    }
+
+    /// Takes a loss of `bytes`; zero is an ECN mark.
+    pub(super) fn on_loss(&mut self, bytes: u64) {
+        self.round.lost += bytes;
+        self.round.is_marked |= bytes == 0;
+    }
+
+    fn end_round(&mut self, now: Instant, round: &Round) {
+        let rate = round.acked as f64 / (now - round.start).as_secs_f64();
+        self.rates.rotate_right(1);
+        self.rates[0] = rate;
+        self.queue = round.min_rtt.saturating_sub(self.min_rtt);
+        if self.queue <= STEADY_QUEUE {
+            self.min_rtt_at = now;
+        }
+        let is_steady = self.queue > STEADY_QUEUE.max(2 * round.spread());
+        let count = |rounds: u32, is_met: bool| if is_met { rounds.saturating_add(1) } else { 0 };
+        self.queued_rounds = count(self.queued_rounds, is_steady || self.queue > CERTAIN_QUEUE);
+        self.heavy_rounds = count(self.heavy_rounds, round.has_heavy_loss());
+        let is_queued = self.queued_rounds > 1 || self.queue > CERTAIN_QUEUE || round.is_marked;
+        if is_queued {
+            self.congested_at = Some(now);
+        }
+        match self.phase {
+            Phase::Normal => self.adapt(now, round, is_queued),
+            Phase::Settling => self.phase = Phase::Normal,
+            Phase::Draining { rounds_left: 1, window, rate, min_rtt } => {
+                (self.min_rtt, self.min_rtt_at) = (min_rtt.min(round.min_rtt), now);
+                let allowed = product(rate, self.min_rtt + MAX_QUEUE / 2);
+                self.reduce(now, window, window.min(allowed));
+            }
+            Phase::Draining { rounds_left, window, rate, min_rtt } => {
+                let (rounds_left, min_rtt) = (rounds_left - 1, min_rtt.min(round.min_rtt));
+                self.phase = Phase::Draining { rounds_left, window, rate, min_rtt };
+            }
+        }
+    }
+
+    fn adapt(&mut self, now: Instant, round: &Round, is_queued: bool) {
+        let (rate, best) = (self.rates[0], self.best_rate(RATE_ROUNDS));
+        let is_overflow = is_queued && (round.lost > 0 || round.is_marked);
+        self.overflow_rounds = if is_overflow { self.overflow_rounds + 1 } else { 0 };
+        let is_min_rtt_old = now > self.min_rtt_at + MIN_RTT_LIFE;
+        if is_min_rtt_old && !is_queued {
+            (self.min_rtt, self.min_rtt_at) = (round.min_rtt, now);
+        }
+        let pipe = product(self.best_rate(2), self.min_rtt.max(MIN_SIZING_RTT));
+        // Loss that outlasts two reductions is not caused by this flow alone.
+        if self.queue > MAX_QUEUE || (is_queued && is_min_rtt_old) || self.overflow_rounds > 2 {
+            self.drain(round);
+        } else if self.heavy_rounds >= HEAVY_ROUNDS || (self.heavy_rounds > 0 && rate >= best) {
+            self.congested_at = Some(now);
+            self.reduce(now, self.window.min(pipe + pipe / 8), self.window.min(pipe));
+        } else if is_overflow {
+            // Below the product the queue is empty already, and only throughput would be lost.
+            let used = self.window.min(product(self.best_rate(2), round.min_rtt) * 5 / 4);
+            self.reduce(now, used, scaled(used, BETA).max(pipe).min(self.window));
+        } else if round.is_limited {
+            let bound = product(best * BURST_GAIN, self.min_rtt.max(MIN_SIZING_RTT));
+            let grown = self.grown(now).min(bound.max(BURST_WINDOW));
+            self.window = self.window.max(grown);
+        }
+    }
+
+    /// The window after a round in which it was the limit.
+    fn grown(&mut self, now: Instant) -> u64 {
+        let is_held = self.reduction.is_some_and(|last| now < last.at + HOLD);
+        if self.queued_rounds == 0 && self.heavy_rounds == 0 && !is_held {
+            let growth = self.growth;
+            self.growth = (growth * 2.0).min(1.0);
+            return scaled(self.window, 1.0 + growth);
+        }
+        self.growth = FIRST_GROWTH;
+        // One segment in two rounds is CUBIC's Reno-friendly rate (RFC 9438 section 4.3).
+        let linear = self.window + SEGMENT_BYTES as u64 / 2;
+        let cubic = self.reduction.map_or(0, |last| last.cubic(now));
+        linear.max(cubic.min(scaled(self.window, 1.0 + FIRST_GROWTH)))
+    }
+
+    fn reduce(&mut self, now: Instant, from: u64, to: u64) {
+        self.reduction = Some(Reduction { at: now, from: from.max(to), to });
+        (self.window, self.growth, self.phase) = (to, FIRST_GROWTH, Phase::Settling);
+    }
+
+    fn drain(&mut self, round: &Round) {
+        let (window, rate) = (self.window, self.best_rate(2));
+        self.phase = Phase::Draining { rounds_left: 2, window, rate, min_rtt: round.min_rtt };
+        self.overflow_rounds = 0;
+        // A fifth of the rate remains if the delay is not this flow's.
+        self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 4)));
+    }
+
+    fn best_rate(&self, rounds: usize) -> f64 {
+        self.rates.iter().take(rounds).copied().fold(0.0, f64::max)
+    }
+}
+
+impl Round {
+    fn new(start: Instant) -> Self {
+        Self {
+            start,
+            acked: 0,
+            lost: 0,
+            is_marked: false,
+            is_limited: false,
+            min_rtt: Duration::MAX,
+            rtt_sum: Duration::ZERO,
+            rtt_count: 0,
+        }
+    }
+
+    /// Distance of the mean RTT from the lowest.
+    fn spread(&self) -> Duration {
+        (self.rtt_sum / self.rtt_count.max(1)).saturating_sub(self.min_rtt)
+    }
+
+    fn has_heavy_loss(&self) -> bool {
+        self.lost >= HEAVY_LOSS_BYTES.max(scaled(self.acked + self.lost, HEAVY_LOSS))
+    }
+}
+
+impl Reduction {
+    /// CUBIC's window (RFC 9438 section 4.2).
+    fn cubic(self, now: Instant) -> u64 {
+        let scale = CUBIC_C * SEGMENT_BYTES;
+        let plateau_s = ((self.from - self.to) as f64 / scale).cbrt();
+        let from_plateau_s = (now - self.at).as_secs_f64() - plateau_s;
+        (self.from as f64 + scale * from_plateau_s.powi(3)) as u64
+    }
+}
+
+/// Bytes that are delivered in `time` at `rate`.
+fn product(rate: f64, time: Duration) -> u64 {
+    (rate * time.as_secs_f64()) as u64
+}
+
+fn scaled(bytes: u64, factor: f64) -> u64 {
+    (bytes as f64 * factor) as u64
+}

@@ -1,0 +1,70 @@
+//! The controller on a path that is modelled round by round. `replication/tests/backbone` has it inside quinn.
+
+use super::*;
+
+/// A sender that always has data.
+struct Path {
+    congestion: Congestion,
+    now: Instant,
+    /// Bytes per second.
+    capacity: f64,
+    rtt: Duration,
+    loss: f64,
+}
+
+impl Path {
+    fn new(rtt_ms: u64) -> Self {
+        let (now, rtt) = (Instant::now(), Duration::from_millis(rtt_ms));
+        let mut congestion = Congestion::new(now);
+        congestion.on_ack(now + rtt, now, 1200, false);
+        Self { congestion, now: now + rtt, capacity: 5e6, rtt, loss: 0.0 }
+    }
+
+    /// Returns the share of the capacity that was used, and the longest queue delay.
+    fn run(&mut self, seconds: u64) -> (f64, Duration) {
+        let (start, mut delivered, mut longest) = (self.now, 0, Duration::ZERO);
+        while self.now < start + Duration::from_secs(seconds) {
+            let (sent, window) = (self.now, self.congestion.window());
+            let rtt = self.rtt.max(Duration::from_secs_f64(window as f64 / self.capacity));
+            let lost = scaled(window, self.loss);
+            self.now += rtt;
+            if lost > 0 {
+                self.congestion.on_loss(lost);
+            }
+            self.congestion.on_ack(self.now, sent, window - lost, true);
+            (delivered, longest) = (delivered + window, longest.max(rtt - self.rtt));
+        }
+        (delivered as f64 / (self.now - start).as_secs_f64() / self.capacity, longest)
+    }
+}
+
+#[test]
+fn endless_queue_stays_short_for_an_hour() {
+    let mut path = Path::new(100);
+    path.run(10);
+    let (used, queue) = path.run(3600);
+    assert!(used > 0.95 && queue < 2 * MAX_QUEUE, "{used} {queue:?}");
+}
+
+#[test]
+fn window_follows_the_capacity_down_and_up() {
+    let mut path = Path::new(100);
+    for capacity in [5e6, 5e5, 5e7] {
+        path.capacity = capacity;
+        path.run(25);
+        let (used, queue) = path.run(30);
+        assert!(used > 0.9 && queue < 2 * MAX_QUEUE, "{capacity}: {used} {queue:?}");
+    }
+}
+
+#[test]
+fn longer_route_is_not_taken_for_a_queue() {
+    for longer_ms in [150, 500] {
+        let mut path = Path { loss: 0.02, ..Path::new(60) };
+        path.run(10);
+        path.rtt = Duration::from_millis(longer_ms);
+        path.run(15);
+        let (used, _) = path.run(30);
+        assert!(used > 0.8, "{longer_ms} ms: {used}");
+    }
+}

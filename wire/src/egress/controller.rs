@@ -1,0 +1,86 @@
+//! quinn's congestion controller interface, in front of [`Congestion`] and a connection's [`Egress`].
+//!
+//! quinn calls it with the connection locked, so nothing that is reached from here may call into quinn.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quinn::congestion::{Controller, ControllerFactory};
+use quinn_proto::RttEstimator;
+
+use super::congestion::{Congestion, INITIAL_WINDOW};
+use super::{Egress, Path};
+
+/// Size up to which a transmission is taken to carry acknowledgements only.
+const ACK_ONLY_BYTES: u64 = 64;
+
+/// quinn builds a controller for each path of a connection; all report to the same [`Egress`].
+impl ControllerFactory for Egress {
+    fn build(self: Arc<Self>, now: Instant, _mtu: u16) -> Box<dyn Controller> {
+        let congestion = Congestion::new(now);
+        Box::new(PathController { egress: self, congestion, acked: None, rtt: Duration::ZERO })
+    }
+}
+
+#[derive(Clone)]
+struct PathController {
+    egress: Arc<Egress>,
+    congestion: Congestion,
+    /// Send time of the newest packet of the acknowledgement being processed, and the bytes of all.
+    acked: Option<(Instant, u64)>,
+    rtt: Duration,
+}
+
+impl Controller for PathController {
+    fn on_sent(&mut self, _now: Instant, bytes: u64, _last_packet: u64) {
+        if bytes > ACK_ONLY_BYTES {
+            self.egress.on_sent(bytes);
+        }
+    }
+
+    fn on_ack(&mut self, _now: Instant, sent: Instant, bytes: u64, _: bool, rtt: &RttEstimator) {
+        let (newest, total) = self.acked.unwrap_or((sent, 0));
+        self.acked = Some((newest.max(sent), total + bytes));
+        self.rtt = rtt.get();
+    }
+
+    fn on_end_acks(&mut self, now: Instant, _: u64, app_limited: bool, _: Option<u64>) {
+        let Some((sent, bytes)) = self.acked.take() else { return };
+        let congestion = &mut self.congestion;
+        congestion.on_ack(now, sent, bytes, !app_limited);
+        let min_rtt = congestion.min_rtt().unwrap_or_default();
+        let path = Path {
+            window: congestion.window(),
+            // Before its first sample quinn reports a guess.
+            rtt: self.rtt.min(2 * (now - sent)).max(min_rtt),
+            min_rtt,
+            queue: congestion.queue(),
+            congested_at: congestion.congested_at(),
+        };
+        self.egress.on_ack(path, app_limited);
+    }
+
+    fn on_congestion_event(&mut self, _now: Instant, _: Instant, _: bool, lost_bytes: u64) {
+        self.congestion.on_loss(lost_bytes);
+        self.egress.charge(lost_bytes);
+    }
+
+    fn on_mtu_update(&mut self, _mtu: u16) {}
+
+    fn window(&self) -> u64 {
+        self.congestion.window()
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(self.clone())
+    }
+
+    fn initial_window(&self) -> u64 {
+        INITIAL_WINDOW
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}

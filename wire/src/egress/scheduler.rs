@@ -1,0 +1,292 @@
+//! The order in which media enters one connection, and the rooms that it has no capacity for. Pure.
+//!
+//! In: writes that wait, the viewers of each flow (one room's subscription or push), and the time. Out: the next write,
+//! and changes of a flow's [`FlowState`]. Control traffic never comes here.
+//!
+//! Priority is strict, so a shortage falls on the least-watched flows alone. A flow whose media misses its deadline is
+//! suspended. Suspended flows probe for capacity with their own media, one at first and more while that succeeds.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// Lateness at which a flow is suspended on a congested link.
+const DEADLINE: Duration = Duration::from_millis(1200);
+/// The same while a flow probes, so that a flow that passes has a margin.
+const PROBE_DEADLINE: Duration = Duration::from_millis(800);
+/// The same where suspending helps no other flow: on a link that is starting or returns from an outage, and for the
+/// flow that is served first.
+const LONG_DEADLINE: Duration = Duration::from_secs(4);
+/// Time for which a link counts as congested after it last was.
+const CONGESTION_MEMORY: Duration = Duration::from_secs(2);
+/// Lateness up to which a flow keeps up.
+const KEEPS_UP: Duration = Duration::from_millis(250);
+/// Time after a suspension without a new probe, in which the queues drain.
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+/// Time for which a flow that failed its probe yields to other suspended flows, which may be smaller.
+const PROBE_BACK_OFF: Duration = Duration::from_secs(3);
+/// Time for which probing flows must keep up on an uncongested link before more are started.
+const STEP_AFTER: Duration = Duration::from_millis(200);
+/// Factor by which their number grows then.
+const STEP_FACTOR: usize = 4;
+/// The same time before a probing flow is live again.
+const CONFIRM_AFTER: Duration = Duration::from_millis(800);
+/// Time after which a probing flow that has met its deadlines is live on a congested link, too.
+const CONFIRM_CONGESTED_AFTER: Duration = Duration::from_secs(8);
+
+/// Whether a room's media is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FlowState {
+    /// It is.
+    Live,
+    /// It is not: the link lacks the capacity.
+    Suspended,
+    /// It is sent from the newest key frame, to find out whether it fits again.
+    Probing,
+}
+
+/// Identifies a flow. Among equally watched flows the lower id, which is the older flow, goes first.
+pub(super) type FlowId = u64;
+
+/// Purpose of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Media that a viewer who plays in real time needs at this time.
+    Live { flow: FlowId, due: Instant },
+    /// A segment that was requested.
+    Fetch,
+    /// An older segment of a new subscription, `age` segments before the live ones.
+    Backfill { flow: FlowId, age: u64 },
+}
+
+/// Classes of writes, the most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Class {
+    Live,
+    /// Live media ahead of real time: a new subscription catches up from its key frame with spare capacity only.
+    CatchUp,
+    Fetch,
+    Backfill,
+}
+
+/// Position in the queue: class, rank in the class, flow, arrival.
+type Key = (Class, Reverse<u64>, FlowId, u64);
+
+/// The queue of one connection. `T` stands for a waiting writer; one that is dropped has been skipped.
+#[derive(Debug)]
+pub(super) struct Scheduler<T> {
+    /// Bounded by the streams of the connection: each has at most one write here.
+    waiting: BTreeMap<Key, (Purpose, T)>,
+    flows: BTreeMap<FlowId, Flow>,
+    next_id: u64,
+    /// Flows that the next probe starts.
+    step: usize,
+    next_probe: Option<Instant>,
+    ticked_at: Option<Instant>,
+    lateness: Duration,
+    skipped: Duration,
+}
+
+#[derive(Debug)]
+struct Flow {
+    /// None for a push, which is the source of all viewers of its room and is never suspended.
+    viewers: Option<u64>,
+    state: FlowState,
+    since: Instant,
+    behind_at: Instant,
+    failed_at: Option<Instant>,
+}
+
+impl Flow {
+    /// A live flow has a bonus of a quarter, so that rooms of similar size do not displace each other.
+    fn rank(&self) -> Reverse<u64> {
+        let Some(viewers) = self.viewers else { return Reverse(u64::MAX) };
+        let viewers = viewers.min(u32::MAX.into());
+        Reverse(if self.state == FlowState::Live { viewers * 5 + 1 } else { viewers * 4 })
+    }
+}
+
+impl<T> Scheduler<T> {
+    pub(super) fn new() -> Self {
+        Self {
+            waiting: BTreeMap::new(),
+            flows: BTreeMap::new(),
+            next_id: 0,
+            step: 1,
+            next_probe: None,
+            ticked_at: None,
+            lateness: Duration::ZERO,
+            skipped: Duration::ZERO,
+        }
+    }
+
+    /// Adds a live flow: a subscription with `viewers`, or a push.
+    pub(super) fn add(&mut self, now: Instant, viewers: Option<u64>) -> FlowId {
+        self.next_id += 1;
+        let state = FlowState::Live;
+        let flow = Flow { viewers, state, since: now, behind_at: now, failed_at: None };
+        self.flows.insert(self.next_id, flow);
+        self.next_id
+    }
+
+    pub(super) fn remove(&mut self, flow: FlowId) {
+        self.flows.remove(&flow);
+    }
+
+    pub(super) fn set_viewers(&mut self, flow: FlowId, viewers: u64) {
+        if let Some(flow) = self.flows.get_mut(&flow) {
+            flow.viewers = Some(viewers);
+        }
+    }
+
+    /// The class of a write; none if it is to be skipped.
+    pub(super) fn class(&self, now: Instant, purpose: Purpose) -> Option<Class> {
+        self.key(now, purpose, 0).map(|key| key.0)
+    }
+
+    /// Queues a write, or drops it if it is to be skipped.
+    pub(super) fn push(&mut self, now: Instant, purpose: Purpose, writer: T) {
+        self.next_id += 1;
+        if let Some(key) = self.key(now, purpose, self.next_id) {
+            self.waiting.insert(key, (purpose, writer));
+        }
+    }
+
+    /// The class of the write that is next.
+    pub(super) fn peek(&self) -> Option<Class> {
+        self.waiting.first_key_value().map(|(key, _)| key.0)
+    }
+
+    pub(super) fn pop(&mut self) -> Option<T> {
+        self.waiting.pop_first().map(|(_, (_, writer))| writer)
+    }
+
+    /// Whether [`Self::tick`] has nothing to decide.
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.suspended() == 0
+    }
+
+    pub(super) fn flows(&self) -> usize {
+        self.flows.len()
+    }
+
+    /// Flows that viewers cannot play: suspended or probing.
+    pub(super) fn suspended(&self) -> usize {
+        self.flows.values().filter(|flow| flow.state != FlowState::Live).count()
+    }
+
+    /// Lateness of the most delayed live flow at the last tick.
+    pub(super) fn lateness(&self) -> Duration {
+        self.lateness
+    }
+
+    /// Media of all flows that suspensions have cost.
+    pub(super) fn skipped(&self) -> Duration {
+        self.skipped
+    }
+
+    /// Applies deadlines and starts or confirms probes. Call it several times a second unless [`Self::is_idle`].
+    pub(super) fn tick(
+        &mut self,
+        now: Instant,
+        congested_at: Option<Instant>,
+    ) -> Vec<(FlowId, FlowState)> {
+        let passed = self.ticked_at.replace(now).map_or(Duration::ZERO, |at| now - at);
+        self.skipped += passed * u32::try_from(self.suspended()).unwrap_or(u32::MAX);
+        let uncongested =
+            congested_at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
+        let late = self.late_flows(now, uncongested < CONGESTION_MEMORY);
+        let mut changes: Vec<_> = late.into_iter().map(|id| (id, FlowState::Suspended)).collect();
+        if changes.is_empty() {
+            changes = self.probe(now, uncongested);
+        } else {
+            (self.step, self.next_probe) = (1, Some(now + PROBE_PAUSE));
+        }
+        for (id, state) in &changes {
+            let Some(flow) = self.flows.get_mut(id) else { continue };
+            if (flow.state, *state) == (FlowState::Probing, FlowState::Suspended) {
+                flow.failed_at = Some(now);
+            }
+            (flow.state, flow.since, flow.behind_at) = (*state, now, now);
+        }
+        // Ranks have changed, media has become due, and suspended flows lose their places.
+        for ((.., arrival), (purpose, writer)) in std::mem::take(&mut self.waiting) {
+            if let Some(key) = self.key(now, purpose, arrival) {
+                self.waiting.insert(key, (purpose, writer));
+            }
+        }
+        changes
+    }
+
+    /// The flows that have missed their deadline. Notes those that are behind.
+    fn late_flows(&mut self, now: Instant, is_congested: bool) -> BTreeSet<FlowId> {
+        let first = self.flows.iter().min_by_key(|(id, flow)| (flow.rank(), **id));
+        let first = first.map(|(id, _)| *id);
+        let mut late = BTreeSet::new();
+        self.lateness = Duration::ZERO;
+        for ((class, ..), (purpose, _)) in &self.waiting {
+            let Purpose::Live { flow: id, due } = *purpose else { continue };
+            let Some(flow) = self.flows.get_mut(&id) else { continue };
+            let lateness = now.saturating_duration_since(due);
+            if lateness > KEEPS_UP || *class == Class::CatchUp {
+                flow.behind_at = now;
+            }
+            let is_live = flow.state == FlowState::Live;
+            let deadline = match is_live {
+                _ if !is_congested => LONG_DEADLINE,
+                true if Some(id) == first => LONG_DEADLINE,
+                true => DEADLINE,
+                false => PROBE_DEADLINE,
+            };
+            let is_late = flow.viewers.is_some() && lateness > deadline;
+            if is_late && late.insert(id) && is_live {
+                self.skipped += lateness;
+            }
+            if is_live {
+                self.lateness = self.lateness.max(lateness);
+            }
+        }
+        late
+    }
+
+    fn probe(&mut self, now: Instant, uncongested: Duration) -> Vec<(FlowId, FlowState)> {
+        let with = |state| self.flows.iter().filter(move |(_, flow)| flow.state == state);
+        let kept_up = |flow: &Flow| (now - flow.behind_at).min(uncongested);
+        let has_passed = |flow: &Flow| {
+            kept_up(flow) >= CONFIRM_AFTER || now >= flow.since + CONFIRM_CONGESTED_AFTER
+        };
+        let passed = with(FlowState::Probing).filter(|(_, flow)| has_passed(flow));
+        let mut changes: Vec<_> = passed.map(|(id, _)| (*id, FlowState::Live)).collect();
+        let may_start = self.next_probe.is_none_or(|at| now >= at)
+            && with(FlowState::Probing).all(|(_, flow)| kept_up(flow) >= STEP_AFTER);
+        if may_start {
+            let has_failed =
+                |flow: &Flow| flow.failed_at.is_some_and(|at| now < at + PROBE_BACK_OFF);
+            let order = |(id, flow): (&FlowId, &Flow)| (has_failed(flow), flow.rank(), *id);
+            let mut candidates: Vec<_> = with(FlowState::Suspended).map(order).collect();
+            candidates.sort_unstable();
+            candidates.truncate(self.step);
+            changes.extend(candidates.iter().map(|(.., id)| (*id, FlowState::Probing)));
+            let is_spare = uncongested >= STEP_AFTER || with(FlowState::Probing).next().is_some();
+            self.step = (candidates.len() * if is_spare { STEP_FACTOR } else { 1 }).max(1);
+        }
+        changes
+    }
+
+    fn key(&self, now: Instant, purpose: Purpose, arrival: u64) -> Option<Key> {
+        let sent = |id| self.flows.get(&id).filter(|flow| flow.state != FlowState::Suspended);
+        Some(match purpose {
+            Purpose::Live { flow, due } => {
+                let class = if due <= now { Class::Live } else { Class::CatchUp };
+                (class, sent(flow)?.rank(), flow, arrival)
+            }
+            Purpose::Fetch => (Class::Fetch, Reverse(0), 0, arrival),
+            Purpose::Backfill { flow, age } => {
+                sent(flow).map(|_| (Class::Backfill, Reverse(u64::MAX - age), flow, arrival))?
+            }
+        })
+    }
+}

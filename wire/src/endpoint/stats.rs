@@ -1,0 +1,110 @@
+//! Statistics of connections, for the API and for metrics.
+//!
+//! In: quinn's counters and the [`Egress`](crate::egress) of each connection. Out: [`LinkStats`].
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::Peer;
+use crate::{Metrics, NodeId, Region};
+
+/// Interval at which rates are computed and counters are exported.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// One connection, in the direction from this node to `node`. Rates cover the last two seconds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkStats {
+    /// The peer.
+    pub node: NodeId,
+    /// Its region.
+    pub region: Region,
+    /// Its address on this connection.
+    pub address: SocketAddr,
+    /// Whether this node dialled.
+    pub is_dialled: bool,
+    /// The wire version in use.
+    pub version: u16,
+    /// Smoothed round-trip time.
+    pub rtt_us: u32,
+    /// Round-trip time without queues.
+    pub min_rtt_us: u32,
+    /// The standing queue in the network, plus the longest wait of live media in the scheduler.
+    pub queue_delay_us: u32,
+    /// Share of the sent bytes that was lost, in millionths.
+    pub loss_ppm: u32,
+    /// Bits per second sent, with retransmissions.
+    pub send_bps: u64,
+    /// The congestion window.
+    pub window_bytes: u64,
+    /// Bytes sent since the connection began.
+    pub sent_bytes: u64,
+    /// Bytes lost since then.
+    pub lost_bytes: u64,
+    /// Subscriptions and pushes that are sent on it, suspended ones included.
+    pub rooms: u32,
+    /// Subscriptions that are suspended for lack of capacity.
+    pub suspended_rooms: u32,
+    /// Media that suspensions have cost since the connection began, summed over rooms.
+    pub skipped_ms: u64,
+}
+
+/// Rates of the last sample.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Rates {
+    pub(super) send_bps: u64,
+    pub(super) loss_ppm: u32,
+}
+
+/// Keeps the rates of `peer` and the counters of its region up to date. Never returns.
+pub(super) async fn sample(peer: &Peer, metrics: &Metrics) {
+    let (mut at, mut sent, mut lost, mut skipped_ms) = (Instant::now(), 0, 0, 0);
+    loop {
+        let stats = peer.stats();
+        let since =
+            |total: u64, last: &mut u64| total.saturating_sub(std::mem::replace(last, total));
+        let sent = since(stats.sent_bytes, &mut sent);
+        let lost = since(stats.lost_bytes, &mut lost);
+        let skipped = Duration::from_millis(since(stats.skipped_ms, &mut skipped_ms));
+        metrics.links.count(&stats.region, sent, lost, skipped);
+        let passed = std::mem::replace(&mut at, Instant::now()).elapsed().max(SAMPLE_INTERVAL);
+        peer.set_rates(Rates {
+            send_bps: (sent as f64 * 8.0 / passed.as_secs_f64()) as u64,
+            loss_ppm: (lost.min(sent) as f64 * 1e6 / sent.max(1) as f64) as u32,
+        });
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+    }
+}
+
+/// A set of live connections. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PeerSet(Arc<Mutex<BTreeMap<usize, Arc<Peer>>>>);
+
+/// Membership of a [`PeerSet`], until it is dropped.
+pub(crate) struct Member(PeerSet, usize);
+
+impl PeerSet {
+    pub(crate) fn add(&self, peer: &Arc<Peer>) -> Member {
+        self.peers().insert(peer.id(), Arc::clone(peer));
+        Member(self.clone(), peer.id())
+    }
+
+    pub(crate) fn stats(&self) -> Vec<LinkStats> {
+        let peers: Vec<_> = self.peers().values().cloned().collect();
+        peers.iter().map(|peer| peer.stats()).collect()
+    }
+
+    fn peers(&self) -> MutexGuard<'_, BTreeMap<usize, Arc<Peer>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.0.peers().remove(&self.1);
+    }
+}

@@ -1,0 +1,84 @@
+//! Metrics of the quality of links, by the region of the peer. The API has them by node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{CounterVec, GaugeVec, Opts};
+
+use crate::Region;
+use crate::endpoint::PeerSet;
+
+/// Counters that connections add to, and gauges that are computed at each scrape.
+#[derive(Debug, Clone)]
+pub(crate) struct LinkMetrics {
+    pub(crate) peers: PeerSet,
+    /// Sent bytes, lost bytes, skipped media.
+    counters: [CounterVec; 3],
+    /// Describes the gauges; each scrape fills new ones, so that regions without links disappear.
+    described: [GaugeVec; 3],
+}
+
+impl LinkMetrics {
+    pub(super) fn new() -> Self {
+        let counters = [
+            ("sent_bytes_total", "Bytes sent to other nodes, with retransmissions."),
+            ("lost_bytes_total", "Bytes sent to other nodes and declared lost."),
+            (
+                "skipped_media_seconds_total",
+                "Media not sent for lack of capacity, summed over rooms.",
+            ),
+        ];
+        let counter = |named| CounterVec::new(opts(named), &["region"]).expect("a valid metric");
+        Self { peers: PeerSet::default(), counters: counters.map(counter), described: gauges() }
+    }
+
+    pub(crate) fn count(&self, region: &Region, sent: u64, lost: u64, skipped: Duration) {
+        let amounts = [sent as f64, lost as f64, skipped.as_secs_f64()];
+        for (counter, amount) in self.counters.iter().zip(amounts) {
+            counter.with_label_values(&[region.as_str()]).inc_by(amount);
+        }
+    }
+}
+
+impl Collector for LinkMetrics {
+    fn desc(&self) -> Vec<&Desc> {
+        let counters = self.counters.iter().flat_map(Collector::desc);
+        counters.chain(self.described.iter().flat_map(Collector::desc)).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let mut regions = BTreeMap::<Region, [f64; 3]>::new();
+        for link in self.peers.stats() {
+            let [rtt, queue_delay, suspended] = regions.entry(link.region).or_default();
+            *rtt = rtt.max(f64::from(link.rtt_us) / 1e6);
+            *queue_delay = queue_delay.max(f64::from(link.queue_delay_us) / 1e6);
+            *suspended += f64::from(link.suspended_rooms);
+        }
+        let gauges = gauges();
+        for (region, values) in regions {
+            for (gauge, value) in gauges.iter().zip(values) {
+                gauge.with_label_values(&[region.as_str()]).set(value);
+            }
+        }
+        let counters = self.counters.iter().flat_map(Collector::collect);
+        counters.chain(gauges.iter().flat_map(Collector::collect)).collect()
+    }
+}
+
+fn gauges() -> [GaugeVec; 3] {
+    let gauges = [
+        ("rtt_seconds", "Highest round-trip time to a node of the region."),
+        ("queue_delay_seconds", "Highest queueing delay of live media to a node of the region."),
+        (
+            "suspended_rooms",
+            "Subscriptions from the region that are suspended for lack of capacity.",
+        ),
+    ];
+    gauges.map(|named| GaugeVec::new(opts(named), &["region"]).expect("a valid metric"))
+}
+
+fn opts((name, help): (&str, &str)) -> Opts {
+    Opts::new(format!("tidewater_link_{name}"), help)
+}
