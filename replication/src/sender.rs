@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use media::feed::LogCursor;
-use media::manifest::{Entry, Msn, SegmentOpen, encode};
+use media::manifest::{Entry, Msn, SegmentClose, SegmentOpen, encode};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tracing::{debug, info};
@@ -159,7 +159,7 @@ impl Subscription {
         let is_confirmed = (before, state) == (FlowState::Probing, FlowState::Live);
         if let Some(newest) = self.newest.filter(|_| state != FlowState::Suspended && !is_confirmed)
         {
-            self.segments.send_live(newest);
+            self.segments.begin_probe(newest);
         }
         if state == FlowState::Live {
             self.notify(FromHome::Resumed { msn: self.newest.unwrap_or_default().0 }).await?;
@@ -181,6 +181,11 @@ impl Subscription {
         let over = dump.iter().any(|e| matches!(e, Entry::End));
         send_batch(&mut self.sender, &dump).await?;
         self.newest = listed.last().map(|open| open.msn);
+        dump.iter()
+            .rev()
+            .find_map(closed)
+            .into_iter()
+            .for_each(|close| self.segments.measure(close));
         self.segments.send_missing(&listed, resume.as_ref());
         Ok((cursor, over))
     }
@@ -198,10 +203,14 @@ impl Subscription {
             send_batch(&mut self.sender, &batch).await?;
             for open in batch.iter().filter_map(opened) {
                 self.newest = Some(open.msn);
+                if self.state == FlowState::Probing {
+                    self.segments.cut_probe();
+                }
                 if self.state != FlowState::Suspended {
                     self.segments.send_live(open.msn);
                 }
             }
+            batch.iter().filter_map(closed).for_each(|close| self.segments.measure(close));
             over |= batch.iter().any(|e| matches!(e, Entry::End));
         }
         Ok(over)
@@ -228,6 +237,13 @@ impl Subscription {
 fn opened(entry: &Entry) -> Option<SegmentOpen> {
     match entry {
         Entry::Open(open) => Some(*open),
+        _ => None,
+    }
+}
+
+fn closed(entry: &Entry) -> Option<SegmentClose> {
+    match entry {
+        Entry::Close(close) => Some(*close),
         _ => None,
     }
 }

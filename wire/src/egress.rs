@@ -76,6 +76,11 @@ impl Flow {
         self.0.egress.state().scheduler.set_viewers(self.0.id, viewers);
     }
 
+    /// Sets the rate of its media, by which the scheduler finds the flows that fit into the link.
+    pub fn set_rate(&self, bytes_per_second: u64) {
+        self.0.egress.state().scheduler.set_rate(self.0.id, bytes_per_second);
+    }
+
     /// Its state. While it is suspended, its writes fail with [`Error::Suspended`].
     #[must_use]
     pub fn state(&self) -> watch::Receiver<FlowState> {
@@ -98,6 +103,8 @@ pub(crate) struct Path {
     pub(crate) rtt: Duration,
     pub(crate) min_rtt: Duration,
     pub(crate) queue: Duration,
+    bulk_window: u64,
+    capacity: u64,
     congested_at: Option<Instant>,
 }
 
@@ -127,6 +134,7 @@ struct State {
     /// Bytes that quinn has yet to send. quinn does not report them, so this is an estimate: it errs upwards, and is
     /// reset whenever quinn has run out of data.
     unsent: u64,
+    in_flight: u64,
     /// Bytes of the turns whose writers have not woken yet.
     promised: Arc<AtomicU64>,
     is_ticking: bool,
@@ -152,8 +160,17 @@ impl Egress {
         let state = State {
             scheduler: Scheduler::new(),
             flows: HashMap::new(),
-            path: Path { window, rtt: zero, min_rtt: zero, queue: zero, congested_at: None },
+            path: Path {
+                window,
+                rtt: zero,
+                min_rtt: zero,
+                queue: zero,
+                bulk_window: window / 2,
+                capacity: 0,
+                congested_at: None,
+            },
             unsent: 0,
+            in_flight: 0,
             promised: Arc::default(),
             is_ticking: false,
             is_closed: false,
@@ -244,7 +261,9 @@ impl Egress {
     /// Returns whether another tick is needed.
     fn tick(&self) -> bool {
         let state = &mut *self.state();
-        for (id, changed) in state.scheduler.tick(now(), state.path.congested_at) {
+        for (id, changed) in
+            state.scheduler.tick(now(), state.path.capacity, state.path.congested_at)
+        {
             if let Some(flow) = state.flows.get(&id) {
                 flow.send_replace(changed);
             }
@@ -261,12 +280,13 @@ impl Egress {
     fn on_sent(&self, bytes: u64) {
         let mut state = self.state();
         state.unsent = state.unsent.saturating_sub(bytes);
+        state.in_flight += bytes;
         state.release();
     }
 
-    fn on_ack(&self, path: Path, is_out_of_data: bool) {
+    fn on_ack(&self, path: Path, in_flight: u64, is_out_of_data: bool) {
         let mut state = self.state();
-        state.path = path;
+        (state.path, state.in_flight) = (path, in_flight);
         if is_out_of_data {
             state.unsent = 0;
         }
@@ -287,8 +307,13 @@ impl State {
     fn has_room(&self, class: Class) -> bool {
         let share = LEAD.as_secs_f64() / self.path.rtt.max(LEAD).as_secs_f64();
         let lead = ((self.path.window as f64 * share) as u64).max(MIN_LEAD_BYTES);
-        let limit = if class == Class::Live { 2 * lead } else { lead };
-        self.unsent + self.promised.load(Ordering::Relaxed) < limit
+        let queued = self.unsent + self.promised.load(Ordering::Relaxed);
+        match class {
+            Class::Live => queued < 2 * lead,
+            // Where the window is the lower limit, data waits in quinn, which shows that the window should grow.
+            _ if self.path.window <= self.path.bulk_window => queued < lead,
+            _ => queued < lead && queued + self.in_flight < self.path.bulk_window,
+        }
     }
 
     /// Gives turns while quinn has room.

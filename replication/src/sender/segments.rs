@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use media::manifest::{Msn, SegmentOpen};
-use tokio::task::JoinSet;
+use media::manifest::{Msn, SegmentClose, SegmentOpen};
+use media::track::VIDEO_TIMESCALE;
+use tokio::task::{AbortHandle, JoinSet};
 use tracing::{Instrument, debug};
 use wire::egress::{Flow, Traffic};
 use wire::endpoint::Peer;
@@ -25,11 +26,23 @@ pub(super) struct Segments {
     subscription: u64,
     pub(super) flow: Flow,
     pub(super) tasks: JoinSet<()>,
+    /// The segment that a probe began with.
+    probe: Option<AbortHandle>,
+    /// Bytes per second, smoothed over segments.
+    rate: Option<u64>,
 }
 
 impl Segments {
     pub(super) fn new(source: Arc<dyn Source>, peer: Arc<Peer>, subscription: u64) -> Self {
-        Self { flow: peer.flow(), source, peer, subscription, tasks: JoinSet::new() }
+        Self {
+            flow: peer.flow(),
+            source,
+            peer,
+            subscription,
+            tasks: JoinSet::new(),
+            probe: None,
+            rate: None,
+        }
     }
 
     /// Sends what a subscriber at `resume` lacks of the `listed` segments.
@@ -51,7 +64,31 @@ impl Segments {
         self.send(msn, 0, Traffic::Live(self.flow.clone()));
     }
 
-    fn send(&mut self, msn: Msn, first_frame: u32, traffic: Traffic) {
+    /// Sends the newest segment, which may be well under way, after a suspension.
+    pub(super) fn begin_probe(&mut self, msn: Msn) {
+        self.probe = Some(self.send(msn, 0, Traffic::Live(self.flow.clone())));
+    }
+
+    /// Drops the rest of that segment. No viewer plays it, and beside the next one it would double the rate.
+    pub(super) fn cut_probe(&mut self) {
+        self.probe.take().inspect(AbortHandle::abort);
+    }
+
+    /// Reports the rate of a complete segment to the scheduler.
+    pub(super) fn measure(&mut self, close: SegmentClose) {
+        let Some(segment) = self.source.feed().segment_frames(close.msn, 0) else { return };
+        // A relay may not have all of it yet.
+        let (Some(total), received @ 1..) = (segment.total, segment.frames.len() as u64) else {
+            return;
+        };
+        let bytes: u64 = segment.frames.iter().map(|frame| frame.payload.len() as u64).sum();
+        let bytes = bytes * u64::from(total) / received;
+        let rate = bytes * u64::from(VIDEO_TIMESCALE) / u64::from(close.duration.max(1));
+        let smoothed = self.rate.map_or(rate, |before| (2 * before + rate) / 3);
+        self.flow.set_rate(*self.rate.insert(smoothed));
+    }
+
+    fn send(&mut self, msn: Msn, first_frame: u32, traffic: Traffic) -> AbortHandle {
         let (source, peer) = (Arc::clone(&self.source), Arc::clone(&self.peer));
         let subscription = self.subscription;
         let sending = async move {
@@ -70,6 +107,6 @@ impl Segments {
                 debug!(%msn, %error, "segment stream ended early");
             }
         };
-        self.tasks.spawn(logged.in_current_span());
+        self.tasks.spawn(logged.in_current_span())
     }
 }

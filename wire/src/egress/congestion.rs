@@ -24,9 +24,7 @@ const MIN_WINDOW: u64 = 32 << 10;
 /// 1 Gbit/s at 250 ms.
 const MAX_WINDOW: u64 = 32 << 20;
 /// The window may grow to this many bandwidth-delay products, because live media comes in bursts.
-const BURST_GAIN: f64 = 4.0;
-/// The window may grow this far at any rate.
-const BURST_WINDOW: u64 = 1 << 20;
+const BURST_GAIN: f64 = 3.0;
 
 /// Shortest round. A queue that lasts less is a burst or jitter.
 const MIN_ROUND: Duration = Duration::from_millis(60);
@@ -36,12 +34,18 @@ const MIN_SIZING_RTT: Duration = Duration::from_millis(25);
 const RATE_ROUNDS: usize = 12;
 /// Age at which the minimum RTT is measured again.
 const MIN_RTT_LIFE: Duration = Duration::from_secs(10);
+/// Silence, and delay of the acknowledgement that ends it, which show an outage rather than a queue.
+const OUTAGE: Duration = Duration::from_millis(400);
 
 /// Queue delay that counts if it is steady; jitter is not.
 const STEADY_QUEUE: Duration = Duration::from_millis(5);
 /// Queue delay that always counts.
 const CERTAIN_QUEUE: Duration = Duration::from_millis(35);
-/// Queue delay that starts a drain. Half of it is allowed afterwards.
+/// Mean queue delay which shows that bursts have filled the path, even if the queue was empty between them.
+const BURST_QUEUE: Duration = Duration::from_millis(45);
+/// Queue delay that the window leaves room for after that, or half the minimum RTT.
+const ALLOWED_QUEUE: Duration = Duration::from_millis(75);
+/// Standing queue delay that starts a drain, or three quarters of the minimum RTT.
 const MAX_QUEUE: Duration = Duration::from_millis(150);
 
 /// Share of lost bytes that random loss and reordering together do not reach.
@@ -55,10 +59,23 @@ const HEAVY_ROUNDS: u32 = 4;
 const BETA: f64 = 0.7;
 const CUBIC_C: f64 = 0.4;
 const SEGMENT_BYTES: f64 = 1448.0;
-/// Time after a reduction without exponential growth: other flows have backed off too, and need to recover.
-const HOLD: Duration = Duration::from_secs(1);
-/// First step of exponential growth after congestion. Each further step is twice the last, up to the whole window.
-const FIRST_GROWTH: f64 = 1.0 / 32.0;
+/// Time after a reduction without exponential growth.
+const HOLD: Duration = Duration::from_millis(700);
+/// The same on a shared bottleneck, where other flows have backed off too and need to recover.
+const SHARED_HOLD: Duration = Duration::from_secs(6);
+/// A bottleneck is shared if it overflows while this flow has less than this part of its recent peak rate.
+const SHARED_BELOW: f64 = 0.92;
+/// Otherwise a reduction ends at this part of the bandwidth-delay product.
+const ALONE_FLOOR: f64 = 0.92;
+/// Time for which that peak is kept.
+const PEAK_LIFE: Duration = Duration::from_secs(10);
+/// Time after congestion in which the window stays close to the bandwidth-delay product.
+const CAUTION: Duration = Duration::from_secs(3);
+/// Products that it may reach then.
+const PROBE_GAIN: f64 = 1.12;
+/// The same after the delivery rate has risen by the factor [`RISING`].
+const RISING_GAIN: f64 = 1.6;
+const RISING: f64 = 1.06;
 
 /// The congestion state of one network path.
 #[derive(Debug, Clone)]
@@ -67,10 +84,11 @@ pub(super) struct Congestion {
     round: Round,
     /// Delivery rates of the last rounds in bytes per second, newest first.
     rates: [f64; RATE_ROUNDS],
+    peak: (f64, Instant),
+    capacity: f64,
     min_rtt: Duration,
     min_rtt_at: Instant,
     queue: Duration,
-    growth: f64,
     phase: Phase,
     reduction: Option<Reduction>,
     /// Consecutive rounds with a standing queue, with heavy loss, and with both a queue and any loss.
@@ -78,6 +96,9 @@ pub(super) struct Congestion {
     heavy_rounds: u32,
     overflow_rounds: u32,
     congested_at: Option<Instant>,
+    acked_at: Instant,
+    /// Set from the end of an outage until the packets that it has cost are declared lost.
+    outage_end: Option<Instant>,
 }
 
 /// What was observed since a round began. It ends when a packet that was sent in it is acknowledged.
@@ -112,6 +133,7 @@ struct Reduction {
     at: Instant,
     from: u64,
     to: u64,
+    hold: Duration,
 }
 
 impl Congestion {
@@ -120,22 +142,34 @@ impl Congestion {
             window: INITIAL_WINDOW,
             round: Round::new(now),
             rates: [0.0; RATE_ROUNDS],
+            peak: (0.0, now),
+            capacity: 0.0,
             min_rtt: Duration::MAX,
             min_rtt_at: now,
             queue: Duration::ZERO,
-            growth: 1.0,
             phase: Phase::Normal,
             reduction: None,
             queued_rounds: 0,
             heavy_rounds: 0,
             overflow_rounds: 0,
             congested_at: None,
+            acked_at: now,
+            outage_end: None,
         }
     }
 
     /// Bytes that may be in flight.
     pub(super) fn window(&self) -> u64 {
-        self.window
+        // The late acknowledgement has inflated quinn's RTT, so lost packets would fill the window for as long again.
+        if self.outage_end.is_some() { 2 * self.window } else { self.window }
+    }
+
+    /// Bytes in flight up to which bulk data may be added. The rest of the window is for bursts of live media; bulk
+    /// data would fill it at once, and overflow a path that is narrower than the window suggests.
+    pub(super) fn bulk_window(&self) -> u64 {
+        let proven =
+            self.min_rtt().map_or(0, |_| product(self.best_rate(RATE_ROUNDS), self.allowed_rtt()));
+        proven.max(INITIAL_WINDOW / 2)
     }
 
     /// The round trip without queues; none before the first acknowledgement.
@@ -148,6 +182,11 @@ impl Congestion {
         self.queue
     }
 
+    /// The highest delivery rate of the last second, in bytes per second: the capacity, if the path was full.
+    pub(super) fn capacity(&self) -> u64 {
+        self.capacity as u64
+    }
+
     /// End of the last round in which the path was full.
     pub(super) fn congested_at(&self) -> Option<Instant> {
         self.congested_at
@@ -157,6 +196,12 @@ impl Congestion {
     /// waiting for the window or the pacer.
     pub(super) fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_limited: bool) {
         let rtt = now.saturating_duration_since(sent);
+        let silence = now.saturating_duration_since(std::mem::replace(&mut self.acked_at, now));
+        if silence > OUTAGE && rtt.saturating_sub(self.min_rtt) > OUTAGE {
+            (self.round, self.outage_end) = (Round::new(now), Some(now));
+            return;
+        }
+        self.outage_end.take_if(|end| sent > *end + OUTAGE);
         let round = &mut self.round;
         round.acked += bytes;
         round.is_limited |= is_limited;
@@ -173,6 +218,9 @@ impl Congestion {
 
     /// Takes a loss of `bytes`; zero is an ECN mark.
     pub(super) fn on_loss(&mut self, bytes: u64) {
+        if self.outage_end.take().is_some() {
+            return;
+        }
         self.round.lost += bytes;
         self.round.is_marked |= bytes == 0;
     }
@@ -181,6 +229,10 @@ impl Congestion {
         let rate = round.acked as f64 / (now - round.start).as_secs_f64();
         self.rates.rotate_right(1);
         self.rates[0] = rate;
+        self.capacity = self.best_rate(((now - round.start).as_secs_f64().recip() as usize).max(2));
+        if rate >= self.peak.0 || now > self.peak.1 + PEAK_LIFE {
+            self.peak = (self.capacity, now);
+        }
         self.queue = round.min_rtt.saturating_sub(self.min_rtt);
         if self.queue <= STEADY_QUEUE {
             self.min_rtt_at = now;
@@ -190,7 +242,7 @@ impl Congestion {
         self.queued_rounds = count(self.queued_rounds, is_steady || self.queue > CERTAIN_QUEUE);
         self.heavy_rounds = count(self.heavy_rounds, round.has_heavy_loss());
         let is_queued = self.queued_rounds > 1 || self.queue > CERTAIN_QUEUE || round.is_marked;
-        if is_queued {
+        if is_queued || self.queue + round.spread() > BURST_QUEUE {
             self.congested_at = Some(now);
         }
         match self.phase {
@@ -198,8 +250,8 @@ impl Congestion {
             Phase::Settling => self.phase = Phase::Normal,
             Phase::Draining { rounds_left: 1, window, rate, min_rtt } => {
                 (self.min_rtt, self.min_rtt_at) = (min_rtt.min(round.min_rtt), now);
-                let allowed = product(rate, self.min_rtt + MAX_QUEUE / 2);
-                self.reduce(now, window, window.min(allowed));
+                let allowed = product(rate, self.allowed_rtt());
+                self.reduce(now, 0, window.min(allowed), HOLD);
             }
             Phase::Draining { rounds_left, window, rate, min_rtt } => {
                 let (rounds_left, min_rtt) = (rounds_left - 1, min_rtt.min(round.min_rtt));
@@ -217,41 +269,58 @@ impl Congestion {
             (self.min_rtt, self.min_rtt_at) = (round.min_rtt, now);
         }
         let pipe = product(self.best_rate(2), self.min_rtt.max(MIN_SIZING_RTT));
+        let mean_queue = self.queue + round.spread();
+        let is_full = mean_queue > STEADY_QUEUE && rate >= 0.9 * best;
+        let is_shared = self.capacity < SHARED_BELOW * self.peak.0;
+        let hold = if is_shared { SHARED_HOLD } else { HOLD };
         // Loss that outlasts two reductions is not caused by this flow alone.
-        if self.queue > MAX_QUEUE || (is_queued && is_min_rtt_old) || self.overflow_rounds > 2 {
+        if self.queue > MAX_QUEUE.max(self.min_rtt * 3 / 4)
+            || (is_queued && is_min_rtt_old)
+            || self.overflow_rounds > 2
+        {
             self.drain(round);
-        } else if self.heavy_rounds >= HEAVY_ROUNDS || (self.heavy_rounds > 0 && rate >= best) {
+        } else if self.heavy_rounds >= HEAVY_ROUNDS || (self.heavy_rounds > 0 && is_full) {
             self.congested_at = Some(now);
-            self.reduce(now, self.window.min(pipe + pipe / 8), self.window.min(pipe));
+            self.reduce(now, self.window.min(pipe + pipe / 8), self.window.min(pipe), hold);
         } else if is_overflow {
-            // Below the product the queue is empty already, and only throughput would be lost.
-            let used = self.window.min(product(self.best_rate(2), round.min_rtt) * 5 / 4);
-            self.reduce(now, used, scaled(used, BETA).max(pipe).min(self.window));
+            let used = self.window.min(product(self.best_rate(2), round.min_rtt + round.spread()));
+            // For a flow that is alone the queue is empty near the product, and less would only cost throughput.
+            let floor = if is_shared { 0 } else { scaled(pipe, ALONE_FLOOR).min(self.window) };
+            // Fast convergence (RFC 9438 section 4.7).
+            let is_losing = self.reduction.is_some_and(|last| used < last.from);
+            let from = if is_losing { scaled(used, (1.0 + BETA) / 2.0) } else { used };
+            self.reduce(now, from, scaled(used, BETA).max(floor), hold);
+        } else if mean_queue > BURST_QUEUE && self.queue <= CERTAIN_QUEUE {
+            self.window = self.window.min(product(best, self.allowed_rtt()));
         } else if round.is_limited {
-            let bound = product(best * BURST_GAIN, self.min_rtt.max(MIN_SIZING_RTT));
-            let grown = self.grown(now).min(bound.max(BURST_WINDOW));
-            self.window = self.window.max(grown);
+            self.window = self.window.max(self.grown(now));
         }
     }
 
     /// The window after a round in which it was the limit.
-    fn grown(&mut self, now: Instant) -> u64 {
-        let is_held = self.reduction.is_some_and(|last| now < last.at + HOLD);
-        if self.queued_rounds == 0 && self.heavy_rounds == 0 && !is_held {
-            let growth = self.growth;
-            self.growth = (growth * 2.0).min(1.0);
-            return scaled(self.window, 1.0 + growth);
-        }
-        self.growth = FIRST_GROWTH;
+    fn grown(&self, now: Instant) -> u64 {
+        let best = self.best_rate(RATE_ROUNDS);
+        let is_held = self.reduction.is_some_and(|last| now < last.at + last.hold);
         // One segment in two rounds is CUBIC's Reno-friendly rate (RFC 9438 section 4.3).
         let linear = self.window + SEGMENT_BYTES as u64 / 2;
         let cubic = self.reduction.map_or(0, |last| last.cubic(now));
-        linear.max(cubic.min(scaled(self.window, 1.0 + FIRST_GROWTH)))
+        let gentle = linear.max(cubic.min(scaled(self.window, PROBE_GAIN)));
+        let bound = product(best * BURST_GAIN, self.min_rtt.max(MIN_ROUND)).max(INITIAL_WINDOW);
+        let fast = if self.queued_rounds > 0 || self.heavy_rounds > 0 || is_held {
+            0
+        } else if self.congested_at.is_some_and(|at| now < at + CAUTION) {
+            let before = self.rates[2..].iter().copied().fold(0.0, f64::max);
+            let gain = if best > RISING * before { RISING_GAIN } else { PROBE_GAIN };
+            product(best * gain, self.min_rtt.max(MIN_SIZING_RTT))
+        } else {
+            2 * self.window
+        };
+        gentle.max(fast).min(bound)
     }
 
-    fn reduce(&mut self, now: Instant, from: u64, to: u64) {
-        self.reduction = Some(Reduction { at: now, from: from.max(to), to });
-        (self.window, self.growth, self.phase) = (to, FIRST_GROWTH, Phase::Settling);
+    fn reduce(&mut self, now: Instant, from: u64, to: u64, hold: Duration) {
+        self.reduction = Some(Reduction { at: now, from: from.max(to), to, hold });
+        (self.window, self.phase) = (to, Phase::Settling);
     }
 
     fn drain(&mut self, round: &Round) {
@@ -260,6 +329,10 @@ impl Congestion {
         self.overflow_rounds = 0;
         // A fifth of the rate remains if the delay is not this flow's.
         self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 4)));
+    }
+
+    fn allowed_rtt(&self) -> Duration {
+        self.min_rtt + ALLOWED_QUEUE.max(self.min_rtt / 2)
     }
 
     fn best_rate(&self, rounds: usize) -> f64 {

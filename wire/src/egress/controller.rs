@@ -45,7 +45,7 @@ impl Controller for PathController {
         self.rtt = rtt.get();
     }
 
-    fn on_end_acks(&mut self, now: Instant, _: u64, app_limited: bool, _: Option<u64>) {
+    fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, _: Option<u64>) {
         let Some((sent, bytes)) = self.acked.take() else { return };
         let congestion = &mut self.congestion;
         congestion.on_ack(now, sent, bytes, !app_limited);
@@ -56,9 +56,11 @@ impl Controller for PathController {
             rtt: self.rtt.min(2 * (now - sent)).max(min_rtt),
             min_rtt,
             queue: congestion.queue(),
+            bulk_window: congestion.bulk_window(),
+            capacity: congestion.capacity(),
             congested_at: congestion.congested_at(),
         };
-        self.egress.on_ack(path, app_limited);
+        self.egress.on_ack(path, in_flight, app_limited);
     }
 
     fn on_congestion_event(&mut self, _now: Instant, _: Instant, _: bool, lost_bytes: u64) {

@@ -3,8 +3,9 @@
 //! In: writes that wait, the viewers of each flow (one room's subscription or push), and the time. Out: the next write,
 //! and changes of a flow's [`FlowState`]. Control traffic never comes here.
 //!
-//! Priority is strict, so a shortage falls on the least-watched flows alone. A flow whose media misses its deadline is
-//! suspended. Suspended flows probe for capacity with their own media, one at first and more while that succeeds.
+//! Priority is strict, so a shortage falls on the least-watched flows. Those that are late and do not fit into the
+//! measured capacity are suspended. Capacity shows only while the link is full, so one suspended flow at a time probes
+//! with its own media, which gets what the live flows leave. Flows resume as the capacity grows to hold them.
 
 #[cfg(test)]
 mod tests;
@@ -13,29 +14,27 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// Lateness at which a flow is suspended on a congested link.
-const DEADLINE: Duration = Duration::from_millis(1200);
-/// The same while a flow probes, so that a flow that passes has a margin.
-const PROBE_DEADLINE: Duration = Duration::from_millis(800);
+/// Lateness at which a flow that does not fit is suspended, on a congested link.
+const DEADLINE: Duration = Duration::from_millis(600);
+/// The same for a flow that fits by its rate.
+const FITTING_DEADLINE: Duration = Duration::from_millis(1600);
 /// The same where suspending helps no other flow: on a link that is starting or returns from an outage, and for the
 /// flow that is served first.
 const LONG_DEADLINE: Duration = Duration::from_secs(4);
 /// Time for which a link counts as congested after it last was.
 const CONGESTION_MEMORY: Duration = Duration::from_secs(2);
+/// Percent of the capacity that live flows may fill with media; packet headers take the rest.
+const STAY_PERCENT: u64 = 96;
+/// The same for flows that resume, so that they stay.
+const RESUME_PERCENT: u64 = 94;
 /// Lateness up to which a flow keeps up.
-const KEEPS_UP: Duration = Duration::from_millis(250);
+const KEEPS_UP: Duration = Duration::from_millis(400);
 /// Time after a suspension without a new probe, in which the queues drain.
-const PROBE_PAUSE: Duration = Duration::from_millis(500);
-/// Time for which a flow that failed its probe yields to other suspended flows, which may be smaller.
-const PROBE_BACK_OFF: Duration = Duration::from_secs(3);
-/// Time for which probing flows must keep up on an uncongested link before more are started.
-const STEP_AFTER: Duration = Duration::from_millis(200);
-/// Factor by which their number grows then.
-const STEP_FACTOR: usize = 4;
-/// The same time before a probing flow is live again.
+const PROBE_PAUSE: Duration = Duration::from_millis(400);
+/// Time for which a probing flow must fit and keep up before it is live again.
 const CONFIRM_AFTER: Duration = Duration::from_millis(800);
-/// Time after which a probing flow that has met its deadlines is live on a congested link, too.
-const CONFIRM_CONGESTED_AFTER: Duration = Duration::from_secs(8);
+/// Time after which a probing flow that has met its deadlines is live, whatever its rate.
+const CONFIRM_ANY_AFTER: Duration = Duration::from_secs(8);
 
 /// Whether a room's media is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +65,7 @@ pub(super) enum Purpose {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Class {
     Live,
-    /// Live media ahead of real time: a new subscription catches up from its key frame with spare capacity only.
+    /// Live media that gets spare capacity only: a new subscription catching up from its key frame, and probes.
     CatchUp,
     Fetch,
     Backfill,
@@ -82,8 +81,6 @@ pub(super) struct Scheduler<T> {
     waiting: BTreeMap<Key, (Purpose, T)>,
     flows: BTreeMap<FlowId, Flow>,
     next_id: u64,
-    /// Flows that the next probe starts.
-    step: usize,
     next_probe: Option<Instant>,
     ticked_at: Option<Instant>,
     lateness: Duration,
@@ -97,7 +94,9 @@ struct Flow {
     state: FlowState,
     since: Instant,
     behind_at: Instant,
-    failed_at: Option<Instant>,
+    /// Bytes per second; 0 while unknown.
+    rate: u64,
+    fits: bool,
 }
 
 impl Flow {
@@ -115,7 +114,6 @@ impl<T> Scheduler<T> {
             waiting: BTreeMap::new(),
             flows: BTreeMap::new(),
             next_id: 0,
-            step: 1,
             next_probe: None,
             ticked_at: None,
             lateness: Duration::ZERO,
@@ -127,7 +125,7 @@ impl<T> Scheduler<T> {
     pub(super) fn add(&mut self, now: Instant, viewers: Option<u64>) -> FlowId {
         self.next_id += 1;
         let state = FlowState::Live;
-        let flow = Flow { viewers, state, since: now, behind_at: now, failed_at: None };
+        let flow = Flow { viewers, state, since: now, behind_at: now, rate: 0, fits: true };
         self.flows.insert(self.next_id, flow);
         self.next_id
     }
@@ -139,6 +137,12 @@ impl<T> Scheduler<T> {
     pub(super) fn set_viewers(&mut self, flow: FlowId, viewers: u64) {
         if let Some(flow) = self.flows.get_mut(&flow) {
             flow.viewers = Some(viewers);
+        }
+    }
+
+    pub(super) fn set_rate(&mut self, flow: FlowId, rate: u64) {
+        if let Some(flow) = self.flows.get_mut(&flow) {
+            flow.rate = rate;
         }
     }
 
@@ -192,25 +196,24 @@ impl<T> Scheduler<T> {
     pub(super) fn tick(
         &mut self,
         now: Instant,
+        capacity: u64,
         congested_at: Option<Instant>,
     ) -> Vec<(FlowId, FlowState)> {
         let passed = self.ticked_at.replace(now).map_or(Duration::ZERO, |at| now - at);
         self.skipped += passed * u32::try_from(self.suspended()).unwrap_or(u32::MAX);
-        let uncongested =
-            congested_at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
-        let late = self.late_flows(now, uncongested < CONGESTION_MEMORY);
+        let first = self.fit(capacity);
+        let is_congested = congested_at.is_some_and(|at| now < at + CONGESTION_MEMORY);
+        let late = self.late_flows(now, first, is_congested);
         let mut changes: Vec<_> = late.into_iter().map(|id| (id, FlowState::Suspended)).collect();
         if changes.is_empty() {
-            changes = self.probe(now, uncongested);
+            changes = self.probe(now);
         } else {
-            (self.step, self.next_probe) = (1, Some(now + PROBE_PAUSE));
+            self.next_probe = Some(now + PROBE_PAUSE);
         }
         for (id, state) in &changes {
-            let Some(flow) = self.flows.get_mut(id) else { continue };
-            if (flow.state, *state) == (FlowState::Probing, FlowState::Suspended) {
-                flow.failed_at = Some(now);
+            if let Some(flow) = self.flows.get_mut(id) {
+                (flow.state, flow.since, flow.behind_at) = (*state, now, now);
             }
-            (flow.state, flow.since, flow.behind_at) = (*state, now, now);
         }
         // Ranks have changed, media has become due, and suspended flows lose their places.
         for ((.., arrival), (purpose, writer)) in std::mem::take(&mut self.waiting) {
@@ -221,28 +224,42 @@ impl<T> Scheduler<T> {
         changes
     }
 
+    /// Fills `capacity` with flows in the order of their rank. Returns the first that fits, or else the first.
+    fn fit(&mut self, capacity: u64) -> Option<FlowId> {
+        let mut ranked: Vec<_> = self.flows.iter_mut().collect();
+        ranked.sort_by_key(|(_, flow)| flow.rank());
+        let mut used = 0;
+        for (_, flow) in &mut ranked {
+            let percent = if flow.state == FlowState::Live { STAY_PERCENT } else { RESUME_PERCENT };
+            flow.fits = used + flow.rate <= capacity * percent / 100;
+            used += if flow.fits { flow.rate } else { 0 };
+        }
+        ranked.iter().find(|(_, flow)| flow.fits).or(ranked.first()).map(|(id, _)| **id)
+    }
+
     /// The flows that have missed their deadline. Notes those that are behind.
-    fn late_flows(&mut self, now: Instant, is_congested: bool) -> BTreeSet<FlowId> {
-        let first = self.flows.iter().min_by_key(|(id, flow)| (flow.rank(), **id));
-        let first = first.map(|(id, _)| *id);
+    fn late_flows(
+        &mut self,
+        now: Instant,
+        first: Option<FlowId>,
+        is_congested: bool,
+    ) -> BTreeSet<FlowId> {
         let mut late = BTreeSet::new();
         self.lateness = Duration::ZERO;
-        for ((class, ..), (purpose, _)) in &self.waiting {
+        for (purpose, _) in self.waiting.values() {
             let Purpose::Live { flow: id, due } = *purpose else { continue };
             let Some(flow) = self.flows.get_mut(&id) else { continue };
             let lateness = now.saturating_duration_since(due);
-            if lateness > KEEPS_UP || *class == Class::CatchUp {
+            if lateness > KEEPS_UP {
                 flow.behind_at = now;
             }
             let is_live = flow.state == FlowState::Live;
-            let deadline = match is_live {
-                _ if !is_congested => LONG_DEADLINE,
-                true if Some(id) == first => LONG_DEADLINE,
-                true => DEADLINE,
-                false => PROBE_DEADLINE,
+            let deadline = match flow.fits {
+                _ if !is_congested || (is_live && Some(id) == first) => LONG_DEADLINE,
+                true => FITTING_DEADLINE,
+                false => DEADLINE,
             };
-            let is_late = flow.viewers.is_some() && lateness > deadline;
-            if is_late && late.insert(id) && is_live {
+            if flow.viewers.is_some() && lateness > deadline && late.insert(id) && is_live {
                 self.skipped += lateness;
             }
             if is_live {
@@ -252,26 +269,20 @@ impl<T> Scheduler<T> {
         late
     }
 
-    fn probe(&mut self, now: Instant, uncongested: Duration) -> Vec<(FlowId, FlowState)> {
+    fn probe(&self, now: Instant) -> Vec<(FlowId, FlowState)> {
         let with = |state| self.flows.iter().filter(move |(_, flow)| flow.state == state);
-        let kept_up = |flow: &Flow| (now - flow.behind_at).min(uncongested);
         let has_passed = |flow: &Flow| {
-            kept_up(flow) >= CONFIRM_AFTER || now >= flow.since + CONFIRM_CONGESTED_AFTER
+            (flow.fits && now >= flow.behind_at + CONFIRM_AFTER)
+                || now >= flow.since + CONFIRM_ANY_AFTER
         };
         let passed = with(FlowState::Probing).filter(|(_, flow)| has_passed(flow));
         let mut changes: Vec<_> = passed.map(|(id, _)| (*id, FlowState::Live)).collect();
-        let may_start = self.next_probe.is_none_or(|at| now >= at)
-            && with(FlowState::Probing).all(|(_, flow)| kept_up(flow) >= STEP_AFTER);
-        if may_start {
-            let has_failed =
-                |flow: &Flow| flow.failed_at.is_some_and(|at| now < at + PROBE_BACK_OFF);
-            let order = |(id, flow): (&FlowId, &Flow)| (has_failed(flow), flow.rank(), *id);
-            let mut candidates: Vec<_> = with(FlowState::Suspended).map(order).collect();
-            candidates.sort_unstable();
-            candidates.truncate(self.step);
-            changes.extend(candidates.iter().map(|(.., id)| (*id, FlowState::Probing)));
-            let is_spare = uncongested >= STEP_AFTER || with(FlowState::Probing).next().is_some();
-            self.step = (candidates.len() * if is_spare { STEP_FACTOR } else { 1 }).max(1);
+        if self.next_probe.is_none_or(|at| now >= at) {
+            let fitting = with(FlowState::Suspended).filter(|(_, flow)| flow.fits);
+            let beyond = with(FlowState::Suspended).filter(|(_, flow)| !flow.fits);
+            let beyond = beyond.min_by_key(|(_, flow)| flow.rank());
+            let beyond = beyond.filter(|_| with(FlowState::Probing).all(|(_, flow)| flow.fits));
+            changes.extend(fitting.chain(beyond).map(|(id, _)| (*id, FlowState::Probing)));
         }
         changes
     }
@@ -280,8 +291,9 @@ impl<T> Scheduler<T> {
         let sent = |id| self.flows.get(&id).filter(|flow| flow.state != FlowState::Suspended);
         Some(match purpose {
             Purpose::Live { flow, due } => {
-                let class = if due <= now { Class::Live } else { Class::CatchUp };
-                (class, sent(flow)?.rank(), flow, arrival)
+                let sent = sent(flow)?;
+                let is_urgent = due <= now && (sent.fits || sent.state == FlowState::Live);
+                (if is_urgent { Class::Live } else { Class::CatchUp }, sent.rank(), flow, arrival)
             }
             Purpose::Fetch => (Class::Fetch, Reverse(0), 0, arrival),
             Purpose::Backfill { flow, age } => {

@@ -59,8 +59,9 @@ const SMALL_SEGMENT_BYTES: u64 = 16 << 10;
 const FIRST_STREAMS: u32 = 4096;
 /// The same the other way round, where few are used.
 const FIRST_OTHER_WAY_STREAMS: u32 = 128;
-/// Later packets whose acknowledgement marks a packet as lost: so many that time alone decides, since paths reorder.
-const PACKET_THRESHOLD: u32 = 1 << 16;
+/// Later packets whose acknowledgement marks a packet as lost. Paths reorder, so time should decide; but quinn drops a
+/// packet that is more than 128 places late as a possible duplicate.
+const PACKET_THRESHOLD: u32 = 129;
 /// Round trips after which a packet is lost: a quarter is allowed for reordering, as in RACK (RFC 8985 section 6.2).
 const TIME_THRESHOLD: f32 = 1.25;
 

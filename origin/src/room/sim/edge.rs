@@ -273,7 +273,13 @@ impl World {
     fn take_in(&mut self, index: usize, input: Input) -> Result<(), String> {
         let edge = &mut self.edges[index];
         match edge.receiver.handle(self.now_ms, input) {
-            Ok(Event::Continue | Event::Started | Event::Beat { .. }) => {}
+            Ok(
+                Event::Continue
+                | Event::Suspended
+                | Event::Resumed
+                | Event::Started
+                | Event::Beat { .. },
+            ) => {}
             Ok(Event::Ended(_)) => edge.link = None,
             Err(error) if !error.is_contradiction() => edge.link = None,
             Err(error) => {

@@ -31,6 +31,8 @@ impl Path {
             if lost > 0 {
                 self.congestion.on_loss(lost);
             }
+            // Acknowledgements arrive all through a round.
+            self.congestion.acked_at = self.now;
             self.congestion.on_ack(self.now, sent, window - lost, true);
             (delivered, longest) = (delivered + window, longest.max(rtt - self.rtt));
         }

@@ -43,60 +43,76 @@ fn media_that_has_become_due_is_promoted() {
     let [small, large] = [1, 9].map(|viewers| scheduler.add(now, Some(viewers)));
     scheduler.push(now, Purpose::Live { flow: large, due: now + ms(100) }, "large");
     scheduler.push(now, Purpose::Live { flow: small, due: now }, "small");
-    assert_eq!(scheduler.tick(now + ms(100), None), []);
+    assert_eq!(scheduler.tick(now + ms(100), 0, None), []);
     assert_eq!(drain(&mut scheduler), ["large", "small"]);
+}
+
+/// Flows with these viewers and rates, the first with id 1. Each has a write that was due at `due`.
+fn waiting(due: Instant, flows: &[(Option<u64>, u64)]) -> Scheduler<&'static str> {
+    let mut scheduler = Scheduler::new();
+    for (viewers, rate) in flows {
+        let flow = scheduler.add(due, *viewers);
+        scheduler.set_rate(flow, *rate);
+        scheduler.push(due, Purpose::Live { flow, due }, "frame");
+    }
+    scheduler
+}
+
+fn ids(changes: &[(FlowId, FlowState)], state: FlowState) -> Vec<FlowId> {
+    changes.iter().filter(|change| change.1 == state).map(|change| change.0).collect()
 }
 
 #[test]
 fn late_flows_are_suspended_only_where_that_helps() {
     let start = Instant::now();
-    let suspended = |viewers: [Option<u64>; 2], late: Duration, is_congested: bool| {
-        let (mut scheduler, now) = (Scheduler::new(), start + late + ms(1));
-        for flow in viewers.map(|viewers| scheduler.add(start, viewers)) {
-            scheduler.push(start, Purpose::Live { flow, due: start }, "frame");
-        }
-        let changes = scheduler.tick(now, is_congested.then_some(now));
-        assert_eq!(drain(&mut scheduler).len(), 2 - changes.len(), "their writes are skipped");
-        changes.into_iter().map(|(flow, _)| flow).collect::<Vec<_>>()
+    let suspended = |flows: &[(Option<u64>, u64)], late: Duration, is_congested: bool| {
+        let (mut scheduler, now) = (waiting(start, flows), start + late + ms(1));
+        let changes = scheduler.tick(now, 1000, is_congested.then_some(now));
+        assert_eq!(drain(&mut scheduler).len(), flows.len() - changes.len(), "writes are skipped");
+        ids(&changes, FlowState::Suspended)
     };
-    assert_eq!(suspended([Some(1), Some(5)], DEADLINE, true), [1]);
-    assert!(suspended([Some(1), Some(5)], DEADLINE, false).is_empty());
-    assert_eq!(suspended([Some(1), Some(5)], LONG_DEADLINE, false), [1, 2]);
-    assert!(suspended([None, None], LONG_DEADLINE, true).is_empty());
+    let rooms = [(Some(1), 400), (Some(5), 400), (Some(3), 400)];
+    assert_eq!(suspended(&rooms, DEADLINE, true), [1]);
+    assert_eq!(suspended(&rooms, FITTING_DEADLINE, true), [1, 3]);
+    assert!(suspended(&rooms, FITTING_DEADLINE, false).is_empty());
+    assert_eq!(suspended(&rooms, LONG_DEADLINE, false), [1, 2, 3]);
+    assert_eq!(suspended(&[(Some(9), 5000), (Some(1), 400)], DEADLINE, true), [1], "too large");
+    assert!(suspended(&[(None, 0), (None, 0)], LONG_DEADLINE, true).is_empty(), "pushes");
 }
 
 #[test]
-fn probes_widen_while_they_succeed() {
-    let (start, mut scheduler) = (Instant::now(), Scheduler::new());
-    for viewers in 1..=30 {
-        let flow = scheduler.add(start, Some(viewers));
-        scheduler.push(start, Purpose::Live { flow, due: start }, "frame");
-    }
-    let suspended_at = start + 2 * LONG_DEADLINE;
-    assert_eq!(scheduler.tick(suspended_at, None).len(), 30);
-    let mut steps = Vec::new();
-    for tick in 1..=50 {
-        let changes = scheduler.tick(suspended_at + ms(50 * tick), None);
-        let started = changes.iter().filter(|(_, state)| *state == FlowState::Probing);
-        steps.extend(started.clone().next().map(|(best, _)| (*best, started.count())));
-    }
-    assert_eq!(steps, [(30, 1), (29, 4), (25, 16), (9, 9)]);
+fn flows_resume_as_the_capacity_grows() {
+    let start = Instant::now();
+    let rooms: Vec<_> = (1..=9).map(|viewers| (Some(viewers), 100)).collect();
+    let (mut scheduler, mut now) = (waiting(start, &rooms), start + 2 * LONG_DEADLINE);
+    assert_eq!(scheduler.tick(now, 0, None).len(), 9);
+    let mut tick = |after: Duration, capacity| {
+        now += after;
+        scheduler.tick(now, capacity, None)
+    };
+    assert_eq!(tick(ms(50), 0), []);
+    assert_eq!(tick(PROBE_PAUSE, 0), [(9, FlowState::Probing)]);
+    assert_eq!(tick(ms(50), 0), [], "one probe at a time");
+    assert_eq!(
+        ids(&tick(ms(50), 330), FlowState::Probing),
+        [7, 8, 6],
+        "two fit, one looks further"
+    );
+    assert_eq!(ids(&tick(CONFIRM_AFTER, 330), FlowState::Live), [7, 8, 9]);
+    assert_eq!(ids(&tick(ms(50), 2000), FlowState::Probing), [1, 2, 3, 4, 5]);
+    tick(CONFIRM_AFTER, 2000);
     assert!(scheduler.is_idle());
+    assert!(scheduler.skipped() > 9 * 2 * LONG_DEADLINE);
 }
 
 #[test]
-fn flow_that_never_fits_does_not_block_a_smaller_one() {
-    let (start, mut scheduler) = (Instant::now(), Scheduler::new());
-    let [large, small] = [9, 1].map(|viewers| scheduler.add(start, Some(viewers)));
-    let mut now = start + 2 * LONG_DEADLINE;
-    for flow in [large, small] {
-        scheduler.push(start, Purpose::Live { flow, due: start }, "frame");
-    }
-    let mut changes = Vec::new();
-    while !changes.contains(&(small, FlowState::Probing)) {
-        changes = scheduler.tick(now, Some(now));
-        scheduler.push(now, Purpose::Live { flow: large, due: now }, "frame");
-        now += ms(50);
-        assert!(now < start + ms(12_000));
-    }
+fn probe_that_does_not_fit_yields_to_less_watched_rooms() {
+    let start = Instant::now();
+    let mut scheduler = waiting(start, &[(Some(9), 5000), (Some(1), 400)]);
+    let now = start + ms(1000);
+    scheduler.tick(now, 1000, Some(now));
+    let now = now + PROBE_PAUSE;
+    assert_eq!(scheduler.tick(now, 1000, Some(now)), [(1, FlowState::Probing)]);
+    scheduler.push(now, Purpose::Live { flow: 1, due: now }, "probe");
+    assert_eq!(drain(&mut scheduler), ["frame", "probe"]);
 }
