@@ -11,7 +11,7 @@ use crate::crowd::{Crowd, keep_pushing};
 use crate::places::{Place, lay_out};
 
 /// The value of a metric without labels.
-async fn metric(at: &Place, name: &str) -> Option<f64> {
+pub(crate) async fn metric(at: &Place, name: &str) -> Option<f64> {
     let text = http::get(at.at(8081), "/metrics").await.ok()?.text();
     let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;
     line.split(' ').nth(1)?.parse().ok()

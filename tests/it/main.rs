@@ -10,6 +10,7 @@ mod backend;
 mod crowd;
 mod dashboards;
 mod deployment;
+mod detours;
 mod documents;
 mod entrances;
 mod event_source;

@@ -1,0 +1,240 @@
+//! Rooms over long, lossy and narrow links, in virtual time. `SEED` selects other random losses.
+
+#![expect(clippy::unwrap_used, reason = "a test ends where an expectation fails")]
+
+mod network;
+mod pair;
+mod room;
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use wire::StreamKind;
+
+use network::Link;
+use pair::{Arrivals, Pair, Watched, kbit, p99};
+use room::Room;
+
+const ROOM_KBIT: u64 = 2000;
+
+fn seed() -> u64 {
+    std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap())
+}
+
+fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+/// Starts rooms whose key frames coincide. Each has more viewers than the one before, so age does not explain rank.
+fn watch_rooms(pair: &Pair, rooms: u64) -> Vec<Watched> {
+    (1..=rooms).map(|viewers| pair.watch(&Room::start(ROOM_KBIT), viewers * viewers)).collect()
+}
+
+fn frames(rooms: &[Watched]) -> impl Iterator<Item = &Arrivals> {
+    rooms.iter().map(|room| &room.frames)
+}
+
+/// Lets `seconds` pass, and returns when they began.
+async fn measure(seconds: u64) -> Instant {
+    let since = Instant::now();
+    sleep(Duration::from_secs(seconds)).await;
+    since
+}
+
+async fn delivers(link: Link, rooms: u64, p99_limit: Duration) {
+    let pair = Pair::connect(link, seed()).await;
+    let watched = watch_rooms(&pair, rooms);
+    measure(5).await;
+    let since = measure(20).await;
+    let share = kbit(frames(&watched), since) / (rooms * ROOM_KBIT) as f64;
+    let late = p99(frames(&watched), since);
+    println!("{link:?}, {rooms} rooms: {share:.3} delivered, p99 {late:?}");
+    assert!(share >= 0.98 && late <= p99_limit);
+    for room in &watched {
+        let (listed, announced) = (room.feed.manifest().head(), room.feed.announced().head());
+        assert!(listed.msn.0 + 1 >= announced.msn.0, "the playlist is at {listed:?}");
+        assert_eq!(room.feed.counters().published_incomplete, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn random_loss_costs_retransmissions_only() {
+    delivers(Link { loss: 0.001, ..Link::new(30, 1000.0) }, 10, ms(80)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_room_crosses_the_longest_lossy_link() {
+    delivers(Link { loss: 0.02, ..Link::new(250, 1000.0) }, 1, ms(850)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_rooms_cross_a_lossy_link_with_jitter() {
+    delivers(Link { loss: 0.02, jitter_ms: 20, ..Link::new(250, 1000.0) }, 20, ms(900)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_in_bursts_is_not_congestion() {
+    delivers(Link { loss: 0.02, burst_ms: 100, ..Link::new(80, 1000.0) }, 10, ms(350)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn reordering_is_not_congestion() {
+    delivers(Link { reordered: 0.1, ..Link::new(10, 1000.0) }, 10, ms(50)).await;
+}
+
+/// 20 rooms on a link that falls to `share` of what they need, and recovers.
+async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64) {
+    let pair = Pair::connect(Link { queue_ms, ..Link::new(rtt_ms, 200.0) }, seed()).await;
+    let (watched, chat) = (watch_rooms(&pair, 20), pair.chat().await);
+    measure(4).await;
+    let capacity_kbit = share * (20 * ROOM_KBIT) as f64;
+    pair.network.change(|link| link.mbit = capacity_kbit / 1000.0);
+    measure(8).await;
+    let since = measure(30).await;
+    let used = kbit(frames(&watched), since) / capacity_kbit;
+    let (late, chat_late) = (p99(frames(&watched), since), p99([&chat], since));
+    let top = frames(&watched[20 - (share * 10.0) as usize..]);
+    let pause = top.map(|frames| frames.longest_pause(since)).max().unwrap();
+    let shares: Vec<_> = frames(&watched).map(|one| (kbit([one], since) / 20.0) as u32).collect();
+    println!(
+        "{used:.3} of the capacity, p99 {late:?}, chat {chat_late:?}, pause {pause:?}, {shares:?}"
+    );
+
+    pair.network.change(|link| link.mbit = 200.0);
+    let returned = measure(8).await;
+    let resumed = frames(&watched).map(|frames| frames.first_after(returned)).max().unwrap();
+    println!("all rooms play after {resumed:?}");
+    // Headers take 4 % of the link, for TCP too.
+    assert!(used >= 0.9 * 0.96 && late <= ms(2000) && chat_late <= ms(rtt_ms + 500));
+    assert!(pause <= ms(500), "the most-watched rooms have stalled");
+    assert!(
+        shares.iter().filter(|share| (5..95).contains(*share)).count() <= 2,
+        "rooms are served in part"
+    );
+    assert!(resumed <= ms(5000));
+    let since = measure(4).await;
+    assert!(kbit(frames(&watched), since) >= 0.98 * (20 * ROOM_KBIT) as f64);
+    assert!(
+        watched.iter().all(|room| room.feed.manifest().head().msn.0 >= 26),
+        "playlists are live"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_the_capacity_with_a_deep_queue() {
+    degrades(150, 0.5, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_the_capacity_with_a_shallow_queue() {
+    degrades(150, 0.5, 20).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn most_of_the_capacity_with_a_deep_queue() {
+    degrades(40, 0.8, 1000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn most_of_the_capacity_with_a_shallow_queue() {
+    degrades(40, 0.8, 20).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn released_edge_recovers_without_being_notified() {
+    let pair = Pair::connect_version(Link::new(40, 5.0), seed(), 3).await;
+    let watched = watch_rooms(&pair, 4);
+    measure(6).await;
+    let since = measure(10).await;
+    assert!(watched[3].frames.longest_pause(since) <= ms(500));
+    pair.network.change(|link| link.mbit = 100.0);
+    measure(12).await;
+    let since = measure(4).await;
+    assert!(kbit(frames(&watched), since) >= 0.98 * (4 * ROOM_KBIT) as f64);
+    assert!(watched.iter().all(|room| room.feed.manifest().head().msn.0 >= 15));
+}
+
+async fn shares_with_cubic(rtt_ms: u64, queue_ms: u64, least: f64) {
+    let pair = Pair::connect(Link { queue_ms, ..Link::new(rtt_ms, 20.0) }, seed()).await;
+    let (watched, received) = (watch_rooms(&pair, 12), pair.compete());
+    measure(20).await;
+    received.store(0, Ordering::Relaxed);
+    let since = measure(40).await;
+    let cubic = received.load(Ordering::Relaxed) as f64 / 125.0 / 40.0 / 20_000.0;
+    let rooms = kbit(frames(&watched), since) / 20_000.0;
+    println!("{rtt_ms} ms, queue of {queue_ms} ms: rooms {rooms:.2}, CUBIC {cubic:.2}");
+    assert!(rooms >= least && cubic >= least);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cubic_keeps_its_share_of_a_queue_of_one_round_trip() {
+    shares_with_cubic(40, 40, 0.25).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn cubic_is_not_starved_in_a_shallow_queue() {
+    shares_with_cubic(80, 20, 0.125).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn cubic_leaves_a_share_of_a_deep_queue() {
+    shares_with_cubic(80, 400, 0.25).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_viewer_does_not_pause_another_room() {
+    let pair = Pair::connect(Link::new(150, 8.0), seed()).await;
+    let (running, cold) = (pair.watch(&Room::start(4000), 1), Room::start(ROOM_KBIT));
+    sleep(ms(41_500)).await;
+    let newcomer = pair.watch(&cold, 100);
+    let since = measure(15).await;
+    let (first, pause) = (newcomer.frames.first_after(since), running.frames.longest_pause(since));
+    println!("first frame after {first:?}; the other room paused for {pause:?}");
+    assert!(first <= ms(1000) && pause <= ms(500));
+    assert!(kbit([&newcomer.frames], since) >= ROOM_KBIT as f64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nat_rebinding_costs_under_a_second() {
+    let pair = Pair::connect(Link::new(150, 100.0), seed()).await;
+    let watched = watch_rooms(&pair, 3);
+    // While the path loses everything, the edge has nothing left to acknowledge and falls silent.
+    measure(5).await;
+    pair.network.change(|link| link.loss = 1.0);
+    sleep(ms(100)).await;
+    pair.network.rebind();
+    pair.network.change(|link| link.loss = 0.0);
+    let since = measure(6).await;
+    let pause = frames(&watched).map(|frames| frames.longest_pause(since)).max().unwrap();
+    println!("paused for {pause:?}");
+    assert!(pause < ms(1000) && kbit(frames(&watched), since) >= 0.99 * (3 * ROOM_KBIT) as f64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn media_returns_after_an_outage() {
+    let pair = Pair::connect(Link::new(80, 100.0), seed()).await;
+    let watched = watch_rooms(&pair, 5);
+    for seconds in [1, 3, 5] {
+        measure(8).await;
+        pair.network.change(|link| link.loss = 1.0);
+        measure(seconds).await;
+        pair.network.change(|link| link.loss = 0.0);
+        let since = measure(4).await;
+        let first = frames(&watched).map(|frames| frames.first_after(since)).max().unwrap();
+        println!("media {first:?} after an outage of {seconds} s");
+        assert!(first <= ms(3000));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn link_carries_twenty_thousand_rooms() {
+    let pair = Pair::connect(Link::new(80, 1000.0), seed()).await;
+    let mut open = Vec::new();
+    for _ in 0..20_000 {
+        open.push(pair.peer.open_bi(StreamKind::RoomEvents).await.unwrap());
+    }
+    let (sender, receiver) = open.last_mut().unwrap();
+    sender.write_message(&7_u8).await.unwrap();
+    assert_eq!(receiver.read_response::<u8>(64, ms(1000)).await, Ok(7));
+}
