@@ -62,7 +62,7 @@ async fn both_ends_serve_streams() {
             let question: Question = stream.receiver.read_message(100).await.unwrap().unwrap();
             for number in 0..question.number {
                 let mut segment = peer.open_uni(StreamKind::Segment).await.unwrap();
-                segment.set_priority(-1);
+                segment.set_traffic(wire::egress::Traffic::Fetch);
                 let parts = [Bytes::from(number.to_string()), Bytes::from_static(b" of it")];
                 segment.write_frame_parts(&parts).await.unwrap();
                 segment.finish();
