@@ -14,6 +14,7 @@ BENCH_ARGS ?= --runs 1
 COMPARE_ARGS ?= --runs 1
 FAULTS ?=
 ROWS ?=
+BACKBONE_ARGS ?=
 LOAD_ARGS ?= --flv 200 --llhls 100 --publishers 1 --secs 30
 
 .PHONY: help
@@ -152,6 +153,13 @@ faults: ## break a cluster in network namespaces (root) and print what viewers s
 .PHONY: bad-networks
 bad-networks: ## lose, limit and delay packets on each link (root); prints stalls and latency (12 minutes; ROWS=viewer)
 	@scripts/lab.sh network '$(ROWS)'
+
+.PHONY: backbone
+backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 30 minutes a seed; ROWS=loss)
+	@scripts/compare.sh
+	$(CARGO) build --locked --release -p tidewater -p bench
+	@"$${CARGO_TARGET_DIR:-target}/release/bench" backbone \
+	  --server "$${CARGO_TARGET_DIR:-target}/release/tidewater" --rows '$(ROWS)' $(BACKBONE_ARGS)
 
 .PHONY: players
 players: ## publishers × codecs × players (root); prints what plays (8 minutes; ROWS=Opus)

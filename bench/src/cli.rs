@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::backbone::{self, BackboneArgs};
 use crate::baseline::room::Repeater;
 use crate::baseline::{self, Load};
 use crate::measure::{self, MeasureArgs};
@@ -38,6 +39,8 @@ enum Command {
     },
     /// Make the named measurements of a cluster and write the table of results
     Measure(MeasureArgs),
+    /// Measure an origin and an edge across emulated long, lossy and narrow links (needs root)
+    Backbone(BackboneArgs),
     /// Be the bare send loop that servers are held against; watch it with `run --flv`
     Baseline(BaselineArgs),
     /// Be the bare repeater of messages that rooms are held against; join it with
@@ -127,6 +130,7 @@ fn execute(cli: Cli) -> Result<bool> {
         Command::Run(args) => run_scenario(*args),
         Command::Join { leader } => team::join(leader).map(|()| true),
         Command::Measure(args) => measure::measure(&args),
+        Command::Backbone(args) => backbone::measure(&args),
         Command::Baseline(args) => {
             let load = Load {
                 interval: Duration::from_millis(args.interval.max(1)),

@@ -11,6 +11,7 @@
 //! speak the published room protocol, or bare messages to servers that repeat them. Several processes share a
 //! run and make one report ([`team`]).
 
+mod backbone;
 mod baseline;
 pub mod card;
 pub mod cli;
@@ -33,4 +34,5 @@ pub mod stamp;
 pub mod stats;
 mod tail;
 mod team;
+mod trace;
 mod viewer;

@@ -4,15 +4,15 @@
 //! generator have a core each; home and edge share the server's. Where a figure is a ratio, both sides
 //! run one after the other, alternating, so that a busy machine disturbs them alike.
 
-mod builds;
+pub(crate) mod builds;
 mod cases;
-mod child;
+pub(crate) mod child;
 mod documents;
 mod outputs;
-mod peers;
+pub(crate) mod peers;
 mod results;
 mod rooms;
-mod servers;
+pub(crate) mod servers;
 
 use std::path::PathBuf;
 

@@ -5,7 +5,7 @@
 //! a chasing player would not keep, plays in real time, and waits for its buffer again after a stall.
 
 /// Time after the first media at which a player settles.
-const SETTLE_MICROS: u64 = 1_000_000;
+pub(crate) const SETTLE_MICROS: u64 = 1_000_000;
 
 /// One viewer's player.
 #[derive(Debug)]

@@ -34,9 +34,9 @@ use found::{Found, FoundRow};
 use progress::{Now, Progress};
 
 /// The test card.
-const CARD: &[u8] = include_bytes!("../../node/assets/testcard.flv");
+pub(crate) const CARD: &[u8] = include_bytes!("../../node/assets/testcard.flv");
 /// A home fixes its tracks one second after the first media; a little more, and rooms are there.
-const SETTLE: Duration = Duration::from_secs(2);
+pub(crate) const SETTLE: Duration = Duration::from_secs(2);
 /// Time for viewers and publishers to leave.
 pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Share of the warm-up after which members begin to talk: all are there, and what that starts is over.
@@ -44,8 +44,8 @@ const TALK_WITHIN_WARMUP: f64 = 0.5;
 /// Time for which the crowd's thread pauses before it waits for its sockets. What came meanwhile is taken together
 /// and caused no wake-up: on loopback the sender's CPU pays for waking a reader, over a network it does not.
 const GATHER: Duration = Duration::from_micros(500);
-const FLV_PATH: &str = "/{app}/{name}.flv";
-const HLS_PATH: &str = "/{app}/{name}.m3u8";
+pub(crate) const FLV_PATH: &str = "/{app}/{name}.flv";
+pub(crate) const HLS_PATH: &str = "/{app}/{name}.m3u8";
 
 /// Runs `scenario` to its end.
 ///
@@ -80,7 +80,7 @@ pub(crate) fn part(scenario: &Scenario, show: Show, cue: &Cue) -> Result<Found> 
 }
 
 #[expect(clippy::disallowed_methods, reason = "the thread is to do nothing at all")]
-fn look_away() {
+pub(crate) fn look_away() {
     thread::sleep(GATHER);
 }
 
@@ -328,6 +328,7 @@ impl Run<'_> {
                     parts: options.parts.unwrap_or_default(),
                     strict: !options.lenient,
                     tally: Arc::clone(tally),
+                    trace: None,
                 };
                 number += 1;
                 if viewer.timed {

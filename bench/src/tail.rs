@@ -82,6 +82,11 @@ pub(crate) fn segments(text: &str) -> impl Iterator<Item = (u64, &str)> {
     })
 }
 
+/// The parts that a playlist lists.
+pub(crate) fn parts(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter_map(|line| attribute(line.strip_prefix("#EXT-X-PART:")?, "URI"))
+}
+
 /// The first URI of a playlist: the variant of a multivariant one.
 #[must_use]
 pub(crate) fn first_uri(text: &str) -> Option<&str> {

@@ -21,9 +21,11 @@ use tokio_util::sync::CancellationToken;
 use crate::dial::Dialer;
 use crate::http;
 use crate::scenario::{Parts, Protocol};
-use crate::stamp::now_micros;
+use crate::stamp::{Stamp, now_micros};
 use crate::stats::Tally;
-pub(crate) use llhls::Completed;
+use crate::trace::Trace;
+pub(crate) use flv::BUFFER_MICROS as FLV_BUFFER_MICROS;
+pub(crate) use llhls::{Completed, DEFAULT_HOLD_BACK_S};
 
 /// Time for which a disconnected viewer waits before it returns.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
@@ -60,6 +62,8 @@ pub(crate) struct Viewer {
     pub(crate) strict: bool,
     /// Its tally.
     pub(crate) tally: Arc<Tally>,
+    /// Record of every frame, where a timed viewer keeps one.
+    pub(crate) trace: Option<Arc<Trace>>,
 }
 
 /// Reasons why a viewer could not go on.
@@ -124,9 +128,12 @@ impl Viewer {
     }
 
     /// Records how old a frame is at `now`.
-    fn aged(&self, now: u64, sent: u64) {
+    fn aged(&self, now: u64, stamp: Stamp) {
+        if let Some(trace) = &self.trace {
+            trace.record(now, stamp);
+        }
         if self.tally.window.is_open() {
-            self.tally.latency.record(now.saturating_sub(sent));
+            self.tally.latency.record(now.saturating_sub(stamp.micros));
         }
     }
 }

@@ -59,7 +59,7 @@ fn table(name: &str, pairs: &[Pair]) -> Result<Vec<String>> {
     first[0].iter().enumerate().map(row).collect()
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
+pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }

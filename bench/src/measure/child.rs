@@ -21,7 +21,7 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Neighbouring cores, written as `0` or `0-3`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Cores {
+pub(crate) struct Cores {
     first: usize,
     last: usize,
 }
@@ -45,11 +45,11 @@ impl std::str::FromStr for Cores {
 }
 
 /// One process, ended when dropped.
-pub(super) struct Process(Child);
+pub(crate) struct Process(Child);
 
 impl Process {
     /// Starts `program` on `core` alone. It ends with us, also when we are killed.
-    pub(super) fn start(
+    pub(crate) fn start(
         program: &Path,
         args: &[&str],
         core: Cores,
@@ -75,13 +75,18 @@ impl Process {
         Ok(Self(child))
     }
 
-    pub(super) fn id(&self) -> u32 {
+    pub(crate) fn id(&self) -> u32 {
         self.0.id()
     }
 
     /// Its exit status, if it has ended.
-    pub(super) fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.0.try_wait()?)
+    }
+
+    /// Ends it without a graceful shutdown.
+    pub(crate) fn kill(&mut self) {
+        let _ = self.0.kill();
     }
 
     /// Its output, where that is piped; only once.
@@ -90,7 +95,7 @@ impl Process {
     }
 
     /// Waits until `is_ready`.
-    pub(super) fn wait_until(&mut self, is_ready: impl Fn() -> bool) -> Result<()> {
+    pub(crate) fn wait_until(&mut self, is_ready: impl Fn() -> bool) -> Result<()> {
         let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = self.ended()? {
@@ -122,27 +127,27 @@ impl Drop for Process {
 }
 
 /// A folder that is removed with the value.
-pub(super) struct Folder(PathBuf);
+pub(crate) struct Folder(PathBuf);
 
 impl Folder {
-    pub(super) fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         let path =
             std::env::temp_dir().join(format!("tidewater-bench-{:08x}", rand::random::<u32>()));
         std::fs::create_dir_all(&path).with_context(|| path.display().to_string())?;
         Ok(Self(path))
     }
 
-    pub(super) fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.0.join(name).display().to_string()
     }
 
-    pub(super) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) -> Result<String> {
+    pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) -> Result<String> {
         let path = self.path(name);
         std::fs::write(&path, bytes).with_context(|| path.clone())?;
         Ok(path)
     }
 
-    pub(super) fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.0.join(name)).unwrap_or_default()
     }
 }
@@ -160,7 +165,7 @@ pub(super) fn fresh_address() -> Ipv4Addr {
 }
 
 /// The body of a document.
-pub(super) fn get(from: SocketAddr, path: &str) -> Result<Vec<u8>> {
+pub(crate) fn get(from: SocketAddr, path: &str) -> Result<Vec<u8>> {
     let mut socket = TcpStream::connect(from)?;
     socket.set_read_timeout(Some(HTTP_TIMEOUT))?;
     write!(socket, "GET {path} HTTP/1.1\r\nHost: {from}\r\nConnection: close\r\n\r\n")?;

@@ -14,16 +14,16 @@ use super::child::{Cores, Folder, Process, fresh_address, get};
 use super::servers::Identity;
 
 /// Paths of nginx and its RTMP module in Debian's packages.
-const NGINX: &str = "usr/sbin/nginx";
-const NGINX_RTMP: &str = "usr/lib/nginx/modules/ngx_rtmp_module.so";
+pub(crate) const NGINX: &str = "usr/sbin/nginx";
+pub(crate) const NGINX_RTMP: &str = "usr/lib/nginx/modules/ngx_rtmp_module.so";
 const NGINX_NCHAN: &str = "usr/lib/nginx/modules/ngx_nchan_module.so";
 /// With nchan nginx makes its default folders in here, whatever its configuration names.
 const NGINX_STATE: &str = "/var/lib/nginx";
-const ENV: &str = "/usr/bin/env";
+pub(crate) const ENV: &str = "/usr/bin/env";
 const NODE_MEDIA_SERVER: &str = "node_modules/node-media-server/bin/app.js";
 
 /// Whether nginx with its RTMP module is installed in `folder`.
-pub(super) fn has_nginx(folder: &Path) -> bool {
+pub(crate) fn has_nginx(folder: &Path) -> bool {
     folder.join(NGINX).exists() && folder.join(NGINX_RTMP).exists()
 }
 

@@ -194,7 +194,7 @@ fn metric(admin: SocketAddr, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-fn command(binary: &Path, args: &[&str]) -> Result<()> {
+pub(crate) fn command(binary: &Path, args: &[&str]) -> Result<()> {
     let output = Command::new(binary).args(args).output();
     let output = output.with_context(|| binary.display().to_string())?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -202,7 +202,7 @@ fn command(binary: &Path, args: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn configuration(id: &str, ip: Ipv4Addr, roles: &str, control: Ipv4Addr) -> String {
+pub(crate) fn configuration(id: &str, ip: Ipv4Addr, roles: &str, control: Ipv4Addr) -> String {
     format!(
         r#"
 [node]

@@ -15,7 +15,7 @@ use crate::scenario::Protocol;
 use crate::stamp;
 
 /// Buffer of mpegts.js when it follows the live edge.
-const BUFFER_MICROS: u64 = 500_000;
+pub(crate) const BUFFER_MICROS: u64 = 500_000;
 
 pub(super) async fn watch(viewer: &Viewer, began: &mut bool) -> Result<(), Trouble> {
     let is_ws = viewer.tally.protocol == Protocol::WsFlv;
@@ -122,7 +122,7 @@ impl<'a> Timed<'a> {
     fn picture(&mut self, tag: &Tag, at: u64) {
         let tally = &self.viewer.tally;
         if let Some(stamp) = stamp::find(&tag.body).next() {
-            self.viewer.aged(at, stamp.micros);
+            self.viewer.aged(at, stamp);
             match self.sequence.follow(stamp) {
                 Order::Next => {}
                 Order::Skipped(count) => tally.count(&tally.skipped, u64::from(count)),

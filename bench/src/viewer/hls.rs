@@ -166,7 +166,7 @@ impl<'a> Reader<'a> {
         }
         let mut newest = None;
         for stamp in stamp::find(&body) {
-            self.viewer.aged(at, stamp.micros);
+            self.viewer.aged(at, stamp);
             newest = newest.max(Some(stamp.micros));
             match self.sequence.follow(stamp) {
                 Order::Next => {}

@@ -21,7 +21,7 @@ const MAX_COMPLETED: usize = 300;
 /// Playlists of a viewer whose completion is not known yet.
 const MAX_PENDING: usize = 8;
 /// Buffer of a player where the server names none.
-const DEFAULT_HOLD_BACK_S: f64 = 0.65;
+pub(crate) const DEFAULT_HOLD_BACK_S: f64 = 0.65;
 
 /// The number of the next part, by segment and place: what a playlist ends with.
 type Position = (u64, u64);
@@ -125,6 +125,14 @@ impl Session<'_> {
             }
             let part = tail.part.map(|uri| tail::resolve(&self.path, uri));
             let missed = fetched_at.is_some() && part != asked;
+            if missed && self.viewer.trace.is_some() {
+                // A link that recovers delivers several parts at once; a trace must not count them as lost.
+                let listed = tail::parts(&text).map(|uri| tail::resolve(&self.path, uri));
+                let later = listed.skip_while(|uri| Some(uri) != asked.as_ref()).skip(1);
+                for uri in later.filter(|uri| Some(uri) != part.as_ref()).collect::<Vec<_>>() {
+                    reader.fetch(lists, &uri, began).await?;
+                }
+            }
             if parts != Parts::None
                 && (fetched_at.is_none() || missed)
                 && let Some(part) = &part
