@@ -248,6 +248,14 @@ impl Congestion {
         match self.phase {
             Phase::Normal => self.adapt(now, round, is_queued),
             Phase::Settling => self.phase = Phase::Normal,
+            // A smaller window has not lowered the rate, so the rest of the queue is this flow's too.
+            Phase::Draining { rounds_left: 1, rate: before, .. }
+                if self.queue > CERTAIN_QUEUE
+                    && rate >= 0.9 * before
+                    && self.window > MIN_WINDOW =>
+            {
+                self.drain(round);
+            }
             Phase::Draining { rounds_left: 1, window, rate, min_rtt } => {
                 (self.min_rtt, self.min_rtt_at) = (min_rtt.min(round.min_rtt), now);
                 let allowed = product(rate, self.allowed_rtt());
@@ -324,7 +332,7 @@ impl Congestion {
     }
 
     fn drain(&mut self, round: &Round) {
-        let (window, rate) = (self.window, self.best_rate(2));
+        let (window, rate) = (self.window, self.rates[0]);
         self.phase = Phase::Draining { rounds_left: 2, window, rate, min_rtt: round.min_rtt };
         self.overflow_rounds = 0;
         // A fifth of the rate remains if the delay is not this flow's.

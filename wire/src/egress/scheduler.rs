@@ -80,7 +80,8 @@ pub(super) struct Scheduler<T> {
     /// Bounded by the streams of the connection: each has at most one write here.
     waiting: BTreeMap<Key, (Purpose, T)>,
     flows: BTreeMap<FlowId, Flow>,
-    next_id: u64,
+    last_id: FlowId,
+    arrivals: u64,
     next_probe: Option<Instant>,
     ticked_at: Option<Instant>,
     lateness: Duration,
@@ -113,7 +114,8 @@ impl<T> Scheduler<T> {
         Self {
             waiting: BTreeMap::new(),
             flows: BTreeMap::new(),
-            next_id: 0,
+            last_id: 0,
+            arrivals: 0,
             next_probe: None,
             ticked_at: None,
             lateness: Duration::ZERO,
@@ -123,11 +125,11 @@ impl<T> Scheduler<T> {
 
     /// Adds a live flow: a subscription with `viewers`, or a push.
     pub(super) fn add(&mut self, now: Instant, viewers: Option<u64>) -> FlowId {
-        self.next_id += 1;
+        self.last_id += 1;
         let state = FlowState::Live;
         let flow = Flow { viewers, state, since: now, behind_at: now, rate: 0, fits: true };
-        self.flows.insert(self.next_id, flow);
-        self.next_id
+        self.flows.insert(self.last_id, flow);
+        self.last_id
     }
 
     pub(super) fn remove(&mut self, flow: FlowId) {
@@ -153,8 +155,8 @@ impl<T> Scheduler<T> {
 
     /// Queues a write, or drops it if it is to be skipped.
     pub(super) fn push(&mut self, now: Instant, purpose: Purpose, writer: T) {
-        self.next_id += 1;
-        if let Some(key) = self.key(now, purpose, self.next_id) {
+        self.arrivals += 1;
+        if let Some(key) = self.key(now, purpose, self.arrivals) {
             self.waiting.insert(key, (purpose, writer));
         }
     }
