@@ -81,6 +81,7 @@ async fn loss_in_bursts_is_not_congestion() {
 #[tokio::test(start_paused = true)]
 async fn reordering_is_not_congestion() {
     delivers(Link { reordered: 0.1, ..Link::new(10, 1000.0) }, 10, ms(50)).await;
+    delivers(Link { reordered: 0.1, ..Link::new(40, 1000.0) }, 20, ms(90)).await;
 }
 
 /// 20 rooms on a link that falls to `share` of what they need, and recovers.
@@ -180,6 +181,7 @@ async fn cubic_is_not_starved_in_a_shallow_queue() {
 #[tokio::test(start_paused = true)]
 async fn cubic_leaves_a_share_of_a_deep_queue() {
     shares_with_cubic(80, 400, 0.25).await;
+    shares_with_cubic(40, 1000, 0.25).await;
 }
 
 #[tokio::test(start_paused = true)]

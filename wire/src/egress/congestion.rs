@@ -39,6 +39,8 @@ const OUTAGE: Duration = Duration::from_millis(400);
 
 /// Queue delay that counts if it is steady; jitter is not.
 const STEADY_QUEUE: Duration = Duration::from_millis(5);
+/// Rounds for which it must be: a busy host delays packets evenly for a moment, too.
+const STEADY_ROUNDS: u32 = 4;
 /// Queue delay that always counts.
 const CERTAIN_QUEUE: Duration = Duration::from_millis(35);
 /// Mean queue delay which shows that bursts have filled the path, even if the queue was empty between them.
@@ -67,6 +69,8 @@ const SHARED_HOLD: Duration = Duration::from_secs(6);
 const SHARED_BELOW: f64 = 0.92;
 /// Otherwise a reduction ends at this part of the bandwidth-delay product.
 const ALONE_FLOOR: f64 = 0.92;
+/// Part of that peak which is claimed when another flow has lengthened the round trip.
+const CLAIMED_SHARE: f64 = 0.5;
 /// Time for which that peak is kept.
 const PEAK_LIFE: Duration = Duration::from_secs(10);
 /// Time after congestion in which the window stays close to the bandwidth-delay product.
@@ -91,10 +95,11 @@ pub(super) struct Congestion {
     queue: Duration,
     phase: Phase,
     reduction: Option<Reduction>,
-    /// Consecutive rounds with a standing queue, with heavy loss, and with both a queue and any loss.
+    /// Consecutive rounds with a standing queue, and with heavy loss.
     queued_rounds: u32,
     heavy_rounds: u32,
-    overflow_rounds: u32,
+    /// The queue at the last overflow, until a reduction has shortened it.
+    overflow_queue: Option<Duration>,
     congested_at: Option<Instant>,
     acked_at: Instant,
     /// Set from the end of an outage until the packets that it has cost are declared lost.
@@ -123,7 +128,6 @@ enum Phase {
         rounds_left: u8,
         window: u64,
         rate: f64,
-        min_rtt: Duration,
     },
 }
 
@@ -151,7 +155,7 @@ impl Congestion {
             reduction: None,
             queued_rounds: 0,
             heavy_rounds: 0,
-            overflow_rounds: 0,
+            overflow_queue: None,
             congested_at: None,
             acked_at: now,
             outage_end: None,
@@ -197,7 +201,8 @@ impl Congestion {
     pub(super) fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_limited: bool) {
         let rtt = now.saturating_duration_since(sent);
         let silence = now.saturating_duration_since(std::mem::replace(&mut self.acked_at, now));
-        if silence > OUTAGE && rtt.saturating_sub(self.min_rtt) > OUTAGE {
+        let usual = self.min_rtt.saturating_add(self.queue);
+        if silence > OUTAGE.max(usual) && rtt.saturating_sub(usual) > OUTAGE {
             (self.round, self.outage_end) = (Round::new(now), Some(now));
             return;
         }
@@ -241,7 +246,8 @@ impl Congestion {
         let count = |rounds: u32, is_met: bool| if is_met { rounds.saturating_add(1) } else { 0 };
         self.queued_rounds = count(self.queued_rounds, is_steady || self.queue > CERTAIN_QUEUE);
         self.heavy_rounds = count(self.heavy_rounds, round.has_heavy_loss());
-        let is_queued = self.queued_rounds > 1 || self.queue > CERTAIN_QUEUE || round.is_marked;
+        let is_queued =
+            self.queued_rounds >= STEADY_ROUNDS || self.queue > CERTAIN_QUEUE || round.is_marked;
         if is_queued || self.queue + round.spread() > BURST_QUEUE {
             self.congested_at = Some(now);
         }
@@ -256,14 +262,22 @@ impl Congestion {
             {
                 self.drain(round);
             }
-            Phase::Draining { rounds_left: 1, window, rate, min_rtt } => {
-                (self.min_rtt, self.min_rtt_at) = (min_rtt.min(round.min_rtt), now);
-                let allowed = product(rate, self.allowed_rtt());
-                self.reduce(now, 0, window.min(allowed), HOLD);
+            Phase::Draining { rounds_left: 1, window, rate } => {
+                let before = std::mem::replace(&mut self.min_rtt, round.min_rtt);
+                self.min_rtt_at = now;
+                let allowed = window.min(product(rate, self.allowed_rtt()));
+                // A flow that fills a deep buffer takes a share that CUBIC would need minutes to win back.
+                let is_displaced = self.min_rtt > before + CERTAIN_QUEUE;
+                let claimed = product(rate.max(CLAIMED_SHARE * self.peak.0), self.min_rtt);
+                self.reduce(
+                    now,
+                    0,
+                    if is_displaced { allowed.max(claimed) } else { allowed },
+                    HOLD,
+                );
             }
-            Phase::Draining { rounds_left, window, rate, min_rtt } => {
-                let (rounds_left, min_rtt) = (rounds_left - 1, min_rtt.min(round.min_rtt));
-                self.phase = Phase::Draining { rounds_left, window, rate, min_rtt };
+            Phase::Draining { rounds_left, window, rate } => {
+                self.phase = Phase::Draining { rounds_left: rounds_left - 1, window, rate };
             }
         }
     }
@@ -271,27 +285,31 @@ impl Congestion {
     fn adapt(&mut self, now: Instant, round: &Round, is_queued: bool) {
         let (rate, best) = (self.rates[0], self.best_rate(RATE_ROUNDS));
         let is_overflow = is_queued && (round.lost > 0 || round.is_marked);
-        self.overflow_rounds = if is_overflow { self.overflow_rounds + 1 } else { 0 };
+        self.overflow_queue.take_if(|last| self.queue < *last * 3 / 4);
+        let is_unchanged = is_overflow && self.overflow_queue.replace(self.queue).is_some();
         let is_min_rtt_old = now > self.min_rtt_at + MIN_RTT_LIFE;
         if is_min_rtt_old && !is_queued {
             (self.min_rtt, self.min_rtt_at) = (round.min_rtt, now);
         }
         let pipe = product(self.best_rate(2), self.min_rtt.max(MIN_SIZING_RTT));
         let mean_queue = self.queue + round.spread();
+        let used = self.window.min(product(self.capacity, self.min_rtt + mean_queue));
         let is_full = mean_queue > STEADY_QUEUE && rate >= 0.9 * best;
         let is_shared = self.capacity < SHARED_BELOW * self.peak.0;
         let hold = if is_shared { SHARED_HOLD } else { HOLD };
-        // Loss that outlasts two reductions is not caused by this flow alone.
+        // A queue that a reduction has not shortened may be a longer route, and its loss random.
         if self.queue > MAX_QUEUE.max(self.min_rtt * 3 / 4)
             || (is_queued && is_min_rtt_old)
-            || self.overflow_rounds > 2
+            || is_unchanged
         {
             self.drain(round);
         } else if self.heavy_rounds >= HEAVY_ROUNDS || (self.heavy_rounds > 0 && is_full) {
             self.congested_at = Some(now);
             self.reduce(now, self.window.min(pipe + pipe / 8), self.window.min(pipe), hold);
+        } else if is_overflow && scaled(self.window, BETA) > used {
+            // The window is not the limit; only lasting congestion should make it one.
+            self.reduce(now, self.window, scaled(self.window, BETA), HOLD);
         } else if is_overflow {
-            let used = self.window.min(product(self.best_rate(2), round.min_rtt + round.spread()));
             // For a flow that is alone the queue is empty near the product, and less would only cost throughput.
             let floor = if is_shared { 0 } else { scaled(pipe, ALONE_FLOOR).min(self.window) };
             // Fast convergence (RFC 9438 section 4.7).
@@ -333,10 +351,10 @@ impl Congestion {
 
     fn drain(&mut self, round: &Round) {
         let (window, rate) = (self.window, self.rates[0]);
-        self.phase = Phase::Draining { rounds_left: 2, window, rate, min_rtt: round.min_rtt };
-        self.overflow_rounds = 0;
-        // A fifth of the rate remains if the delay is not this flow's.
-        self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 4)));
+        self.phase = Phase::Draining { rounds_left: 2, window, rate };
+        self.overflow_queue = None;
+        // Two fifths of the rate remain if the delay is not this flow's.
+        self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 2)));
     }
 
     fn allowed_rtt(&self) -> Duration {

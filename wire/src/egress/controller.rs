@@ -45,8 +45,11 @@ impl Controller for PathController {
         self.rtt = rtt.get();
     }
 
-    fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, _: Option<u64>) {
+    fn on_end_acks(&mut self, _: Instant, in_flight: u64, app_limited: bool, _: Option<u64>) {
         let Some((sent, bytes)) = self.acked.take() else { return };
+        // quinn's time is that of a batch of packets. On a busy host it can precede their arrival, and give a round
+        // trip shorter than the path's.
+        let now = super::now();
         let congestion = &mut self.congestion;
         congestion.on_ack(now, sent, bytes, !app_limited);
         let min_rtt = congestion.min_rtt().unwrap_or_default();

@@ -70,3 +70,13 @@ fn longer_route_is_not_taken_for_a_queue() {
         assert!(used > 0.8, "{longer_ms} ms: {used}");
     }
 }
+
+#[test]
+fn slightly_longer_lossy_route_is_noticed_within_seconds() {
+    let mut path = Path { loss: 0.02, ..Path::new(60) };
+    path.run(10);
+    path.rtt = Duration::from_millis(130);
+    path.run(3);
+    let (used, _) = path.run(4);
+    assert!(used > 0.8, "{used}");
+}
