@@ -7,18 +7,20 @@
 //! Placement may know an address that is out of date, and cannot learn a better one while it has no leader. So a
 //! [`Directory`] may name further ones: they are dialled beside the first one, and the first to answer counts.
 //! Certificates prove that it is the node, whatever its address.
+//!
+//! Time limits of requests follow the measured round trip of their link: see [`Links::within`].
 
 use std::{
     collections::HashMap,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -56,10 +58,19 @@ pub struct Links {
     links: Arc<Mutex<HashMap<NodeId, Arc<Link>>>>,
 }
 
-/// The way to one node. The lock is held while dialling: further callers wait for the outcome.
+/// The way to one node.
 #[derive(Debug, Default)]
 struct Link {
-    state: tokio::sync::Mutex<State>,
+    /// Locked while dialling: further callers wait for the outcome.
+    state: Arc<tokio::sync::Mutex<State>>,
+    /// The latest connection, for readers that cannot wait for a dial.
+    latest: Mutex<Weak<Peer>>,
+}
+
+impl Link {
+    fn latest(&self) -> std::sync::MutexGuard<'_, Weak<Peer>> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -96,20 +107,22 @@ impl Links {
     /// The connection to `node`, dialled at `address` unless one is up. When placement gives an address for the
     /// first time, that one is dialled, and replaces the connection if the node answers there.
     ///
-    /// Dropping the future lets the next caller dial.
+    /// A dial continues when the future is dropped, so that callers whose time limit is shorter than the handshake
+    /// with a distant node find a connection when they retry.
     ///
     /// # Errors
     /// Those of [`Endpoint::connect`]; the same error again within [`FAILURE_MEMORY`]; [`Error::Full`]
     /// beyond [`MAX_LINKS`].
     pub async fn get(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
         let link = self.link(node)?;
-        let mut state = link.state.lock().await;
+        let mut state = Arc::clone(&link.state).lock_owned().await;
         match &mut *state {
             State::Up { peer, known } if !peer.is_closed() => {
                 if remember(known, address)
                     && let Ok(moved) = self.endpoint.connect(node, address).await
                 {
                     peer.close(CloseCode::Replaced, "the node has moved to another address");
+                    *link.latest() = Arc::downgrade(&moved);
                     *peer = moved;
                 }
                 return Ok(Arc::clone(peer));
@@ -121,16 +134,46 @@ impl Links {
             }
             _ => {}
         }
-        match self.dial(node, address).await {
-            Ok(peer) => {
-                *state = State::Up { peer: Arc::clone(&peer), known: vec![address] };
-                Ok(peer)
-            }
-            Err(error) => {
-                *state = State::Failed { error: error.clone(), address, at: Instant::now() };
-                Err(error)
-            }
-        }
+        let (links, node) = (self.clone(), node.clone());
+        // The time limit of a dial ends this task.
+        let dialling = tokio::spawn(async move {
+            let dialled = links.dial(&node, address).await;
+            *state = match &dialled {
+                Ok(peer) => {
+                    *link.latest() = Arc::downgrade(peer);
+                    State::Up { peer: Arc::clone(peer), known: vec![address] }
+                }
+                Err(error) => State::Failed { error: error.clone(), address, at: Instant::now() },
+            };
+            dialled
+        });
+        dialling.await.unwrap_or(Err(Error::LocallyClosed))
+    }
+
+    /// The connection to `node` if one is up, without dialling.
+    #[must_use]
+    pub fn connected(&self, node: &NodeId) -> Option<Arc<Peer>> {
+        let peer = self.links().get(node)?.latest().upgrade();
+        peer.filter(|peer| !peer.is_closed())
+    }
+
+    /// [`Peer::patience`] of the connection to `node`; `base` if there is none.
+    #[must_use]
+    pub fn patience(&self, node: &NodeId, base: Duration) -> Duration {
+        self.connected(node).map_or(base, |peer| peer.patience(base))
+    }
+
+    /// Runs `call`, a request to `node` that may include the dial, for at most [`Links::patience`].
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`].
+    pub async fn within<T>(
+        &self,
+        node: &NodeId,
+        base: Duration,
+        call: impl Future<Output = T>,
+    ) -> Result<T, Error> {
+        within(base, || self.patience(node, base), call).await
     }
 
     /// Looks for a node that has stopped answering at the address that the directory has for it now. Without this, the
@@ -147,6 +190,7 @@ impl Links {
         match &mut *link.state.lock().await {
             State::Up { peer, known } if Arc::ptr_eq(peer, &silent) => {
                 silent.close(CloseCode::Replaced, "the node has moved to another address");
+                *link.latest() = Arc::downgrade(&moved);
                 *peer = moved;
                 remember(known, silent.address());
                 remember(known, address);
@@ -214,6 +258,14 @@ impl Links {
         }
     }
 
+    /// Closes all connections and forgets them.
+    pub fn clear(&self, reason: &str) {
+        let links = std::mem::take(&mut *self.links());
+        for peer in links.values().filter_map(|link| link.latest().upgrade()) {
+            peer.close(CloseCode::Unneeded, reason);
+        }
+    }
+
     fn link(&self, node: &NodeId) -> Result<Arc<Link>, Error> {
         let mut links = self.links();
         if let Some(link) = links.get(node) {
@@ -230,6 +282,31 @@ impl Links {
     fn links(&self) -> std::sync::MutexGuard<'_, HashMap<NodeId, Arc<Link>>> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The time that a smoothed round trip of `rtt_us` adds to a time limit, as in [`Peer::patience`].
+#[must_use]
+pub fn allowance(rtt_us: u32) -> Duration {
+    (Duration::from_micros(rtt_us.into()) * 4).min(Duration::from_secs(4))
+}
+
+/// Runs `call` for `base`, and then on until the limit that `patience` returns. That is evaluated late, because
+/// `call` may have to dial before there is a round trip to measure.
+///
+/// # Errors
+/// [`Error::TimedOut`].
+pub async fn within<T>(
+    base: Duration,
+    patience: impl FnOnce() -> Duration,
+    call: impl Future<Output = T>,
+) -> Result<T, Error> {
+    let mut call = std::pin::pin!(call);
+    if let Ok(done) = timeout(base, &mut call).await {
+        return Ok(done);
+    }
+    let after = patience();
+    let late = timeout(after.saturating_sub(base), call).await;
+    late.map_err(|_| Error::TimedOut { what: "the node's response", after })
 }
 
 /// Adds `address` to those of a connection; false if it is among them.

@@ -146,7 +146,20 @@ async fn connection_to_a_removed_node_is_closed() {
 }
 
 #[tokio::test]
-async fn cancelled_dial_is_repeated_by_the_next_caller() {
+async fn clearing_closes_only_the_own_connections() {
+    let cluster = Cluster::new();
+    let (a, b) = (cluster.node("o1"), cluster.node("e1"));
+    let [kept, cleared] = [(); 2].map(|()| Links::new(b.endpoint.clone()));
+    assert!(kept.connected(&a.id).is_none());
+    within(kept.get(&a.id, a.address)).await.unwrap();
+    let peer = within(cleared.get(&a.id, a.address)).await.unwrap();
+    cleared.clear("test");
+    assert!(peer.is_closed() && cleared.connected(&a.id).is_none());
+    within(echo(&kept.connected(&a.id).unwrap(), "still up")).await.unwrap();
+}
+
+#[tokio::test]
+async fn cancelled_dial_serves_the_next_caller() {
     let cluster = Cluster::new();
     let (a, b) = (cluster.node("o1"), cluster.node("e1"));
     let links = Links::new(b.endpoint.clone());

@@ -46,6 +46,17 @@ fn with_an_origin<F>(seed: u64, body: impl FnOnce(Links, SocketAddr) -> F + 'sta
 where
     F: Future<Output = ()> + 'static,
 {
+    with_an_origin_at(None, seed, body);
+}
+
+/// As [`with_an_origin`], with a fixed one-way `latency` if one is given.
+fn with_an_origin_at<F>(
+    latency: Option<Duration>,
+    seed: u64,
+    body: impl FnOnce(Links, SocketAddr) -> F + 'static,
+) where
+    F: Future<Output = ()> + 'static,
+{
     let cluster = Cluster::new();
     let (home, edge) = (cluster.identity("o1"), cluster.identity("e1"));
     let mut simulation = simulation(seed);
@@ -61,6 +72,9 @@ where
         body(links, SocketAddr::new(turmoil::lookup("o1"), PORT)).await;
         Ok(())
     });
+    if let Some(latency) = latency {
+        simulation.set_link_latency("o1", "e1", latency);
+    }
     simulation.run().unwrap();
 }
 
@@ -90,6 +104,28 @@ fn partitioned_link_is_restored() {
             echo(&peer, "again").await.unwrap();
         });
     }
+}
+
+#[test]
+fn impatient_callers_reach_a_distant_node() {
+    const ONE_WAY: Duration = Duration::from_millis(200);
+    const LIMIT: Duration = Duration::from_millis(300);
+    with_an_origin_at(Some(ONE_WAY), 3, async |links, address| {
+        let home = node_id("o1");
+        let call = async || echo(&*links.get(&home, address).await?, "far").await;
+        let mut attempts = 1;
+        while links.within(&home, LIMIT, call()).await.is_err() {
+            attempts += 1;
+            assert!(attempts <= 4, "the dial does not outlast its callers");
+        }
+        assert!(attempts > 1, "a dial takes longer than the limit");
+        let again = links.within(&home, LIMIT, call()).await;
+        assert!(matches!(again, Ok(Ok(_))), "the limit does not include the round trip");
+
+        turmoil::partition("o1", "e1");
+        let lost = links.within(&home, LIMIT, call()).await;
+        assert!(matches!(lost, Err(Error::TimedOut { after, .. }) if after < LIMIT + 10 * ONE_WAY));
+    });
 }
 
 #[test]
