@@ -1,5 +1,7 @@
 //! A member by itself: answers, leadership, restarts. Groups are the simulation's.
 
+pub(super) mod trio;
+
 use std::sync::{Arc, Mutex};
 
 use wire::control::{
