@@ -275,6 +275,12 @@ impl Client {
         }
     }
 
+    /// A time limit for a call of this client: `base` plus an allowance for the round trips to the control nodes.
+    #[must_use]
+    pub fn patience(&self, base: Duration) -> Duration {
+        self.shared.link.patience(base)
+    }
+
     /// Load of this node; the roles write it.
     #[must_use]
     pub fn load(&self) -> Arc<LoadCell> {

@@ -25,6 +25,7 @@ use crate::Error;
 use crate::archive;
 use crate::client::link::request_once;
 use crate::driver::{Input, PeerRequest};
+use crate::leases::Allowances;
 use crate::metrics::Metrics;
 use crate::runtime::{Call, Health, QUEUE, Runtime};
 use crate::server::{ControlService, Core};
@@ -40,6 +41,8 @@ const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(300);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which a leader that ends waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval at which the driver is told the round trips to other nodes.
+const ALLOWANCES_INTERVAL: Duration = Duration::from_millis(500);
 /// Errands under way; further ones wait for the driver to send them again.
 const MAX_PEER_REQUESTS: usize = 64;
 /// Most control nodes in a list: five vote, a few more may be learners or on their way.
@@ -114,6 +117,7 @@ impl Control {
             calls.clone(),
             health.clone(),
         ));
+        tasks.spawn(report_allowances(links.clone(), calls.clone()));
         if config.control.len() > 1 && config.control[0].0 == config.node {
             tasks.spawn(bootstrap(config, links, calls, health.clone()));
         }
@@ -293,10 +297,23 @@ async fn bootstrap(
 }
 
 async fn probe(links: &Links, node: &NodeId, addr: SocketAddr) -> Option<DiskContent> {
-    match tokio::time::timeout(PEER_TIMEOUT, request_once(links, node, addr, Request::Probe)).await
-    {
+    match links.within(node, PEER_TIMEOUT, request_once(links, node, addr, Request::Probe)).await {
         Ok(Ok(Ok(Response::Probe(disk)))) => Some(disk),
         _ => None,
+    }
+}
+
+/// Tells the driver how much longer than on a LAN each connected node may take.
+async fn report_allowances(links: Links, calls: SyncSender<Call>) {
+    loop {
+        let mut allowances = Allowances::new();
+        for link in links.endpoint().link_stats() {
+            let known = allowances.entry(link.node).or_default();
+            *known = wire::links::allowance(link.rtt_us).max(*known);
+        }
+        // If the queue is full, the previous report stays in effect.
+        let _ = calls.try_send(Call::Input(Input::Allowances(allowances)));
+        tokio::time::sleep(ALLOWANCES_INTERVAL).await;
     }
 }
 
@@ -323,7 +340,7 @@ async fn run_peer_requests(
                 PeerRequest::Adopt { raft_id, node, addr, disk } => {
                     let request = Request::Adopt { cluster, raft_id, disk };
                     let response = request_once(&links, &node, addr, request);
-                    match tokio::time::timeout(PEER_TIMEOUT, response).await {
+                    match links.within(&node, PEER_TIMEOUT, response).await {
                         Ok(Ok(Ok(_))) => Some(Input::Adopted { raft_id, taken: true }),
                         Ok(Ok(Err(Refusal::Conflict(_)))) => {
                             Some(Input::Adopted { raft_id, taken: false })

@@ -303,6 +303,13 @@ impl<D: Disk> Driver<D> {
             }
             Input::Unreachable { raft_id } => self.node.unreachable(raft_id),
             Input::SnapshotSent { raft_id, arrived } => self.node.snapshot_sent(raft_id, arrived),
+            Input::Allowances(allowances) => {
+                let state = &self.replica.state;
+                let voters = state.conf().voters.iter().filter_map(|id| state.members().get(id));
+                let farthest = voters.filter_map(|voter| allowances.get(&voter.node)).max();
+                self.node.set_allowance(farthest.copied().unwrap_or_default());
+                self.leases.set_allowances(allowances);
+            }
             Input::SlowDisk => {
                 if self.node.is_leader()
                     && let Ok(successor) = self.successor(None)

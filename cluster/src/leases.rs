@@ -14,15 +14,20 @@ use wire::control::Load;
 
 /// Interval of a node's heartbeats.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(250);
-/// Time for which a heartbeat counts. A node silent for longer is called dead.
+/// Time for which a heartbeat counts on a LAN. A node silent for longer, and for the allowance for its round trip, is
+/// called dead.
 pub const LEASE: Duration = Duration::from_millis(1500);
+
+/// By node, the time that its round trip adds to a time limit. Bounded by the connections of the endpoint.
+pub(crate) type Allowances = BTreeMap<NodeId, Duration>;
 
 /// The leases of all nodes. Rows are bounded by the node table: only its nodes are entered.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     rows: BTreeMap<NodeId, Lease>,
-    /// Until then every node counts as alive.
+    /// Until then, and for its allowance, every node counts as alive.
     grace_until: Duration,
+    allowances: Allowances,
     /// The highest head any node has reported, also one that is gone by now.
     head_msn: u64,
 }
@@ -39,6 +44,15 @@ impl Leases {
         self.grace_until = now + LEASE;
     }
 
+    /// Takes new measurements. Leases that run keep their end.
+    pub(crate) fn set_allowances(&mut self, allowances: Allowances) {
+        self.allowances = allowances;
+    }
+
+    fn allowance(&self, node: &NodeId) -> Duration {
+        self.allowances.get(node).copied().unwrap_or_default()
+    }
+
     /// Forgets everything, for a node that does not lead any more.
     pub(crate) fn clear(&mut self) {
         self.rows.clear();
@@ -46,7 +60,7 @@ impl Leases {
 
     /// Renews a lease. Without a load, the last one stays.
     pub(crate) fn renew(&mut self, node: &NodeId, load: Option<Load>, now: Duration) {
-        let until = now + LEASE;
+        let until = now + LEASE + self.allowance(node);
         self.head_msn = self.head_msn.max(load.map_or(0, |load| load.head_msn));
         match self.rows.get_mut(node) {
             Some(lease) => {
@@ -62,7 +76,7 @@ impl Leases {
 
     /// Whether the node's lease runs.
     pub(crate) fn is_alive(&self, node: &NodeId, now: Duration) -> bool {
-        now < self.grace_until || self.rows.get(node).is_some_and(|lease| now < lease.until)
+        self.has_heartbeat(node, now) || now < self.grace_until + self.allowance(node)
     }
 
     /// Whether a heartbeat of the node came within its lease: no amnesty counts.
@@ -105,5 +119,21 @@ mod tests {
         assert_eq!(leases.load(&node), Some(load));
         leases.retain(|_| false);
         assert_eq!((leases.load(&node), leases.head_msn()), (None, 9));
+    }
+
+    #[test]
+    fn only_distant_nodes_get_longer_leases() {
+        let [near, far] = ["o1", "o2"].map(|node| NodeId::new(node).unwrap());
+        let at = Duration::from_millis;
+        let mut leases = Leases::default();
+        leases.set_allowances([(far.clone(), at(1000))].into());
+        let alive = |leases: &Leases, ms| [&near, &far].map(|node| leases.is_alive(node, at(ms)));
+        leases.grant_all(at(0));
+        assert_eq!([alive(&leases, 1500), alive(&leases, 2500)], [[false, true], [false, false]]);
+        leases.renew(&near, None, at(3000));
+        leases.renew(&far, None, at(3000));
+        assert_eq!([alive(&leases, 4500), alive(&leases, 5500)], [[false, true], [false, false]]);
+        leases.set_allowances([(far.clone(), at(4000))].into());
+        assert!(!leases.has_heartbeat(&far, at(5500)), "an expired lease stays expired");
     }
 }

@@ -6,8 +6,13 @@
 //!
 //! The raft crate draws election timeouts from the thread's random generator; here they come from
 //! the node's own, seeded one, so that a simulation replays.
+//!
+//! The raft crate's timeouts are fixed at its start. Between distant voters, where one lost packet delays a stream of
+//! heartbeats by more than a round trip, its election clock is slowed instead; heartbeats keep their interval.
 
 pub(crate) mod ready;
+
+use std::time::Duration;
 
 use raft::eraftpb::{ConfChangeTransition, ConfChangeV2};
 use raft::{Config, RawNode, ReadOnlyOption, StateRole};
@@ -30,6 +35,8 @@ const HEARTBEAT_TICKS: usize = 4;
 const ELECTION_TICKS_MIN: usize = 20;
 /// And at most this long: 1 s.
 const ELECTION_TICKS_MAX: usize = 40;
+/// The shortest election timeout on a LAN.
+const ELECTION_MIN: Duration = Duration::from_millis(TICK_MS * ELECTION_TICKS_MIN as u64);
 /// Most bytes of entries in one message to a follower.
 const MAX_MESSAGE_BYTES: u64 = 1024 * 1024;
 /// Most append messages on their way to one follower.
@@ -53,6 +60,10 @@ pub(crate) struct Node<D: Disk> {
     last: (u64, StateRole, usize),
     /// Voters that this leader had heard of at its last check of the quorum, itself included.
     active_voters: usize,
+    /// Time that the round trip to the most distant voter adds to [`ELECTION_MIN`].
+    allowance: Duration,
+    /// Grows by `allowance` with each tick of the election clock; each [`ELECTION_MIN`] of it stops that for a tick.
+    delay: Duration,
 }
 
 impl<D: Disk> Node<D> {
@@ -81,13 +92,30 @@ impl<D: Disk> Node<D> {
             timeout_ticks: ELECTION_TICKS_MIN,
             last: (0, StateRole::Follower, 0),
             active_voters: 0,
+            allowance: Duration::ZERO,
+            delay: Duration::ZERO,
         };
         node.draw_timeout();
         Ok(node)
     }
 
+    /// Lengthens the shortest election timeout and the leader's check of its quorum by `allowance`, and longer
+    /// timeouts in proportion.
+    pub(crate) fn set_allowance(&mut self, allowance: Duration) {
+        self.allowance = allowance;
+    }
+
     /// Lets one tick pass.
     pub(crate) fn tick(&mut self) {
+        if let Some(rest) = self.delay.checked_sub(ELECTION_MIN) {
+            self.delay = rest;
+            // From zero no election timeout is reached, so only the clock of heartbeats advances.
+            let elapsed = std::mem::take(&mut self.raw.raft.election_elapsed);
+            self.raw.tick();
+            self.raw.raft.election_elapsed = elapsed;
+            return;
+        }
+        self.delay += self.allowance;
         let (term, role, elapsed) = self.last;
         let raft = &self.raw.raft;
         if (term, role) != (raft.term, raft.state) || raft.election_elapsed < elapsed {

@@ -177,7 +177,7 @@ impl Transport {
         };
         match opened.await {
             Ok((mut sender, _)) => {
-                sender.set_timeout(WRITE_TIMEOUT);
+                sender.set_timeout(self.links.patience(&node, WRITE_TIMEOUT));
                 Some(sender)
             }
             Err(error) => {

@@ -2,22 +2,33 @@
 //!
 //! In: the node's row and load. Out: [`Registration`]. A leader that does not know the node's
 //! incarnation is told the row first; a node that was removed for good stays out until it is added.
+//!
+//! A distant node must renew its lease as regularly as a near one, and reach a new leader before that one's grace
+//! time ends. So its heartbeats overlap, each on its own stream, and go to all control nodes while the leader is
+//! silent.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
-use wire::ClusterId;
+use tokio::task::{self, JoinSet};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use wire::control::{Disk, Refusal, Request, Response};
+use wire::{ClusterId, NodeId};
 
 use super::Shared;
-use super::link::Recipient;
+use super::link::{ControlLink, Recipient, Target};
 use crate::Error;
 use crate::leases::{HEARTBEAT_EVERY, LEASE};
 
-/// Time limit for one heartbeat: a later answer is as good as none.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Silence of the leader after which heartbeats go to all control nodes.
+const SEARCH_AFTER: Duration = Duration::from_millis(750);
+/// Allowance for round trips from which a node counts as distant: that of a round trip of 25 ms.
+const DISTANT: Duration = Duration::from_millis(100);
+/// Interval at which a distant node sends a heartbeat to all control nodes, so that it is connected to the next
+/// leader already.
+const CONNECT_EVERY: Duration = Duration::from_secs(10);
 /// Interval at which a node that was removed for good asks again.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -42,28 +53,78 @@ pub struct Registration {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut every = interval(HEARTBEAT_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last_answer: Option<Instant> = None;
+    let mut in_flight = InFlight::default();
+    let mut last_response = Instant::now();
+    let mut next_connect = Instant::now();
     loop {
-        every.tick().await;
-        match send_heartbeat(&shared).await {
-            HeartbeatResult::Known => {
-                last_answer = Some(Instant::now());
-                mark_registered(&shared).await;
+        let result = tokio::select! {
+            biased;
+            Some(result) = in_flight.next() => result,
+            now = every.tick() => {
+                let allowance = shared.link.patience(Duration::ZERO);
+                let silence = last_response.elapsed();
+                let to_all = silence > SEARCH_AFTER || (allowance >= DISTANT && now >= next_connect);
+                if to_all {
+                    next_connect = now + CONNECT_EVERY;
+                }
+                for target in recipients(&shared.link, to_all) {
+                    in_flight.send(&shared, target, allowance);
+                }
+                if silence > LEASE + allowance {
+                    update_registration(&shared, |registration| registration.sees_leader = false);
+                }
+                continue;
             }
-            HeartbeatResult::Unknown => {
-                // Only a leader says so.
-                last_answer = Some(Instant::now());
-                register(&shared).await;
-            }
+        };
+        match result {
+            HeartbeatResult::Known => mark_registered(&shared).await,
+            HeartbeatResult::Unknown => register(&shared).await,
             HeartbeatResult::Removed => {
                 mark_removed(&shared);
+                in_flight = InFlight::default();
                 tokio::time::sleep(REMOVED_INTERVAL).await;
             }
-            HeartbeatResult::Failed => {}
+            HeartbeatResult::Failed => continue,
         }
-        if last_answer.is_none_or(|at| at.elapsed() > LEASE) {
-            update_registration(&shared, |registration| registration.sees_leader = false);
+        last_response = Instant::now();
+    }
+}
+
+/// The presumed leader, and the other control nodes if `to_all`.
+fn recipients(link: &ControlLink, to_all: bool) -> Vec<Target> {
+    let leader = link.target(Recipient::Leader);
+    let mut targets = if to_all { link.targets() } else { Vec::new() };
+    targets.retain(|(node, _)| *node != leader.0);
+    targets.push(leader);
+    targets
+}
+
+/// Heartbeats that wait for their responses.
+#[derive(Default)]
+struct InFlight {
+    tasks: JoinSet<HeartbeatResult>,
+    recipients: HashMap<task::Id, NodeId>,
+}
+
+impl InFlight {
+    /// Sends a heartbeat, unless more wait at `target` than its round trips explain: on a LAN that is one, so that a
+    /// slow leader receives no additional load.
+    fn send(&mut self, shared: &Arc<Shared>, target: Target, allowance: Duration) {
+        let waiting = self.recipients.values().filter(|node| **node == target.0).count();
+        if waiting as u128 > allowance.as_millis() / HEARTBEAT_EVERY.as_millis() {
+            return;
         }
+        let (shared, node) = (Arc::clone(shared), target.0.clone());
+        let task = self.tasks.spawn(async move { send_heartbeat(&shared, target).await });
+        self.recipients.insert(task.id(), node);
+    }
+
+    /// The next result; none if no heartbeat waits. Cancel-safe.
+    async fn next(&mut self) -> Option<HeartbeatResult> {
+        let ended = self.tasks.join_next_with_id().await?;
+        let (id, result) = ended.unwrap_or_else(|error| (error.id(), HeartbeatResult::Failed));
+        self.recipients.remove(&id);
+        Some(result)
     }
 }
 
@@ -75,7 +136,7 @@ enum HeartbeatResult {
     Failed,
 }
 
-async fn send_heartbeat(shared: &Shared) -> HeartbeatResult {
+async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult {
     let request = Request::Heartbeat {
         node: shared.spec.id.clone(),
         incarnation: shared.spec.incarnation,
@@ -84,36 +145,36 @@ async fn send_heartbeat(shared: &Shared) -> HeartbeatResult {
     let link = &shared.link;
     // The next heartbeat is the retry, so that only a hint is followed here.
     for _ in 0..2 {
-        let target = link.target(Recipient::Leader);
-        match timeout(HEARTBEAT_TIMEOUT, link.attempt(&target, request.clone())).await {
-            Ok(Ok(Ok(Response::Heartbeat { revision, .. }))) => {
+        match link.attempt(&target, request.clone()).await {
+            Ok(Ok(Response::Heartbeat { revision, .. })) => {
                 shared.leader_revision.store(revision, Ordering::Relaxed);
                 link.note_leader(target);
                 return HeartbeatResult::Known;
             }
-            Ok(Ok(Err(Refusal::Unregistered))) => return HeartbeatResult::Unknown,
-            Ok(Ok(Err(Refusal::Removed(_)))) => {
+            Ok(Err(Refusal::Unregistered)) => {
+                link.note_leader(target);
+                return HeartbeatResult::Unknown;
+            }
+            Ok(Err(Refusal::Removed(_))) => {
                 link.note_leader(target);
                 return HeartbeatResult::Removed;
             }
-            Ok(Ok(Err(Refusal::NotLeader { hint }))) => {
-                if !link.note_hint(&target, hint) {
+            Ok(Err(Refusal::NotLeader { hint })) => {
+                // The hint of any other node may be older than a response of the leader.
+                if target != link.target(Recipient::Leader) || !link.note_hint(&target, hint) {
                     return HeartbeatResult::Failed;
                 }
+                target = link.target(Recipient::Leader);
             }
             // An empty control node, or one that restarts: another one may know the leader.
-            Ok(Ok(Err(Refusal::Unavailable(why)))) => {
+            Ok(Err(Refusal::Unavailable(why))) => {
                 link.note_failure(&target, why);
                 return HeartbeatResult::Failed;
             }
             // The leader is there but cannot answer now.
-            Ok(Ok(_)) => return HeartbeatResult::Failed,
-            Ok(Err(error)) => {
+            Ok(_) => return HeartbeatResult::Failed,
+            Err(error) => {
                 tracing::debug!(node = %target.0, %error, "heartbeat failed");
-                link.note_failure(&target, String::new());
-                return HeartbeatResult::Failed;
-            }
-            Err(_) => {
                 link.note_failure(&target, String::new());
                 return HeartbeatResult::Failed;
             }
@@ -159,8 +220,8 @@ async fn mark_registered(shared: &Shared) {
 /// Asks the leader for the id of its cluster.
 async fn cluster_id(shared: &Shared) -> Option<ClusterId> {
     let leader = shared.link.target(Recipient::Leader);
-    match timeout(HEARTBEAT_TIMEOUT, shared.link.attempt(&leader, Request::Probe)).await {
-        Ok(Ok(Ok(Response::Probe(Disk::Member { cluster, .. })))) => Some(cluster),
+    match shared.link.attempt(&leader, Request::Probe).await {
+        Ok(Ok(Response::Probe(Disk::Member { cluster, .. }))) => Some(cluster),
         _ => None,
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use wire::control::{
     MAX_RESPONSE_BYTES, NodeInfo, Refusal, Request, RequestFrame, Response, ResponseFrame, Roles,
 };
+use wire::links::within;
 use wire::{Links, NodeId, Receiver, Sender, StreamKind};
 
 use super::NodeTable;
@@ -24,7 +25,7 @@ use crate::server::Core;
 /// Time for which a request is tried: a push is held for as long while placement is settling.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for one control node to answer before the request is sent again, to the leader of that moment: a leader
-/// that died says nothing, and another is elected within about a second.
+/// that died says nothing, and another is elected within about a second. [`ControlLink::patience`] extends it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a hand-over of leadership, which is answered when it is done or given up: 3 s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -94,9 +95,7 @@ impl ControlLink {
         let (mut pause, mut hints) = (FIRST_PAUSE, 0);
         loop {
             let target = self.target(to);
-            let attempt_deadline = deadline.min(Instant::now() + response_timeout(&request));
-            let outcome =
-                timeout_at(attempt_deadline, self.attempt(&target, request.clone())).await;
+            let outcome = timeout_at(deadline, self.attempt(&target, request.clone())).await;
             let last = match outcome {
                 Ok(Ok(Ok(response))) => {
                     if to == Recipient::Leader {
@@ -119,13 +118,13 @@ impl ControlLink {
                     }
                     refusal.to_string()
                 }
-                Ok(Err(error)) => self.note_failure(&target, error.to_string()),
-                Err(_) => {
+                Ok(Err(wire::Error::TimedOut { .. })) | Err(_) => {
                     let (links, node) = (self.links.clone(), target.0.clone());
                     // Beside the next attempt; the time limit of a dial ends it.
                     tokio::spawn(async move { links.look_again(&node).await });
                     self.note_failure(&target, "no response in time".to_owned())
                 }
+                Ok(Err(error)) => self.note_failure(&target, error.to_string()),
             };
             self.metrics.attempts_failed.inc();
             tracing::debug!(node = %target.0, why = %last, "retrying a control request");
@@ -149,6 +148,19 @@ impl ControlLink {
         // heartbeats would take it away from the one that could answer.
         let turn = if to == Recipient::Leader { state.turn } else { state.any_turn };
         self.at(turn, &state.unlisted).clone()
+    }
+
+    /// All known control nodes.
+    pub(super) fn targets(&self) -> Vec<Target> {
+        self.control.iter().chain(&self.state.lock().unlisted).cloned().collect()
+    }
+
+    /// `base` plus the allowance for the most distant control node that this node is connected to: a response may
+    /// depend on any of them, through a commit.
+    pub(super) fn patience(&self, base: Duration) -> Duration {
+        let state = self.state.lock();
+        let known = self.control.iter().chain(&state.unlisted).chain(&state.leader);
+        known.map(|(node, _)| self.links.patience(node, base)).max().unwrap_or(base)
     }
 
     fn at<'a>(&'a self, turn: usize, unlisted: &'a [Target]) -> &'a Target {
@@ -212,8 +224,17 @@ impl ControlLink {
         is_new
     }
 
-    /// Asks one control node, once.
+    /// Asks one control node, once and within a time limit.
     pub(crate) async fn attempt(
+        &self,
+        target: &Target,
+        request: Request,
+    ) -> Result<Result<Response, Refusal>, wire::Error> {
+        let base = response_timeout(&request);
+        within(base, || self.patience(base), self.send(target, request)).await?
+    }
+
+    async fn send(
         &self,
         target: &Target,
         request: Request,
@@ -249,7 +270,7 @@ impl ControlLink {
     }
 }
 
-/// Asks a node once over a stream of its own.
+/// Asks a node once over a stream of its own. The caller sets the time limit.
 pub(crate) async fn request_once(
     links: &Links,
     node: &NodeId,
@@ -269,12 +290,11 @@ async fn exchange(
     request: Request,
 ) -> Result<Result<Response, Refusal>, wire::Error> {
     let id = rand::random();
-    let response_timeout = response_timeout(&request);
     sender.write_message(&RequestFrame { id, request }).await?;
     // An answer to a request that was given up may still be on its way, ahead of this one.
     loop {
         let response: ResponseFrame =
-            receiver.read_response(MAX_RESPONSE_BYTES, response_timeout).await?;
+            receiver.read_response(MAX_RESPONSE_BYTES, REQUEST_TIMEOUT).await?;
         if response.id == id {
             return Ok(response.result);
         }

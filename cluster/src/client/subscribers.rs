@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 use wire::control::{MAX_SUBSCRIBER_COUNTS, RELAYS_SINCE, RegionSubscribers, Request};
 use wire::{NodeId, Region, RoomId};
 
@@ -168,11 +168,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
         for request in reporter.requests(&shared.spec.id, &shared.subscribers) {
             let target = shared.link.target(Recipient::Leader);
             // A lost report is repeated in a second; the heartbeats find the leader.
-            match timeout(REPORT_INTERVAL, shared.link.attempt(&target, request.clone())).await {
-                Ok(Ok(Ok(_))) => reporter.acknowledge(&request),
-                Ok(Ok(Err(refusal))) => tracing::debug!(%refusal, "subscriber report failed"),
-                Ok(Err(error)) => tracing::debug!(%error, "subscriber report failed"),
-                Err(_) => tracing::debug!("subscriber report timed out"),
+            match shared.link.attempt(&target, request.clone()).await {
+                Ok(Ok(_)) => reporter.acknowledge(&request),
+                Ok(Err(refusal)) => tracing::debug!(%refusal, "subscriber report failed"),
+                Err(error) => tracing::debug!(%error, "subscriber report failed"),
             }
         }
     }

@@ -332,7 +332,7 @@ impl<'a> Session<'a> {
 
     /// Whether the control node has long been behind what the leader said it had applied.
     fn is_lagging(&self) -> bool {
-        self.behind.is_some_and(|(_, since)| since.elapsed() > MAX_LAG)
+        self.behind.is_some_and(|(_, since)| since.elapsed() > self.shared.link.patience(MAX_LAG))
     }
 
     /// The watch has come as far as `revision`.

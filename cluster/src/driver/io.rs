@@ -10,6 +10,7 @@ use wire::control::{
     Denial, DenialTarget, Disk as DiskContent, Grant, NodeInfo, Record, Refusal, Request, Response,
 };
 
+use crate::leases::Allowances;
 use crate::raft::Message;
 
 /// The time, as the driver is told it.
@@ -57,6 +58,8 @@ pub(crate) enum Input {
         /// Whether it arrived.
         arrived: bool,
     },
+    /// The allowances for the round trips to all connected nodes; they replace the previous ones.
+    Allowances(Allowances),
     /// The disk takes too long for a leader.
     SlowDisk,
     /// Result of an errand of the kind [`PeerRequest::Probe`].

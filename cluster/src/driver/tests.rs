@@ -1,5 +1,6 @@
 //! A member by itself: answers, leadership, restarts. Groups are the simulation's.
 
+mod distance;
 pub(super) mod trio;
 
 use std::sync::{Arc, Mutex};
