@@ -26,7 +26,7 @@ use wire::{Epoch, NodeId, RoomId};
 
 use self::handoff::Handoff;
 pub(crate) use self::takeover::DonorOffer;
-use self::takeover::{Donors, RecoveredStream};
+use self::takeover::{Distance, Donors, RecoveredStream};
 use crate::publish;
 use crate::room::{Authority, Config, Metrics, Room};
 use crate::tasks::RoomTasks;
@@ -45,6 +45,7 @@ pub(crate) struct Registry {
     /// The node shuts down: rooms that close keep their placement.
     leaving: CancellationToken,
     handoff: Arc<Handoff>,
+    distance: Distance,
     slots: DashMap<RoomId, Arc<Slot>>,
 }
 
@@ -83,6 +84,7 @@ impl Registry {
     ) -> Arc<Self> {
         let authority = Arc::new(Authority::new(client.clone()));
         tokio::spawn(Authority::run(Arc::downgrade(&authority)));
+        let distance = Distance::new(links.endpoint().clone());
         let handoff = Arc::new(Handoff::new(node.clone(), links));
         let (leaving, slots) = (CancellationToken::new(), DashMap::new());
         Arc::new(Self {
@@ -95,6 +97,7 @@ impl Registry {
             tasks,
             leaving,
             handoff,
+            distance,
             slots,
         })
     }
@@ -294,7 +297,7 @@ impl Registry {
         } else {
             slot.is_recovering.store(true, Ordering::Release);
             span.set_operation(Operation::Failover);
-            let recovered = takeover::recover(room, &slot.donors).await;
+            let recovered = takeover::recover(room, &slot.donors, &self.distance).await;
             span.attribute("tidewater.donor", recovered.donor().map_or("", NodeId::as_str));
             recovered
         };

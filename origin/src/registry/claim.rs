@@ -9,6 +9,7 @@ use cluster::Grant;
 use rand::Rng as _;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
+use wire::links::within;
 use wire::{Epoch, NodeId, RoomId};
 
 use super::Registry;
@@ -36,7 +37,8 @@ impl Registry {
         if !is_told || near.as_ref().is_some_and(is_here) {
             return near.clone().filter(is_here).ok_or(near);
         }
-        let first = tokio::time::timeout(LEADER_TIMEOUT, self.client.locate_first(room)).await;
+        let patience = || self.client.patience(LEADER_TIMEOUT);
+        let first = within(LEADER_TIMEOUT, patience, self.client.locate_first(room)).await;
         let placed = first.ok().and_then(Result::ok).map_or(near, |location| location.placement);
         placed.clone().filter(is_here).ok_or(placed)
     }

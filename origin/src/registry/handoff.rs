@@ -12,7 +12,7 @@ use dashmap::DashMap;
 use media::feed::Feed;
 use media::manifest::Status;
 use replication::{Error, position};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info};
 use wire::links::Links;
 use wire::replica::{FromHome, MAX_CONTROL_BYTES, OFFER, Resume, Subscribe};
@@ -25,6 +25,9 @@ use crate::room::Room;
 /// of the node.
 const KEEP_TIME: Duration = Duration::from_secs(5);
 
+/// Allowances for the round trip to the next home that are added to [`KEEP_TIME`]: enough for a window of segments.
+const KEEP_ALLOWANCES: u32 = 8;
+
 /// Time for the next home to accept: it waits for other donors, too.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -33,6 +36,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Silence of the next home after which it has all it wants.
 const QUIET_TIME: Duration = Duration::from_millis(250);
+
+/// Allowances that are added to [`QUIET_TIME`]: one for the next request, one for a segment in slow start.
+const QUIET_ALLOWANCES: u32 = 2;
 
 /// The rooms that are kept for their next homes.
 #[derive(Debug)]
@@ -77,12 +83,16 @@ impl Handoff {
         let (epoch, feed, asked) = (room.epoch(), room.feed().clone(), Instant::now());
         self.kept.insert(room.id().clone(), KeptRoom { epoch, feed, asked });
         let taken = async {
-            if let Some(successor) = self.offer(room, resume, watch).await {
-                info!(room = %room.id(), %successor, "stream handed over");
-                self.quiet(room.id()).await;
-            }
+            let offer = timeout(KEEP_TIME, self.offer(room, resume, watch));
+            let Some(successor) = offer.await? else { return Ok(()) };
+            info!(room = %room.id(), %successor, "stream handed over");
+            // The next home fetches one segment after the other, each of which takes several round trips.
+            let allowance = self.links.patience(&successor, Duration::ZERO);
+            let until = asked + KEEP_TIME + allowance * KEEP_ALLOWANCES;
+            timeout_at(until, self.quiet(room.id(), QUIET_TIME + allowance * QUIET_ALLOWANCES))
+                .await
         };
-        if timeout(KEEP_TIME, taken).await.is_err() {
+        if taken.await.is_err() {
             debug!(room = %room.id(), "stream not handed over in time");
         }
         self.kept.remove_if(room.id(), |_, kept| kept.epoch == epoch);
@@ -100,7 +110,8 @@ impl Handoff {
             if successor.home == self.node {
                 return None;
             }
-            match timeout(ACCEPT_TIMEOUT, self.ask(&successor, resume)).await {
+            let asked = self.ask(&successor, resume);
+            match self.links.within(&successor.home, ACCEPT_TIMEOUT, asked).await {
                 Ok(Ok(true)) => return Some(successor.home),
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => debug!(successor = %successor.home, %error, "handoff failed"),
@@ -120,9 +131,9 @@ impl Handoff {
         Ok(matches!(answer, FromHome::Accepted { .. }))
     }
 
-    /// Ends when the next home has asked for nothing for a while.
-    async fn quiet(&self, room: &RoomId) {
-        let due = || self.kept.get(room).map(|kept| kept.asked + QUIET_TIME);
+    /// Ends when the next home has asked for nothing for `time`.
+    async fn quiet(&self, room: &RoomId, time: Duration) {
+        let due = || self.kept.get(room).map(|kept| kept.asked + time);
         while let Some(due) = due().filter(|due| *due > Instant::now()) {
             sleep_until(due).await;
         }

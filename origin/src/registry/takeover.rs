@@ -18,7 +18,8 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info};
-use wire::endpoint::Peer;
+use wire::endpoint::{Endpoint, Peer};
+use wire::links::allowance;
 use wire::replica::{Donate, Donated, MAX_CONTROL_BYTES, Resume};
 use wire::service::StreamKind;
 use wire::{NodeId, RoomId};
@@ -34,6 +35,12 @@ const OTHERS_TIME: Duration = Duration::from_millis(100);
 
 /// Time limit for a donor's bytes of one segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Most time that distance adds to the wait for the first donor: a push waits for its home for 5 s.
+const MAX_ALLOWANCE: Duration = Duration::from_secs(2);
+
+/// Age at which a [`Distance`] is measured again.
+const MEASURE_EVERY: Duration = Duration::from_millis(100);
 
 /// Number of donors asked for the past at a time, those with most first.
 const MAX_DONORS: usize = 4;
@@ -89,16 +96,40 @@ impl Donors {
     }
 
     /// Waits until enough donors have arrived at a home that has waited since `begun_ms`; the list may be empty.
-    async fn arrived(&self, begun_ms: u64) -> Vec<Candidate<Donor>> {
+    async fn arrived(&self, begun_ms: u64, distance: &Distance) -> Vec<Candidate<Donor>> {
         loop {
-            let until_ms = self.candidates.lock().wait_until_ms(begun_ms);
-            let Some(until_ms) = until_ms else { break };
+            // Read anew each time: a distant donor may have connected meanwhile.
+            let allowance_ms = distance.allowance_ms();
+            let until_ms = self.candidates.lock().wait_until_ms(begun_ms, allowance_ms);
+            let Some(until_ms) = until_ms.filter(|until| *until > self.now_ms()) else { break };
             let until = self.started + Duration::from_millis(until_ms);
-            if timeout_at(until, self.news.notified()).await.is_err() {
-                break;
-            }
+            let _ = timeout_at(until, self.news.notified()).await;
         }
         self.candidates.lock().take()
+    }
+}
+
+/// The distance to the farthest connected node, which may be a donor that is still on its way.
+#[derive(Debug)]
+pub(crate) struct Distance {
+    endpoint: Endpoint,
+    /// Shared by all rooms: thousands may be recovered at once, beside a thousand connections.
+    measured: Mutex<Option<(Instant, Duration)>>,
+}
+
+impl Distance {
+    pub(crate) fn new(endpoint: Endpoint) -> Self {
+        Self { endpoint, measured: Mutex::default() }
+    }
+
+    fn allowance_ms(&self) -> u64 {
+        let mut measured = self.measured.lock();
+        measured.take_if(|(at, _)| at.elapsed() > MEASURE_EVERY);
+        let (_, allowance) = measured.get_or_insert_with(|| {
+            let farthest = self.endpoint.link_stats().iter().map(|link| link.rtt_us).max();
+            (Instant::now(), allowance(farthest.unwrap_or(0)).min(MAX_ALLOWANCE))
+        });
+        u64::try_from(allowance.as_millis()).unwrap_or(u64::MAX)
     }
 }
 
@@ -111,11 +142,15 @@ pub(crate) struct RecoveredStream {
 
 /// Waits for donors that have something of the earlier home and gets the past from the one that has most.
 /// Without any, or when none of them answers, the stream begins anew.
-pub(crate) async fn recover(room: &RoomId, donors: &Donors) -> RecoveredStream {
+pub(crate) async fn recover(
+    room: &RoomId,
+    donors: &Donors,
+    distance: &Distance,
+) -> RecoveredStream {
     let begun_ms = donors.now_ms();
-    let is_late = || donors.now_ms() >= begun_ms + RECOVERY_TIMEOUT_MS;
+    let is_late = || donors.now_ms() >= begun_ms + RECOVERY_TIMEOUT_MS + distance.allowance_ms();
     while !is_late() {
-        let arrived = donors.arrived(begun_ms).await;
+        let arrived = donors.arrived(begun_ms, distance).await;
         debug!(%room, donors = arrived.len(), "asking donors for the stream");
         if arrived.is_empty() {
             break;
@@ -134,11 +169,14 @@ pub(crate) async fn recover(room: &RoomId, donors: &Donors) -> RecoveredStream {
 /// Asks all `candidates` at once, and chooses among their answers.
 async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> RecoveredStream {
     let mut asked = JoinSet::new();
+    let mut until = Instant::now();
     for candidate in candidates {
+        let limit = candidate.donor.0.patience(MANIFEST_TIMEOUT);
+        until = until.max(Instant::now() + limit);
         let (room, donor) = (room.clone(), candidate.donor.clone());
         let age_ms = candidate.age_ms(now_ms);
         asked.spawn(async move {
-            let answer = timeout(MANIFEST_TIMEOUT, manifest(&room, &donor)).await;
+            let answer = timeout(limit, manifest(&room, &donor)).await;
             let node = donor.0.node();
             match answer {
                 Ok(Ok(manifest)) => {
@@ -152,7 +190,6 @@ async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> Rec
         });
     }
     let mut answers: Vec<(Past, Donor)> = Vec::new();
-    let mut until = Instant::now() + MANIFEST_TIMEOUT;
     while let Ok(Some(answer)) = timeout_at(until, asked.join_next()).await {
         if let Ok(Some(answer)) = answer {
             if answers.is_empty() {

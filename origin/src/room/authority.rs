@@ -108,7 +108,8 @@ impl Authority {
 
     /// Whether the room is still held under `epoch`, by the leader; true if none answers in time.
     pub(crate) async fn confirm(&self, room: &RoomId, epoch: Epoch) -> bool {
-        match timeout(CONFIRM_TIMEOUT, self.client.confirm(room, epoch)).await {
+        let limit = self.client.patience(CONFIRM_TIMEOUT);
+        match timeout(limit, self.client.confirm(room, epoch)).await {
             Ok(Ok(is_held)) => is_held,
             Ok(Err(error)) => {
                 warn!(%room, %error, "room not confirmed by a leader; continuing");

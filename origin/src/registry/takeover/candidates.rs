@@ -75,8 +75,12 @@ impl<D: PartialEq> Candidates<D> {
     /// with nothing to show counts, but not as the first: an edge that was started a moment ago has heard the
     /// manifest before the bytes, and before the number of other edges. A home that has given the room up is not
     /// the last one either: cut off, it may have been the home long ago.
-    pub(crate) fn wait_until_ms(&self, begun_ms: u64) -> Option<u64> {
-        let Some(first) = self.first_ms else { return Some(begun_ms + FIRST_TIMEOUT_MS) };
+    ///
+    /// The first donor may be the most distant node, whose round trips take `allowance_ms`.
+    pub(crate) fn wait_until_ms(&self, begun_ms: u64, allowance_ms: u64) -> Option<u64> {
+        let Some(first) = self.first_ms else {
+            return Some(begun_ms + FIRST_TIMEOUT_MS + allowance_ms);
+        };
         let expected = self.arrived.iter().map(|candidate| candidate.resume.subscribers).max();
         let arrived = u32::try_from(self.arrived.len()).unwrap_or(u32::MAX);
         let is_complete = self.arrived.iter().any(|candidate| !candidate.is_home)
@@ -120,33 +124,45 @@ mod tests {
     #[test]
     fn waits_for_donors_with_published_parts() {
         let mut candidates = Candidates::default();
-        assert_eq!(candidates.wait_until_ms(50), Some(50 + FIRST_TIMEOUT_MS));
+        assert_eq!(candidates.wait_until_ms(50, 0), Some(50 + FIRST_TIMEOUT_MS));
         candidates.add(candidate(1, (7, 0, 0), 1));
         assert_eq!(
-            candidates.wait_until_ms(50),
+            candidates.wait_until_ms(50, 0),
             Some(50 + FIRST_TIMEOUT_MS),
             "it has nothing to show"
         );
         candidates.add(candidate(2, (7, 300, 2), 3));
-        assert_eq!(candidates.wait_until_ms(50), Some(200 + SETTLE_MS), "one of three is missing");
+        assert_eq!(
+            candidates.wait_until_ms(50, 0),
+            Some(200 + SETTLE_MS),
+            "one of three is missing"
+        );
         candidates.add(candidate(3, (7, 300, 4), 3));
-        assert_eq!(candidates.wait_until_ms(50), None);
+        assert_eq!(candidates.wait_until_ms(50, 0), None);
         let order: Vec<u8> = candidates.take().iter().map(|candidate| candidate.donor).collect();
         assert_eq!(order, [3, 2, 1]);
         assert_eq!(
-            candidates.wait_until_ms(50),
+            candidates.wait_until_ms(50, 0),
             Some(50 + FIRST_TIMEOUT_MS),
             "none is left to ask"
         );
     }
 
     #[test]
+    fn distance_extends_only_the_wait_for_the_first_donor() {
+        let mut candidates = Candidates::default();
+        assert_eq!(candidates.wait_until_ms(50, 1_000), Some(1_050 + FIRST_TIMEOUT_MS));
+        candidates.add(candidate(2, (7, 300, 2), 3));
+        assert_eq!(candidates.wait_until_ms(50, 1_000), Some(200 + SETTLE_MS));
+    }
+
+    #[test]
     fn waits_for_subscribers_of_earlier_home() {
         let mut candidates = Candidates::default();
         candidates.add(Candidate { is_home: true, ..candidate(1, (7, 300, 2), 1) });
-        assert_eq!(candidates.wait_until_ms(50), Some(100 + SETTLE_MS));
+        assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
         candidates.add(candidate(2, (9, 310, 2), 1));
-        assert_eq!(candidates.wait_until_ms(50), None);
+        assert_eq!(candidates.wait_until_ms(50, 0), None);
         assert_eq!(candidates.take().first().map(|candidate| candidate.donor), Some(2));
     }
 
@@ -164,7 +180,7 @@ mod tests {
         candidates.add(candidate(1, (7, 300, 1), 2));
         candidates.add(Candidate { came_ms: 300, ..candidate(1, (7, 300, 2), 2) });
         assert_eq!(
-            candidates.wait_until_ms(0),
+            candidates.wait_until_ms(0, 0),
             Some(100 + SETTLE_MS),
             "and does not delay the rest"
         );

@@ -52,7 +52,7 @@ impl World {
 
     pub(super) fn recover(&mut self, node: usize) -> Result<(), String> {
         let Some(recovery) = &self.nodes[node].recovery else { return Ok(()) };
-        let until_ms = recovery.candidates.wait_until_ms(recovery.since_ms);
+        let until_ms = recovery.candidates.wait_until_ms(recovery.since_ms, 0);
         if until_ms.is_some_and(|until_ms| self.now_ms < until_ms) {
             return Ok(());
         }
