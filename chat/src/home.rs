@@ -274,7 +274,7 @@ impl Sequencers {
     /// Serves one edge in one room until either side ends it.
     async fn serve_edge(
         self: Arc<Self>,
-        version: u16,
+        peer: &Peer,
         mut sender: Sender,
         mut receiver: Receiver,
     ) -> Result<(), wire::Error> {
@@ -289,7 +289,9 @@ impl Sequencers {
         };
         let edge = self.next_edge.fetch_add(1, Ordering::Relaxed);
         let (queue, mut queued) = mpsc::channel(EDGE_QUEUE);
-        if inbox.send(Input::Enter(edge, enter, EdgeLink { queue, version })).await.is_err() {
+        let link =
+            EdgeLink { queue, version: peer.version(), allowance: peer.patience(Duration::ZERO) };
+        if inbox.send(Input::Enter(edge, enter, link)).await.is_err() {
             sender.write_message(&FromHome::Busy).await?;
             sender.finish();
             return Ok(());
@@ -335,9 +337,7 @@ impl Service for Sequencers {
         Box::pin(
             async move {
                 let served = match stream.both() {
-                    Ok((sender, receiver)) => {
-                        self.serve_edge(peer.version(), sender, receiver).await
-                    }
+                    Ok((sender, receiver)) => self.serve_edge(&peer, sender, receiver).await,
                     Err(error) => Err(error),
                 };
                 if let Err(error) = served {

@@ -82,7 +82,8 @@ impl ClusterHomes {
 
     /// The node to ask: the home, or, of a room that is to be opened, an origin drawn by its name.
     async fn find(&self, enter: &EnterRoom) -> Result<NodeId, HomeUnavailable> {
-        let located = timeout(LOCATE_TIMEOUT, self.client.locate(&enter.room)).await;
+        let limit = self.client.patience(LOCATE_TIMEOUT);
+        let located = timeout(limit, self.client.locate(&enter.room)).await;
         match located {
             Ok(Ok(location)) => match location.placement {
                 Some(grant) => Ok(grant.home),

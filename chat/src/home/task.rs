@@ -67,6 +67,8 @@ pub(super) struct EdgeLink {
     pub(super) queue: mpsc::Sender<Bytes>,
     /// The wire version spoken with it.
     pub(super) version: u16,
+    /// Time that its round trip adds to a time limit.
+    pub(super) allowance: Duration,
 }
 
 /// An answer of the ledger, the control plane or the application.
@@ -225,9 +227,11 @@ impl Task {
         let now = now(self.started);
         match input {
             Input::Enter(edge, enter, queue) => {
+                let allowance_ms = u64::try_from(queue.allowance.as_millis()).unwrap_or(0);
                 self.edges.insert(edge, queue);
                 self.empty_since = None;
                 self.core.enter(now, edge, enter, &mut self.out);
+                self.core.allow_for_distance(edge, allowance_ms);
             }
             Input::Message(edge, message) => self.core.handle(now, edge, message, &mut self.out),
             Input::Leave(edge) => self.leave(edge),

@@ -15,7 +15,7 @@ use wire::room::{Item, Ring};
 use super::{Core, EdgeId, Now, Output};
 use crate::backlog;
 
-/// Time for which edges are waited for.
+/// Time for which edges are waited for. A distant edge that was asked for its ring has its round trips in addition.
 pub(crate) const RECOVERY_MS: u64 = 500;
 /// Things said that wait meanwhile; beyond, they are answered `unavailable`.
 const MAX_WAITING: usize = 1_000;
@@ -33,6 +33,8 @@ struct Found {
     items: Vec<Arc<Item>>,
     backlog: Vec<Arc<Item>>,
     answered: bool,
+    /// Time that its round trip adds to the wait for its ring.
+    allowance_ms: u64,
 }
 
 impl Recovery {
@@ -41,11 +43,12 @@ impl Recovery {
     }
 
     pub(super) fn until_ms(&self) -> u64 {
-        self.until_ms
+        let asked = self.edges.values().filter(|found| found.past.is_some() && !found.answered);
+        self.until_ms + asked.map(|found| found.allowance_ms).max().unwrap_or(0)
     }
 
     pub(super) fn is_over(&self, now: Now) -> bool {
-        now.ms >= self.until_ms
+        now.ms >= self.until_ms()
     }
 
     /// Whether the edge is to be asked for its ring.
@@ -88,6 +91,14 @@ impl Recovery {
 }
 
 impl Core {
+    /// Waits `allowance_ms` longer for the ring of an edge that has entered, if it was asked for it.
+    pub(crate) fn allow_for_distance(&mut self, edge: EdgeId, allowance_ms: u64) {
+        let found = self.recovery.as_mut().and_then(|recovery| recovery.edges.get_mut(&edge));
+        if let Some(found) = found {
+            found.allowance_ms = allowance_ms;
+        }
+    }
+
     /// Takes over from what was found, lets all edges in, and says what waited.
     pub(super) fn finish_recovery(&mut self, now: Now, out: &mut Vec<Output>) {
         let Some(recovery) = self.recovery.take() else { return };

@@ -467,6 +467,22 @@ fn a_new_home_goes_on_where_the_edges_rings_end() {
 }
 
 #[test]
+fn a_new_home_waits_for_the_ring_of_a_distant_edge() {
+    let mut old = core(Rules::default());
+    (0..10).for_each(|n| drop(send(&mut old, n, chat(n, &format!("u{n}"), "c", "x"))));
+    let items: Vec<Bytes> = old.ring.since(0).iter().map(|i| i.encode_shared()).collect();
+    let mut new = Core::new(at(0), room(), Epoch(9), true, Rules::default());
+    let mut out = Vec::new();
+    new.enter(at(300), 1, enter(Some(past_of(&old, 0))), &mut out);
+    new.allow_for_distance(1, 1_000);
+    new.poll(at(RECOVERY_MS), &mut out);
+    assert_eq!(new.recovery_ends_ms(), Some(RECOVERY_MS + 1_000));
+    new.handle(at(550), 1, ToHome::History { items }, &mut out);
+    new.poll(at(550), &mut out);
+    assert_eq!((new.recovery_ends_ms(), new.ring.head()), (None, 10));
+}
+
+#[test]
 fn an_edge_that_has_all_is_sent_nothing_twice() {
     let mut core = core(Rules::default());
     (0..5).for_each(|n| drop(send(&mut core, n, chat(n, &format!("u{n}"), "c", "x"))));
