@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::Rng as _;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 use wire::events::{
     BroadcastKey, Broadcasts, ClientInfo, CounterChange, CounterEntry, CounterResults, Cursor,
     Detail, Event, EventFilter, EventKind, Gift, GiftRow, HistoryCursor, Id, MAX_BATCH, Name,
@@ -32,7 +32,8 @@ use crate::store::{RETRY_MS, Store, unix_ms};
 const LEDGER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for a query: it reads many rows.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for one attempt before the request is repeated.
+/// Time limit for one attempt before the request is repeated. The round trips to a distant ledger node are added to
+/// each attempt, also to the last one.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first pause between attempts; doubles up to [`MAX_PAUSE`], each drawn from half to all.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -334,9 +335,11 @@ impl Client {
         let mut pause = FIRST_PAUSE;
         loop {
             let current = shared.current.load(Ordering::Relaxed);
-            let attempt_deadline = deadline.min(Instant::now() + ATTEMPT_TIMEOUT.max(within / 2));
+            let left = deadline.saturating_duration_since(Instant::now());
+            let limit = ATTEMPT_TIMEOUT.max(within / 2).min(left);
+            let node = &shared.config.ledger_nodes[current % ledger_nodes];
             let attempt =
-                timeout_at(attempt_deadline, shared.attempt(current, request.clone())).await;
+                shared.links.within(node, limit, shared.attempt(current, request.clone())).await;
             let attempt =
                 attempt.unwrap_or_else(|_| Err(AttemptFailed("no response in time".to_owned())));
             let last = match attempt {
