@@ -3,6 +3,7 @@
 //! In: requests at any node's API, and those of other nodes. Out: the answer of this process where it is responsible,
 //! else of the node that is. So every command works at every node. The responsible node comes from the control plane.
 
+pub mod links;
 pub mod probe;
 
 use std::{
@@ -90,6 +91,7 @@ struct Inner {
     thumbnails: Option<Arc<Thumbnails>>,
     /// Calls of the API, remembered while this node leads.
     idempotency: Mutex<IdempotencyCache>,
+    survey: links::Survey,
 }
 
 impl NodeApi {
@@ -103,7 +105,9 @@ impl NodeApi {
         thumbnails: Option<Arc<Thumbnails>>,
     ) -> Self {
         let idempotency = Mutex::default();
-        Self { inner: Arc::new(Inner { node, links, facts, backups, thumbnails, idempotency }) }
+        let survey = links::Survey::new(links.endpoint().clone());
+        let inner = Inner { node, links, facts, backups, thumbnails, idempotency, survey };
+        Self { inner: Arc::new(inner) }
     }
 
     /// The service that answers other nodes.
@@ -365,16 +369,22 @@ impl NodeApi {
     ) -> Result<NodeResponse, Error> {
         let response = async {
             let peer = self.inner.links.get(node, addr).await?;
-            let (mut sender, mut receiver) = peer.open_bi(StreamKind::NodeRequest).await?;
-            sender.write_message(&request).await?;
-            sender.finish();
-            receiver.read_response(MAX_NODE_RESPONSE_BYTES, limit).await
+            exchange(&peer, &request, limit).await
         };
-        let what = "the node's answer";
-        let timed_out = || Err(wire::Error::TimedOut { what, after: limit });
-        let found = timeout(limit, response).await.unwrap_or_else(|_| timed_out());
+        let found = self.inner.links.within(node, limit, response).await.flatten();
         found.map_err(|source| Error::Unreachable { node: node.clone(), source })
     }
+}
+
+async fn exchange(
+    peer: &Peer,
+    request: &NodeRequest,
+    limit: Duration,
+) -> Result<NodeResponse, wire::Error> {
+    let (mut sender, mut receiver) = peer.open_bi(StreamKind::NodeRequest).await?;
+    sender.write_message(request).await?;
+    sender.finish();
+    receiver.read_response(MAX_NODE_RESPONSE_BYTES, limit).await
 }
 
 /// A request about a room for a home of wire version 2; none if it has no such thing.
@@ -470,6 +480,7 @@ impl Inner {
             NodeRequest::Pull { room } => {
                 NodeResponse::Pulled { is_live: self.facts.pull(&room).await }
             }
+            NodeRequest::Links { to, limit } => self.own_links(to.as_ref(), limit),
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
             NodeRequest::Stop { room, why } => self.stop(peer, &room, &clip(&why)).await,
             request @ (NodeRequest::BeginCall { .. } | NodeRequest::EndCall { .. }) => {

@@ -17,7 +17,7 @@ use crate::control::RecordKind;
 use crate::health::{Health, Severity};
 use crate::room::model::Mode;
 use crate::room::relay::{MessageContent, ModerationAction, Verdict};
-use crate::{Epoch, NodeId, Region, RoomId};
+use crate::{Epoch, LinkStats, NodeId, Region, RoomId};
 
 /// Most rooms in one request: a page of the API.
 pub const MAX_ROOMS: usize = crate::control::MAX_PAGE as usize;
@@ -33,6 +33,10 @@ pub const MAX_GROUPS: usize = 2_000;
 pub const MAX_TEXT_BYTES: usize = 256;
 /// Most warnings in a [`RoomReport`]; further ones are left out.
 pub const MAX_WARNINGS: usize = 8;
+/// Most links in one response; better ones are left out.
+pub const MAX_LISTED_LINKS: u16 = crate::control::MAX_PAGE;
+/// The first wire version that has [`NodeRequest::Links`].
+pub const LINKS_SINCE: u16 = 4;
 
 /// A request to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,6 +132,13 @@ pub enum NodeRequest {
         /// The room.
         room: RoomId,
     },
+    /// Asks for the node's worst links. Of nodes that speak wire version [`LINKS_SINCE`].
+    Links {
+        /// Only the link to this node.
+        to: Option<NodeId>,
+        /// Most links in the response; at most [`MAX_LISTED_LINKS`] are returned.
+        limit: u16,
+    },
 }
 
 /// The response to a [`NodeRequest`].
@@ -212,6 +223,13 @@ pub enum NodeResponse {
     Pulled {
         /// Whether the room has a stream now.
         is_live: bool,
+    },
+    /// Links from this node, one for each peer, the worst first.
+    Links {
+        /// Up to the requested limit.
+        links: Vec<LinkStats>,
+        /// Their number without the limit.
+        total: u32,
     },
 }
 
@@ -567,6 +585,37 @@ mod tests {
         };
         let found = NodeResponse::Tasks { tasks: vec![status] };
         assert_eq!(hex(&found), "0e01 0174 03 01026e6f ac02 05 06".replace(' ', ""));
+    }
+
+    #[test]
+    fn link_encoding_is_stable() {
+        let node = NodeId::new("e1").unwrap();
+        assert_eq!(
+            hex(&NodeRequest::Links { to: Some(node.clone()), limit: 300 }),
+            "0f01026531ac02"
+        );
+        let link = LinkStats {
+            node,
+            region: Region::new("eu").unwrap(),
+            address: "10.0.0.1:7".parse().unwrap(),
+            is_dialled: true,
+            version: 4,
+            rtt_us: 5,
+            min_rtt_us: 6,
+            queue_delay_us: 7,
+            loss_ppm: 8,
+            send_bps: 9,
+            window_bytes: 10,
+            sent_bytes: 11,
+            lost_bytes: 12,
+            rooms: 13,
+            suspended_rooms: 14,
+            skipped_ms: 15,
+        };
+        assert_eq!(
+            hex(&NodeResponse::Links { links: vec![link], total: 2 }),
+            "1101 026531 026575 000a00000107 01 0405060708090a0b0c0d0e0f 02".replace(' ', "")
+        );
     }
 
     #[test]

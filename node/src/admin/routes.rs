@@ -366,6 +366,12 @@ pub const ROUTES: &[Route] = &[
         "The nodes, who leads, who votes; remembered=true answers without any control node, too",
     ),
     list(
+        "/api/v1/cluster/links",
+        "Links",
+        &["node: node", "limit: limit"],
+        "Links between nodes, the worst first; with node, only those from and to it",
+    ),
+    list(
         "/api/v1/nodes",
         "Nodes",
         &["after: node", "limit: limit"],
@@ -596,6 +602,7 @@ mod tests {
             (Method::POST, "/api/v1/rooms/live/c/moderation", Moderate),
             (Method::DELETE, "/api/v1/keys/0123", Keys),
             (Method::GET, "/api/v1/cluster/backup", Cluster),
+            (Method::GET, "/api/v1/cluster/links", Read),
             (Method::GET, "/metrics", Read),
             (Method::GET, "/api/v1/rooms//c", Cluster),
             (Method::PATCH, "/api/v1/rooms", Cluster),

@@ -6,6 +6,7 @@
 //! it. `scripts/schemathesis.sh` holds them against a running node.
 
 mod analytics;
+mod links;
 
 use serde_json::{Map, Value, json};
 
@@ -391,10 +392,11 @@ const TAKEN: &[&str] = &["RoomWanted", "Rotation", "Revocation", "User"];
 
 /// Every named schema.
 pub(super) fn components() -> Value {
-    let objects = OBJECTS.iter().chain(analytics::OBJECTS).map(|(name, fields)| {
-        let taken = name.starts_with("New") || TAKEN.contains(name);
-        ((*name).to_owned(), object(fields, taken))
-    });
+    let objects =
+        OBJECTS.iter().chain(analytics::OBJECTS).chain(links::OBJECTS).map(|(name, fields)| {
+            let taken = name.starts_with("New") || TAKEN.contains(name);
+            ((*name).to_owned(), object(fields, taken))
+        });
     let mut all: Map<String, Value> = objects.collect();
     for (name, variants) in [("Message", messages()), ("Moderation", moderation())] {
         let refs: Vec<Value> = variants.iter().map(|(variant, _)| schema(variant)).collect();
@@ -498,6 +500,7 @@ fn scalar(kind: &str) -> Value {
         "task_state" => one_of(&["idle", "connecting", "live", "failed"]),
         "target_url" => like("^rtmps?://[a-z0-9.-]{1,60}(?::[1-9][0-9]{0,3})?/[!-~]{1,900}$".to_owned()),
         "source_url" => like("^(?:rtmp|http)s?://[!-~]{1,2000}$".to_owned()),
+        "missing_reason" => one_of(&["down", "unreachable", "older_release", "timed_out"]),
         "pull_mode" => one_of(&["on_demand", "always"]),
         "stream_key" => like("^[!-~]{1,900}$".to_owned()),
         "role" => one_of(&["guest", "member", "mod", "host", "publisher"]),

@@ -3,6 +3,7 @@
 //! Field names are part of the outside contract (DESIGN section 9): append only.
 
 mod access;
+mod links;
 mod recordings;
 mod tasks;
 mod watching;
@@ -12,6 +13,7 @@ pub use self::access::{
     Keys, NewAdminToken, NewForbidden, NewKey, NewToken, Obs, Play, Push, Revocation, Revocations,
     RoomOpened, RoomWanted, Rotation,
 };
+pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };

@@ -1,6 +1,7 @@
 //! `tidewater cluster …`: commands to a running cluster. Those to a stopped node are in
 //! [`super::disaster`].
 
+mod links;
 mod status;
 
 use std::{
@@ -30,6 +31,17 @@ const HANDOFF_TIME: Duration = Duration::from_secs(1);
 pub(super) enum Command {
     /// Show the leader and all nodes
     Status {
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Show round trip, loss, rate and queue delay of the links between nodes, the worst first
+    Links {
+        /// Only the links from and to this node
+        #[arg(long, value_name = "ID", value_parser = NodeId::new)]
+        node: Option<NodeId>,
+        /// Most links to show, up to 500
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: u16,
         #[command(flatten)]
         ask: Ask,
     },
@@ -115,6 +127,7 @@ pub(super) enum Command {
 pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
     match command {
         Command::Status { ask } => status::show(&ask, sources),
+        Command::Links { node, limit, ask } => links::show(node.as_ref(), limit, &ask, sources),
         Command::Add { node, address, ask } => add(&node, address, &ask, sources),
         Command::Remove { node, ask } => {
             Client::new(&ask, sources)?.delete(&format!("/api/v1/cluster/nodes/{node}"))?;

@@ -7,7 +7,6 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use cluster::Client;
 use futures_util::future::join_all;
-use tokio::time::timeout;
 use wire::{NodeId, control::Disk, node_api::NodeRequest};
 
 use super::NodeApi;
@@ -47,7 +46,8 @@ impl NodeApi {
         targets: Vec<Target>,
     ) -> BTreeMap<NodeId, Reachability> {
         let probes = targets.into_iter().take(MAX_TARGETS).map(|target| async move {
-            let reachability = timeout(ANSWER_TIMEOUT, self.probe(client, &target)).await;
+            let probe = self.probe(client, &target);
+            let reachability = self.inner.links.within(&target.node, ANSWER_TIMEOUT, probe).await;
             (target.node, reachability.unwrap_or(Reachability::Unreachable))
         });
         join_all(probes).await.into_iter().collect()

@@ -31,6 +31,7 @@ const MAX_JOIN_TTL_S: u32 = 7 * 86_400;
 pub(super) fn routes() -> Router<AdminState> {
     Router::new()
         .route("/api/v1/cluster", get(status))
+        .route("/api/v1/cluster/links", get(links))
         .route("/api/v1/nodes", get(nodes))
         .route("/api/v1/cluster/leader", post(transfer_leader))
         .route("/api/v1/cluster/members", post(add_member))
@@ -57,6 +58,33 @@ async fn status(
         Err(_) if query.remembered => Ok(Json(status::last_known(&state).await)),
         Err(problem) => Err(problem),
     }
+}
+
+/// `?node=…&limit=…`
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LinksQuery {
+    node: Option<String>,
+    limit: Option<u16>,
+}
+
+/// By this node's copy of the node table: links matter most when the control plane is hard to reach.
+async fn links(
+    State(state): State<AdminState>,
+    query: Result<Query<LinksQuery>, QueryRejection>,
+) -> ApiResult<Json<view::Links>> {
+    let Query(query) = query.map_err(|e| Problem::bad_request(e.body_text()))?;
+    let only = query.node.as_deref().map(node_id).transpose()?;
+    let limit = limit(&Page { after: None, limit: query.limit, room: None })?;
+    let table = state.client.nodes().borrow().clone();
+    if table.nodes.is_empty() {
+        return Err(Problem::unavailable("this node has not received the node table yet"));
+    }
+    if let Some(node) = only.as_ref().filter(|node| table.get(node).is_none()) {
+        let detail = format!("node {node} is not in the cluster; GET /api/v1/nodes lists all");
+        return Err(Problem::not_found(detail).with_code("unknown_node"));
+    }
+    Ok(Json(state.node_api.links(&table, only.as_ref(), limit).await))
 }
 
 async fn nodes(

@@ -38,7 +38,7 @@ pub(super) async fn from_status(state: &AdminState, status: &ClusterStatus) -> v
     }
     let mut cluster = cluster_view(status, source, &reachability);
     if source == "leader" {
-        let clocks = timeout(CLOCKS_TIMEOUT, client.clocks()).await;
+        let clocks = timeout(client.patience(CLOCKS_TIMEOUT), client.clocks()).await;
         show_clocks(&mut cluster, &clocks.ok().and_then(Result::ok).unwrap_or_default());
     }
     cluster
