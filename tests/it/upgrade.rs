@@ -111,7 +111,7 @@ impl Cluster {
         let leader = self.places[0].json(&["cluster", "status"]).await?["leader"].clone();
         let mut order = vec![3, 4, 0, 1, 2];
         order.sort_by_key(|at| leader == self.places[*at].id);
-        for at in order {
+        for (upgraded, at) in (1..).zip(order) {
             let (id, asked) = (self.places[at].id, &self.places[(at + 1) % 3]);
             asked.json(&["cluster", "drain", id]).await?;
             let node = self.nodes[at].take().context("it runs")?;
@@ -130,11 +130,25 @@ impl Cluster {
                     .then_some(())
             })
             .await?;
+            if !is_older {
+                self.links(at, upgraded).await?;
+            }
             self.chat(&format!("{id}-{is_older}"))
                 .await
                 .with_context(|| format!("chat after {id}"))?;
         }
         Ok(())
+    }
+
+    /// Checks that `cluster links` at an upgraded node names all nodes that are not upgraded yet.
+    async fn links(&self, at: usize, upgraded: usize) -> Result<()> {
+        eventually("nodes of the release are named", async || {
+            let links = self.places[at].json(&["cluster", "links"]).await.ok()?;
+            let missing = links["missing"].as_array()?;
+            let are_older = missing.iter().all(|node| node["reason"] == "older_release");
+            (are_older && missing.len() + upgraded == self.places.len()).then_some(())
+        })
+        .await
     }
 
     /// Has members at both edges hear each other, whichever builds these and the home run.
