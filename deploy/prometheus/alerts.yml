@@ -235,6 +235,19 @@ groups:
             timeout: the UDP port is blocked, or the node is gone. tls: certificates do not fit.
             wrong_cluster, incompatible: a node that does not belong here.
 
+      - alert: TidewaterLinkSaturated
+        # Skipped media also counts suspensions that begin and end between two scrapes. 0.1 is one room suspended for
+        # a tenth of the time.
+        expr: >-
+          sum by (cluster, instance, region) (tidewater_link_suspended_rooms) > 0
+          or sum by (cluster, instance, region) (rate(tidewater_link_skipped_media_seconds_total[1m])) > 0.1
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterlinksaturated
+          summary: "A link from {{ $labels.instance }} to region {{ $labels.region }} cannot carry its rooms."
+          action: "Viewers of the least-watched rooms get no media there. `tidewater cluster links` names the link."
+
       - alert: TidewaterCertificateExpires
         expr: tidewater_wire_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: ticket }

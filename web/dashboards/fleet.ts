@@ -55,6 +55,48 @@ export const fleet = dashboard('fleet', 'Fleet', [
     ],
   },
   {
+    title: 'Links, by sender and region of the receiver',
+    graphs: [
+      {
+        title: 'Suspended rooms',
+        help: 'Rooms that a link does not send for lack of capacity. tidewater cluster links names the link.',
+        unit: 'short',
+        queries: { '{{instance}} → {{region}}': 'tidewater_link_suspended_rooms{cluster=~"$cluster"}' },
+      },
+      {
+        title: 'Skipped media',
+        help: 'Seconds of media not sent per second: 1 is one room suspended all the time.',
+        unit: 'short',
+        queries: { '{{instance}} → {{region}}': 'rate(tidewater_link_skipped_media_seconds_total{cluster=~"$cluster"}[$__rate_interval])' },
+      },
+      {
+        title: 'Queue delay',
+        help: 'Of the worst link. It rises before rooms are suspended.',
+        unit: 's',
+        queries: { '{{instance}} → {{region}}': 'tidewater_link_queue_delay_seconds{cluster=~"$cluster"}' },
+      },
+      {
+        title: 'Round trip',
+        help: 'Of the worst link.',
+        unit: 's',
+        queries: { '{{instance}} → {{region}}': 'tidewater_link_rtt_seconds{cluster=~"$cluster"}' },
+      },
+      {
+        title: 'Loss',
+        unit: 'percentunit',
+        queries: {
+          '{{instance}} → {{region}}':
+            'rate(tidewater_link_lost_bytes_total{cluster=~"$cluster"}[$__rate_interval]) / rate(tidewater_link_sent_bytes_total{cluster=~"$cluster"}[$__rate_interval])',
+        },
+      },
+      {
+        title: 'Rate',
+        unit: 'bps',
+        queries: { '{{instance}} → {{region}}': '8 * rate(tidewater_link_sent_bytes_total{cluster=~"$cluster"}[$__rate_interval])' },
+      },
+    ],
+  },
+  {
     title: 'Nodes',
     graphs: [
       {
