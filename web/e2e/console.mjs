@@ -1,5 +1,5 @@
 /**
- * The console against a real cluster: it shows a room that is live, and ends its stream only when told twice.
+ * The console against a real cluster: it shows links and a room that is live, and ends its stream only when told twice.
  *
  * In: `node e2e/console.mjs http://admin app/name [screenshot.png]`. Out: exit 0, or what was not so.
  */
@@ -17,6 +17,7 @@ const body = (text) => page.waitForFunction((wanted) => document.querySelector('
 try {
   await page.goto(`${admin}/console`);
   await page.waitForFunction(() => /up$/.test(document.querySelector('#health')?.textContent ?? ''), null, patience);
+  await page.locator('#links tr', { hasText: /\d ms/ }).first().waitFor(patience);
   const row = page.locator('#rooms tr', { hasText: room });
   await row.filter({ hasText: 'live' }).click(patience);
   await body('h264');

@@ -22,6 +22,28 @@ export interface Cluster {
   readonly rooms: number;
 }
 
+/** One direction between two nodes, as the sender measures it. */
+export interface Link {
+  readonly from: string;
+  readonly from_region: string;
+  readonly to: string;
+  readonly to_region: string;
+  readonly rtt_us: number;
+  readonly queue_delay_us: number;
+  readonly loss_ppm: number;
+  readonly send_bps: number;
+  readonly rooms: number;
+  readonly suspended_rooms: number;
+  readonly skipped_ms: number;
+}
+
+export interface Links {
+  /** The worst first. */
+  readonly links: readonly Link[];
+  readonly total: number;
+  readonly missing: readonly { readonly node: string; readonly reason: string }[];
+}
+
 export interface Video {
   readonly codec: string;
   readonly profile: string;
@@ -114,6 +136,7 @@ export async function ask<T>(method: string, path: string, body?: object, match?
 }
 
 export const cluster = (): Promise<Cluster> => ask('GET', 'cluster');
+export const links = (limit: number): Promise<Links> => ask('GET', `cluster/links?limit=${limit}`);
 export const viewers = (room: string): Promise<Viewers> => ask('GET', `rooms/${room}/viewers`);
 
 export const targets = async (room: string): Promise<readonly Target[]> => (await ask<{ targets: Target[] }>('GET', `rooms/${room}/targets`)).targets;

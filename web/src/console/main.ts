@@ -1,5 +1,5 @@
 /**
- * The operator's console, assembled: nodes and rooms of the cluster, asked for again every few seconds while
+ * The operator's console, assembled: nodes, links and rooms of the cluster, asked for again every few seconds while
  * somebody looks. Everything comes from `/api/v1` of the node that serves the page.
  */
 import './console.css';
@@ -7,6 +7,7 @@ import { byId, make } from '../page/element';
 import { Problem, ask, cluster, keepToken, rooms, type Cluster, type Node, type Room } from './api';
 import { confirm } from './confirm';
 import { Detail } from './detail';
+import { LinkTable } from './links';
 import { SortedColumns } from './sort';
 import { Table, type Cell, type Row } from './tables';
 import { bitrate, count, duration, health, notes, picture, rate, seconds } from './words';
@@ -20,6 +21,7 @@ let timer: ReturnType<typeof setTimeout> | undefined;
 
 const nodeTable = new Table(byId('nodes', HTMLElement), [4, 5, 7]);
 const roomTable = new Table(byId('rooms', HTMLElement), [2, 5, 6, 7, 8], (id) => open(id));
+const linkTable = new LinkTable();
 const order = new SortedColumns(byId('room-columns', HTMLElement), () => draw());
 const detail = new Detail(() => void refresh(), () => draw());
 const filter = byId('filter', HTMLInputElement);
@@ -30,6 +32,7 @@ async function refresh(): Promise<void> {
   try {
     const [now, found] = await Promise.all([cluster(), rooms()]);
     known = { cluster: now, ...found };
+    void linkTable.refresh();
     setTrouble('');
     byId('token', HTMLElement).hidden = true;
     draw();

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import type { Node, Room } from './api';
-import { duration, forwarding, health, notes, picture, rate } from './words';
+import { duration, forwarding, health, linkNotes, milliseconds, notes, picture, rate } from './words';
 
 const node = (id: string, state: Node['state']): Node => ({
   id, state, roles: [], region: 'eu', rooms: 0, viewers: null, cpu_permille: null, egress_bps: null,
@@ -35,4 +35,13 @@ test('a room says what its stream is and lacks', () => {
   expect(notes(warned)).toEqual(['slow keys', 'more']);
   const warnings = [{ code: 'a', text: 'more' }, { code: 'b', text: 'less' }];
   expect(notes({ ...warned, warnings })).toEqual(['more', 'less', 'slow keys']);
+});
+
+test('notes on links name what the table leaves out', () => {
+  expect([milliseconds(420), milliseconds(182_400)]).toEqual(['0.4 ms', '182 ms']);
+  expect(linkNotes({ links: [], total: 0, missing: [] })).toBe('No links between nodes.');
+  const older = ['e1', 'e2', 'e3', 'e4'].map((id) => ({ node: id, reason: 'older_release' }));
+  expect(linkNotes({ links: [], total: 2000, missing: [...older, { node: 'o2', reason: 'down' }] })).toBe(
+    'The worst 0 of 2,000. No report from 4 nodes: older release. No report from o2: down.',
+  );
 });

@@ -1,5 +1,5 @@
 /** Figures as people read them. Pure. */
-import type { Cluster, Room, Target } from './api';
+import type { Cluster, Links, Room, Target } from './api';
 
 const DASH = '–';
 
@@ -25,6 +25,26 @@ export function duration(seconds: number | undefined): string {
 
 export function seconds(ms: number | undefined): string {
   return ms === undefined ? DASH : `${(ms / 1000).toFixed(1)} s`;
+}
+
+export function milliseconds(us: number): string {
+  return `${(us / 1000).toFixed(us >= 10_000 ? 0 : 1)} ms`;
+}
+
+/** What the table of links leaves out. */
+export function linkNotes({ links, total, missing }: Links): string {
+  const sentences = [];
+  if (total === 0) sentences.push('No links between nodes.');
+  if (total > links.length) sentences.push(`The worst ${count(links.length)} of ${count(total)}.`);
+  for (const reason of new Set(missing.map((node) => node.reason))) {
+    const ids = missing.filter((node) => node.reason === reason).map(({ node }) => node);
+    sentences.push(`No report from ${list(ids)}: ${reason.replaceAll('_', ' ')}.`);
+  }
+  return sentences.join(' ');
+}
+
+function list(ids: readonly string[]): string {
+  return ids.length > 3 ? `${ids.length} nodes` : ids.join(', ');
 }
 
 export function picture(room: Pick<Room, 'stream'>): string {
@@ -81,7 +101,6 @@ export function forwarding({ state, reason, bytes, since_unix_ms: since }: Targe
 export function health({ leader, nodes }: Cluster): { text: string; good: boolean } {
   const named = (state: string): string[] => nodes.filter((node) => node.state === state).map((node) => node.id);
   const [down, draining] = [named('down'), named('draining')];
-  const list = (ids: string[]): string => (ids.length > 3 ? `${ids.length} nodes` : ids.join(', '));
   if (leader === null) return { text: 'No leader: rooms go on, nothing can be changed', good: false };
   if (down.length > 0) return { text: `Down: ${list(down)}`, good: false };
   if (draining.length > 0) return { text: `Draining: ${list(draining)}`, good: true };
