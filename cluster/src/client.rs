@@ -9,6 +9,7 @@
 
 mod api_tokens;
 mod clock;
+mod conditions;
 mod denylist;
 mod heartbeat;
 mod keys;
@@ -22,17 +23,18 @@ mod watch;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use wire::control::{
-    ClusterStatus, Disk, Grant, KeyId, KeyInfo, Load, Location, NodeSpec, Refusal, Request,
-    Response,
+    ClusterStatus, Conditions, Disk, Grant, KeyId, KeyInfo, Load, Location, NodeSpec, Refusal,
+    Request, Response,
 };
 use wire::{Epoch, Links, NodeId, Region, RoomId};
 
+pub use conditions::ConditionTable;
 pub use heartbeat::Registration;
 pub use keys::NewKey;
 pub use route::Router;
@@ -82,6 +84,8 @@ pub(crate) struct Shared {
     spec: NodeSpec,
     unix_ms: fn() -> u64,
     load: Arc<LoadCell>,
+    own_conditions: tokio::sync::watch::Sender<Conditions>,
+    conditions: parking_lot::Mutex<ConditionTable>,
     rooms: watch::Registry,
     nodes: tokio::sync::watch::Sender<Arc<NodeTable>>,
     /// The log index up to which the leader had applied at the last heartbeat.
@@ -113,6 +117,8 @@ pub struct LoadCell {
     /// One past the highest media sequence number this node has made or shown, of any room. Raise
     /// it with [`LoadCell::raise_head`].
     pub head_msn: AtomicU64,
+    /// Whether all CPU is reported as in use, for a leader that does not know conditions.
+    reports_full: AtomicBool,
 }
 
 impl LoadCell {
@@ -127,7 +133,10 @@ impl LoadCell {
             rooms: self.rooms.load(Ordering::Relaxed),
             viewers: self.viewers.load(Ordering::Relaxed),
             egress_bps: self.egress_bps.load(Ordering::Relaxed),
-            cpu_permille: self.cpu_permille.load(Ordering::Relaxed),
+            cpu_permille: match self.reports_full.load(Ordering::Relaxed) {
+                true => 1000,
+                false => self.cpu_permille.load(Ordering::Relaxed),
+            },
             head_msn: self.head_msn.load(Ordering::Relaxed),
         }
     }
@@ -171,6 +180,8 @@ impl Client {
             spec: config.spec,
             unix_ms: config.unix_ms,
             load: Arc::default(),
+            own_conditions: tokio::sync::watch::Sender::default(),
+            conditions: parking_lot::Mutex::default(),
             rooms: watch::Registry::default(),
             nodes: tokio::sync::watch::Sender::default(),
             leader_revision: AtomicU64::new(0),
@@ -184,6 +195,7 @@ impl Client {
         tasks.spawn(watch::run(Arc::clone(&shared)));
         tasks.spawn(subscribers::run(Arc::clone(&shared)));
         tasks.spawn(clock::run(Arc::clone(&shared)));
+        tasks.spawn(conditions::run(Arc::clone(&shared)));
         tasks.spawn(membership::run(Arc::clone(&shared)));
         Ok(Self { shared, _tasks: Arc::new(tasks) })
     }

@@ -10,13 +10,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use wire::NodeId;
-use wire::control::Load;
+use wire::control::{Conditions, Load};
 
 /// Interval of a node's heartbeats.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(250);
 /// Time for which a heartbeat counts on a LAN. A node silent for longer, and for the allowance for its round trip, is
 /// called dead.
 pub const LEASE: Duration = Duration::from_millis(1500);
+/// Time for which a node's report of its conditions counts.
+pub(crate) const CONDITIONS_LEASE: Duration = Duration::from_secs(5);
 
 /// By node, the time that its round trip adds to a time limit. Bounded by the connections of the endpoint.
 pub(crate) type Allowances = BTreeMap<NodeId, Duration>;
@@ -25,6 +27,8 @@ pub(crate) type Allowances = BTreeMap<NodeId, Duration>;
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     rows: BTreeMap<NodeId, Lease>,
+    /// Nodes that have reported a condition, and until when that counts.
+    conditions: BTreeMap<NodeId, (Conditions, Duration)>,
     /// Until then, and for its allowance, every node counts as alive.
     grace_until: Duration,
     allowances: Allowances,
@@ -56,6 +60,7 @@ impl Leases {
     /// Forgets everything, for a node that does not lead any more.
     pub(crate) fn clear(&mut self) {
         self.rows.clear();
+        self.conditions.clear();
     }
 
     /// Renews a lease. Without a load, the last one stays.
@@ -87,6 +92,26 @@ impl Leases {
     /// The node's last load.
     pub(crate) fn load(&self, node: &NodeId) -> Option<Load> {
         self.rows.get(node).map(|lease| lease.load)
+    }
+
+    /// Takes the conditions of a node that has a lease, and returns those of all nodes that have any.
+    pub(crate) fn exchange_conditions(
+        &mut self,
+        node: &NodeId,
+        conditions: Conditions,
+        now: Duration,
+    ) -> Vec<(NodeId, Conditions)> {
+        if self.rows.contains_key(node) {
+            self.conditions.insert(node.clone(), (conditions, now + CONDITIONS_LEASE));
+        }
+        self.conditions.retain(|_, (conditions, until)| !conditions.is_empty() && now < *until);
+        self.conditions.iter().map(|(node, (conditions, _))| (node.clone(), *conditions)).collect()
+    }
+
+    /// The node's conditions, if it has reported them lately.
+    pub(crate) fn conditions(&self, node: &NodeId, now: Duration) -> Conditions {
+        let current = self.conditions.get(node).filter(|(_, until)| now < *until);
+        current.map(|(conditions, _)| *conditions).unwrap_or_default()
     }
 
     /// Media sequence numbers below this have been seen in the cluster.
@@ -135,5 +160,17 @@ mod tests {
         assert_eq!([alive(&leases, 4500), alive(&leases, 5500)], [[false, true], [false, false]]);
         leases.set_allowances([(far.clone(), at(4000))].into());
         assert!(!leases.has_heartbeat(&far, at(5500)), "an expired lease stays expired");
+    }
+
+    #[test]
+    fn conditions_end_when_cleared_or_not_renewed() {
+        let [e1, e2] = ["e1", "e2"].map(|id| NodeId::new(id).unwrap());
+        let (mut leases, now, short) = (Leases::default(), Duration::ZERO, Conditions::CPU);
+        leases.renew(&e1, None, now);
+        assert_eq!(leases.exchange_conditions(&e1, short, now), [(e1.clone(), short)]);
+        assert_eq!(leases.exchange_conditions(&e2, short, now).len(), 1, "e2 has no lease");
+        assert_eq!(leases.conditions(&e1, now), short);
+        assert!(leases.conditions(&e1, now + CONDITIONS_LEASE).is_empty());
+        assert_eq!(leases.exchange_conditions(&e1, Conditions::default(), now), []);
     }
 }

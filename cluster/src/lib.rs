@@ -43,8 +43,8 @@ mod watches;
 
 pub use archive::{EPOCH_JUMP, RestoredCluster, recover, restore};
 pub use client::{
-    Client, ClientConfig, LoadCell, NewKey, NodeTable, Registration, RoomWatch, Router, SourceList,
-    SubscriberCounts, SubscriberGuard, fresh_incarnation,
+    Client, ClientConfig, ConditionTable, LoadCell, NewKey, NodeTable, Registration, RoomWatch,
+    Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
 pub use clocks::{MAX_CLOCK_OFFSET_MS, unix_ms};
 pub use control::{Backup, Backups, Control, ControlConfig};

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use wire::control::{Load, NodeInfo, NodeState, Roles};
+use wire::control::{Conditions, Load, NodeInfo, NodeState, Roles};
 use wire::{NodeId, Region, RoomId};
 
 /// A node counts as full from this share of its capacity, in thousandths.
@@ -29,13 +29,27 @@ pub struct Candidate<'a> {
     pub info: &'a NodeInfo,
     /// Its last reported load; zero while unknown.
     pub load: Load,
+    /// Its reasons to get no new work.
+    pub conditions: Conditions,
     /// Rooms it is home of by the replicated state.
     pub homes: u32,
     /// Whether its lease is running.
     pub alive: bool,
 }
 
-impl Candidate<'_> {
+impl<'a> Candidate<'a> {
+    /// A node that is alive and has no load.
+    #[must_use]
+    pub fn idle(info: &'a NodeInfo) -> Self {
+        Self {
+            info,
+            load: Load::default(),
+            conditions: Conditions::default(),
+            homes: 0,
+            alive: true,
+        }
+    }
+
     fn may_be_home(&self) -> bool {
         self.is_available_as(Roles::ORIGIN)
     }
@@ -53,7 +67,8 @@ impl Candidate<'_> {
     pub fn is_full(&self) -> bool {
         let capacity = self.info.spec.capacity;
         let reached = |used: u64, limit: u64| limit > 0 && used * 1000 >= limit * FULL_PERMILLE;
-        (capacity.rooms > 0 && self.homes >= capacity.rooms)
+        self.conditions.is_overloaded()
+            || (capacity.rooms > 0 && self.homes >= capacity.rooms)
             || reached(self.load.viewers.into(), capacity.viewers.into())
             || reached(self.load.egress_bps, capacity.egress_bps)
             || u64::from(self.load.cpu_permille) >= FULL_PERMILLE
@@ -62,7 +77,7 @@ impl Candidate<'_> {
 
 /// The home for a room: the ingest node itself unless it is full, down, draining or no origin; else
 /// the first in the room's rendezvous order that is neither full nor far above the average; else
-/// the first that is alive at all, since a crowded home is better than none. `avoid` is taken only
+/// the first that is not overloaded; else any that is alive, since a crowded home is better than none. `avoid` is taken only
 /// when nothing else is left.
 #[must_use]
 pub fn home<'a>(
@@ -86,6 +101,7 @@ pub fn home<'a>(
     able.iter()
         .find(|node| !node.is_full() && u64::from(node.homes) < bound)
         .or_else(|| able.iter().find(|node| !node.is_full()))
+        .or_else(|| able.iter().find(|node| !node.conditions.is_overloaded()))
         .or_else(|| able.first())
         .map(|node| node.info.spec.id.clone())
 }
@@ -100,7 +116,8 @@ pub fn relay<'a>(
     nodes: impl Iterator<Item = Candidate<'a>>,
 ) -> Option<NodeId> {
     let able = nodes.filter(|node| node.may_serve() && node.info.spec.id != *home);
-    let mut able: Vec<Candidate<'a>> = able.filter(|node| !node.is_full()).collect();
+    let mut able: Vec<Candidate<'a>> =
+        able.filter(|node| !node.is_full() && node.conditions.is_empty()).collect();
     able.sort_by_cached_key(|node| order(room, &node.info.spec.id));
     let bound = bound(able.iter().map(|node| node.homes.into()));
     able.iter()
@@ -151,7 +168,7 @@ impl Distances {
 
 /// Up to `count` edges for a viewer of the room in `region`, best first: those that are not full before those that
 /// are, the nearer before the farther, and among the equally near the room's own order, with those far above their
-/// region's average last.
+/// region's average last. Edges with a condition are offered only if all have one.
 #[must_use]
 pub fn route<'a>(
     room: &RoomId,
@@ -160,7 +177,10 @@ pub fn route<'a>(
     count: usize,
     nodes: impl Iterator<Item = Candidate<'a>>,
 ) -> Vec<&'a NodeInfo> {
-    let able: Vec<Candidate<'a>> = nodes.filter(Candidate::may_serve).collect();
+    let mut able: Vec<Candidate<'a>> = nodes.filter(Candidate::may_serve).collect();
+    if able.iter().any(|node| node.conditions.is_empty()) {
+        able.retain(|node| node.conditions.is_empty());
+    }
     let mut regions: BTreeMap<&Region, Vec<u64>> = BTreeMap::new();
     for node in &able {
         regions.entry(&node.info.spec.region).or_default().push(node.load.viewers.into());
@@ -233,7 +253,7 @@ mod tests {
     }
 
     fn idle(info: &NodeInfo) -> Candidate<'_> {
-        Candidate { info, load: Load::default(), homes: 0, alive: true }
+        Candidate::idle(info)
     }
 
     fn room(i: usize) -> RoomId {
@@ -284,6 +304,28 @@ mod tests {
         assert_eq!(home(&room(0), None, None, std::iter::empty()), None);
         let edge = [info("e1", Roles::EDGE, "eu")];
         assert_eq!(home(&room(0), Some(&edge[0].spec.id), None, edge.iter().map(idle)), None);
+    }
+
+    #[test]
+    fn nodes_with_conditions_are_the_last_resort() {
+        let nodes = ["a", "b"].map(|id| info(id, Roles::ORIGIN.with(Roles::EDGE), "eu"));
+        let [a, b] = [&nodes[0].spec.id, &nodes[1].spec.id];
+        let (none, starved, short) =
+            (Conditions::default(), Conditions::STARVED, Conditions::MEMORY);
+        let pair = |of_a, of_b, cpu_permille| {
+            let load = Load { cpu_permille, ..Load::default() };
+            let both = nodes.iter().zip([of_a, of_b]);
+            both.map(move |(info, conditions)| Candidate { load, conditions, ..idle(info) })
+        };
+        for room in (0..8).map(room) {
+            assert_eq!(home(&room, Some(a), None, pair(short, none, 0)).as_ref(), Some(b));
+            assert_eq!(home(&room, Some(a), None, pair(short, none, 950)).as_ref(), Some(b));
+            assert_eq!(home(&room, Some(a), None, pair(starved, none, 0)).as_ref(), Some(a));
+            assert_eq!(relay(&room, b, pair(starved, none, 0)), None);
+            let offered = |nodes| route(&room, &Region::default(), &Distances::default(), 3, nodes);
+            assert_eq!(offered(pair(starved, none, 0)), [&nodes[1]]);
+            assert_eq!(offered(pair(short, starved, 0)), [&nodes[1], &nodes[0]]);
+        }
     }
 
     #[test]

@@ -323,7 +323,8 @@ impl<'a> Candidates<'a> {
             let id = &info.spec.id;
             let homes = self.nodes.get(id).copied().unwrap_or_default().relays;
             let load = self.leases.load(id).unwrap_or_default();
-            Candidate { info, load, homes, alive: self.leases.is_alive(id, self.now) }
+            let conditions = self.leases.conditions(id, self.now);
+            Candidate { info, load, conditions, homes, alive: self.leases.is_alive(id, self.now) }
         });
         let relay = placement::relay(room, home, nodes)?;
         if let Some(node) = self.nodes.get_mut(&relay) {

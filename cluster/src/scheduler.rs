@@ -218,7 +218,8 @@ pub(crate) fn candidates<'a>(
         let id = &info.spec.id;
         let load: Load = leases.load(id).unwrap_or_default();
         let homes = u32::try_from(state.rooms_of(id).len()).unwrap_or(u32::MAX);
-        Candidate { info, load, homes, alive: leases.is_alive(id, now) }
+        let conditions = leases.conditions(id, now);
+        Candidate { info, load, conditions, homes, alive: leases.is_alive(id, now) }
     })
 }
 

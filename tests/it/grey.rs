@@ -137,7 +137,7 @@ fn spec(place: &Place) -> Result<NodeSpec> {
 fn room_of(relay: &Place, edges: &[Place]) -> Result<String> {
     let row = |place| Ok(NodeInfo { spec: spec(place)?, state: NodeState::Up });
     let rows = edges.iter().map(row).collect::<Result<Vec<_>>>()?;
-    let candidate = |info| Candidate { info, load: Load::default(), homes: 0, alive: true };
+    let candidate = Candidate::idle;
     for i in 0..1_000 {
         let room = RoomId::new("live", &format!("grey{i}"))?;
         let chosen = placement::relay(&room, &NodeId::new("o1")?, rows.iter().map(candidate));

@@ -29,7 +29,7 @@ pub use self::denylist::{
 };
 pub use self::key::{KeyId, KeyInfo, SecretHash};
 pub use self::node::{
-    Capacity, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
+    Capacity, Conditions, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
 };
 pub use self::record::{
     MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordValue,
@@ -411,6 +411,11 @@ pub enum Request {
         /// The digest of the list that the sender has; 0 is that of the empty one.
         digest: u64,
     },
+    /// The sender's conditions, for those of all nodes. Leader only, from wire version [`Conditions::SINCE`] on.
+    Conditions {
+        /// Reasons why the sender should get no new work.
+        conditions: Conditions,
+    },
 }
 
 /// Result of an [`Request::Probe`].
@@ -501,6 +506,8 @@ pub enum Response {
         /// At most [`MAX_SOURCES`].
         rooms: Vec<(RoomId, PullMode)>,
     },
+    /// To [`Request::Conditions`]: the nodes that have any.
+    Conditions(Vec<(NodeId, Conditions)>),
 }
 
 /// One message between voters. The message itself is the raft crate's protobuf, opaque here.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use wire::control::{Load, NodeInfo, NodeState};
+use wire::control::{Conditions, Load, NodeInfo, NodeState};
 use wire::{NodeId, Region, RoomId};
 
 use super::Client;
@@ -64,8 +64,24 @@ impl Router {
         let table = self.client.shared.nodes.borrow().clone();
         let cache = self.cache.lock();
         let nodes = table.nodes.values().filter(|info| may(info));
-        let chosen = choose(room, region, &self.distances, count, nodes, &cache.loads);
+        let conditions = self.client.conditions();
+        let chosen = choose(room, region, &self.distances, count, nodes, &cache.loads, &conditions);
         chosen.into_iter().cloned().collect()
+    }
+
+    /// The reasons why `node` should get no new viewers.
+    #[must_use]
+    pub fn conditions(&self, node: &NodeId) -> Conditions {
+        self.client.conditions().get(node).copied().unwrap_or_default()
+    }
+
+    /// Whether `node` has no condition and is not full.
+    #[must_use]
+    pub fn has_capacity(&self, node: &NodeId) -> bool {
+        let table = self.client.shared.nodes.borrow().clone();
+        let load = self.cache.lock().loads.get(node).copied().unwrap_or_default();
+        let is_full = |info| Candidate { load, ..Candidate::idle(info) }.is_full();
+        self.conditions(node).is_empty() && !table.get(node).is_none_or(is_full)
     }
 
     /// Fetches the loads if they are old and no fetch is under way.
@@ -100,10 +116,12 @@ pub(crate) fn choose<'a>(
     count: usize,
     nodes: impl Iterator<Item = &'a NodeInfo>,
     loads: &BTreeMap<NodeId, Load>,
+    conditions: &BTreeMap<NodeId, Conditions>,
 ) -> Vec<&'a NodeInfo> {
     let candidates = nodes.map(|info| Candidate {
         info,
         load: loads.get(&info.spec.id).copied().unwrap_or_default(),
+        conditions: conditions.get(&info.spec.id).copied().unwrap_or_default(),
         homes: 0,
         alive: info.state != NodeState::Down,
     });

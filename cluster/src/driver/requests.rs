@@ -70,6 +70,11 @@ impl<D: Disk> Driver<D> {
                 out.replies.push((token, Ok(self.soft_state(now, peer, &request))));
                 return Ok(());
             }
+            Request::Conditions { conditions } => {
+                let table = self.leases.exchange_conditions(peer, conditions, now.mono);
+                out.replies.push((token, Ok(Response::Conditions(table))));
+                return Ok(());
+            }
             Request::Register { spec } => return self.register(now, token, peer, spec, out),
             Request::Claim { room, ingest } => return self.claim(now, token, room, ingest),
             Request::Confirm { .. } | Request::CheckKey { .. } if is_injected(Bug::StaleRead) => {

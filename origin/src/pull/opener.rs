@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::placement::{self, Candidate};
-use cluster::{Client, Load, RoomWatch, SourceList};
+use cluster::{Client, RoomWatch, SourceList};
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -82,8 +82,7 @@ fn is_ours(client: &Client, watch: &RoomWatch) -> bool {
     let Some(location) = watch.current() else { return false };
     let home = location.placement.map(|grant| grant.home).or_else(|| {
         let table = Arc::clone(&client.nodes().borrow());
-        let nodes =
-            table.up().map(|info| Candidate { info, load: Load::default(), homes: 0, alive: true });
+        let nodes = table.up().map(Candidate::idle);
         placement::home(watch.room(), None, None, nodes)
     });
     home.as_ref() == Some(client.node())

@@ -144,6 +144,60 @@ pub struct Load {
     pub head_msn: u64,
 }
 
+/// Reasons why a node should get no new work. Soft state of the leader, never replicated. Bits that this build does not
+/// know count as overload.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Conditions(u8);
+
+impl Conditions {
+    /// The wire version from which a control node knows [`super::Request::Conditions`].
+    pub const SINCE: u16 = 4;
+    /// It is short of CPU.
+    pub const CPU: Self = Self(1);
+    /// It is short of memory.
+    pub const MEMORY: Self = Self(2);
+    /// It is short of file descriptors.
+    pub const FILES: Self = Self(4);
+    /// It is an edge whose links cannot carry all its rooms.
+    pub const STARVED: Self = Self(8);
+
+    /// The conditions of both sets.
+    #[must_use]
+    pub const fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Whether there is no condition.
+    #[must_use]
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// Whether the node is short of a resource of its own.
+    #[must_use]
+    pub const fn is_overloaded(self) -> bool {
+        self.0 & !Self::STARVED.0 != 0
+    }
+
+    /// Whether the node does not receive all its rooms.
+    #[must_use]
+    pub const fn is_starved(self) -> bool {
+        self.0 & Self::STARVED.0 != 0
+    }
+
+    /// The names of the conditions, as the API writes them.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        [
+            (Self::CPU, "cpu"),
+            (Self::MEMORY, "memory"),
+            (Self::FILES, "files"),
+            (Self::STARVED, "starved"),
+        ]
+        .into_iter()
+        .filter_map(move |(condition, name)| (self.0 & condition.0 != 0).then_some(name))
+    }
+}
+
 /// Number of subscribers in one region that receive a room from one node. Soft state of the leader, never
 /// replicated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -139,6 +139,10 @@ fn request_encoding_is_stable() {
         (Request::Records { room: self::room() }, format!("25{ROOM}")),
         (Request::Transcoders { room: self::room() }, format!("26{ROOM}")),
         (Request::Sources { digest: 5 }, "2705".to_owned()),
+        (
+            Request::Conditions { conditions: Conditions::CPU.with(Conditions::STARVED) },
+            "2809".to_owned(),
+        ),
     ];
     for (request, expected) in cases {
         pinned(&RequestFrame { id: 1, request }, &format!("01{expected}"));
@@ -242,6 +246,7 @@ fn response_encoding_is_stable() {
         (Response::Key(KeyVerdict::Used), "0e04".to_owned()),
         (Response::Clock { ahead_ms: Some(-2) }, "0f0103".to_owned()),
         (Response::Clocks(vec![(node(), 300)]), format!("1001{NODE}d804")),
+        (Response::Conditions(vec![(node(), Conditions::MEMORY)]), format!("1401{NODE}02")),
         (
             Response::Records {
                 revision: 1,

@@ -162,7 +162,7 @@ impl Fleet {
     fn route(&self, room: usize, region: usize) -> usize {
         let (room, region) = (leader::room(room), &self.regions[region]);
         let nodes = self.leader.state().nodes();
-        let best = choose(&room, region, &Distances::default(), 1, nodes, &self.loads);
+        let best = choose(&room, region, &Distances::default(), 1, nodes, &self.loads, &[].into());
         best.first().map_or(0, |info| self.index(&info.spec.id) - self.size.origins)
     }
 
