@@ -123,6 +123,8 @@ pub struct Config {
     pub presence_log: Option<Arc<dyn PresenceLog>>,
     /// Shards per room at most.
     pub max_shards: usize,
+    /// Source of the CPU and memory use of the process.
+    pub admission: overload::Admission,
 }
 
 /// The life of the node that the rooms are part of.
@@ -188,7 +190,7 @@ impl ChatRooms {
         lifecycle: Lifecycle,
         registry: &Registry,
     ) -> Result<Arc<Self>, prometheus::Error> {
-        let Config { policy, pace, region, presence_log, max_shards } = config;
+        let Config { policy, pace, region, presence_log, max_shards, admission } = config;
         let Lifecycle { drain, abort, leaving, tasks } = lifecycle;
         let rooms = Arc::new(Self {
             homes,
@@ -207,7 +209,7 @@ impl ChatRooms {
             lingering: Semaphore::new(handshake::MAX_LINGERING),
             max_shards,
         });
-        rooms.tasks.spawn(load::monitor(Arc::clone(&rooms)));
+        rooms.tasks.spawn(load::monitor(Arc::clone(&rooms), admission));
         Ok(rooms)
     }
 

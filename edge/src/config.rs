@@ -77,6 +77,10 @@ pub struct Config {
     /// The longest an FLV chunk collects frames, on a full node. Larger writes cost the kernel less per
     /// byte; at the default the gain levels off.
     pub flv_max_flush: Duration,
+    /// Admission of new viewers and rooms by the resources of the process.
+    pub admission: overload::Admission,
+    /// The state of other edges; without it refused viewers are not redirected.
+    pub router: Option<cluster::Router>,
 }
 
 /// Address for publishers.
@@ -127,6 +131,8 @@ impl Default for Config {
             writers: 0,
             rooms: RoomPace::default(),
             flv_max_flush: Duration::from_millis(350),
+            admission: overload::Admission::default(),
+            router: None,
         }
     }
 }

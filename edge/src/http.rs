@@ -20,6 +20,7 @@ pub(crate) mod flv;
 mod guard;
 mod hls;
 pub(crate) mod listener;
+pub(crate) mod overflow;
 mod pages;
 mod progress;
 mod query;
@@ -54,6 +55,7 @@ use crate::flv::FlvContext;
 use crate::metrics::{Metrics, Refusal, RequestKind};
 use crate::playback_hooks::{PlayDenied, PlaybackHooks, Viewer};
 use crate::room::registry::Rooms;
+use crate::seats::Seats;
 use connection::Conn;
 use hls::Asset;
 pub(crate) use query::Query;
@@ -63,6 +65,12 @@ use reply::Reply;
 /// State shared by all request handlers.
 pub(crate) struct App {
     pub(crate) rooms: Arc<Rooms>,
+    pub(crate) seats: Arc<Seats>,
+    pub(crate) admission: overload::Admission,
+    /// See [`overflow::MAX_QUICK_REFUSALS`].
+    pub(crate) quick_refusals: tokio::sync::Semaphore,
+    /// The state of other edges, where there are any.
+    pub(crate) router: Option<cluster::Router>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) flv: Arc<FlvContext>,
     /// The rooms' members, where there are homes to carry them to.
@@ -373,7 +381,7 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
                     if reply.status().is_success() {
                         analytics::note_poll(app, &caller, &route, user.as_deref());
                     }
-                    reply
+                    overflow::elsewhere(app, &caller, path, room, reply).await
                 }
                 Err(reply) => reply,
             }

@@ -19,6 +19,8 @@ mod metrics;
 mod playback_hooks;
 pub mod room;
 mod rtmp_players;
+mod seats;
+mod shedder;
 pub mod upstream;
 
 use std::net::SocketAddr;
@@ -29,7 +31,7 @@ use auth::limits::ConcurrencyLimits;
 use chat::edge::home_link::HomeConnector;
 use chat::edge::{ChatRooms, JoinPolicy, Lifecycle};
 use prometheus::{IntCounterVec, Registry};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 use transport::certificate::Certificate;
@@ -39,6 +41,7 @@ pub use drain::Drain;
 pub use error::Error;
 pub use http::client_info::Proxies;
 pub use rtmp_players::{AdmittedPlayer, RtmpPlayers};
+pub use shedder::Shedder;
 pub use transport::certificate::TlsFiles;
 
 use crate::flv::FlvContext;
@@ -49,6 +52,7 @@ use crate::metrics::{Metrics, Protocol};
 use crate::playback_hooks::PlaybackHooks;
 use crate::room::Source;
 use crate::room::registry::Rooms;
+use crate::seats::Seats;
 
 /// The metric that says until when the viewers' certificate is valid.
 const CERTIFICATE_EXPIRY: &str = "tidewater_edge_certificate_expiry_timestamp_seconds";
@@ -65,6 +69,7 @@ pub struct Edge {
     metrics: Arc<Metrics>,
     drain: Drain,
     players: RtmpPlayers,
+    shedder: Shedder,
 }
 
 /// Asks an edge how busy it is. Cheap to clone; keeps nothing running.
@@ -126,8 +131,8 @@ impl Edge {
         let ending = Ending::new(config.max_connections);
         let tasks = TaskTracker::new();
         let recorded = http::recorded::Recorded::new(&config, &source);
-        let rooms =
-            Rooms::new(source, config.room_grace, Arc::clone(&metrics), ending.drain.clone());
+        let rooms = Rooms::new(source, &config, Arc::clone(&metrics), ending.drain.clone());
+        let shedder = Shedder { rooms, seats: Seats::new(config.admission.clone()) };
         let flv = flv_context(&config, &metrics, &ending, &tasks);
         let drain = Drain { sender: watch::Sender::default() };
         let playback = PlaybackHooks::new(config.hooks.clone());
@@ -137,7 +142,11 @@ impl Edge {
         });
         let chat = chat.transpose()?;
         let app = Arc::new(App {
-            rooms: Arc::clone(&rooms),
+            rooms: Arc::clone(&shedder.rooms),
+            seats: Arc::clone(&shedder.seats),
+            admission: config.admission.clone(),
+            quick_refusals: Semaphore::new(http::overflow::MAX_QUICK_REFUSALS),
+            router: config.router.clone(),
             metrics: Arc::clone(&metrics),
             flv,
             chat,
@@ -172,13 +181,13 @@ impl Edge {
             protocols: Arc::default(),
         };
         let listener = tasks.spawn(listener.run(tcp));
-        spawn_upkeep(&tasks, &ending, rooms, playback, &drain);
+        spawn_upkeep(&tasks, &ending, shedder.clone(), playback, &drain);
         if let Some(certificate) = certificate {
             certificate.register_expiry(CERTIFICATE_EXPIRY, registry)?;
             tasks.spawn(certificate.follow(ending.drain.clone()));
         }
         tracing::info!(%address, tls = config.tls.is_some(), "listening for viewers");
-        Ok(Self { address, ending, tasks, listener, metrics, drain, players })
+        Ok(Self { address, ending, tasks, listener, metrics, drain, players, shedder })
     }
 
     /// Address of the viewer port.
@@ -197,6 +206,12 @@ impl Edge {
     #[must_use]
     pub fn usage(&self) -> Usage {
         Usage { metrics: Arc::clone(&self.metrics) }
+    }
+
+    /// A handle to count and drop its rooms and viewers.
+    #[must_use]
+    pub fn shedder(&self) -> Shedder {
+        self.shedder.clone()
     }
 
     /// A handle to tell this edge by that its viewers should go elsewhere.
@@ -225,11 +240,11 @@ impl Edge {
 }
 
 /// Starts what runs beside the requests until the edge ends: leaving on a drain, closing of rooms without viewers,
-/// and renewal of playback approvals.
+/// removal of free seats, and renewal of playback approvals.
 fn spawn_upkeep(
     tasks: &TaskTracker,
     ending: &Ending,
-    rooms: Arc<Rooms>,
+    Shedder { rooms, seats }: Shedder,
     playback: Arc<PlaybackHooks>,
     drain: &Drain,
 ) {
@@ -237,6 +252,7 @@ fn spawn_upkeep(
     let until = ending.drain.clone();
     tasks.spawn(async move { until.run_until_cancelled(departing).await.unwrap_or(()) });
     tasks.spawn(rooms.tend());
+    tasks.spawn(ending.drain.clone().run_until_cancelled_owned(seats.tend()));
     let until = ending.drain.clone();
     tasks.spawn(async move { until.run_until_cancelled(playback.tend()).await.unwrap_or(()) });
 }
@@ -280,6 +296,7 @@ fn chat_config(config: &Config, refused: &IntCounterVec, metrics: &Metrics) -> c
         region: config.region.clone(),
         presence_log: config.journal.clone(),
         max_shards: config.writer_tasks(),
+        admission: config.admission.clone(),
     }
 }
 

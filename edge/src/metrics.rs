@@ -25,13 +25,13 @@ pub(crate) struct Metrics {
     viewers: [IntGauge; 5],
     sent_bytes: [IntCounter; 5],
     responses: [Histogram; 5],
-    refused: [IntCounter; 12],
+    refused: [IntCounter; Refusal::ALL.len()],
     refused_over: IntCounterVec,
     /// For lines about refused viewers, all of which are counted here.
     pub(crate) log_limit: Arc<LogLimit>,
     /// 500 and 503, by what was asked for.
     errors: [[IntCounter; 2]; 7],
-    flv_closed: [IntCounter; 9],
+    flv_closed: [IntCounter; Close::ALL.len()],
     /// From the moment a part was published to the moment a held playlist request has its answer.
     pub(crate) wake_seconds: Histogram,
     /// The largest media lag of any live room: wall clock minus the program date-time of the end of

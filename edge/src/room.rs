@@ -160,6 +160,9 @@ pub enum OpenError {
         /// Time until the next attempt.
         retry_after: Duration,
     },
+    /// This edge has no resources for another room.
+    #[error(transparent)]
+    Overloaded(#[from] overload::Overloaded),
 }
 
 /// A line of the room list.

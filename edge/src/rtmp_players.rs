@@ -25,9 +25,10 @@ use wire::events::ClientKind;
 use crate::flv::{self, Cursor, Framing, Outlet, Player, ViewerGuard};
 use crate::http::flv::enter;
 use crate::http::reply::{self, Reply};
-use crate::http::{App, Query, analytics, authorize, note_failure};
+use crate::http::{App, Query, analytics, authorize, note_failure, overflow};
 use crate::metrics::{Protocol, Refusal as Counted, RequestKind};
 use crate::playback_hooks::Viewer;
+use crate::seats::Seat;
 
 /// Time after which a player may try again on an edge that has all its viewers.
 const FULL_RETRY: Duration = Duration::from_secs(5);
@@ -51,6 +52,7 @@ impl std::fmt::Debug for RtmpPlayers {
 #[derive(Debug)]
 pub struct AdmittedPlayer {
     viewing_guard: ViewerGuard,
+    seat: Arc<Seat>,
     connection: ConnectionGuard,
     /// Whether it begins with the newest key frame, rather than with the next one.
     gop: bool,
@@ -71,15 +73,17 @@ impl RtmpPlayers {
     /// # Errors
     /// The refusal to tell it; it is counted and logged.
     pub async fn admit(&self, request: PlayRequest) -> Result<AdmittedPlayer, Refusal> {
-        self.judge(&request).await.map_err(|reply| {
-            let path = format!("/{}.flv", request.address.room);
-            note_failure(&self.app, request.peer, &path, RequestKind::Flv, &reply);
-            let reason = match reply.status() {
-                StatusCode::NOT_FOUND => Reason::NoStream,
-                _ => Reason::Playback,
-            };
-            Refusal::new(reason, reply::detail(&reply))
-        })
+        let reply = match self.judge(&request).await {
+            Ok(admitted) => return Ok(admitted),
+            Err(reply) => overflow::unserved(&self.app, &request.address.room, reply).await,
+        };
+        let path = format!("/{}.flv", request.address.room);
+        note_failure(&self.app, request.peer, &path, RequestKind::Flv, &reply);
+        let reason = match reply.status() {
+            StatusCode::NOT_FOUND => Reason::NoStream,
+            _ => Reason::Playback,
+        };
+        Err(Refusal::new(reason, reply::detail(&reply)))
     }
 
     async fn judge(&self, request: &PlayRequest) -> Result<AdmittedPlayer, Reply> {
@@ -99,14 +103,14 @@ impl RtmpPlayers {
         // Browsers play no RTMP.
         let client = ClientKind::APP;
         let form = if request.knows_hevc { TagForm::FourCc } else { TagForm::HevcAsCodec12 };
-        let viewing_guard = enter(app, &viewer, Protocol::Rtmp, client, form).await?;
+        let (viewing_guard, seat) = enter(app, &viewer, Protocol::Rtmp, client, form).await?;
         let notifier = app.playback.begin(Protocol::Rtmp.label(), viewer).await;
         let notifier = notifier.map_err(|no| app.denied(&no))?;
         let gop = parameters.get("gop") != Some("0");
         let viewing_guard = viewing_guard
             .with_session(analytics::connect(app, viewer, Protocol::Rtmp.on_wire(), client))
             .with_grant(grant, notifier);
-        Ok(AdmittedPlayer { viewing_guard, connection, gop })
+        Ok(AdmittedPlayer { viewing_guard, seat, connection, gop })
     }
 
     /// A place among the viewer connections. HTTP viewers wait for one in the system's queue; a player has
@@ -133,11 +137,11 @@ impl AdmittedPlayer {
     /// Serves the player in tasks of the edge. `session` has its playback undecided; `unread` are bytes that it has not
     /// taken.
     pub fn serve(self, stream: Transport, session: Session, unread: Bytes) {
-        let Self { viewing_guard, connection, gop } = self;
+        let Self { viewing_guard, seat, connection, gop } = self;
         let now = Instant::now();
         let cursor = Cursor::join(&viewing_guard.broadcast.ring(), gop, now);
         let (player, answers) = Player::accept(session, now);
-        let outlet = Outlet::new(Framing::Rtmp, cursor, answers).with_player(player);
+        let outlet = Outlet::new(Framing::Rtmp, cursor, answers, seat).with_player(player);
         let socket = Socket { stream, ahead: unread, guard: connection };
         let tasks = viewing_guard.tasks().clone();
         tasks.spawn(flv::serve(socket, viewing_guard, outlet));

@@ -3,6 +3,8 @@
 //! In: requests on `admin.listen`, and on `api.listen` for the API alone. Out: what this node and, through the
 //! control plane, its cluster know. Changes nothing by itself: writes go to the control plane. [`guard`] admits
 //! callers; `/healthz` and `/readyz` are open, because orchestrators ask them without a token.
+//!
+//! `admin.listen` has a thread of its own, so that health and metrics respond while the runtime is saturated.
 
 mod api;
 mod audit;
@@ -28,7 +30,12 @@ use axum::{
 };
 use http::{HeaderValue, StatusCode, header};
 use prometheus::IntCounterVec;
-use tokio::{net::TcpListener, sync::watch};
+use tokio::{
+    net::TcpListener,
+    runtime::Handle,
+    sync::{oneshot, watch},
+    task::JoinHandle,
+};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument as _;
 use transport::certificate::Certificate;
@@ -148,16 +155,19 @@ impl Listener {
     ) -> anyhow::Result<Self> {
         let address = socket.local_addr()?;
         let router = router(state.clone(), kind);
-        let serve = listener::serve(socket, tls.clone(), router, closed.clone());
         let closed = closed.clone();
-        let task = tokio::spawn(async move {
-            let renewed = async {
-                if let Some(certificate) = tls {
-                    certificate.follow(closed).await;
-                }
-            };
-            tokio::join!(serve, renewed);
-        });
+        let task = match kind {
+            ListenerKind::Admin => serve_apart(socket, router, closed)?,
+            ListenerKind::Api => tokio::spawn(async move {
+                let serve = listener::serve(socket, tls.clone(), router, closed.clone());
+                let renewed = async {
+                    if let Some(certificate) = tls {
+                        certificate.follow(closed).await;
+                    }
+                };
+                tokio::join!(serve, renewed);
+            }),
+        };
         Ok(Self { address, task: AbortOnDropHandle::new(task) })
     }
 
@@ -166,6 +176,39 @@ impl Listener {
         // An error is a panic, which has been reported where it happened.
         let _ = self.task.await;
     }
+}
+
+/// Serves `router` on a new thread, which ends with `closed` or with the returned task.
+fn serve_apart(
+    socket: TcpListener,
+    router: Router,
+    closed: CancellationToken,
+) -> std::io::Result<JoinHandle<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let socket = socket.into_std()?;
+    let (mut running, ended) = oneshot::channel::<()>();
+    std::thread::Builder::new().name("admin".to_owned()).spawn(move || {
+        runtime.block_on(async {
+            match TcpListener::from_std(socket) {
+                Ok(socket) => tokio::select! {
+                    () = listener::serve(socket, None, router, closed) => {}
+                    () = running.closed() => {}
+                },
+                Err(error) => tracing::error!(%error, "admin listener not started"),
+            }
+        });
+    })?;
+    Ok(tokio::spawn(async { drop(ended.await) }))
+}
+
+/// Runs an API call on the node's runtime: connections to other nodes that it opens must not live on the admin thread.
+async fn on_runtime(State(runtime): State<Handle>, request: Request, next: Next) -> Response {
+    if request.uri().path() == "/metrics" {
+        return next.run(request).await;
+    }
+    let call = AbortOnDropHandle::new(runtime.spawn(next.run(request).in_current_span()));
+    call.await
+        .unwrap_or_else(|_| Problem::of_status(StatusCode::INTERNAL_SERVER_ERROR).into_response())
 }
 
 fn router(state: AdminState, kind: ListenerKind) -> Router {
@@ -180,6 +223,12 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
         })
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state((state.clone(), kind), authorize));
+    let guarded = match kind {
+        ListenerKind::Admin => {
+            guarded.layer(middleware::from_fn_with_state(Handle::current(), on_runtime))
+        }
+        ListenerKind::Api => guarded,
+    };
     let open = match kind {
         ListenerKind::Admin => console::routes(),
         ListenerKind::Api => Router::new(),

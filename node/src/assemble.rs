@@ -33,6 +33,7 @@ use cluster::{Client, ClientConfig, Control, ControlConfig};
 use edge::{Edge, upstream::Upstreams};
 use media::manifest::{OLDEST_RENDER_VERSION, RENDER_VERSION};
 use origin::{Origin, rtmp_server::Server};
+use overload::Admission;
 use prometheus::IntCounterVec;
 use recording::library::Library;
 use tokio::{
@@ -132,6 +133,7 @@ struct RoleParts<'a> {
     ledger: &'a Ledger,
     library: Option<&'a Arc<Library>>,
     metrics: &'a NodeMetrics,
+    admission: &'a Admission,
 }
 
 /// A running node.
@@ -157,7 +159,7 @@ pub struct Node {
     /// Signs certificates for nodes that have none.
     newcomers: Option<AbortOnDropHandle<()>>,
     /// Tells the control plane how busy the node is.
-    _load: AbortOnDropHandle<()>,
+    load: AbortOnDropHandle<()>,
     /// Tell the edge and the origin that the node is drained.
     drains: Vec<AbortOnDropHandle<()>>,
     /// See [`Node::stop`].
@@ -177,6 +179,7 @@ impl Node {
         config: &Config,
         metrics: NodeMetrics,
         facts: &Facts,
+        admission: &Admission,
     ) -> anyhow::Result<Self> {
         let lock = lock(&plan.data)?;
         let transcoder = transcode_role::start(&plan, config, &metrics).await?;
@@ -201,6 +204,7 @@ impl Node {
             ledger: &ledger,
             library: library.as_ref(),
             metrics: &metrics,
+            admission,
         };
         let origin = origin_role::start(&plan, config, parts).await?;
         let origin = origin.inspect(|origin| facts.add_origin(origin.rooms()));
@@ -211,18 +215,18 @@ impl Node {
         let thumbnails = recording.thumbnails.clone();
         let backups = control.as_ref().map(Control::backups);
         let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups, thumbnails);
-        let mut services = role_services(control.as_ref(), origin.as_ref(), edge.as_ref());
+        let roles = (origin.as_ref(), edge.as_ref());
+        let mut services = role_services(control.as_ref(), roles.0, roles.1);
         services.extend(ledger.service().into_iter().chain([node_api.service()]));
         services.extend(transcoder.clone().map(|worker| worker as _));
         endpoint.serve(services)?;
         let newcomers = serve_newcomers(&plan, config, bound, &client).await?;
-        let load = report_load(&client, origin.as_ref(), edge.as_ref(), transcoder);
-        let drains = readiness::follow_drains(&plan.id, &client, origin.as_ref(), edge.as_ref());
+        let load = report_load(config, roles, transcoder, &endpoint, &client, admission);
+        let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
-        readiness::add_role_conditions(origin.as_ref(), edge.as_ref(), facts);
-        tracing::info!(
-            node = %plan.id, roles = role_names(&plan.roles), %bound, advertised = %address, "node started"
-        );
+        readiness::add_role_conditions(roles.0, roles.1, facts);
+        let roles = role_names(&plan.roles);
+        tracing::info!(node = %plan.id, roles, %bound, advertised = %address, "node started");
         Ok(Self {
             id: plan.id,
             address,
@@ -241,7 +245,7 @@ impl Node {
             traces,
             follows: None,
             newcomers,
-            _load: load,
+            load,
             drains,
             drain_delay: *config.http.drain_delay,
             _lock: lock,
@@ -403,7 +407,7 @@ impl Node {
         }
         // Other nodes may still ask: their gifts are refused, and asked again when it is back.
         tokio::join!(self.ledger.stop(), self.traces.finish());
-        drop((self.newcomers, self.client));
+        drop((self.newcomers, self.load, self.client));
         if let Some(control) = self.control {
             control.stop().await;
         }
@@ -535,20 +539,24 @@ fn network(
     Ok((endpoint, directory, links))
 }
 
-/// Tells the control plane how busy the roles are.
+/// Tells overload protection and the control plane how busy the roles are.
 fn report_load(
-    client: &Client,
-    origin: Option<&Origin>,
-    edge: Option<&(Edge, Arc<Upstreams>)>,
+    config: &Config,
+    (origin, edge): (Option<&Origin>, Option<&(Edge, Arc<Upstreams>)>),
     transcoder: Option<Arc<transcode::Worker>>,
+    endpoint: &Endpoint,
+    client: &Client,
+    admission: &Admission,
 ) -> AbortOnDropHandle<()> {
+    crate::overload::add_workloads(admission, config, endpoint, origin, edge);
     let sources = load::Sources {
         rooms: origin.map(Origin::rooms),
         edge: edge.map(|(edge, _)| edge.usage()),
         upstreams: edge.map(|(_, upstreams)| Arc::clone(upstreams)),
         transcoder,
+        admission: admission.clone(),
     };
-    load::report(client.load(), sources)
+    load::report(client.clone(), sources)
 }
 
 fn spec(plan: &Plan, config: &Config, address: SocketAddr) -> NodeSpec {

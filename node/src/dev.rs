@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use futures_util::future::join_all;
+use overload::{Admission, Monitor};
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 use wire::{NodeId, RoomId, control::KeyId, identity::authority::Authority};
@@ -58,6 +59,7 @@ pub struct Dev {
     demo: Option<Demo>,
     stop: CancellationToken,
     admin_closed: CancellationToken,
+    monitor: Monitor,
     /// Removed when dropped.
     temporary: Option<tempfile::TempDir>,
 }
@@ -121,7 +123,8 @@ impl Dev {
         let sockets = admin::Sockets::bind(&config).await?;
         let metrics = Metrics::new(&Versions::of_this_build())?;
         let facts = Facts::default();
-        launch_nodes(&config, options.edges, &metrics, &facts, nodes).await?;
+        let monitor = crate::overload::start(&config, &metrics, &facts)?;
+        launch_nodes(&config, options.edges, &metrics, &facts, monitor.admission(), nodes).await?;
         if !facts.ready_within(READY_TIMEOUT).await {
             bail!("the cluster did not get ready: {}", facts.not_ready().join("; "));
         }
@@ -162,7 +165,19 @@ impl Dev {
         };
         let mut nodes = std::mem::take(nodes);
         nodes.iter_mut().for_each(|node| node.follow(config.subscribe()));
-        Ok(Self { ports, facts, config, nodes, admin, api, demo, stop, admin_closed, temporary })
+        Ok(Self {
+            ports,
+            facts,
+            config,
+            nodes,
+            admin,
+            api,
+            demo,
+            stop,
+            admin_closed,
+            monitor,
+            temporary,
+        })
     }
 
     /// Addresses of all listeners.
@@ -206,7 +221,8 @@ impl Dev {
     pub async fn stop(self, grace: Duration) {
         self.stop.cancel();
         let deadline = Instant::now() + grace;
-        let Self { mut nodes, admin, api, demo, admin_closed, temporary, .. } = self;
+        let Self { mut nodes, admin, api, demo, admin_closed, monitor, temporary, .. } = self;
+        drop(monitor);
         let drain = async {
             if let Some(demo) = demo {
                 demo.end(nodes[0].client()).await;
@@ -260,6 +276,7 @@ async fn launch_nodes(
     edges: u16,
     metrics: &Metrics,
     facts: &Facts,
+    admission: &Admission,
     nodes: &mut Vec<Node>,
 ) -> anyhow::Result<()> {
     let authority = authority(&config.node.data.join("ca"))?;
@@ -267,7 +284,7 @@ async fn launch_nodes(
     if config.is_set("transcode.ladder") || config.is_set("transcode.viewers") {
         origin.roles.insert(Role::Transcode);
     }
-    let origin = Node::start(origin, config, metrics.node()?, facts).await?;
+    let origin = Node::start(origin, config, metrics.node()?, facts, admission).await?;
     let control = ControlNode { id: origin.id().clone(), address: origin.address().to_string() };
     let push_port = origin.rtmp().map(|rtmp| rtmp.port());
     nodes.push(origin);
@@ -279,7 +296,7 @@ async fn launch_nodes(
         if number > 1 {
             edge.http_listen.set_port(0);
         }
-        nodes.push(Node::start(edge, config, metrics.node()?, facts).await?);
+        nodes.push(Node::start(edge, config, metrics.node()?, facts, admission).await?);
     }
     // As on a node with both roles, players use the port of publishers; the first edge serves them.
     if config.rtmp.play {

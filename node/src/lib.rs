@@ -16,6 +16,7 @@ pub mod ledger;
 mod load;
 pub mod node_api;
 mod offline;
+mod overload;
 pub mod ports;
 mod restart;
 pub mod run;

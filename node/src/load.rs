@@ -1,20 +1,26 @@
 //! Load of this node, for the control plane.
 //!
 //! In: the counters of the roles, the process's CPU time. Out: the [`LoadCell`] that every heartbeat carries;
-//! placement and `cluster status` read it there. One task per node, ended with its handle.
+//! placement and `cluster status` read it there, beside the node's conditions.
+//! One task per node, ended with its handle.
 
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use cluster::LoadCell;
+use cluster::{Client, LoadCell};
+use overload::Admission;
 use rustix::time::{ClockId, clock_gettime};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::overload::conditions;
 
 /// Interval at which the figures are taken; heartbeats go more often and repeat them.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which the node's conditions are checked.
+const CONDITIONS_EVERY: Duration = Duration::from_millis(250);
 /// Shortest span for a share of the CPU: the start of a node is a short burst, which must not keep rooms away.
 const MIN_SPAN: Duration = Duration::from_millis(500);
 
@@ -28,6 +34,8 @@ pub(crate) struct Sources {
     pub(crate) upstreams: Option<Arc<edge::upstream::Upstreams>>,
     /// The ffmpeg processes, if the node is a transcoder.
     pub(crate) transcoder: Option<Arc<transcode::Worker>>,
+    /// The resources that the process is short of.
+    pub(crate) admission: Admission,
 }
 
 /// Figures that only differences say something about.
@@ -37,15 +45,17 @@ struct Totals {
     cpu: Duration,
 }
 
-/// Keeps `cell` up to date until the handle is dropped.
-pub(crate) fn report(cell: Arc<LoadCell>, sources: Sources) -> AbortOnDropHandle<()> {
+/// Keeps the load and conditions of `client` up to date until the handle is dropped.
+pub(crate) fn report(client: Client, sources: Sources) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         let mut last = sources.totals();
         let mut every = interval(INTERVAL);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            every.tick().await;
-            last = sources.write(&cell, last);
+            if timeout(CONDITIONS_EVERY, every.tick()).await.is_ok() {
+                last = sources.write(&client.load(), last);
+            }
+            client.set_conditions(conditions(&sources.admission, sources.upstreams.as_deref()));
         }
     }))
 }

@@ -16,7 +16,7 @@ use crate::{
     config::{Config, Role, Sources, types::host_port},
     disk,
     facts::Facts,
-    restart,
+    overload, restart,
     shutdown::{Signals, drained},
     telemetry::{Logs, Metrics},
     version::Versions,
@@ -35,6 +35,7 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
     }
     warn_of_exposed_secrets(&config);
     warn_if_unreachable(&config);
+    overload::warn_of_file_limit(&config);
 
     let started = tokio::select! {
         biased;
@@ -69,6 +70,7 @@ struct Running {
     admin: admin::Listener,
     api: Option<admin::Listener>,
     closed: CancellationToken,
+    monitor: ::overload::Monitor,
 }
 
 impl Running {
@@ -77,7 +79,9 @@ impl Running {
         let sockets = admin::Sockets::bind(&config).await?;
         let metrics = Metrics::new(&Versions::of_this_build())?;
         let facts = Facts::default();
-        let mut node = Node::start(plan, &config, metrics.node()?, &facts).await?;
+        let monitor = overload::start(&config, &metrics, &facts)?;
+        let mut node =
+            Node::start(plan, &config, metrics.node()?, &facts, monitor.admission()).await?;
         restart::note_start(&config.node.data, metrics.process())?;
         disk::register(&config, metrics.process())?;
         let (live, current) = watch::channel(Arc::new(config));
@@ -107,13 +111,14 @@ impl Running {
             admin = %admin.address,
             "running"
         );
-        Ok(Self { node, live, admin, api, closed })
+        Ok(Self { node, live, admin, api, closed, monitor })
     }
 
     /// Finishes what is in flight, for at most `node.shutdown_grace`.
     async fn stop(self) {
         let grace = *self.live.borrow().node.shutdown_grace;
         let deadline = Instant::now() + grace;
+        drop(self.monitor);
         let drain = async {
             self.node.stop(deadline).await;
             self.closed.cancel();

@@ -99,6 +99,8 @@ pub struct Config {
     pub pull_linger: Duration,
     /// Renditions that transcoders make of the rooms at home here.
     pub transcoding: transcoding::Settings,
+    /// Admission of new pushes by the resources of the process.
+    pub admission: overload::Admission,
 }
 
 impl Default for Config {
@@ -122,6 +124,7 @@ impl Default for Config {
             forward_ca: None,
             pull_linger: Duration::from_secs(30),
             transcoding: transcoding::Settings::default(),
+            admission: overload::Admission::default(),
         }
     }
 }
@@ -179,6 +182,7 @@ impl Origin {
             hooks: config.hooks.clone(),
             region: config.region,
             tracer: config.tracer,
+            admission: config.admission,
         };
         let rooms = Registry::new(
             node.clone(),
@@ -296,6 +300,18 @@ impl Rooms {
     #[must_use]
     pub fn feeds(&self) -> Vec<(RoomId, media::feed::Feed)> {
         self.registry.rooms().iter().map(|room| (room.id().clone(), room.feed().clone())).collect()
+    }
+
+    /// The feeds of the rooms at home here that have a stream.
+    #[must_use]
+    pub fn streams(&self) -> Vec<(RoomId, media::feed::Feed)> {
+        let live = self.registry.rooms().into_iter().filter(|room| room.facts().has_stream());
+        live.map(|room| (room.id().clone(), room.feed().clone())).collect()
+    }
+
+    /// Ends the room's stream for lack of a resource, if this node is its home. Needs a Tokio runtime.
+    pub fn shed(&self, room: &RoomId, why: overload::Overloaded) {
+        self.registry.shed(room, why);
     }
 
     /// Viewers of the room, if this node is its home.

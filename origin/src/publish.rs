@@ -13,6 +13,7 @@ use auth::limits::{Account, LimitScope, Limits, Operation};
 use auth::{Access, AuthError, Credentials, Denylist, SessionGrant};
 use cluster::Client;
 use hooks::{Decision, Hooks, Kind};
+use overload::Overloaded;
 use rtmp::{Reason, Refusal};
 use tokio::time::Instant;
 use tracing::{Span, field, warn};
@@ -108,11 +109,8 @@ impl Credential {
 }
 
 impl Publisher {
-    async fn authenticate(
-        &self,
-        request: &PublishRequest,
-        push: u64,
-    ) -> Result<Credential, Refusal> {
+    /// The checks that cost no request to another node.
+    fn screen(&self, request: &PublishRequest) -> Result<(), Refusal> {
         if let Some(forbidden) = self.forbidden(&request.room) {
             return Err(forbidden);
         }
@@ -120,7 +118,14 @@ impl Publisher {
         let limits = &self.limits;
         let of_key = (!credentials.is_empty()).then(|| limits.of(LimitScope::Key, credentials));
         let accounts = [Some(limits.address(request.peer.ip())), Some(limits.node()), of_key];
-        self.charge(&accounts.into_iter().flatten().collect::<Vec<_>>())?;
+        self.charge(&accounts.into_iter().flatten().collect::<Vec<_>>())
+    }
+
+    async fn authenticate(
+        &self,
+        request: &PublishRequest,
+        push: u64,
+    ) -> Result<Credential, Refusal> {
         if self.policy == Policy::Open {
             return Ok(Credential::Open);
         }
@@ -271,6 +276,9 @@ impl Publisher {
             let why = "this is the cluster that the stream comes from; it cannot be its own target";
             return Err(Refusal::denied(why));
         }
+        self.screen(&request)?;
+        // Before the key is checked, which would use up one that is for a single push.
+        let ticket = self.rooms.admit_push(&request.room).await?;
         let publish = rand::random::<u64>().max(1);
         let credential = self.authenticate(&request, publish).await?;
         credential.record(&Span::current());
@@ -295,6 +303,7 @@ impl Publisher {
         let (links, rooms) = (self.links.clone(), Arc::clone(&self.rooms));
         let room = request.room.clone();
         span.set_epoch(Relay::open(links, rooms, request.room, pushed).await?);
+        ticket.begin();
         let denylist = Arc::clone(&self.access.denylist);
         // Ends with the push.
         tokio::spawn(async move {
@@ -357,6 +366,11 @@ fn forbidden(room: &RoomId, denial: &Denial) -> Refusal {
 
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// The node has no resources for a push.
+pub(crate) fn overloaded(why: Overloaded) -> Refusal {
+    Refusal::new(Reason::Overloaded, format!("{why}; push to another node or try again later"))
 }
 
 /// The room or its home is closing.

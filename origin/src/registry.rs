@@ -6,6 +6,7 @@
 //! once, and its stream is handed over ([`handoff`]). Activation of a room is single-flight; no lock of
 //! the table is held across an await.
 
+mod admission;
 mod claim;
 mod handoff;
 mod stranded;
@@ -257,6 +258,9 @@ impl Registry {
         let current = slot.room.lock().clone();
         if let Some(current) = current {
             if !current.is_over() {
+                if !current.facts().has_stream() && !current.has_moved() {
+                    self.admit_home(ingest).await?;
+                }
                 return Ok(Place::Here(current));
             }
             // The stream is over: a new one needs an epoch and numbers of its own. A room that was
@@ -292,6 +296,11 @@ impl Registry {
         // The first grant of an activation has no past; later ones are of a room that has moved, or
         // that this node had before it was started anew.
         let is_first = grant.epoch.0 == grant.generation;
+        if is_first && let Err(refusal) = self.admit_home(ingest).await {
+            self.decline(slot, &grant).await;
+            span.finish(Some(refusal.reason.label()));
+            return Err(refusal);
+        }
         let recovered = if is_first {
             RecoveredStream::default()
         } else {

@@ -79,6 +79,8 @@ pub(crate) struct Config {
     pub(crate) region: Region,
     /// Starts the spans of operations on rooms.
     pub(crate) tracer: wire::trace::Tracer,
+    /// Admission of new streams by the resources of the process.
+    pub(crate) admission: overload::Admission,
 }
 
 /// State of a room, for the API.
@@ -122,6 +124,14 @@ pub struct Facts {
     pub admission: Admission,
     /// Advice for the streamer.
     pub warnings: Vec<media::Warning>,
+}
+
+impl Facts {
+    /// Whether a publisher has the room, or its return is awaited.
+    #[must_use]
+    pub fn has_stream(&self) -> bool {
+        self.state != State::Idle || self.ingest.is_some()
+    }
 }
 
 /// Handle to a room's home; the task behind it ends by itself when the room closes.

@@ -30,6 +30,8 @@ pub enum Reason {
     RateLimited(&'static str),
     /// No home can be had for the room at present; trying again later may help.
     Unavailable,
+    /// The node is short of CPU, memory or file descriptors.
+    Overloaded,
     /// An operator or the application ended the publish.
     Kicked,
     /// The stream cannot be carried.
@@ -58,6 +60,7 @@ impl Reason {
             Self::Playback => "NetStream.Play.Failed",
             Self::NoStream => "NetStream.Play.StreamNotFound",
             Self::Unavailable
+            | Self::Overloaded
             | Self::PlayersOnly
             | Self::Kicked
             | Self::BadMedia
@@ -78,6 +81,7 @@ impl Reason {
             Self::TooManyConnections => "too_many_connections",
             Self::RateLimited(limit) => limit,
             Self::Unavailable => "unavailable",
+            Self::Overloaded => "overloaded",
             Self::Kicked => "kicked",
             Self::BadMedia => "bad_media",
             Self::ShuttingDown => "shutting_down",

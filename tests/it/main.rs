@@ -37,6 +37,7 @@ mod moves;
 mod openapi;
 mod operations;
 mod order;
+mod overload;
 mod places;
 mod players;
 mod proxies;

@@ -115,15 +115,17 @@ fn crates_depend_downward_only() -> Result<()> {
         ("audience", &["wire"]),
         ("auth", &["wire"]),
         ("transport", &["wire", "auth"]),
+        ("overload", &["wire"]),
         ("cluster", &["wire", "auth"]),
         ("replication", &["media", "wire"]),
         ("transcode", &["media", "wire"]),
         ("recording", &["media", "wire", "cluster", "hooks"]),
-        ("chat", &["wire", "auth", "transport", "cluster", "hooks"]),
+        ("chat", &["wire", "auth", "transport", "overload", "cluster", "hooks"]),
         (
             "origin",
             &[
                 "transcode",
+                "overload",
                 "media",
                 "wire",
                 "rtmp",
@@ -140,6 +142,7 @@ fn crates_depend_downward_only() -> Result<()> {
             &[
                 "recording",
                 "audience",
+                "overload",
                 "media",
                 "wire",
                 "rtmp",

@@ -1,12 +1,12 @@
 //! Whether this node is short of CPU or memory, and what rooms give up for it: video comes first.
 //!
 //! In: how late a task got its turn, how busy the process is, how much memory it has. Out: a [`LoadLevel`].
-//! [`LoadHistory`] is pure; [`monitor`] reads the clock and `/proc`.
+//! [`LoadHistory`] is pure; [`monitor`] reads the clock and the figures of the node's [`Admission`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use overload::Admission;
 use tokio::time::Instant;
 
 use super::ChatRooms;
@@ -25,8 +25,6 @@ const REJECT_ABOVE: f64 = 0.9;
 const SAMPLES: u32 = 50;
 /// Samples without a shortage after which it is over.
 const CALM_SAMPLES: u32 = 25;
-/// Samples between two readings of `/proc`.
-const READ_EVERY: u32 = 5;
 
 /// Steps of reduced service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -77,53 +75,17 @@ impl LoadHistory {
 }
 
 /// Samples the node until it drains.
-pub(super) async fn monitor(shared: Arc<ChatRooms>) {
-    let (mut history, mut samples, mut sample) =
-        (LoadHistory::default(), 0_u32, LoadSample::default());
-    let mut spent = (Instant::now(), cpu_time());
-    let limit = memory_limit();
-    let cpus = std::thread::available_parallelism().map_or(1.0, |cpus| cpus.get() as f64);
+pub(super) async fn monitor(shared: Arc<ChatRooms>, admission: Admission) {
+    let mut history = LoadHistory::default();
     loop {
         let due = Instant::now() + SAMPLE_EVERY;
         tokio::select! {
             () = shared.drain.cancelled() => return,
             () = tokio::time::sleep_until(due) => {}
         }
-        sample.late = due.elapsed();
-        samples = samples.wrapping_add(1);
-        if samples.is_multiple_of(READ_EVERY) {
-            let (now, cpu) = (Instant::now(), cpu_time());
-            let passed = (now - spent.0).as_secs_f64() * cpus;
-            sample.busy = cpu.saturating_sub(spent.1).as_secs_f64() / passed.max(f64::MIN_POSITIVE);
-            sample.memory = limit.map_or(0.0, |limit| resident() / limit);
-            spent = (now, cpu);
-        }
-        shared.set_load_level(history.take(sample));
+        let (busy, memory) = (admission.cpu_usage(), admission.memory_usage());
+        shared.set_load_level(history.take(LoadSample { late: due.elapsed(), busy, memory }));
     }
-}
-
-/// CPU time of this process so far.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
-}
-
-/// Resident memory of this process, in KiB.
-fn resident() -> f64 {
-    kib("/proc/self/status", "VmRSS:").unwrap_or(0.0)
-}
-
-/// Memory limit of this process, in KiB: its container's, else the machine's memory.
-fn memory_limit() -> Option<f64> {
-    let total = kib("/proc/meminfo", "MemTotal:");
-    let limit = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let limit = limit.and_then(|text| text.trim().parse::<f64>().ok()).map(|bytes| bytes / 1024.0);
-    [total, limit].into_iter().flatten().reduce(f64::min)
-}
-
-fn kib(file: &str, field: &str) -> Option<f64> {
-    let text = std::fs::read_to_string(file).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix(field))?;
-    line.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -158,10 +120,5 @@ mod tests {
         assert_eq!(history.take(late), LoadLevel::Reduced, "one late task closes nothing");
         let full = LoadSample { memory: 0.95, ..LoadSample::default() };
         assert_eq!(history.take(full), LoadLevel::Rejecting);
-    }
-
-    #[test]
-    fn this_process_uses_something() {
-        assert!(resident() > 0.0 && memory_limit().is_some_and(|limit| limit > resident()));
     }
 }

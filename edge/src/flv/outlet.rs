@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -15,6 +16,7 @@ use super::cursor::{Before, Cursor, Step};
 use super::player::Player;
 use super::ring::Ring;
 use crate::metrics::{Close, Metrics};
+use crate::seats::Seat;
 use transport::websocket::frame::{self, Opcode, Reader, Status};
 
 /// Buffers in one `writev`.
@@ -43,11 +45,12 @@ pub(crate) struct Outlet {
     pong_waits: bool,
     /// The session, if the viewer speaks RTMP.
     player: Option<Box<Player>>,
+    seat: Arc<Seat>,
 }
 
 impl Outlet {
     /// For a response that begins with `head`.
-    pub(crate) fn new(framing: Framing, cursor: Cursor, head: Bytes) -> Self {
+    pub(crate) fn new(framing: Framing, cursor: Cursor, head: Bytes, seat: Arc<Seat>) -> Self {
         Self {
             framing,
             cursor,
@@ -58,6 +61,7 @@ impl Outlet {
             violation: None,
             pong_waits: false,
             player: None,
+            seat,
         }
     }
 
@@ -68,6 +72,9 @@ impl Outlet {
 
     /// Adds what the ring has next, as much as goes out at once. Returns why nothing follows.
     pub(crate) fn fill(&mut self, ring: &Ring, now: Instant, metrics: &Metrics) -> Option<Close> {
+        if self.seat.is_shed() {
+            return Some(Close::Overloaded);
+        }
         let mut bytes = 0;
         self.taken = now;
         self.pong_waits = false;
@@ -103,6 +110,10 @@ impl Outlet {
             }
         }
         None
+    }
+
+    pub(super) fn seat(&self) -> &Seat {
+        &self.seat
     }
 
     pub(super) fn framing(&self) -> Framing {
@@ -216,7 +227,9 @@ impl Outlet {
         }
         let status = self.violation.unwrap_or(match why? {
             Close::Shutdown => Status::GoingAway,
-            Close::Changed | Close::Lagging | Close::Stuck | Close::Failed => Status::TryAgainLater,
+            Close::Changed | Close::Lagging | Close::Stuck | Close::Failed | Close::Overloaded => {
+                Status::TryAgainLater
+            }
             Close::Ended | Close::Left | Close::Protocol => Status::Normal,
             Close::Revoked => Status::PolicyViolation,
         });

@@ -106,6 +106,7 @@ impl Player {
             Close::Changed | Close::Shutdown | Close::Failed => {
                 self.session.finish_play("Connect again to go on.");
             }
+            Close::Overloaded => self.session.finish_play("This edge is overloaded; use another."),
             Close::Left => {}
         }
         self.session.take_output()

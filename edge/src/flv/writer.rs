@@ -31,6 +31,8 @@ const RETRY: Duration = Duration::from_millis(20);
 const SWEEP: Duration = Duration::from_secs(1);
 /// Viewers served before other tasks get the CPU.
 const YIELD_EVERY: usize = 64;
+/// Time that a walk may take on a node that keeps up, unless chunks may collect for longer.
+const WALK_BUDGET: Duration = Duration::from_millis(350);
 /// Unsent bytes the kernel keeps per viewer beyond what is in flight: what is more shows as lag here,
 /// where it can be acted on.
 const NOTSENT_LOWAT_BYTES: u32 = 64 * 1024;
@@ -281,7 +283,8 @@ impl Writer {
     /// Serves viewers; returns whether any socket is full.
     async fn walk(&mut self, walk: Walk) -> bool {
         let ring = self.broadcast.ring();
-        let mut now = Instant::now();
+        let began = Instant::now();
+        let mut now = began;
         let mut sent = [0_u64; 3];
         let mut index = match walk {
             Walk::From(index) => index,
@@ -323,6 +326,13 @@ impl Writer {
         }
         for (protocol, bytes) in BY_FRAMING.into_iter().zip(sent) {
             self.context.metrics.sent_bytes(protocol).inc_by(bytes);
+        }
+        // Because a walk yields, other tasks are on time even when it takes too long.
+        let took = now - began;
+        if let Some(late) = took.checked_sub(WALK_BUDGET.max(self.context.max_flush))
+            && let Some(viewer) = self.viewers.first()
+        {
+            viewer.rest.outlet.seat().admission().report_delay(late, took);
         }
         any_blocked
     }

@@ -33,6 +33,7 @@ use super::reply::Reply;
 use super::stream::Watched;
 use super::{App, answer};
 use crate::metrics::{Protocol, Refusal};
+use crate::seats::ConnectionSession;
 
 /// Interval at which a viewer's polls are counted: viewers are those seen within ten seconds and more.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
@@ -92,6 +93,7 @@ pub(crate) struct Conn {
     driver: AtomicWaker,
     /// The viewer counted last by a poll of a playlist, and when.
     counted: Mutex<Option<(Protocol, u64, Instant)>>,
+    session: ConnectionSession,
 }
 
 struct HandoverSlot(Handover);
@@ -113,6 +115,7 @@ impl Conn {
             dismissed: AtomicBool::new(false),
             driver: AtomicWaker::new(),
             counted: Mutex::new(None),
+            session: Mutex::new(None),
         })
     }
 
@@ -130,6 +133,11 @@ impl Conn {
             *counted = Some((protocol, viewer, now));
         }
         !is_known
+    }
+
+    /// The HLS session of its last playlist request.
+    pub(super) fn session(&self) -> &ConnectionSession {
+        &self.session
     }
 
     pub(super) fn progress(&self) -> &Progress {

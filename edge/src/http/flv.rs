@@ -3,6 +3,8 @@
 //! In: `GET /{app}/{name}.flv`, with or without an upgrade to WebSocket. Out: on HTTP/1.x the socket
 //! leaves hyper with its response head still to be written; on HTTP/2 a streamed body.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use auth::SessionGrant;
@@ -19,14 +21,15 @@ use wire::{FeedId, Rendition, RoomId};
 
 use super::body::Body;
 use super::client_info::client_kind;
-use super::hls::{FIRST_HOLD, open};
+use super::hls::{self, FIRST_HOLD, open};
 use super::query::Query;
 use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller, analytics};
+use super::{App, Caller, analytics, overflow};
 use crate::flv::{self, Cursor, Framing, Outlet, ViewerGuard, body};
 use crate::metrics::{Close, Protocol, Refusal};
 use crate::playback_hooks::Viewer;
 use crate::room::{Missed, Room};
+use crate::seats::Seat;
 use transport::socket::Socket;
 use transport::websocket;
 
@@ -67,8 +70,8 @@ pub(crate) async fn answer(
     let viewer = caller.viewer(room, grant.as_ref());
     let form =
         if query.get("hevc") == Some("12") { TagForm::HevcAsCodec12 } else { TagForm::FourCc };
-    let viewing_guard = match enter(app, &viewer, protocol, client, form).await {
-        Ok(viewing_guard) => viewing_guard,
+    let (viewing_guard, seat) = match enter(app, &viewer, protocol, client, form).await {
+        Ok(entered) => entered,
         Err(reply) => return reply,
     };
     if caller.method == Method::HEAD {
@@ -88,12 +91,12 @@ pub(crate) async fn answer(
             None => response_head(),
         };
         caller.conn.hand_over(Box::new(move |socket| {
-            Box::pin(serve(socket, viewing_guard, framing, gop, head))
+            Box::pin(serve(socket, viewing_guard, seat, framing, gop, head))
         }));
         return std::future::pending().await;
     }
     let cursor = Cursor::join(&viewing_guard.broadcast.ring(), gop, Instant::now());
-    let outlet = Outlet::new(framing, cursor, Bytes::new());
+    let outlet = Outlet::new(framing, cursor, Bytes::new(), seat);
     let sent = app.metrics.sent_bytes(protocol).clone();
     let body = Body::endless(body::stream(viewing_guard, outlet, caller.conn)).counted(&sent);
     stream_reply(body)
@@ -116,7 +119,7 @@ pub(crate) async fn enter(
     protocol: Protocol,
     client: ClientKind,
     form: TagForm,
-) -> Result<ViewerGuard, Reply> {
+) -> Result<(ViewerGuard, Arc<Seat>), Reply> {
     if let Some(reply) = charge(app, viewer) {
         return Err(reply);
     }
@@ -136,8 +139,10 @@ pub(crate) async fn enter(
         let detail = "this is the cluster that asks; it cannot be its own source";
         return Err(reply::problem(http::StatusCode::LOOP_DETECTED, NO_STORE, detail));
     }
+    let key = hls::viewer(viewer.address.ip(), Some(viewer.query), Some(viewer.marks.1));
+    let ticket = overflow::admit(app, &feed, key).await?;
     app.rooms.demand(&feed).await;
-    admit(app, &feed, protocol, client, form).await
+    Ok((admit(app, &feed, key, protocol, client, form).await?, app.seats.take(ticket)))
 }
 
 /// Charges a viewer's coming; the reply, if it is one too many.
@@ -153,6 +158,7 @@ fn charge(app: &App, viewer: &Viewer<'_>) -> Option<Reply> {
 async fn admit(
     app: &App,
     feed: &FeedId,
+    viewer: u64,
     protocol: Protocol,
     client: ClientKind,
     form: TagForm,
@@ -166,7 +172,9 @@ async fn admit(
         let viewing = open(app, feed).await?;
         let form = if has_hevc(&viewing) { form } else { TagForm::FourCc };
         let viewing_guard = app.flv.enter(viewing.clone(), protocol, client, form);
-        match viewing.hold(deadline, viewing_guard.broadcast.known()).await {
+        let broadcast = Arc::clone(&viewing_guard.broadcast);
+        let known = pin!(viewing.hold(deadline, broadcast.known()));
+        match overflow::unless_starved(app, &viewing, viewer, known).await? {
             Ok(()) => match viewing_guard.broadcast.ring().ended() {
                 None => return Ok(viewing_guard),
                 Some(Close::Ended) => return Err(reply::not_found("stream ended")),
@@ -200,12 +208,13 @@ fn has_hevc(room: &Room) -> bool {
 async fn serve(
     socket: Socket,
     viewing_guard: ViewerGuard,
+    seat: Arc<Seat>,
     framing: Framing,
     gop: bool,
     head: Bytes,
 ) {
     let cursor = Cursor::join(&viewing_guard.broadcast.ring(), gop, Instant::now());
-    let outlet = Outlet::new(framing, cursor, head);
+    let outlet = Outlet::new(framing, cursor, head, seat);
     flv::serve(socket, viewing_guard, outlet).await;
 }
 

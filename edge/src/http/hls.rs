@@ -9,6 +9,7 @@ pub(super) mod lookup;
 pub(super) mod playlist;
 
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use media::fmp4;
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, Status};
 use media::playlist::query;
 use media::playlist::reload::{self, BadQuery, Decision, ReloadQuery};
+use overload::Ticket;
 use tokio::time::Instant;
 use wire::FeedId;
 
@@ -28,7 +30,7 @@ use lookup::{Absent, File};
 use super::body::Body;
 use super::client_info::client_kind;
 use super::reply::{self, IMMUTABLE, ONE_SECOND, PRIVATE, Reply};
-use super::{App, Caller, accept, range, steering};
+use super::{App, Caller, accept, overflow, range, steering};
 use crate::metrics::{Protocol, Refusal, RequestKind, Resource};
 use crate::room::sendfile::FileName;
 use crate::room::{Coding, Missed, OpenError, Room, Viewing, target_s};
@@ -87,7 +89,14 @@ pub(crate) async fn answer(
     asset: &Asset,
     grant: Option<&SessionGrant>,
 ) -> Reply {
-    if matches!(asset, Asset::Multivariant | Asset::Playlist) {
+    let is_playlist = matches!(asset, Asset::Multivariant | Asset::Playlist);
+    let viewer = viewer(caller.peer.ip(), caller.query, agent(caller));
+    let mut new_session = None;
+    if is_playlist {
+        new_session = match admit(app, caller, viewer, feed, asset).await {
+            Ok(session) => session,
+            Err(reply) => return reply,
+        };
         app.rooms.demand(feed).await;
     }
     let began = Instant::now();
@@ -97,15 +106,24 @@ pub(crate) async fn answer(
             Ok(viewing) => viewing,
             Err(reply) => return reply,
         };
-        if matches!(asset, Asset::Multivariant | Asset::Playlist)
-            && let Err(no) = app.playback.poll(caller.viewer(&feed.room, grant)).await
-        {
+        if is_playlist && let Err(no) = app.playback.poll(caller.viewer(&feed.room, grant)).await {
             return app.denied(&no);
+        }
+        if let Some((ticket, key)) = new_session.take() {
+            app.seats.begin_session(ticket, caller.conn.session(), key);
         }
         let request = Request { app, caller, room: &viewing, first_hold };
         let answered = match asset {
-            Asset::Multivariant => request.multivariant().await,
-            Asset::Playlist => request.playlist().await,
+            Asset::Multivariant => {
+                overflow::unless_starved(app, &viewing, viewer, pin!(request.multivariant()))
+                    .await
+                    .unwrap_or_else(Ok)
+            }
+            Asset::Playlist => {
+                overflow::unless_starved(app, &viewing, viewer, pin!(request.playlist()))
+                    .await
+                    .unwrap_or_else(Ok)
+            }
             Asset::Init(name) => request.init(name).await,
             Asset::Segment(msn, epoch) => request.file(FileName::Segment(*epoch, *msn)).await,
             Asset::Part(epoch, number) => request.file(FileName::Part(*epoch, *number)).await,
@@ -119,10 +137,32 @@ pub(crate) async fn answer(
     reply::unavailable(Duration::from_secs(1), "the room is moving to another home; try again")
 }
 
+/// Admits the viewer that requests a playlist. Returns the ticket and key of its session if that is new.
+async fn admit(
+    app: &App,
+    caller: &Caller<'_>,
+    viewer: u64,
+    feed: &FeedId,
+    asset: &Asset,
+) -> Result<Option<(Ticket, u64)>, Reply> {
+    let key = app.seats.key(&feed.room, viewer);
+    let is_admitted = match asset {
+        // Players request it once, so a known key on another connection is another player.
+        Asset::Multivariant => app.seats.continue_connection(caller.conn.session(), key),
+        _ => app.seats.continue_session(caller.conn.session(), key),
+    };
+    if is_admitted {
+        return Ok(None);
+    }
+    Ok(Some((overflow::admit(app, feed, viewer).await?, key)))
+}
+
 /// Opens `feed`, which has a stream, for a request.
 pub(crate) async fn open(app: &App, feed: &FeedId) -> Result<Viewing, Reply> {
     match app.rooms.view(feed).await {
-        Ok(viewing) if viewing.has_stream().await => Ok(viewing),
+        // A room that is starved from its start has a stream that this edge has not seen.
+        Ok(viewing) if viewing.has_stream().await || viewing.feed().is_starved() => Ok(viewing),
+        Err(OpenError::Overloaded(why)) => Err(overflow::overloaded(app, why)),
         Err(OpenError::Unavailable { retry_after }) => {
             app.refuse(Refusal::Unavailable);
             Err(reply::unavailable(

@@ -17,6 +17,8 @@ use std::time::Duration;
 use auth::limits::{ConcurrencyLimits, Operation};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
+use http::StatusCode;
+use overload::{Descriptor, Overloaded, Resource};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -78,6 +80,9 @@ impl Listener {
             let Some(Ok(permit)) = drain.run_until_cancelled(permit).await else { return };
             let Some(accepted) = drain.run_until_cancelled(tcp.accept()).await else { return };
             match accepted {
+                Ok((tcp, peer)) if this.app.admission.classify(&tcp) >= Descriptor::Last => {
+                    this.refuse_for_files(tcp, peer);
+                }
                 Ok((tcp, peer)) if this.is_balancer(peer) => {
                     let connection = Arc::clone(&this).admit_behind(tcp, peer, permit);
                     this.tasks.spawn(connection);
@@ -92,6 +97,17 @@ impl Listener {
                     let _ = drain.run_until_cancelled(tokio::time::sleep(ACCEPT_BACKOFF)).await;
                 }
             }
+        }
+    }
+
+    /// Keeps a connection out of the reserve of file descriptors.
+    fn refuse_for_files(&self, tcp: TcpStream, peer: SocketAddr) {
+        let why = Overloaded(Resource::Files);
+        self.app.refuse(Refusal::Overloaded);
+        log_refused(&self.app, peer, Refusal::Overloaded.label(), &why);
+        if self.app.admission.classify(&tcp) == Descriptor::Last {
+            let why = format!("{why}; use another edge or try again later");
+            self.turned.away(tcp, StatusCode::SERVICE_UNAVAILABLE, &why, FULL_RETRY_S);
         }
     }
 
@@ -126,7 +142,12 @@ impl Listener {
         if let Err(over) = limits.charge(Operation::Connect, &accounts, Instant::now()) {
             metrics.refuse_over(&over);
             log_refused(&self.app, peer, over.reason(), &over);
-            return self.turned.away(tcp, &over.to_string(), over.retry_s);
+            return self.turned.away(
+                tcp,
+                StatusCode::TOO_MANY_REQUESTS,
+                &over.to_string(),
+                over.retry_s,
+            );
         }
         let address = match is_proxy {
             true => Some(self.addresses.free()),
@@ -136,7 +157,7 @@ impl Listener {
             metrics.refuse(Refusal::Address);
             let why = "too many connections from this address";
             log_refused(&self.app, peer, Refusal::Address.label(), &why);
-            return self.turned.away(tcp, why, FULL_RETRY_S);
+            return self.turned.away(tcp, StatusCode::TOO_MANY_REQUESTS, why, FULL_RETRY_S);
         };
         let guard = ConnectionGuard::new(permit, address, &metrics.connections);
         if tcp.set_nodelay(true).is_err() {

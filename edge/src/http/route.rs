@@ -92,11 +92,28 @@ pub(super) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId
     if offers.iter().any(|offer| Some(offer.node.as_str()) == own) {
         return None;
     }
-    let url = offers.first()?.url.as_deref()?.trim_end_matches('/');
-    let rest = caller.query.map_or(String::new(), |query| format!("{query}&"));
-    let location = format!("{url}{path}?{rest}{VIA}={}", own.unwrap_or("edge"));
+    let url = offers.first()?.url.as_deref()?;
+    redirect_to(StatusCode::FOUND, url, path, caller.query, own.unwrap_or("edge"))
+}
+
+/// The edges that have redirected the request with this query.
+pub(super) fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
+    let pairs = query.unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
+    pairs.filter_map(|(name, edge)| (name == VIA).then_some(edge))
+}
+
+/// A redirect by the edge `own` to the same path and query below `url`.
+pub(super) fn redirect_to(
+    status: StatusCode,
+    url: &str,
+    path: &str,
+    query: Option<&str>,
+    own: &str,
+) -> Option<Reply> {
+    let rest = query.map_or(String::new(), |query| format!("{query}&"));
+    let location = format!("{}{path}?{rest}{VIA}={own}", url.trim_end_matches('/'));
     let location = HeaderValue::from_str(&location).ok()?;
-    let mut reply = reply::reply(StatusCode::FOUND, JSON, Body::empty());
+    let mut reply = reply::reply(status, JSON, Body::empty());
     reply.headers_mut().insert(LOCATION, location);
     reply.headers_mut().insert(http::header::CACHE_CONTROL, NO_STORE);
     Some(reply)

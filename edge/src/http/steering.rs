@@ -81,7 +81,14 @@ pub(super) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     };
     let current = app.rooms.offer(room, player.edge());
     let region = current.as_ref().map(|offer| &offer.region);
-    let manifest = player.steer(current.as_ref(), &app.rooms.route(room, region));
+    let best = app.rooms.route(room, region);
+    let conditions = |offer: &Offer| {
+        app.router.as_ref().map(|router| router.conditions(&offer.node)).unwrap_or_default()
+    };
+    // An overloaded edge serves the players that it has; a starved one may not.
+    let has_healthy = best.iter().any(|offer| offer.url.is_some() && conditions(offer).is_empty());
+    let current = current.filter(|offer| !(has_healthy && conditions(offer).is_starved()));
+    let manifest = player.steer(current.as_ref(), &best);
     let text = serde_json::to_string(&manifest).expect("all keys are strings");
     reply::ok(HeaderValue::from_static("application/json"), NO_STORE, Body::full(text))
 }

@@ -131,10 +131,12 @@ pub(crate) enum Close {
     Failed,
     /// The viewer's token was taken back.
     Revoked,
+    /// The viewer was shed by an overloaded node.
+    Overloaded,
 }
 
 impl Close {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Ended,
         Self::Changed,
         Self::Left,
@@ -144,6 +146,7 @@ impl Close {
         Self::Shutdown,
         Self::Failed,
         Self::Revoked,
+        Self::Overloaded,
     ];
 
     pub(crate) fn label(self) -> &'static str {
@@ -157,6 +160,7 @@ impl Close {
             Self::Shutdown => "shutdown",
             Self::Failed => "failed",
             Self::Revoked => "revoked",
+            Self::Overloaded => "overloaded",
         }
     }
 }
@@ -188,10 +192,14 @@ pub(crate) enum Refusal {
     BadRequest,
     /// A balancer's connection without a valid PROXY header.
     ProxyHeader,
+    /// The node is short of CPU, memory or file descriptors.
+    Overloaded,
+    /// The link to this edge has no capacity for the room.
+    Starved,
 }
 
 impl Refusal {
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::Address,
         Self::Tls,
         Self::Malformed,
@@ -204,6 +212,8 @@ impl Refusal {
         Self::Method,
         Self::BadRequest,
         Self::ProxyHeader,
+        Self::Overloaded,
+        Self::Starved,
     ];
 
     pub(crate) fn label(self) -> &'static str {
@@ -220,6 +230,8 @@ impl Refusal {
             Self::Method => "method",
             Self::BadRequest => "bad_request",
             Self::ProxyHeader => "proxy_header",
+            Self::Overloaded => "overloaded",
+            Self::Starved => "starved",
         }
     }
 }

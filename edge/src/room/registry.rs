@@ -4,6 +4,7 @@
 //! wait for the same answer; a room without requests during the grace time is dropped, and its subscription with
 //! it.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,6 +15,7 @@ use futures_util::future::BoxFuture;
 use media::manifest::Manifest;
 use media::playlist::Playlist;
 use media::track::Tracks;
+use overload::{Admission, Ticket, Work};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -54,6 +56,7 @@ pub(crate) struct Rooms {
     opening: AtomicUsize,
     source: Arc<dyn Source>,
     grace: Duration,
+    admission: Admission,
     metrics: Arc<Metrics>,
     drain: CancellationToken,
 }
@@ -61,7 +64,7 @@ pub(crate) struct Rooms {
 impl Rooms {
     pub(crate) fn new(
         source: Arc<dyn Source>,
-        grace: Duration,
+        config: &crate::Config,
         metrics: Arc<Metrics>,
         drain: CancellationToken,
     ) -> Arc<Self> {
@@ -69,7 +72,8 @@ impl Rooms {
             slots: DashMap::new(),
             opening: AtomicUsize::new(0),
             source,
-            grace,
+            grace: config.room_grace,
+            admission: config.admission.clone(),
             metrics,
             drain,
         })
@@ -131,6 +135,17 @@ impl Rooms {
         open.collect()
     }
 
+    /// Closes these rooms and their renditions, and ends their FLV.
+    pub(crate) fn close(&self, rooms: &HashSet<&RoomId>) {
+        self.slots.retain(|id, slot| match slot {
+            Slot::Open(room) if rooms.contains(&id.room) => {
+                room.dismiss();
+                false
+            }
+            _ => true,
+        });
+    }
+
     pub(crate) async fn report(&self, room: &RoomId) -> Result<RoomReport, OpenError> {
         self.source.report(room).await
     }
@@ -167,6 +182,8 @@ impl Rooms {
     fn opening(self: &Arc<Self>, id: &FeedId) -> Result<watch::Receiver<Opened>, OpenError> {
         let overloaded = self.opening.load(Ordering::Relaxed) >= MAX_OPENING;
         let (notifier, opened) = watch::channel(None);
+        // Not new are a room that was retired under its viewers, and a rendition, whose room is admitted first.
+        let mut is_new = false;
         match self.slots.entry(id.clone()) {
             Entry::Occupied(mut slot) => match slot.get() {
                 Slot::Opening(under_way) => return Ok(under_way.clone()),
@@ -182,18 +199,24 @@ impl Rooms {
                 return Err(OpenError::Unavailable { retry_after: RETRY_AFTER });
             }
             Entry::Vacant(slot) => {
+                is_new = id.rendition.is_none();
                 slot.insert(Slot::Opening(opened.clone()));
             }
         }
         self.opening.fetch_add(1, Ordering::Relaxed);
         // Apart from the request, whose viewer may leave while other requests wait.
-        tokio::spawn(Arc::clone(self).open(id.clone(), notifier));
+        tokio::spawn(Arc::clone(self).open(id.clone(), is_new, notifier));
         Ok(opened)
     }
 
-    async fn open(self: Arc<Self>, id: FeedId, notifier: watch::Sender<Opened>) {
+    async fn open(self: Arc<Self>, id: FeedId, is_new: bool, notifier: watch::Sender<Opened>) {
         let mut guard = OpeningGuard { rooms: &self, id: &id, armed: true };
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, self.subscribe(&id)).await;
+        let admitted = async {
+            let ticket =
+                if is_new { self.admission.admit(Work::Room).await? } else { Ticket::default() };
+            self.subscribe(&id).await.inspect(|_| ticket.begin())
+        };
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, admitted).await;
         let result = match opened {
             Ok(room) => room.map(Arc::new),
             Err(_) => Err(OpenError::Unavailable { retry_after: RETRY_AFTER }),

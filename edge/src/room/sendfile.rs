@@ -12,13 +12,14 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use media::manifest::{Epoch, Msn, PartNumber};
 use parking_lot::Mutex;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create, open, sendfile};
+use rustix::process::{Resource, getrlimit};
 use socket2::SockRef;
 use tokio::time::Instant;
 
@@ -38,6 +39,11 @@ const LARGE_BYTES: usize = 128 << 10;
 const MAX_DISK_BYTES: usize = 1 << 30;
 /// Documents cached for all rooms of this process: each is an open file. Over it nothing is added.
 const MAX_FILES: usize = 1024;
+/// The same under a low file limit, whose reserve the cache must not use up.
+static FILE_BUDGET: LazyLock<usize> = LazyLock::new(|| {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    usize::try_from(limit / 32).map_or(MAX_FILES, |share| share.min(MAX_FILES))
+});
 
 /// Files open now.
 static FILES: AtomicUsize = AtomicUsize::new(0);
@@ -208,7 +214,7 @@ struct Counted;
 
 impl Counted {
     fn new() -> Option<Self> {
-        let more = |files| (files < MAX_FILES).then_some(files + 1);
+        let more = |files| (files < *FILE_BUDGET).then_some(files + 1);
         FILES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok().map(|_| Self)
     }
 }

@@ -13,5 +13,6 @@ mod hostile;
 mod http;
 mod limits;
 mod rtmp;
+mod starved;
 mod support;
 mod tls;

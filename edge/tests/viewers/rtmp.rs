@@ -48,7 +48,7 @@ async fn serve(players: RtmpPlayers, listener: TcpListener) {
     }
 }
 
-async fn play(house: &House, name: &str) -> Result<Client, Error> {
+pub(super) async fn play(house: &House, name: &str) -> Result<Client, Error> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     tokio::spawn(serve(house.edge.rtmp_players(), listener));

@@ -376,6 +376,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
             "egress_bps: integer|null",
             "log: integer",
             "render: integer",
+            "conditions?: [string]",
             "answers?: boolean",
             "clock_offset_ms?: offset",
         ],

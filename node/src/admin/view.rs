@@ -96,6 +96,9 @@ pub struct Node {
     pub log: u16,
     /// Highest render version it produces.
     pub render: u16,
+    /// Reasons why it gets no new work: `cpu`, `memory`, `files` or `starved`; absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<String>,
     /// Whether it answers the node that was asked; absent when that did not try.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answers: Option<bool>,

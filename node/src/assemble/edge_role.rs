@@ -34,12 +34,12 @@ pub(super) fn start(
     if !plan.roles.contains(&Role::Edge) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, tracer, ledger, library, metrics } = parts;
+    let RoleParts { client, rules, links, tracer, ledger, library, metrics, admission } = parts;
     let limits = feed::Limits { max_bytes: *config.room.cache };
     let homes = Arc::new(ClusterHomes::new(client.clone(), links.clone()));
     let router = cluster::Router::new(client.clone(), config.route.distances());
     let upstreams = Arc::new(Upstreams::new(client.clone(), links.clone(), limits, tracer.clone()));
-    upstreams.set_router(router, plan.region.clone());
+    upstreams.set_router(router.clone(), plan.region.clone());
     count_upstreams(&upstreams, metrics)?;
     show_limit(config, metrics)?;
     let edge = edge::Config {
@@ -70,6 +70,8 @@ pub(super) fn start(
         push: push_target(plan, config, origin),
         library: library.cloned(),
         dvr_window: *config.record.dvr_window,
+        admission: admission.clone(),
+        router: Some(router),
         ..edge::Config::default()
     };
     let source = Arc::clone(&upstreams) as Arc<dyn edge::room::Source>;

@@ -27,9 +27,9 @@ pub(super) async fn start(
     if !plan.roles.contains(&Role::Origin) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, tracer, ledger, metrics, .. } = parts;
+    let RoleParts { client, rules, links, tracer, ledger, metrics, admission, .. } = parts;
     let origin = origin::Config {
-        rtmp: rtmp_config(config, *config.rtmp.listen, metrics)?,
+        rtmp: rtmp_config(config, *config.rtmp.listen, parts)?,
         hls: origin::HlsSettings {
             part_ms: config.hls.part.as_millis() as u32,
             segment_ms: config.hls.segment.as_millis() as u32,
@@ -60,6 +60,7 @@ pub(super) async fn start(
             ladder: config.transcode.ladder.to_vec(),
             viewers: u64::from(*config.transcode.viewers),
         },
+        admission: admission.clone(),
         ..origin::Config::default()
     };
     let (registry, refused) = (&metrics.registry, metrics.refused.clone());
@@ -73,14 +74,15 @@ pub(super) async fn start(
 pub(super) fn rtmp_config(
     config: &Config,
     listen: SocketAddr,
-    metrics: &NodeMetrics,
+    parts: RoleParts<'_>,
 ) -> anyhow::Result<rtmp_server::Config> {
     Ok(rtmp_server::Config {
         listen,
         max_connections: *config.rtmp.max_connections as usize,
         max_connections_per_ip: *config.rtmp.max_connections_per_address as usize,
         proxy_protocol: config.rtmp.proxy_protocol.to_vec(),
-        tls: rtmps(config, metrics)?,
+        tls: rtmps(config, parts.metrics)?,
+        admission: parts.admission.clone(),
     })
 }
 

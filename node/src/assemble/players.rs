@@ -50,7 +50,7 @@ pub(super) async fn start(
         return Ok(None);
     }
     let Some(listen) = plan.rtmp_listen else { return Ok(None) };
-    let rtmp = origin_role::rtmp_config(config, listen, parts.metrics)?;
+    let rtmp = origin_role::rtmp_config(config, listen, parts)?;
     let publishers =
         NoPublishing { elsewhere: config.rtmp.advertise.as_ref().map(ToString::to_string) };
     let (limits, refused) = (Arc::clone(&parts.rules.limits), parts.metrics.refused.clone());

@@ -40,6 +40,9 @@ sections! {
         roles: List<Role> = "control, origin, edge",
         /// Time that a stop waits for connections and streams to end.
         shutdown_grace: DurationMs<0, HOUR> = "10s" [reload],
+        /// Refuses new pushes, rooms and viewers while this node is short of CPU, memory or file descriptors, and sheds
+        /// what it cannot carry. See [overload](operations.md#overload).
+        overload_protection: bool = "true",
     }
 
     /// Addresses and certificates with which nodes find and trust each other. All nodes have the same `control`; every

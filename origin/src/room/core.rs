@@ -577,6 +577,7 @@ mod tests {
             hooks: None,
             region: wire::Region::default(),
             tracer: wire::trace::Tracer::default(),
+            admission: overload::Admission::default(),
         };
         let metrics = Arc::new(Metrics::register(&prometheus::Registry::new()).unwrap());
         Core::new(&grant, None, &config, metrics)

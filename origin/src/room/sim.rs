@@ -181,6 +181,7 @@ impl World {
             hooks: None,
             region: wire::Region::default(),
             tracer: wire::trace::Tracer::default(),
+            admission: overload::Admission::default(),
         };
         let faults = nemesis::draw(&mut rng);
         let nodes = (0..NODES).map(|_| Node { is_up: true, ..Node::default() }).collect();

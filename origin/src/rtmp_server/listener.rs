@@ -12,6 +12,7 @@ use std::{
 };
 
 use auth::limits::{ConcurrencyLimits, Limits, LogLimit, Operation, client_prefix};
+use overload::{Descriptor, Overloaded, Resource};
 use rtmp::{Reason, Refusal};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -56,6 +57,8 @@ pub struct Config {
     pub proxy_protocol: Vec<Network>,
     /// With it, RTMPS is taken too.
     pub tls: Option<Tls>,
+    /// Keeps the reserve of file descriptors.
+    pub admission: overload::Admission,
 }
 
 /// RTMPS.
@@ -75,6 +78,7 @@ impl Default for Config {
             max_connections_per_ip: 256,
             proxy_protocol: Vec::new(),
             tls: None,
+            admission: overload::Admission::default(),
         }
     }
 }
@@ -238,6 +242,11 @@ impl<P: Publishes> Admission<P> {
         mut incoming: Incoming,
         shutdown: &CancellationToken,
     ) {
+        // A refusal in words takes a handshake, for which the descriptor would be held too long.
+        if self.config.admission.classify(&incoming.tcp) >= Descriptor::Last {
+            let (reason, why) = (Reason::Overloaded.label(), Overloaded(Resource::Files));
+            return note_refused(&self.metrics, &self.log_limit, incoming.peer, reason, &why);
+        }
         connections.accepted += 1;
         let (number, shutdown) = (connections.accepted, shutdown.clone());
         let address = incoming.peer.ip();

@@ -91,6 +91,9 @@ pub(super) fn answer(
         let protocol = requested.protocol();
         let address = address(app, conn, request);
         let viewer = hls::viewer(address, request.query, request.agent);
+        if !app.seats.continue_session(conn.session(), app.seats.key(&id.room, viewer)) {
+            return FastPath::Fallback;
+        }
         if conn.is_news(protocol, viewer, began) {
             let client = agent_kind(request.agent.unwrap_or_default());
             room.saw((protocol, client), viewer);
@@ -182,7 +185,7 @@ impl Requested {
         match self {
             Self::Playlist(query, coding) => {
                 let manifest = room.feed().manifest();
-                if !manifest.is_playable() {
+                if !manifest.is_playable() || room.feed().is_starved() {
                     return Document::Unknown;
                 }
                 match reload::block(&manifest, query) {

@@ -1,4 +1,4 @@
-//! The answer to connections over a limit: 429 with Retry-After, or an event stream that says the same.
+//! The answer to connections over a limit: 429 or 503 with Retry-After, or an event stream that says the same.
 //!
 //! In: sockets that were accepted and are not to be served. Out: a short answer and the end. Of the request only
 //! the head is read, since an EventSource gives up for good after any status but 200 (WHATWG HTML, 9.2.2). An
@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::StatusCode;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -47,12 +48,12 @@ impl Turned {
     }
 
     /// Ends a connection with `why`, and when to come again.
-    pub(super) fn away(&self, mut tcp: TcpStream, why: &str, retry_s: u32) {
+    pub(super) fn away(&self, mut tcp: TcpStream, status: StatusCode, why: &str, retry_s: u32) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else { return };
         if self.is_tls {
             return;
         }
-        let refusal = refusal(why, retry_s);
+        let refusal = refusal(status, why, retry_s);
         self.tasks.spawn(async move {
             let notifier = async {
                 let is_event_source = tokio::time::timeout(HEAD_TIMEOUT, is_event_source(&mut tcp));
@@ -106,16 +107,16 @@ fn retry_later(retry_s: u32) -> String {
     )
 }
 
-fn refusal(why: &str, retry_s: u32) -> String {
+fn refusal(status: StatusCode, why: &str, retry_s: u32) -> String {
     let problem = json!({
         "type": "about:blank",
-        "title": "Too Many Requests",
-        "status": 429,
+        "title": status.canonical_reason(),
+        "status": status.as_u16(),
         "detail": why,
     });
     let problem = problem.to_string();
     format!(
-        "HTTP/1.1 429 Too Many Requests\r\ncontent-type: application/problem+json\r\n\
+        "HTTP/1.1 {status}\r\ncontent-type: application/problem+json\r\n\
          cache-control: no-store\r\naccess-control-allow-origin: *\r\nretry-after: {retry_s}\r\n\
          content-length: {}\r\nconnection: close\r\n\r\n{problem}",
         problem.len()

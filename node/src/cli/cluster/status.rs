@@ -63,6 +63,7 @@ fn text(cluster: &Cluster) -> String {
     }));
     lines.extend(cluster.members.iter().filter(|m| is_latest(cluster, m)).filter_map(advice));
     lines.extend(cluster.nodes.iter().filter_map(clock));
+    lines.extend(cluster.nodes.iter().flat_map(conditions));
     lines.join("\n") + "\n"
 }
 
@@ -121,6 +122,24 @@ fn clock(node: &Node) -> Option<String> {
         "{}: the clock is {seconds:.1} s {side} the other nodes; check its time synchronisation",
         node.id
     ))
+}
+
+/// Reasons why a node gets no new work.
+fn conditions(node: &Node) -> impl Iterator<Item = String> {
+    node.conditions.iter().map(|condition| {
+        let resource = match condition.as_str() {
+            "starved" => {
+                return format!(
+                    "{}: starved, its links cannot carry all its rooms; new viewers go elsewhere",
+                    node.id
+                );
+            }
+            "cpu" => "CPU",
+            "files" => "file descriptors",
+            other => other,
+        };
+        format!("{}: overloaded, short of {resource}; it refuses new work", node.id)
+    })
 }
 
 /// Remedy for a node that was removed, or was in another cluster, and kept its store.

@@ -40,6 +40,11 @@ pub(super) async fn from_status(state: &AdminState, status: &ClusterStatus) -> v
     if source == "leader" {
         let clocks = timeout(client.patience(CLOCKS_TIMEOUT), client.clocks()).await;
         show_clocks(&mut cluster, &clocks.ok().and_then(Result::ok).unwrap_or_default());
+        for (id, conditions) in client.conditions().iter() {
+            for node in cluster.nodes.iter_mut().filter(|node| node.id == id.as_str()) {
+                node.conditions = conditions.names().map(str::to_owned).collect();
+            }
+        }
     }
     cluster
 }
@@ -159,6 +164,7 @@ pub(super) fn node_view(node: &NodeStatus) -> view::Node {
         egress_bps: node.load.map(|load| load.egress_bps),
         log: spec.versions.log,
         render: spec.versions.render,
+        conditions: Vec::new(),
         answers: None,
         clock_offset_ms: None,
     }

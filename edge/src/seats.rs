@@ -1,0 +1,224 @@
+//! The viewers that this edge has admitted, in the order of their arrival.
+//!
+//! In: FLV viewers, who hold their [`Seat`] while they are connected, and playlist requests. Out: whether an HLS viewer
+//! was admitted before, and the newest viewers for shedding.
+//!
+//! HLS has no sessions, so one is inferred: it begins with a multivariant playlist, or with the first media playlist of
+//! an unknown viewer, and is found again by its connection or by the viewer's key. Viewers that share a key, as behind
+//! one NAT, are told apart by their connections.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use dashmap::DashMap;
+use overload::{Admission, Ticket};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use wire::RoomId;
+
+/// Seconds without a playlist request after which an HLS session is over.
+const SESSION_IDLE_S: u64 = 30;
+/// Seconds without one after which it causes no load, so that shedding it gains nothing.
+const ACTIVE_S: u64 = 6;
+/// HLS sessions that are found by their key. Over it every media playlist request counts as an admitted viewer's.
+const MAX_SESSIONS: usize = 500_000;
+/// Seats that are listed. Further viewers are served, and never shed.
+const MAX_SEATS: usize = 1_000_000;
+/// Interval at which seats of viewers that have left are removed.
+const SWEEP_EVERY: Duration = Duration::from_secs(5);
+
+/// An admitted viewer.
+#[derive(Debug)]
+pub(crate) struct Seat {
+    admission: Admission,
+    since: Instant,
+    /// Last second of the session, counted from [`Seats::started`].
+    until_s: AtomicU64,
+    is_shed: AtomicBool,
+}
+
+/// The last HLS session on a connection, with its key.
+pub(crate) type ConnectionSession = Mutex<Option<(u64, Arc<Seat>)>>;
+
+/// All seats of an edge.
+#[derive(Debug)]
+pub(crate) struct Seats {
+    admission: Admission,
+    started: Instant,
+    /// Oldest first.
+    all: Mutex<Vec<Weak<Seat>>>,
+    sessions: DashMap<u64, Arc<Seat>>,
+    keys: RandomState,
+}
+
+impl Seat {
+    /// Whether the viewer must leave.
+    pub(crate) fn is_shed(&self) -> bool {
+        self.is_shed.load(Relaxed)
+    }
+
+    /// The admission that let it in.
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    fn is_active(&self, now_s: u64) -> bool {
+        self.is_taken(now_s + SESSION_IDLE_S - ACTIVE_S)
+    }
+
+    fn is_taken(&self, now_s: u64) -> bool {
+        !self.is_shed() && now_s <= self.until_s.load(Relaxed)
+    }
+}
+
+impl Seats {
+    pub(crate) fn new(admission: Admission) -> Arc<Self> {
+        let (all, sessions, keys) = Default::default();
+        Arc::new(Self { admission, started: Instant::now(), all, sessions, keys })
+    }
+
+    /// Seats a viewer until the seat is dropped.
+    pub(crate) fn take(&self, ticket: Ticket) -> Arc<Seat> {
+        ticket.begin();
+        let seat = Arc::new(Seat {
+            admission: self.admission.clone(),
+            since: Instant::now(),
+            until_s: AtomicU64::new(u64::MAX),
+            is_shed: AtomicBool::new(false),
+        });
+        let mut all = self.all.lock();
+        if all.len() < MAX_SEATS {
+            all.push(Arc::downgrade(&seat));
+        }
+        seat
+    }
+
+    /// The key of an HLS viewer's session in `room`.
+    pub(crate) fn key(&self, room: &RoomId, viewer: u64) -> u64 {
+        self.keys.hash_one((room, viewer))
+    }
+
+    /// Begins an HLS session.
+    pub(crate) fn begin_session(&self, ticket: Ticket, on: &ConnectionSession, key: u64) {
+        let seat = self.take(ticket);
+        seat.until_s.store(self.now_s() + SESSION_IDLE_S, Relaxed);
+        self.remember(key, &seat);
+        *on.lock() = Some((key, seat));
+    }
+
+    /// Continues the session that the connection has; returns whether there is one.
+    pub(crate) fn continue_connection(&self, on: &ConnectionSession, key: u64) -> bool {
+        let (now_s, session) = (self.now_s(), on.lock());
+        let Some((_, seat)) =
+            session.as_ref().filter(|(of, seat)| *of == key && seat.is_taken(now_s))
+        else {
+            return false;
+        };
+        let until_s = now_s + SESSION_IDLE_S;
+        // The key's session may have been that of another viewer, who has left.
+        if seat.until_s.swap(until_s, Relaxed) != until_s && self.find(key, now_s).is_none() {
+            self.remember(key, seat);
+        }
+        true
+    }
+
+    /// Continues the session of `key` on this or a new connection; returns whether there is one.
+    pub(crate) fn continue_session(&self, on: &ConnectionSession, key: u64) -> bool {
+        if self.continue_connection(on, key) {
+            return true;
+        }
+        let Some(seat) = self.find(key, self.now_s()) else {
+            return self.sessions.len() >= MAX_SESSIONS;
+        };
+        *on.lock() = Some((key, seat));
+        self.continue_connection(on, key)
+    }
+
+    /// The number of active viewers.
+    pub(crate) fn count(&self) -> usize {
+        let now_s = self.now_s();
+        self.all
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|seat| seat.is_active(now_s))
+            .count()
+    }
+
+    /// Sheds up to `count` of the newest viewers that are not older than `max_age`; returns how many.
+    pub(crate) fn shed(&self, count: usize, max_age: Duration) -> usize {
+        let (now_s, all) = (self.now_s(), self.all.lock());
+        let newest =
+            all.iter().rev().filter_map(Weak::upgrade).filter(|seat| seat.is_active(now_s));
+        let recent = newest.take_while(|seat| seat.since.elapsed() <= max_age);
+        recent.take(count).map(|seat| seat.is_shed.store(true, Relaxed)).count()
+    }
+
+    /// Removes the seats of viewers that have left. Never returns.
+    pub(crate) async fn tend(self: Arc<Self>) {
+        loop {
+            sleep(SWEEP_EVERY).await;
+            let now_s = self.now_s();
+            self.sessions.retain(|_, seat| seat.is_taken(now_s));
+            self.all.lock().retain(|seat| seat.upgrade().is_some_and(|seat| seat.is_taken(now_s)));
+        }
+    }
+
+    fn find(&self, key: u64, now_s: u64) -> Option<Arc<Seat>> {
+        self.sessions.get(&key).map(|seat| Arc::clone(&seat)).filter(|seat| seat.is_taken(now_s))
+    }
+
+    fn remember(&self, key: u64, seat: &Arc<Seat>) {
+        if self.sessions.len() < MAX_SESSIONS {
+            self.sessions.insert(key, Arc::clone(seat));
+        }
+    }
+
+    fn now_s(&self) -> u64 {
+        self.started.elapsed().as_secs()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    fn connections<const N: usize>() -> [ConnectionSession; N] {
+        std::array::from_fn(|_| Mutex::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_continues_on_new_connections_until_it_is_idle() {
+        let (seats, [first, second, other]) = (Seats::new(Admission::default()), connections());
+        seats.begin_session(Ticket::default(), &first, 1);
+        assert!(!seats.continue_connection(&second, 1) && !seats.continue_session(&other, 2));
+        for _ in 0..3 {
+            advance(Duration::from_secs(SESSION_IDLE_S)).await;
+            assert!(seats.continue_session(&second, 1));
+        }
+        assert_eq!(seats.count(), 1);
+        advance(Duration::from_secs(SESSION_IDLE_S + 1)).await;
+        assert!(!seats.continue_session(&second, 1));
+        assert_eq!(seats.count(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn newest_viewers_are_shed() {
+        let (seats, [old, new]) = (Seats::new(Admission::default()), connections());
+        let old_flv = seats.take(Ticket::default());
+        seats.begin_session(Ticket::default(), &old, 1);
+        advance(Duration::from_secs(ACTIVE_S)).await;
+        seats.begin_session(Ticket::default(), &new, 1);
+        let new_flv = seats.take(Ticket::default());
+        drop(seats.take(Ticket::default()));
+        assert_eq!(seats.shed(1, Duration::MAX), 1);
+        assert!(new_flv.is_shed() && seats.continue_connection(&new, 1));
+        assert_eq!(seats.shed(9, Duration::from_secs(5)), 1);
+        assert!(!seats.continue_session(&new, 1));
+        assert!(!old_flv.is_shed() && seats.continue_session(&old, 1), "it has the same key");
+    }
+}

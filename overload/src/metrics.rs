@@ -1,0 +1,60 @@
+//! Metrics of overload protection; they belong to the process.
+
+use prometheus::{Gauge, GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
+
+use crate::policy::{Resource, Work};
+
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    pub(crate) active: IntGaugeVec,
+    pub(crate) usage: GaugeVec,
+    pub(crate) delay: Gauge,
+    pub(crate) refused: IntCounterVec,
+    pub(crate) shed: IntCounterVec,
+}
+
+impl Metrics {
+    pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let active = Opts::new(
+            "tidewater_overload_active",
+            "1 while this node refuses new work for lack of the resource",
+        );
+        let usage = Opts::new(
+            "tidewater_overload_usage_ratio",
+            "Share of the resource in use; for memory, with the growth that young rooms have left",
+        );
+        let refused = Opts::new(
+            "tidewater_overload_refused_total",
+            "Pushes, rooms and viewers refused or redirected for lack of a resource",
+        );
+        let shed = Opts::new(
+            "tidewater_overload_shed_total",
+            "Admitted rooms and viewers dropped for lack of a resource",
+        );
+        let metrics = Self {
+            active: IntGaugeVec::new(active, &["resource"])?,
+            usage: GaugeVec::new(usage, &["resource"])?,
+            delay: Gauge::new(
+                "tidewater_overload_delay_seconds",
+                "Mean time for which ready work waited in the last second; 0 below half of the CPU",
+            )?,
+            refused: IntCounterVec::new(refused, &["resource", "work"])?,
+            shed: IntCounterVec::new(shed, &["resource", "work"])?,
+        };
+        for resource in Resource::ALL.map(Resource::label) {
+            metrics.active.with_label_values(&[resource]);
+            for work in Work::ALL {
+                metrics.refused.with_label_values(&[resource, work.label()]);
+                if work != Work::Push {
+                    metrics.shed.with_label_values(&[resource, work.label()]);
+                }
+            }
+        }
+        registry.register(Box::new(metrics.active.clone()))?;
+        registry.register(Box::new(metrics.usage.clone()))?;
+        registry.register(Box::new(metrics.delay.clone()))?;
+        registry.register(Box::new(metrics.refused.clone()))?;
+        registry.register(Box::new(metrics.shed.clone()))?;
+        Ok(metrics)
+    }
+}

@@ -1,0 +1,253 @@
+//! The admission decision against scripted samples and a model of a node.
+
+use super::cpu::{CpuSample, TICK};
+use super::files::Descriptor;
+use super::memory::MemorySample;
+use super::*;
+use crate::growth::Forecast;
+
+const MB: u64 = 1_000_000;
+
+struct Node {
+    policy: Policy,
+    now: Duration,
+    backlog: Duration,
+}
+
+impl Node {
+    fn new() -> Self {
+        Self {
+            policy: Policy::new(FileLimits { limit: 1024 }),
+            now: Duration::ZERO,
+            backlog: Duration::ZERO,
+        }
+    }
+
+    fn run(&mut self, ticks: u32, usage: f64, delay_ms: u64) {
+        for _ in 0..ticks {
+            self.now += TICK;
+            let delay = Duration::from_millis(delay_ms);
+            self.policy.cpu.sample(CpuSample {
+                elapsed: TICK,
+                usage,
+                delay,
+                backlog: self.backlog,
+            });
+        }
+    }
+
+    fn admit(&mut self, work: Work) -> Result<bool, Resource> {
+        self.policy.admit(self.now, work, true)
+    }
+
+    /// The number of `offered` requests that are admitted and begin.
+    fn offer(&mut self, work: Work, offered: usize) -> usize {
+        let admitted = (0..offered).filter(|_| self.admit(work) == Ok(true)).count();
+        (0..admitted).for_each(|_| self.policy.settle(work, true));
+        admitted
+    }
+
+    fn memory(&mut self, used_mb: u64, forecast: Forecast) {
+        self.policy.memory.sample(MemorySample { used: used_mb * MB, limit: 1000 * MB }, forecast);
+    }
+
+    fn is_short(&self, resource: Resource) -> bool {
+        self.policy.is_short(self.now, resource)
+    }
+
+    fn excess(&mut self) -> Option<Excess> {
+        self.policy.excess(self.now)
+    }
+}
+
+fn measured(growth_mb: u64) -> Forecast {
+    Forecast { growth: growth_mb * MB, typical: 20 * MB, measured: 1, unmeasured: 0 }
+}
+
+#[test]
+fn one_signal_alone_limits_nothing() {
+    for (case, usage, delay_ms) in
+        [("keeps up", 1.0, 30), ("other processes take the CPU", 0.6, 2000)]
+    {
+        let mut node = Node::new();
+        node.run(600, usage, delay_ms);
+        assert_eq!(node.offer(Work::Viewer, 10_000), 10_000, "{case}");
+        assert!(!node.is_short(Resource::Cpu) && node.excess().is_none(), "{case}");
+    }
+}
+
+#[test]
+fn backlog_of_links_counts_only_without_spare_cpu() {
+    for (usage, is_overloaded) in [(0.9, false), (0.98, true)] {
+        let mut node = Node { backlog: Duration::from_secs(1), ..Node::new() };
+        node.run(40, usage, 10);
+        assert_eq!(
+            (node.is_short(Resource::Cpu), node.excess().is_some()),
+            (is_overloaded, is_overloaded)
+        );
+    }
+}
+
+#[test]
+fn a_burst_delays_work_and_refuses_none() {
+    let mut node = Node::new();
+    node.run(3, 1.0, 500);
+    for _ in 0..12 {
+        assert_eq!((node.admit(Work::Viewer), node.excess()), (Ok(false), None));
+        node.run(1, 1.0, 500);
+    }
+    let mut waiting = 2000;
+    for _ in 0..10 {
+        node.run(1, 0.7, 5);
+        waiting -= node.offer(Work::Viewer, waiting);
+    }
+    assert_eq!(waiting, 0);
+    assert!(!node.is_short(Resource::Cpu));
+}
+
+#[test]
+fn lasting_saturation_refuses_until_it_is_over() {
+    let mut node = Node::new();
+    node.run(20, 1.0, 60);
+    assert_eq!(Work::ALL.map(|work| node.admit(work)), [Err(Resource::Cpu); 3]);
+    assert_eq!(node.excess(), None, "admitted work is still served");
+    node.run(20, 0.9, 30);
+    assert_eq!(node.admit(Work::Viewer), Err(Resource::Cpu), "hysteresis");
+    node.run(20, 0.3, 500);
+    assert_eq!(node.admit(Work::Viewer), Err(Resource::Cpu), "other processes take the CPU");
+    node.run(150, 0.9, 5);
+    assert!(node.is_short(Resource::Cpu), "refused clients are about to return");
+    node.run(60, 0.9, 5);
+    assert!(!node.is_short(Resource::Cpu));
+    assert_eq!(node.offer(Work::Viewer, 1000), 1000);
+}
+
+#[test]
+fn failed_work_returns_its_credit() {
+    let mut node = Node::new();
+    node.run(20, 1.0, 60);
+    node.run(40, 0.9, 0);
+    for _ in 0..100 {
+        assert_eq!(node.admit(Work::Room), Ok(true));
+        node.policy.settle(Work::Room, false);
+    }
+    assert_eq!(node.offer(Work::Room, 100), 1);
+}
+
+#[test]
+fn vacated_places_go_to_rooms_at_the_edge() {
+    let mut node = Node::new();
+    node.run(20, 1.0, 60);
+    assert!(node.policy.is_full(Resource::Cpu));
+    node.policy.cpu.vacate(3);
+    assert_eq!(Work::ALL.map(|work| node.offer(work, 10)), [0, 3, 3]);
+}
+
+#[test]
+fn shedding_that_does_not_help_spares_established_work() {
+    let mut node = Node::new();
+    let mut kept = 1.0;
+    for _ in 0..600 {
+        node.run(1, 1.0, 1000);
+        kept *= node.excess().filter(|e| !e.is_recent_only).map_or(1.0, |e| 1.0 - e.share);
+    }
+    assert!((0.5..0.7).contains(&kept), "{kept}");
+}
+
+/// Twice the capacity arrives within 5 s, and refused viewers retry each second. Work beyond the capacity queues up.
+#[test]
+fn twice_the_capacity_settles_near_the_capacity() {
+    for capacity in [1000_usize, 5000, 20_000] {
+        let mut node = Node::new();
+        let (mut viewers, mut backlog_ms) = (0, 0.0_f64);
+        for tick in 1..=3000_usize {
+            let load = viewers as f64 / capacity as f64;
+            backlog_ms = (backlog_ms + (load - 1.0) * 100.0).clamp(0.0, 1000.0);
+            let usage = if backlog_ms > 0.0 { 1.0 } else { load };
+            node.run(1, usage, backlog_ms as u64);
+            if let Some(excess) = node.excess() {
+                assert!(tick < 600, "{capacity}: still shedding at tick {tick}");
+                viewers -= (viewers as f64 * excess.share) as usize;
+            }
+            node.policy.cpu.count(1, viewers);
+            let outside = (2 * capacity * tick.min(50) / 50).saturating_sub(viewers);
+            let asking = if node.is_short(Resource::Cpu) { outside / 10 } else { outside };
+            viewers += node.offer(Work::Viewer, asking);
+            if tick > 200 {
+                assert!(
+                    load >= 0.85 && backlog_ms < 400.0,
+                    "{capacity}, {tick}: {load}, {backlog_ms}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn rooms_are_admitted_by_the_memory_they_will_take() {
+    let mut node = Node::new();
+    node.memory(100, Forecast::default());
+    assert_eq!(node.offer(Work::Push, 100), 23, "30 MB each, up to 800");
+    assert_eq!(node.admit(Work::Push), Ok(false), "an assumption refuses nothing yet");
+    assert_eq!(node.policy.admit(node.now, Work::Push, false), Err(Resource::Memory));
+    node.memory(110, measured(100));
+    assert_eq!(node.offer(Work::Push, 100), 29, "they are smaller than assumed");
+    node.memory(150, measured(640));
+    assert_eq!(Work::ALL.map(|work| node.admit(work)), [Err(Resource::Memory), Ok(true), Ok(true)]);
+}
+
+#[test]
+fn the_first_room_fits_a_small_limit() {
+    let mut node = Node::new();
+    node.policy.memory.sample(MemorySample { used: 20 * MB, limit: 48 * MB }, Forecast::default());
+    assert_eq!(node.admit(Work::Room), Ok(true));
+    assert_eq!(node.admit(Work::Room), Ok(false));
+    node.policy.settle(Work::Room, false);
+    assert_eq!(node.admit(Work::Room), Ok(true), "a room that does not exist reserves nothing");
+}
+
+#[test]
+fn viewers_are_refused_for_memory_with_hysteresis() {
+    let mut node = Node::new();
+    for (used_mb, is_admitted) in [(890, true), (900, false), (880, false), (860, true)] {
+        node.memory(used_mb, measured(0));
+        assert_eq!(node.admit(Work::Viewer).is_ok(), is_admitted, "{used_mb}");
+    }
+}
+
+#[test]
+fn memory_is_shed_only_while_use_grows() {
+    let mut node = Node::new();
+    node.memory(500, measured(900));
+    assert_eq!(node.excess(), None, "a forecast alone sheds nothing");
+    node.memory(850, measured(850));
+    assert_eq!(node.excess().map(|excess| (excess.share * 100.0).round()), Some(50.0));
+    node.run(100, 0.1, 0);
+    node.memory(850, measured(200));
+    assert_eq!(node.excess(), None);
+    node.memory(900, measured(200));
+    assert!(node.excess().is_some());
+}
+
+#[test]
+fn a_shed_push_cannot_return_at_once() {
+    let mut node = Node::new();
+    node.policy.note_shed_room(node.now, Resource::Cpu);
+    assert_eq!((node.admit(Work::Push), node.admit(Work::Room)), (Err(Resource::Cpu), Ok(true)));
+    node.run(100, 0.1, 0);
+    assert_eq!(node.admit(Work::Push), Ok(true));
+}
+
+#[test]
+fn descriptors_keep_a_reserve() {
+    use Descriptor::{Last, Plentiful, Reserved, Scarce};
+    let classes = [831, 832, 896, 928].map(|number| FileLimits { limit: 1024 }.classify(number));
+    assert_eq!(classes, [Plentiful, Scarce, Last, Reserved]);
+    let mut node = Node::new();
+    for (open, verdict) in
+        [(831, Ok(true)), (832, Err(Resource::Files)), (820, Err(Resource::Files)), (800, Ok(true))]
+    {
+        node.policy.files.sample(open);
+        assert_eq!(node.admit(Work::Viewer), verdict, "{open}");
+    }
+}
