@@ -40,6 +40,16 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open files."
           action: "Each viewer and publisher is a socket: raise LimitNOFILE or add an edge."
 
+      - alert: TidewaterOverloaded
+        expr: >-
+          avg_over_time(tidewater_overload_active[5m]) > 0.5
+          or sum without (work) (increase(tidewater_overload_shed_total[5m])) > 0
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateroverloaded
+          summary: "{{ $labels.instance }} refuses or drops work for lack of {{ $labels.resource }}."
+          action: "Add a node, or raise this node's limit."
+
       - alert: TidewaterDiskFilling
         expr: >-
           tidewater_disk_free_bytes / tidewater_disk_size_bytes < 0.15

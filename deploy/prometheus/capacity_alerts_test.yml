@@ -36,6 +36,19 @@ tests:
           count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[3h]))
         eval_time: 3h
 
+  - name: lasting overload and shedding alert, a short overload does not
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_overload_active{instance="e1",resource="cpu"}', values: "0x5 1x10" }
+      - { series: 'tidewater_overload_active{instance="e2",resource="cpu"}', values: "0x8 1 0x5" }
+      - { series: 'tidewater_overload_shed_total{instance="o1",resource="memory",work="room"}', values: "0x8 2x5" }
+    promql_expr_test:
+      - expr: count by (instance, resource) (ALERTS{alertname="TidewaterOverloaded",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{instance="e1",resource="cpu"}', value: 1 }
+          - { labels: '{instance="o1",resource="memory"}', value: 1 }
+
   - name: one voter of three and two of five are missing
     interval: 1m
     input_series:
