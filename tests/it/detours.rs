@@ -85,7 +85,7 @@ async fn forward_back(
             0 => continue,
             UNLIMITED => {}
             rate => {
-                sleep_until(Instant::now() + Duration::from_secs(size as u64) / rate as u32).await
+                sleep_until(Instant::now() + Duration::from_secs(size as u64) / rate as u32).await;
             }
         }
         front.send_to(&packet[..size], to).await?;

@@ -227,7 +227,7 @@ impl Egress {
 
     /// `base`, and the time that an exchange may take on this path when packets are lost.
     pub(crate) fn patience(&self, base: Duration) -> Duration {
-        base.saturating_add((self.state().path.rtt * PATIENCE_RTTS).min(MAX_PATIENCE))
+        base.saturating_add(allowance(self.state().path.rtt))
     }
 
     pub(crate) fn report(&self) -> Report {
@@ -326,6 +326,11 @@ impl State {
             let _ = writer.send(Turn { bytes, promised: Arc::clone(&self.promised) });
         }
     }
+}
+
+/// The time that a path with this round trip adds to a time limit.
+pub(crate) fn allowance(rtt: Duration) -> Duration {
+    (rtt * PATIENCE_RTTS).min(MAX_PATIENCE)
 }
 
 /// The runtime's time, which simulations control.

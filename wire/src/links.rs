@@ -287,7 +287,7 @@ impl Links {
 /// The time that a smoothed round trip of `rtt_us` adds to a time limit, as in [`Peer::patience`].
 #[must_use]
 pub fn allowance(rtt_us: u32) -> Duration {
-    (Duration::from_micros(rtt_us.into()) * 4).min(Duration::from_secs(4))
+    crate::egress::allowance(Duration::from_micros(rtt_us.into()))
 }
 
 /// Runs `call` for `base`, and then on until the limit that `patience` returns. That is evaluated late, because

@@ -23,10 +23,10 @@ pub(crate) struct LinkMetrics {
 impl LinkMetrics {
     pub(super) fn new() -> Self {
         let counters = [
-            ("sent_bytes_total", "Bytes sent to other nodes, with retransmissions."),
-            ("lost_bytes_total", "Bytes sent to other nodes and declared lost."),
+            ("tidewater_link_sent_bytes_total", "Bytes sent to other nodes, with retransmissions."),
+            ("tidewater_link_lost_bytes_total", "Bytes sent to other nodes and declared lost."),
             (
-                "skipped_media_seconds_total",
+                "tidewater_link_skipped_media_seconds_total",
                 "Media not sent for lack of capacity, summed over rooms.",
             ),
         ];
@@ -69,10 +69,13 @@ impl Collector for LinkMetrics {
 
 fn gauges() -> [GaugeVec; 3] {
     let gauges = [
-        ("rtt_seconds", "Highest round-trip time to a node of the region."),
-        ("queue_delay_seconds", "Highest queueing delay of live media to a node of the region."),
+        ("tidewater_link_rtt_seconds", "Highest round-trip time to a node of the region."),
         (
-            "suspended_rooms",
+            "tidewater_link_queue_delay_seconds",
+            "Highest queueing delay of live media to a node of the region.",
+        ),
+        (
+            "tidewater_link_suspended_rooms",
             "Subscriptions from the region that are suspended for lack of capacity.",
         ),
     ];
@@ -80,5 +83,5 @@ fn gauges() -> [GaugeVec; 3] {
 }
 
 fn opts((name, help): (&str, &str)) -> Opts {
-    Opts::new(format!("tidewater_link_{name}"), help)
+    Opts::new(name, help)
 }
