@@ -20,6 +20,8 @@ use crate::policy::memory::MemorySample;
 const MAX_FILES: u64 = 1 << 20;
 /// Stack that each thread maps, which counts against `RLIMIT_DATA` although little of it is resident.
 const STACK_BYTES: u64 = 2 << 20;
+/// Address space that the allocator needs for its resident memory; resource limits count the former.
+const MAPPED_PERCENT: u64 = 160;
 
 /// Raises the soft limit of open files to the hard limit, and returns the limit in force.
 pub fn raise_file_limit() -> FileLimits {
@@ -94,14 +96,16 @@ fn memory(
 ) -> MemorySample {
     let bytes = |name| field(status, name).unwrap_or(0) * 1024;
     let used = bytes("RssAnon:") + bytes("RssShmem:");
-    // The allocator maps more than it uses and never unmaps, so `VmData` does not tell what is left.
-    let data = bytes("RssAnon:") + field(status, "Threads:").unwrap_or(0) * STACK_BYTES;
+    // `VmData` alone does not tell what is left: the allocator maps whole arenas ahead of their use.
+    let stacks = field(status, "Threads:").unwrap_or(0) * STACK_BYTES;
+    let data = bytes("VmData:").min(bytes("RssAnon:") * MAPPED_PERCENT / 100 + stacks);
+    let usable = |unmapped: u64| unmapped.saturating_mul(100) / MAPPED_PERCENT;
     let other_mappings = bytes("VmSize:").saturating_sub(bytes("VmData:"));
     let free = [
         field(meminfo, "MemAvailable:").map(|kib| kib * 1024),
         cgroup_free,
-        data_limit.map(|limit| limit.saturating_sub(data)),
-        address_limit.map(|limit| limit.saturating_sub(data + other_mappings)),
+        data_limit.map(|limit| usable(limit.saturating_sub(data))),
+        address_limit.map(|limit| usable(limit.saturating_sub(data + other_mappings))),
     ];
     let limit = free.into_iter().flatten().min().map_or(0, |free| used.saturating_add(free));
     MemorySample { used, limit }
@@ -133,8 +137,8 @@ mod tests {
         for (cgroup_free, limits, limit_mib) in [
             (None, [None, None], 1000),
             (Some(28 * MIB), [None, None], 128),
-            (Some(5000 * MIB), [Some(256 * MIB), None], 256),
-            (None, [Some(256 * MIB), Some(300 * MIB)], 200),
+            (Some(5000 * MIB), [Some(314 * MIB), None], 200),
+            (None, [Some(314 * MIB), Some(334 * MIB)], 150),
             (None, [Some(MIB), None], 100),
         ] {
             let expected = MemorySample { used: 100 * MIB, limit: limit_mib * MIB };

@@ -146,7 +146,7 @@ async fn admin_listener_has_a_reserve_even_without_protection() -> Result<()> {
 async fn pushes_are_refused_before_memory_runs_out() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;
-    let (origin, _edge) = tokio::try_join!(start_limited(&o1, "--data=268435456"), e1.start())?;
+    let (origin, _edge) = tokio::try_join!(start_limited(&o1, "--data=536870912"), e1.start())?;
     let early = keep_pushing(Publisher::connect(o1.at(1935), "live", "c").await?);
     let mut viewer = flv::Viewer::when_live(e1.at(8080), "/live/c.flv").await?;
 
@@ -155,7 +155,7 @@ async fn pushes_are_refused_before_memory_runs_out() -> Result<()> {
         target: vec![format!("http://{}", e1.at(8080))],
         rtmp: Some(format!("rtmp://{}", o1.at(1935))),
         room: Some("live/big".to_owned()),
-        publishers: Some(4),
+        publishers: Some(5),
         bitrate: Some(8000),
         warmup: Some(1.0),
         secs: Some(5.0),
