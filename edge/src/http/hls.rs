@@ -125,8 +125,12 @@ pub(crate) async fn answer(
                     .unwrap_or_else(Ok)
             }
             Asset::Init(name) => request.init(name).await,
-            Asset::Segment(msn, epoch) => request.file(FileName::Segment(*epoch, *msn)).await,
-            Asset::Part(epoch, number) => request.file(FileName::Part(*epoch, *number)).await,
+            Asset::Segment(msn, epoch) => {
+                request.file(FileName::Segment(*epoch, *msn), viewer).await
+            }
+            Asset::Part(epoch, number) => {
+                request.file(FileName::Part(*epoch, *number), viewer).await
+            }
         };
         if let Ok(reply) = answered {
             app.metrics.response(asset.resource()).observe(began.elapsed().as_secs_f64());
@@ -301,8 +305,17 @@ impl Request<'_> {
         })
     }
 
+    /// Responds with a part or segment. A starved room serves only what it has: a fetch would add to its link's load.
+    async fn file(&self, name: FileName, viewer: u64) -> Result<Reply, Missed> {
+        let awaited = pin!(self.await_file(name));
+        if matches!(lookup::file(self.room.feed(), name), File::Ready(_)) {
+            return awaited.await;
+        }
+        overflow::unless_starved(self.app, self.room, viewer, awaited).await.unwrap_or_else(Ok)
+    }
+
     /// Answers with a part or segment, waiting for it by the rules for each way of being absent.
-    async fn file(&self, name: FileName) -> Result<Reply, Missed> {
+    async fn await_file(&self, name: FileName) -> Result<Reply, Missed> {
         let feed = self.room.feed();
         let (protocol, epoch) = match name {
             FileName::Part(epoch, _) => (Protocol::LlHls, epoch),

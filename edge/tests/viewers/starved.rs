@@ -58,3 +58,18 @@ async fn waiting_requests_are_refused_when_the_room_starves() {
         assert_eq!(house.source.kept.load(Ordering::SeqCst), 1, "the room stays subscribed");
     }
 }
+
+#[tokio::test]
+async fn starved_room_serves_what_it_has_and_fetches_nothing() {
+    let house = House::open();
+    let mut reel = Reel::running(2);
+    house.source.put(demo(), reel.feed.clone());
+    house.client.get("/live/demo/main.m3u8").await;
+    let missing = reel.next_part();
+    reel.say_part();
+    reel.feed.starve();
+    let part = async |number| house.client.get(&format!("/live/demo/main/p7-{number}.m4s")).await;
+    assert_eq!(part(missing - 1).await.status, StatusCode::OK);
+    assert_starved(&part(missing).await);
+    assert_eq!(house.source.fetcher.fetches.load(Ordering::SeqCst), 0);
+}

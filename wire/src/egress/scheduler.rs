@@ -5,7 +5,7 @@
 //!
 //! Priority is strict, so a shortage falls on the least-watched flows. Those that are late and do not fit into the
 //! measured capacity are suspended. Capacity shows only while the link is full, so one suspended flow at a time probes
-//! with its own media, which gets what the live flows leave. Flows resume as the capacity grows to hold them.
+//! with its own media, which gets what all other writes leave. Flows resume as the capacity grows to hold them.
 
 #[cfg(test)]
 mod tests;
@@ -65,10 +65,12 @@ pub(super) enum Purpose {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Class {
     Live,
-    /// Live media that gets spare capacity only: a new subscription catching up from its key frame, and probes.
+    /// Live media ahead of real time: a new subscription catches up from its key frame with spare capacity only.
     CatchUp,
     Fetch,
     Backfill,
+    /// Media of a flow that does not fit. No viewer plays it, and any other backlog measures the capacity as well.
+    Probe,
 }
 
 /// Position in the queue: class, rank in the class, flow, arrival.
@@ -294,8 +296,12 @@ impl<T> Scheduler<T> {
         Some(match purpose {
             Purpose::Live { flow, due } => {
                 let sent = sent(flow)?;
-                let is_urgent = due <= now && (sent.fits || sent.state == FlowState::Live);
-                (if is_urgent { Class::Live } else { Class::CatchUp }, sent.rank(), flow, arrival)
+                let class = match due <= now {
+                    _ if !sent.fits && sent.state != FlowState::Live => Class::Probe,
+                    true => Class::Live,
+                    false => Class::CatchUp,
+                };
+                (class, sent.rank(), flow, arrival)
             }
             Purpose::Fetch => (Class::Fetch, Reverse(0), 0, arrival),
             Purpose::Backfill { flow, age } => {

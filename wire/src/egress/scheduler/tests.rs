@@ -114,5 +114,6 @@ fn probe_that_does_not_fit_yields_to_less_watched_rooms() {
     let now = now + PROBE_PAUSE;
     assert_eq!(scheduler.tick(now, 1000, Some(now)), [(1, FlowState::Probing)]);
     scheduler.push(now, Purpose::Live { flow: 1, due: now }, "probe");
-    assert_eq!(drain(&mut scheduler), ["frame", "probe"]);
+    scheduler.push(now, Purpose::Fetch, "fetch");
+    assert_eq!(drain(&mut scheduler), ["frame", "fetch", "probe"]);
 }
