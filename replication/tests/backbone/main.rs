@@ -240,3 +240,20 @@ async fn link_carries_twenty_thousand_rooms() {
     sender.write_message(&7_u8).await.unwrap();
     assert_eq!(receiver.read_response::<u8>(64, ms(1000)).await, Ok(7));
 }
+
+#[tokio::test(start_paused = true)]
+async fn idle_link_keeps_its_window_for_the_first_viewer() {
+    let pair = Pair::connect(Link::new(150, 100.0), seed()).await;
+    let room = Room::start(6000);
+    // Requests as sparse as heartbeats: the edge delays its acknowledgement of each response.
+    let (mut sender, mut receiver) = pair.peer.open_bi(StreamKind::RoomEvents).await.unwrap();
+    for _ in 0..160 {
+        sender.write_message(&7_u8).await.unwrap();
+        assert_eq!(receiver.read_response::<u8>(64, ms(1000)).await, Ok(7));
+        sleep(ms(100)).await;
+    }
+    let viewer = pair.watch(&room, 1);
+    let first = viewer.frames.first_after(measure(3).await);
+    println!("first frame after {first:?}");
+    assert!(first <= ms(400));
+}

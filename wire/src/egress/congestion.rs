@@ -28,6 +28,9 @@ const BURST_GAIN: f64 = 3.0;
 
 /// Shortest round. A queue that lasts less is a burst or jitter.
 const MIN_ROUND: Duration = Duration::from_millis(60);
+/// Bytes below which a round says nothing about the path: single packets are acknowledged late, which looks like a
+/// queue, and their rate is not the capacity.
+const MIN_ROUND_BYTES: u64 = 8 << 10;
 /// Shortest round trip that windows are sized for: hosts add this much by scheduling and delayed acknowledgements.
 const MIN_SIZING_RTT: Duration = Duration::from_millis(25);
 /// Rounds over which the highest delivery rate is kept.
@@ -216,6 +219,10 @@ impl Congestion {
         self.min_rtt = self.min_rtt.min(rtt);
         if sent >= round.start && now >= round.start + MIN_ROUND {
             let round = std::mem::replace(round, Round::new(now));
+            if round.acked < MIN_ROUND_BYTES && !round.is_limited {
+                (self.queue, self.queued_rounds) = (Duration::ZERO, 0);
+                return;
+            }
             self.end_round(now, &round);
             self.window = self.window.clamp(MIN_WINDOW, MAX_WINDOW);
         }
