@@ -72,10 +72,13 @@ const SHARED_HOLD: Duration = Duration::from_secs(6);
 const SHARED_BELOW: f64 = 0.92;
 /// Otherwise a reduction ends at this part of the bandwidth-delay product.
 const ALONE_FLOOR: f64 = 0.92;
-/// Part of that peak which is claimed when another flow has lengthened the round trip.
-const CLAIMED_SHARE: f64 = 0.5;
+/// Part of that peak which is claimed when another flow has lengthened the round trip. That is measured in a drain,
+/// without most of this flow's own queue, so the claim yields half.
+const CLAIMED_SHARE: f64 = 0.7;
 /// Time for which that peak is kept.
 const PEAK_LIFE: Duration = Duration::from_secs(10);
+/// The same after a claim: CUBIC takes this long to fill a deep buffer.
+const CONTESTED_PEAK_LIFE: Duration = Duration::from_secs(60);
 /// Time after congestion in which the window stays close to the bandwidth-delay product.
 const CAUTION: Duration = Duration::from_secs(3);
 /// Products that it may reach then.
@@ -91,6 +94,7 @@ pub(super) struct Congestion {
     round: Round,
     /// Delivery rates of the last rounds in bytes per second, newest first.
     rates: [f64; RATE_ROUNDS],
+    /// The highest capacity of late, and the time at which it expires.
     peak: (f64, Instant),
     capacity: f64,
     min_rtt: Duration,
@@ -242,8 +246,8 @@ impl Congestion {
         self.rates.rotate_right(1);
         self.rates[0] = rate;
         self.capacity = self.best_rate(((now - round.start).as_secs_f64().recip() as usize).max(2));
-        if rate >= self.peak.0 || now > self.peak.1 + PEAK_LIFE {
-            self.peak = (self.capacity, now);
+        if rate >= self.peak.0 || now > self.peak.1 {
+            self.peak = (self.capacity, now + PEAK_LIFE);
         }
         self.queue = round.min_rtt.saturating_sub(self.min_rtt);
         if self.queue <= STEADY_QUEUE {
@@ -276,6 +280,9 @@ impl Congestion {
                 // A flow that fills a deep buffer takes a share that CUBIC would need minutes to win back.
                 let is_displaced = self.min_rtt > before + CERTAIN_QUEUE;
                 let claimed = product(rate.max(CLAIMED_SHARE * self.peak.0), self.min_rtt);
+                if is_displaced {
+                    self.peak.1 = now + CONTESTED_PEAK_LIFE;
+                }
                 self.reduce(
                     now,
                     0,

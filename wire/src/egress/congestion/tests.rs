@@ -10,6 +10,8 @@ struct Path {
     capacity: f64,
     rtt: Duration,
     loss: f64,
+    /// Bytes that another flow keeps in flight.
+    other: u64,
 }
 
 impl Path {
@@ -17,7 +19,7 @@ impl Path {
         let (now, rtt) = (Instant::now(), Duration::from_millis(rtt_ms));
         let mut congestion = Congestion::new(now);
         congestion.on_ack(now + rtt, now, 1200, false);
-        Self { congestion, now: now + rtt, capacity: 5e6, rtt, loss: 0.0 }
+        Self { congestion, now: now + rtt, capacity: 5e6, rtt, loss: 0.0, other: 0 }
     }
 
     /// Returns the share of the capacity that was used, and the longest queue delay.
@@ -25,7 +27,8 @@ impl Path {
         let (start, mut delivered, mut longest) = (self.now, 0, Duration::ZERO);
         while self.now < start + Duration::from_secs(seconds) {
             let (sent, window) = (self.now, self.congestion.window());
-            let rtt = self.rtt.max(Duration::from_secs_f64(window as f64 / self.capacity));
+            let rtt =
+                self.rtt.max(Duration::from_secs_f64((window + self.other) as f64 / self.capacity));
             let lost = scaled(window, self.loss);
             self.now += rtt;
             if lost > 0 {
@@ -79,4 +82,19 @@ fn slightly_longer_lossy_route_is_noticed_within_seconds() {
     path.run(3);
     let (used, _) = path.run(4);
     assert!(used > 0.8, "{used}");
+}
+
+/// TCP leaves slow start at the first delay, and then follows CUBIC's curve for as long as the buffer lasts.
+#[test]
+fn flow_that_slowly_fills_a_deep_buffer_leaves_a_share() {
+    let mut path = Path { capacity: 2.5e6, ..Path::new(40) };
+    path.run(10);
+    let (start, mut shares) = (path.now, Vec::new());
+    while path.now < start + Duration::from_secs(40) {
+        let grown = CUBIC_C * SEGMENT_BYTES * (path.now - start).as_secs_f64().powi(3);
+        path.other = (100_000 + grown as u64).min(1_500_000);
+        shares.push(path.run(1).0);
+    }
+    let is_fair = |period: &[f64]| period.iter().sum::<f64>() / period.len() as f64 >= 0.25;
+    assert!(shares.windows(5).all(is_fair) && shares.last() < Some(&0.75), "{shares:.2?}");
 }
