@@ -18,8 +18,12 @@ use std::time::{Duration, Instant};
 const DEADLINE: Duration = Duration::from_millis(600);
 /// The same for a flow that fits by its rate.
 const FITTING_DEADLINE: Duration = Duration::from_millis(1600);
-/// The same where suspending helps no other flow: on a link that is starting or returns from an outage, and for the
-/// flow that is served first.
+/// The same for a leading flow: the first that fits, and the most-watched third of the live flows. When capacity drops,
+/// all flows are late until what was in flight has been retransmitted, and the capacity is underestimated.
+const LEADING_DEADLINE: Duration = Duration::from_secs(3);
+/// Time for which a flow remains leading after the flows behind it were suspended.
+const LEADING_MEMORY: Duration = Duration::from_millis(2500);
+/// Lateness at which a flow is suspended without congestion, as on a link that is starting or returns from an outage.
 const LONG_DEADLINE: Duration = Duration::from_secs(4);
 /// Time for which a link counts as congested after it last was.
 const CONGESTION_MEMORY: Duration = Duration::from_secs(2);
@@ -100,6 +104,7 @@ struct Flow {
     /// Bytes per second; 0 while unknown.
     rate: u64,
     fits: bool,
+    leads_until: Instant,
 }
 
 impl Flow {
@@ -129,7 +134,15 @@ impl<T> Scheduler<T> {
     pub(super) fn add(&mut self, now: Instant, viewers: Option<u64>) -> FlowId {
         self.last_id += 1;
         let state = FlowState::Live;
-        let flow = Flow { viewers, state, since: now, behind_at: now, rate: 0, fits: true };
+        let flow = Flow {
+            viewers,
+            state,
+            since: now,
+            behind_at: now,
+            rate: 0,
+            fits: true,
+            leads_until: now,
+        };
         self.flows.insert(self.last_id, flow);
         self.last_id
     }
@@ -205,7 +218,7 @@ impl<T> Scheduler<T> {
     ) -> Vec<(FlowId, FlowState)> {
         let passed = self.ticked_at.replace(now).map_or(Duration::ZERO, |at| now - at);
         self.skipped += passed * u32::try_from(self.suspended()).unwrap_or(u32::MAX);
-        let first = self.fit(capacity);
+        let first = self.fit(now, capacity);
         let is_congested = congested_at.is_some_and(|at| now < at + CONGESTION_MEMORY);
         let late = self.late_flows(now, first, is_congested);
         let mut changes: Vec<_> = late.into_iter().map(|id| (id, FlowState::Suspended)).collect();
@@ -228,8 +241,9 @@ impl<T> Scheduler<T> {
         changes
     }
 
-    /// Fills `capacity` with flows in the order of their rank. Returns the first that fits, or else the first.
-    fn fit(&mut self, capacity: u64) -> Option<FlowId> {
+    /// Fills `capacity` with flows in the order of their rank, and marks the leading ones. Returns the first that fits,
+    /// or else the first.
+    fn fit(&mut self, now: Instant, capacity: u64) -> Option<FlowId> {
         let mut ranked: Vec<_> = self.flows.iter_mut().collect();
         ranked.sort_by_key(|(_, flow)| flow.rank());
         let mut used = 0;
@@ -237,6 +251,11 @@ impl<T> Scheduler<T> {
             let percent = if flow.state == FlowState::Live { STAY_PERCENT } else { RESUME_PERCENT };
             flow.fits = used + flow.rate <= capacity * percent / 100;
             used += if flow.fits { flow.rate } else { 0 };
+        }
+        let is_live = |flow: &Flow| flow.state == FlowState::Live;
+        let leading = ranked.iter().filter(|(_, flow)| is_live(flow)).count() / 3;
+        for (_, flow) in ranked.iter_mut().filter(|(_, flow)| is_live(flow)).take(leading) {
+            flow.leads_until = now + LEADING_MEMORY;
         }
         ranked.iter().find(|(_, flow)| flow.fits).or(ranked.first()).map(|(id, _)| **id)
     }
@@ -259,7 +278,8 @@ impl<T> Scheduler<T> {
             }
             let is_live = flow.state == FlowState::Live;
             let deadline = match flow.fits {
-                _ if !is_congested || (is_live && Some(id) == first) => LONG_DEADLINE,
+                _ if !is_congested => LONG_DEADLINE,
+                _ if is_live && (Some(id) == first || now < flow.leads_until) => LEADING_DEADLINE,
                 true => FITTING_DEADLINE,
                 false => DEADLINE,
             };

@@ -117,3 +117,17 @@ fn probe_that_does_not_fit_yields_to_less_watched_rooms() {
     scheduler.push(now, Purpose::Fetch, "fetch");
     assert_eq!(drain(&mut scheduler), ["frame", "fetch", "probe"]);
 }
+
+#[test]
+fn most_watched_third_outlasts_a_drop_of_capacity() {
+    let start = Instant::now();
+    let rooms: Vec<_> = (1..=9).map(|viewers| (Some(viewers), 100)).collect();
+    let mut scheduler = waiting(start, &rooms);
+    let mut suspended = |late: Duration, capacity| {
+        let now = start + late + ms(1);
+        ids(&scheduler.tick(now, capacity, Some(now)), FlowState::Suspended)
+    };
+    assert_eq!(suspended(DEADLINE, 450), [1, 2, 3, 4, 5]);
+    assert_eq!(suspended(FITTING_DEADLINE, 150), [6], "the estimate has fallen too far");
+    assert_eq!(suspended(LEADING_DEADLINE, 150), [7, 8, 9]);
+}
