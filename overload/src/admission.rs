@@ -100,7 +100,7 @@ impl Admission {
             .is_some_and(|shared| shared.policy.lock().is_short(shared.started.elapsed(), resource))
     }
 
-    /// Share of its CPUs that the process used in the last second.
+    /// Share of its CPUs that the process used or waited for in the last second.
     #[must_use]
     pub fn cpu_usage(&self) -> f64 {
         self.0.as_ref().map_or(0.0, |shared| shared.policy.lock().cpu.last_second().0)

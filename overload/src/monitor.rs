@@ -28,6 +28,9 @@ use crate::system::{self, System};
 
 /// Interval of the measurements that read files.
 const SURVEY_EVERY: Duration = Duration::from_secs(1);
+/// Share of its CPUs from which the time that a process waits for them counts as usage: other processes have taken the
+/// rest. Below it, less work would hardly shorten the wait.
+const MIN_OWN_SHARE: f64 = 0.2;
 
 /// The work of one role. Called on the monitor's thread, within the runtime's context.
 pub trait Workload: Debug + Send + Sync + 'static {
@@ -87,6 +90,7 @@ impl Monitor {
             system: System::of_this_process(),
             cores: 1.0,
             last: (started, system::cpu_time()),
+            last_wait: None,
             probe: None,
             next_survey: Duration::ZERO,
             ages: Ages::default(),
@@ -130,6 +134,8 @@ struct Sampler {
     cores: f64,
     /// Time and CPU time of the last sample.
     last: (Instant, Duration),
+    /// Time waited for a CPU at the last sample, if that was read.
+    last_wait: Option<Duration>,
     /// The start of the probe, and its duration once it has ended.
     probe: Option<(Instant, Arc<OnceLock<Duration>>)>,
     next_survey: Duration,
@@ -142,14 +148,19 @@ impl Sampler {
         let (at, cpu_time) = (Instant::now(), system::cpu_time());
         let (before, cpu_before) = std::mem::replace(&mut self.last, (at, cpu_time));
         let (now, elapsed) = (at - self.shared.started, at - before);
-        let usage = cpu_time.saturating_sub(cpu_before).div_duration_f64(elapsed) / self.cores;
+        let share = |time: Duration| time.div_duration_f64(elapsed) / self.cores;
+        let used = share(cpu_time.saturating_sub(cpu_before));
+        let wait = (used >= MIN_OWN_SHARE).then(system::cpu_wait);
+        let waited = wait.zip(std::mem::replace(&mut self.last_wait, wait));
+        let waited = waited.map_or(0.0, |(wait, before)| share(wait.saturating_sub(before)));
+        let usage = (used + waited).min(used.max(1.0));
         let (reported, until) = *self.shared.reported_delay.lock();
         let reported = if at < until { reported } else { Duration::ZERO };
         let is_of_interest = usage >= RELAXED || self.shared.policy.lock().cpu.is_limiting();
         let delay = self.queue_delay(is_of_interest).max(reported);
         let workloads = if is_of_interest { self.workloads() } else { Vec::new() };
         let backlog = workloads.iter().map(|workload| workload.backlog()).max().unwrap_or_default();
-        tracing::trace!(usage, ?delay, ?backlog, "CPU sampled");
+        tracing::trace!(usage, used, ?delay, ?backlog, "CPU sampled");
         self.shared.policy.lock().cpu.sample(CpuSample { elapsed, usage, delay, backlog });
         if now >= self.next_survey {
             self.survey(now);

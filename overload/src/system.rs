@@ -56,6 +56,16 @@ pub(crate) fn cpu_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
+/// Time so far for which the threads of this process were ready to run and had no CPU. Threads that have ended are
+/// missing from it.
+pub(crate) fn cpu_wait() -> Duration {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let wait_ns = |thread: fs::DirEntry| {
+        read(thread.path().join("schedstat")).split(' ').nth(1)?.parse::<u64>().ok()
+    };
+    Duration::from_nanos(threads.filter_map(wait_ns).sum())
+}
+
 /// The places where the limits of this process are found.
 #[derive(Debug)]
 pub(crate) struct System {
@@ -145,6 +155,30 @@ mod tests {
             assert_eq!(memory(status, meminfo, cgroup_free, limits), expected);
         }
         assert_eq!(memory("", "", None, [None, None]).limit, 0);
+    }
+
+    #[test]
+    fn threads_on_one_cpu_wait_for_each_other() {
+        use std::sync::atomic::{AtomicBool, Ordering};
+
+        use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+
+        let mut one = CpuSet::new();
+        one.set(sched_getcpu());
+        sched_setaffinity(None, &one).unwrap();
+        let (before, began, is_done) = (cpu_wait(), cpu_time(), AtomicBool::new(false));
+        let waited = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    std::hint::spin_loop();
+                }
+            });
+            while cpu_time() < began + Duration::from_millis(200) {}
+            let waited = cpu_wait().saturating_sub(before);
+            is_done.store(true, Ordering::Relaxed);
+            waited
+        });
+        assert!(waited > Duration::from_millis(50), "{waited:?}");
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Admission by CPU. Pure.
 //!
-//! Neither signal suffices alone: a process can use all its CPU and keep up, and its tasks can be late because other
-//! processes take the CPU. It is *saturated* when both hold. New work then waits, which is cheap enough to begin
+//! Neither signal suffices alone: a process can use all the CPU that it gets and keep up, and its tasks can be late
+//! because the host has paused. It is *saturated* when both hold. New work then waits, which is cheap enough to begin
 //! within 300 ms, and is let in at a pace that grows while the process keeps up. Only saturation that lasts causes
 //! refusals, and only a long delay causes shedding. After that the work grows slowly, and not again to where it failed.
 //!
@@ -42,10 +42,11 @@ const STRAINED_TICKS: usize = 8;
 const CALM_TICKS: u32 = 200;
 /// Viewers that cost about as much CPU as a room at its home or at an edge.
 pub(crate) const VIEWERS_PER_ROOM: f64 = 24.0;
-/// Growth per second of the work of an overloaded process that has CPU to spare.
-const GROWTH: f64 = 0.1;
+/// Growth per second of the work of an overloaded process, for each share of its CPUs by which it is not busy. The cost
+/// of new work shows seconds later.
+const GROWTH: f64 = 0.3;
 /// The same while it is busy. It may still have room: under load it does more with each system call.
-const GROWTH_WHEN_BUSY: f64 = 0.03;
+const GROWTH_WHEN_BUSY: f64 = 0.02;
 /// The same above the ceiling, or from a quarter of [`LATE`] on; at half of it growth ends.
 const GROWTH_NEAR_LIMIT: f64 = 0.007;
 /// Rooms from which growth is counted at least.
@@ -68,7 +69,7 @@ const MIN_KEPT: f64 = 0.5;
 pub(crate) struct CpuSample {
     /// Time since the last sample.
     pub(crate) elapsed: Duration,
-    /// Share of its CPUs that the process used in that time.
+    /// Share of its CPUs that the process used, or waited for, in that time.
     pub(crate) usage: f64,
     /// Time for which ready work waited.
     pub(crate) delay: Duration,
@@ -175,13 +176,15 @@ impl Cpu {
         let (usage, delay) = self.last_second();
         let has_backlog = self.samples(1).any(|sample| sample.backlog / BACKLOG_PER_DELAY >= LATE);
         let is_at_ceiling = self.ceiling.is_some_and(|ceiling| self.amount >= ceiling);
+        let spare = BUSY - usage.max(self.usage(HISTORY_TICKS));
         // Suspended rooms cost little, so usage says nothing while there is a backlog.
-        match usage >= BUSY {
+        match spare <= 0.0 {
             _ if has_backlog || delay >= LATE / 2 => 0.0,
+            true if self.lacks_reserve() => 0.0,
             true if is_at_ceiling && (self.is_ceiling_firm || delay >= LATE / 4) => 0.0,
             true if is_at_ceiling || delay >= LATE / 4 => GROWTH_NEAR_LIMIT,
             true => GROWTH_WHEN_BUSY,
-            false => GROWTH,
+            false => (GROWTH * spare).max(GROWTH_NEAR_LIMIT),
         }
     }
 
@@ -220,14 +223,21 @@ impl Cpu {
         }
     }
 
-    /// Gives the places of so many `pushes` to rooms at the edge and their first viewers, until the next call.
+    /// Gives the places of so many `pushes` to rooms at the edge and their first viewers, until the next call. A
+    /// process without a reserve keeps them.
     pub(crate) fn vacate(&mut self, pushes: usize) {
+        let pushes = if self.lacks_reserve() { 0 } else { pushes };
         self.vacated = (pushes, Work::ALL.map(|work| if work == Work::Push { 0 } else { pushes }));
     }
 
     /// Takes the work that the process has.
     pub(crate) fn count(&mut self, rooms: usize, viewers: usize) {
         self.amount = rooms as f64 + viewers as f64 / VIEWERS_PER_ROOM;
+    }
+
+    /// Whether it has had to shed work, and is still late at times.
+    fn lacks_reserve(&self) -> bool {
+        self.shed > 0.0 && self.late_ticks(HISTORY_TICKS) > 0
     }
 
     /// Whether next to nothing is admitted until work has left.

@@ -66,9 +66,7 @@ fn measured(growth_mb: u64) -> Forecast {
 
 #[test]
 fn one_signal_alone_limits_nothing() {
-    for (case, usage, delay_ms) in
-        [("keeps up", 1.0, 30), ("other processes take the CPU", 0.6, 2000)]
-    {
+    for (case, usage, delay_ms) in [("keeps up", 1.0, 30), ("the host has paused", 0.6, 2000)] {
         let mut node = Node::new();
         node.run(600, usage, delay_ms);
         assert_eq!(node.offer(Work::Viewer, 10_000), 10_000, "{case}");
@@ -141,6 +139,20 @@ fn vacated_places_go_to_rooms_at_the_edge() {
     assert!(node.policy.is_full(Resource::Cpu));
     node.policy.cpu.vacate(3);
     assert_eq!(Work::ALL.map(|work| node.offer(work, 10)), [0, 3, 3]);
+}
+
+#[test]
+fn nothing_replaces_shed_work_while_the_node_is_late_at_times() {
+    let mut node = Node::new();
+    node.run(30, 1.0, 200);
+    assert!(node.excess().is_some());
+    for _ in 0..20 {
+        node.run(1, 0.95, 50);
+        node.run(19, 0.95, 5);
+        node.policy.cpu.count(1000, 0);
+        node.policy.cpu.vacate(3);
+        assert_eq!(Work::ALL.map(|work| node.offer(work, 10)), [0; 3]);
+    }
 }
 
 #[test]
