@@ -345,6 +345,9 @@ impl<D: Disk> Driver<D> {
         }
         let new_office =
             (seen.term, seen.is_leader) != (self.leadership.term, self.leadership.is_leader);
+        if seen.is_leader && new_office {
+            tracing::info!(term = seen.term, "elected leader of the control plane");
+        }
         self.leadership = seen;
         self.settle_transfer(out);
         if !new_office {
