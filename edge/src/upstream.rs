@@ -9,6 +9,7 @@ mod choice;
 mod demand;
 mod detour;
 mod directory;
+mod downlink;
 mod fetch;
 mod link;
 mod recorder;
@@ -19,7 +20,7 @@ mod viewers;
 mod withdrawal;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -117,6 +118,7 @@ struct Slot {
     guests: AtomicUsize,
     /// Set while upstream is lost or has suspended the room: other edges are not served from here then.
     is_cut_off: watch::Sender<bool>,
+    is_on_detour: AtomicBool,
     viewers: watch::Sender<Vec<Count>>,
     /// The room's home, as placement said last.
     home: Mutex<Option<Target>>,
@@ -263,6 +265,12 @@ impl Upstreams {
         self.inner.rooms.iter().filter(|slot| is_starved(slot)).count()
     }
 
+    /// Number of feeds that come through another edge because the path to their home is cut or too slow.
+    #[must_use]
+    pub fn detours(&self) -> usize {
+        self.inner.rooms.iter().filter(|slot| slot.is_on_detour.load(Ordering::Relaxed)).count()
+    }
+
     /// Bytes of media passed on to other edges, to be registered with the node's metrics.
     #[must_use]
     pub fn relayed_bytes(&self) -> IntCounter {
@@ -306,6 +314,7 @@ impl Upstreams {
                     holders: watch::Sender::new(0),
                     guests: AtomicUsize::new(0),
                     is_cut_off: watch::Sender::new(false),
+                    is_on_detour: AtomicBool::new(false),
                     viewers: watch::Sender::new(Vec::new()),
                     home: Mutex::new(None),
                     links: self.inner.links.clone(),

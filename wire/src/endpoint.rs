@@ -241,6 +241,12 @@ impl Endpoint {
         self.inner.shared.peers.stats()
     }
 
+    /// Bytes that each node has sent to it on their current connections.
+    #[must_use]
+    pub fn received_bytes(&self) -> HashMap<NodeId, u64> {
+        self.inner.shared.peers.received_bytes()
+    }
+
     /// The cluster this node is in, once that is known.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {

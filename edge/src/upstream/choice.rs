@@ -108,9 +108,19 @@ pub(super) struct BackOff {
 impl BackOff {
     /// The back-off after a failure, longer than `last` if that is recent.
     pub(super) fn again(last: Option<Self>, relay: NodeId, now: Instant) -> Self {
+        Self::starting_at(FIRST_BACK_OFF, last, relay, now)
+    }
+
+    /// The same with another `first` length.
+    pub(super) fn starting_at(
+        first: Duration,
+        last: Option<Self>,
+        relay: NodeId,
+        now: Instant,
+    ) -> Self {
         let is_same = |last: &Self| last.relay == relay && now < last.until + last.time;
         let last = last.filter(is_same).map(|last| last.time * 2);
-        let time = last.map_or(FIRST_BACK_OFF, |time| time.min(MAX_BACK_OFF));
+        let time = last.map_or(first, |time| time.min(MAX_BACK_OFF));
         Self { relay, until: now + jittered(time), time }
     }
 

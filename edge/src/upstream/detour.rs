@@ -16,12 +16,13 @@ use futures_util::stream::FuturesUnordered;
 use media::feed::Feed;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::debug;
+use tracing::{debug, warn};
 use wire::NodeId;
 use wire::control::NodeInfo;
 use wire::replica::Resume;
 
 use super::choice::{BackOff, Target};
+use super::downlink::{self, Meter, Rates};
 use super::session::{self, Route, Session};
 use super::{Inner, Slot};
 
@@ -39,6 +40,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
 const CONTROL_SILENCE: Duration = Duration::from_secs(3);
 /// Time for which a room is suspended before a detour is sought; the link may recover.
 const SUSPENDED_FOR: Duration = Duration::from_secs(1);
+/// First pause of detours after they have shared a full downlink; each attempt delays the rooms that play.
+const FULL_DOWNLINK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Reasons for a detour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,23 +52,51 @@ pub(super) enum Cause {
     Slow,
 }
 
-/// Edges whose link to this one had no spare capacity either. The bottleneck may be this edge's own, where detours
-/// only take capacity from the most-watched rooms. Bounded by the node table.
+/// Detours that have not helped with a slow path.
 #[derive(Debug, Default)]
-pub(super) struct SlowDetours(Mutex<HashMap<NodeId, BackOff>>);
+pub(super) struct SlowDetours {
+    /// Edges whose link to this one had no spare capacity either. Bounded by the node table.
+    edges: Mutex<HashMap<NodeId, BackOff>>,
+    /// Avoids all edges, because the bottleneck is this edge's downlink.
+    all: Mutex<Option<BackOff>>,
+    /// Held while the downlink is observed.
+    observing: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl SlowDetours {
     pub(super) fn avoid(&self, node: &NodeId) {
-        let (mut slow, now) = (self.0.lock(), Instant::now());
+        let (mut slow, now) = (self.edges.lock(), Instant::now());
         if !slow.get(node).is_some_and(|last| last.is_active(now)) {
             let next = BackOff::again(slow.remove(node), node.clone(), now);
             slow.insert(node.clone(), next);
         }
     }
 
-    pub(super) fn is_avoided(&self, node: &NodeId) -> bool {
-        self.0.lock().get(node).is_some_and(|last| last.is_active(Instant::now()))
+    fn avoid_all(&self, own: NodeId) {
+        let mut all = self.all.lock();
+        *all = Some(BackOff::starting_at(FULL_DOWNLINK_PAUSE, all.take(), own, Instant::now()));
     }
+
+    pub(super) fn is_avoided(&self, node: &NodeId) -> bool {
+        let is_active = |last: &BackOff| last.is_active(Instant::now());
+        self.all.lock().as_ref().is_some_and(is_active)
+            || self.edges.lock().get(node).is_some_and(is_active)
+    }
+}
+
+/// Has all detours around slow paths end if the one that has just begun shares the downlink with them.
+fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
+    let Ok(guard) = Arc::clone(&inner.slow_detours.observing).try_lock_owned() else { return };
+    let edge = Arc::clone(inner);
+    inner.tasks.spawn(inner.shutdown.clone().run_until_cancelled_owned(async move {
+        if downlink::is_full(edge.links.endpoint(), &before).await {
+            warn!("the downlink of this edge is full; detours are paused");
+            edge.slow_detours.avoid_all(edge.client.node().clone());
+            // The detours take a moment to end.
+            sleep(RETRY_PAUSE).await;
+        }
+        drop(guard);
+    }));
 }
 
 /// A search for a detour for one room.
@@ -81,8 +112,14 @@ impl Search {
     /// Waits until a detour is needed and one is found.
     pub(super) async fn run(self) -> Session {
         loop {
+            let meter =
+                (self.cause == Cause::Slow).then(|| Meter::start(self.inner.links.endpoint()));
             if self.is_needed().await {
-                if let Some(session) = self.race().await {
+                let before = meter.as_ref().map(Meter::rates);
+                let is_wanted =
+                    |session: &Session| !session.relay.iter().any(|node| self.avoids(node));
+                if let Some(session) = self.race().await.filter(is_wanted) {
+                    before.into_iter().for_each(|before| observe_downlink(&self.inner, before));
                     return session;
                 }
                 sleep(RETRY_PAUSE).await;
@@ -109,6 +146,10 @@ impl Search {
                 is_cut && *self.slot.home.lock() == home
             }
         }
+    }
+
+    fn avoids(&self, node: &NodeId) -> bool {
+        self.cause == Cause::Slow && self.inner.slow_detours.is_avoided(node)
     }
 
     /// The session of the first candidate that accepts.
@@ -139,7 +180,7 @@ impl Search {
                 && row.spec.roles.has(Roles::EDGE)
                 && id != client.node()
                 && Some(id) != home.as_ref()
-                && !(self.cause == Cause::Slow && self.inner.slow_detours.is_avoided(id))
+                && !self.avoids(id)
         };
         let table = client.nodes().borrow().clone();
         let mut edges: Vec<_> = table.up().filter(is_usable).map(|row| &row.spec).collect();

@@ -123,6 +123,7 @@ impl Link<'_> {
                     (started, Box::pin(self.follow(session)).await.map(|end| (end, epoch)))
                 }
             };
+            self.slot.is_on_detour.store(false, std::sync::atomic::Ordering::Relaxed);
             match ended {
                 Ok((End::Finished, epoch)) => {
                     info!("stream ended");

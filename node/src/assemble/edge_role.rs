@@ -92,19 +92,30 @@ fn show_limit(config: &Config, metrics: &NodeMetrics) -> anyhow::Result<()> {
 }
 
 fn count_upstreams(upstreams: &Arc<Upstreams>, metrics: &NodeMetrics) -> anyhow::Result<()> {
-    let counted = Arc::downgrade(upstreams);
-    let gauge = PullingGauge::new(
+    let register = |name: &str, help: &str, count: fn(&Upstreams) -> f64| {
+        let counted = Arc::downgrade(upstreams);
+        let value = move || counted.upgrade().map_or(0.0, |upstreams| count(&upstreams));
+        metrics.registry.register(Box::new(PullingGauge::new(name, help, Box::new(value))?))
+    };
+    register(
         "tidewater_edge_upstreams",
         "Rooms whose stream this edge receives from their home",
-        Box::new(move || counted.upgrade().map_or(0.0, |upstreams| upstreams.rooms().len() as f64)),
+        |upstreams| upstreams.rooms().len() as f64,
     )?;
-    metrics.registry.register(Box::new(gauge))?;
-    let counted = Arc::downgrade(upstreams);
-    let gauge = PullingGauge::new(
+    register(
+        "tidewater_edge_starved_rooms",
+        "Rooms and renditions that are suspended at this edge because its link lacks capacity",
+        |upstreams| upstreams.starved_rooms() as f64,
+    )?;
+    register(
+        "tidewater_edge_detours",
+        "Rooms and renditions that come through another edge because the path to their home is cut or too slow",
+        |upstreams| upstreams.detours() as f64,
+    )?;
+    register(
         "tidewater_edge_relays",
         "Subscriptions of other edges that receive a room through this one, as the hub of their region",
-        Box::new(move || counted.upgrade().map_or(0.0, |upstreams| upstreams.relayed() as f64)),
+        |upstreams| upstreams.relayed() as f64,
     )?;
-    metrics.registry.register(Box::new(gauge))?;
     Ok(metrics.registry.register(Box::new(upstreams.relayed_bytes()))?)
 }

@@ -32,6 +32,19 @@ pub(super) fn add_role_conditions(
 
 /// An edge is ready as long as it can get streams.
 fn add_edge_condition(upstreams: Arc<Upstreams>, facts: &Facts) {
+    for (count, state) in [
+        (
+            Upstreams::starved_rooms as fn(&Upstreams) -> usize,
+            "suspended for lack of link capacity",
+        ),
+        (Upstreams::detours, "on a detour around a bad path to their home"),
+    ] {
+        let upstreams = Arc::clone(&upstreams);
+        facts.add_warning(Box::new(move || match count(&upstreams) {
+            0 => None,
+            rooms => Some(format!("rooms {state}: {rooms}")),
+        }));
+    }
     facts.add_condition(Box::new(move || edge::room::Source::unready(&*upstreams)));
 }
 

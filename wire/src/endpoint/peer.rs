@@ -109,6 +109,10 @@ impl Peer {
         received() > before && !self.is_closed()
     }
 
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.connection.stats().udp_rx.bytes
+    }
+
     /// Adds a subscription to the connection's scheduler, with one viewer until it reports them.
     #[must_use]
     pub fn flow(&self) -> Flow {

@@ -2,7 +2,7 @@
 //!
 //! In: quinn's counters and the [`Egress`](crate::egress) of each connection. Out: [`LinkStats`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -96,6 +96,15 @@ impl PeerSet {
     pub(crate) fn stats(&self) -> Vec<LinkStats> {
         let peers: Vec<_> = self.peers().values().cloned().collect();
         peers.iter().map(|peer| peer.stats()).collect()
+    }
+
+    pub(crate) fn received_bytes(&self) -> HashMap<NodeId, u64> {
+        let peers: Vec<_> = self.peers().values().cloned().collect();
+        let mut sums = HashMap::new();
+        for peer in peers {
+            *sums.entry(peer.node().clone()).or_default() += peer.received_bytes();
+        }
+        sums
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<usize, Arc<Peer>>> {

@@ -24,6 +24,8 @@ use crate::upstream::viewers::Viewers;
 /// Interval of reports of refused viewers, and of attempts to return from a detour. Longer than players wait between
 /// retries, so that each report has them all.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
+/// The same on a detour around a slow path, which must end quickly if it displaces other rooms.
+const SLOW_DETOUR_REVIEW_INTERVAL: Duration = Duration::from_millis(150);
 
 /// The subscription that is followed, and the one that may replace it.
 struct Following {
@@ -39,7 +41,7 @@ struct Following {
 impl Link<'_> {
     /// Follows `session`, and those that replace it, until one of them ends.
     pub(super) async fn follow(&mut self, session: Session) -> Result<End, Error> {
-        let (viewers, review_at) = (Viewers::new(self.slot), next_review());
+        let (viewers, review_at) = (Viewers::new(self.slot), next_review(session.route));
         let mut current =
             Following { session, viewers, opening: None, review_at, has_refused: false };
         loop {
@@ -47,6 +49,7 @@ impl Link<'_> {
             self.receiver.set_allowance(u64::try_from(allowance_ms).unwrap_or_default());
             let (relay, deadline) = (current.session.relay.clone(), self.deadline());
             let is_detour = matches!(current.session.route, Route::Detour(_));
+            self.slot.is_on_detour.store(is_detour, Ordering::Relaxed);
             let is_starved = self.receiver.target().is_starved();
             let may_choose = current.opening.is_none() && !is_detour;
             let input = tokio::select! {
@@ -116,8 +119,8 @@ impl Link<'_> {
                     let last = self.slow_home.take();
                     self.slow_home = Some(BackOff::again(last, home.clone(), Instant::now()));
                 }
-                (current.session, current.review_at, current.has_refused) =
-                    (next, next_review(), false);
+                (current.review_at, current.has_refused) = (next_review(next.route), false);
+                current.session = next;
                 current.viewers.report_again();
             }
             Err(error) => {
@@ -129,7 +132,7 @@ impl Link<'_> {
 
     /// Reports refused viewers, and looks for a way out of a detour or a suspension.
     async fn review(&mut self, current: &mut Following) -> Result<(), Error> {
-        current.review_at = next_review();
+        current.review_at = next_review(Route::Home);
         let feed = self.receiver.target().clone();
         if current.opening.is_none() {
             let is_avoided = |node| self.inner.slow_detours.is_avoided(node);
@@ -137,7 +140,10 @@ impl Link<'_> {
                 self.slow_home.as_ref().is_some_and(|slow| slow.is_active(Instant::now()))
                     && !current.session.relay.as_ref().is_some_and(is_avoided);
             current.opening = match current.session.route {
-                Route::Detour(Cause::Slow) if is_kept => None,
+                Route::Detour(Cause::Slow) if is_kept => {
+                    current.review_at = next_review(current.session.route);
+                    None
+                }
                 Route::Detour(_) => self.open_home(),
                 Route::Home if feed.is_starved() => self.open_detour(),
                 Route::Home | Route::Relay => None,
@@ -234,8 +240,9 @@ impl Link<'_> {
     }
 }
 
-fn next_review() -> Instant {
-    Instant::now() + jittered(REVIEW_INTERVAL)
+fn next_review(route: Route) -> Instant {
+    let is_slow = route == Route::Detour(Cause::Slow);
+    Instant::now() + jittered(if is_slow { SLOW_DETOUR_REVIEW_INTERVAL } else { REVIEW_INTERVAL })
 }
 
 /// Result of the session that is being opened; pending without one.

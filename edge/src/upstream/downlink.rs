@@ -1,0 +1,98 @@
+//! Whether detours add capacity, or only share this edge's own downlink with the direct paths.
+//!
+//! In: the bytes received from each node, before and after a detour begins. Out: a verdict within seconds. The sum of
+//! the rates through one bottleneck is constant, so on a full downlink other links lose what a detour gains. Its rooms
+//! are the least watched, and would displace the most watched.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use wire::{Endpoint, NodeId};
+
+/// Interval and number of the comparisons.
+const CHECK_INTERVAL: Duration = Duration::from_millis(400);
+const CHECKS: u32 = 8;
+/// Rise of the total rate, as a share of the rate before, which shows spare capacity.
+const SPARE_SHARE: f64 = 0.4;
+/// Share that detours may take without a verdict: it is within the noise, and displaces only the least-watched rooms.
+const HARMLESS_SHARE: f64 = 0.2;
+/// Part of their gain that other links lose on a full downlink.
+const DISPLACED_SHARE: f64 = 0.5;
+
+/// Bytes per second by sender.
+#[derive(Debug)]
+pub(super) struct Rates(HashMap<NodeId, f64>);
+
+/// Measures rates from its creation on.
+pub(super) struct Meter<'a> {
+    endpoint: &'a Endpoint,
+    started: Instant,
+    bytes: HashMap<NodeId, u64>,
+}
+
+impl<'a> Meter<'a> {
+    pub(super) fn start(endpoint: &'a Endpoint) -> Self {
+        Self { endpoint, started: Instant::now(), bytes: endpoint.received_bytes() }
+    }
+
+    pub(super) fn rates(&self) -> Rates {
+        let seconds = self.started.elapsed().as_secs_f64();
+        let rate = |(node, bytes): (NodeId, u64)| {
+            let bytes = bytes.saturating_sub(self.bytes.get(&node).copied().unwrap_or(0));
+            (node, bytes as f64 / seconds)
+        };
+        Rates(self.endpoint.received_bytes().into_iter().map(rate).collect())
+    }
+}
+
+/// Observes a detour that has just begun.
+pub(super) async fn is_full(endpoint: &Endpoint, before: &Rates) -> bool {
+    let meter = Meter::start(endpoint);
+    for _ in 0..CHECKS {
+        sleep(CHECK_INTERVAL).await;
+        if let Some(is_full) = verdict(before, &meter.rates()) {
+            return is_full;
+        }
+    }
+    false
+}
+
+fn verdict(before: &Rates, after: &Rates) -> Option<bool> {
+    let (total, gained, lost) =
+        (before.0.values().sum::<f64>(), after.over(before), before.over(after));
+    if gained - lost >= SPARE_SHARE * total {
+        return Some(false);
+    }
+    (gained >= HARMLESS_SHARE * total && lost >= DISPLACED_SHARE * gained).then_some(true)
+}
+
+impl Rates {
+    /// The sum of the amounts by which its rates exceed those of `other`.
+    fn over(&self, other: &Self) -> f64 {
+        self.0.iter().map(|(node, rate)| (rate - other.0.get(node).unwrap_or(&0.0)).max(0.0)).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rates(home: f64, detour: f64) -> Rates {
+        let rates = [("o1", home), ("e2", detour)].into_iter().filter(|(_, rate)| *rate > 0.0);
+        Rates(rates.map(|(node, rate)| (NodeId::new(node).unwrap(), rate)).collect())
+    }
+
+    #[test]
+    fn downlink_is_full_if_other_links_lose_what_the_detour_gains() {
+        for (case, home, detour, expected) in [
+            ("one bottleneck", 55.0, 48.0, Some(true)),
+            ("two paths", 90.0, 80.0, Some(false)),
+            ("the only room has moved and catches up", 0.0, 300.0, Some(false)),
+            ("one small room of many", 92.0, 8.0, None),
+            ("the direct path gets worse before the detour delivers", 40.0, 0.0, None),
+        ] {
+            assert_eq!(verdict(&rates(100.0, 0.0), &rates(home, detour)), expected, "{case}");
+        }
+    }
+}
