@@ -25,7 +25,7 @@ pub(super) fn show(
     let links: Links = Client::new(ask, sources)?.get(&path)?;
     match ask.json {
         true => println!("{}", serde_json::to_string(&links)?),
-        false => print!("{}", text(&links)),
+        false => print!("{}{}", text(&links), unconnected(&links, node)),
     }
     Ok(())
 }
@@ -56,6 +56,17 @@ fn text(Links { links, total, missing }: &Links) -> String {
         lines.push(format!("no report from {}{more}: {reason}", named.join(", ")));
     }
     lines.join("\n") + "\n"
+}
+
+/// A cut link has no connection, and so no row.
+fn unconnected(links: &Links, node: Option<&NodeId>) -> String {
+    let is_complete = links.total == links.links.len() as u64;
+    let note = |node| {
+        format!(
+            "nodes that are not listed have no connection to {node}: none is needed, or the path is cut\n"
+        )
+    };
+    node.filter(|_| is_complete).map(note).unwrap_or_default()
 }
 
 fn row(link: &Link) -> [String; 9] {

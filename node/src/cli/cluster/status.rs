@@ -167,7 +167,9 @@ fn voters(cluster: &Cluster) -> String {
     match cluster.source.as_deref() {
         Some("memory") => format!("?, no control node answers: {WAITS}"),
         Some(_) if answers >= majority => {
-            format!("{all}, {answers} answer, but none leads yet: {WAITS}")
+            format!(
+                "{all}, {answers} answer, but none leads yet: {WAITS}, unless only this node is cut off from the leader"
+            )
         }
         Some(_) => {
             let missing = majority - answers;
