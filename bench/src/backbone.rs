@@ -52,7 +52,7 @@ pub(crate) struct BackboneArgs {
     /// Bit rate of every room instead of the row's; bottlenecks scale with it
     #[arg(long, value_name = "KBITS", value_parser = value_parser!(u64).range(300..=50_000))]
     bitrate: Option<u64>,
-    /// Rooms that the servers' core carries; overload-rooms doubles them
+    /// Rooms that the servers' core carries; the overload rows double them
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = value_parser!(u32).range(2..=2000))]
     carried_rooms: u32,
     /// LL-HLS viewers that the servers' core carries; overload-viewers doubles them

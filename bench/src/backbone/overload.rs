@@ -45,9 +45,9 @@ pub(super) fn run(args: &BackboneArgs, row: Row, seed: u64) -> Result<Vec<Figure
         host.ip(&format!("address add {address}/32 dev lo"))?;
     }
     let mut servers = Servers::new(args, format!("{}-Tidewater-{seed}", row.name))?;
-    servers.tidewater(&host, &host)?;
+    servers.tidewater(&host, (row.kind != Kind::TooManyRooms { nodes: 1 }).then_some(&host))?;
     let mut load = Load::new(&host, &host, row.kbits)?;
-    let has_many_rooms = row.kind == Kind::TooManyRooms;
+    let has_many_rooms = row.kind != Kind::TooManyViewers;
     let (carried, protocol, traced_every, buffer_micros) = match has_many_rooms {
         true => (args.carried_rooms, Protocol::Flv, TRACED_ROOMS_EVERY, FLV_BUFFER_MICROS),
         false => {
@@ -81,12 +81,19 @@ pub(super) fn run(args: &BackboneArgs, row: Row, seed: u64) -> Result<Vec<Figure
     };
     let [first, middle, last] = &steps;
     let best = steps.iter().map(|step| step.bits_per_second).fold(1.0, f64::max);
-    let admitted = traces.iter().filter(|trace| trace.first(&(0..last.span.end)).is_some());
-    let stalled = admitted.clone().filter(|trace| trace.stalls(&last.span, buffer_micros) > 0);
-    let stalled = stalled.count() as f64 / admitted.count().max(1) as f64;
+    let stalled = |watching: Span| {
+        let viewers = traces.iter().filter(|trace| trace.first(&watching).is_some());
+        let stalled = viewers.clone().filter(|trace| trace.stalls(&last.span, buffer_micros) > 0);
+        stalled.count() as f64 / viewers.count().max(1) as f64
+    };
     Ok(vec![
         Figure::percent("last throughput, of the best", last.bits_per_second / best, AtLeast(85.0)),
-        Figure::percent("admitted viewers that stall", stalled, AtMost(0.0)),
+        Figure::percent("admitted viewers that stall", stalled(last.span.clone()), AtMost(0.0)),
+        Figure::percent(
+            "the same with those shed earlier",
+            stalled(0..last.span.end),
+            Target::None,
+        ),
         delivered(first, "check: ", AtLeast(99.0)),
         delivered(middle, "", Target::None),
         delivered(last, "check: ", AtMost(95.0)),

@@ -25,8 +25,8 @@ pub(super) enum Kind {
     LateViewer,
     /// The link is cut for this long.
     Cut(Duration),
-    /// The servers get more rooms than their core carries.
-    TooManyRooms,
+    /// The servers get more rooms than their core carries. Origin and edge are one node, or two.
+    TooManyRooms { nodes: u8 },
     /// The servers get more viewers than their core carries.
     TooManyViewers,
 }
@@ -76,7 +76,8 @@ pub(super) fn all() -> Vec<Row> {
         Row::new("cut-3s", cut(3), 80, 1).kbits(2000).capacity(50.0),
         Row::new("cut-20s", cut(20), 80, 1).kbits(2000).capacity(50.0),
         Row::new("cut-70s", cut(70), 80, 1).kbits(2000).capacity(50.0),
-        Row::new("overload-rooms", TooManyRooms, 0, 0).kbits(2000),
+        Row::new("overload-rooms", TooManyRooms { nodes: 1 }, 0, 0).kbits(2000),
+        Row::new("overload-two-nodes", TooManyRooms { nodes: 2 }, 0, 0).kbits(2000),
         Row::new("overload-viewers", TooManyViewers, 0, 1).kbits(2000),
     ]
 }
@@ -129,7 +130,7 @@ impl Row {
 
     /// Whether the servers' core is the limit, not the link.
     pub(super) fn is_overload(&self) -> bool {
-        matches!(self.kind, Kind::TooManyRooms | Kind::TooManyViewers)
+        matches!(self.kind, Kind::TooManyRooms { .. } | Kind::TooManyViewers)
     }
 
     /// Whether the name contains one of the words in `pattern`, which `,` or `|` separate.

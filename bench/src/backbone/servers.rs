@@ -45,19 +45,32 @@ impl<'a> Servers<'a> {
         Ok(Self { args, label, processes: Vec::new(), folder: Folder::new()? })
     }
 
-    /// Starts both nodes; their hosts may be the same.
-    pub(super) fn tidewater(&mut self, origin: &Host, edge: &Host) -> Result<()> {
+    /// Starts both nodes; their hosts may be the same. Without `edge`, one node has both roles.
+    pub(super) fn tidewater(&mut self, origin: &Host, edge: Option<&Host>) -> Result<()> {
         let binary = self.args.server.display().to_string();
         let certs = self.folder.path("certs");
         command(&self.args.server, &["certs", "init", "--dir", &certs])?;
-        for (id, host, ip, roles, listener) in [
-            ("o1", origin, ORIGIN, r#""control", "origin""#, format!("rtmp.listen={RTMP}")),
-            ("e1", edge, EDGE, r#""edge""#, format!("http.listen={HTTP}")),
-        ] {
+        let (rtmp, http) =
+            (format!("--set=rtmp.listen={RTMP}"), format!("--set=http.listen={HTTP}"));
+        let nodes = match edge {
+            Some(edge) => vec![
+                ("o1", origin, ORIGIN, r#""control", "origin""#, vec![rtmp.as_str()]),
+                ("e1", edge, EDGE, r#""edge""#, vec![http.as_str()]),
+            ],
+            None => vec![(
+                "o1",
+                origin,
+                ORIGIN,
+                r#""control", "origin", "edge""#,
+                vec![rtmp.as_str(), &http],
+            )],
+        };
+        for (id, host, ip, roles, listeners) in nodes {
             command(&self.args.server, &["certs", "node", "--dir", &certs, id])?;
             let config = configuration(id, ip, roles, ORIGIN);
             let config = self.folder.write(&format!("{id}.toml"), config)?;
-            let run = [UNTUNED_BUFFERS, &binary, "run", "--config", &config, "--set", &listener];
+            let run =
+                [vec![UNTUNED_BUFFERS, &binary, "run", "--config", &config], listeners].concat();
             let is_ready = || get((ip, 8081).into(), "/readyz").is_ok();
             self.start(id, host, ENV.as_ref(), &run, is_ready)?;
         }

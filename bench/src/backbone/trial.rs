@@ -75,7 +75,7 @@ pub(super) fn run(
     let network = Network::new(first.link(), seed)?;
     let mut servers = Servers::new(args, format!("{}-{software:?}-{seed}", row.name))?;
     match software {
-        Software::Tidewater => servers.tidewater(&network.origin, &network.edge)?,
+        Software::Tidewater => servers.tidewater(&network.origin, Some(&network.edge))?,
         Software::Nginx => servers.nginx(&network)?,
     }
     let load = Load::new(&network.origin, &network.edge, row.kbits)?;
@@ -89,7 +89,7 @@ pub(super) fn run(
         Kind::Cubic => trial.cubic(),
         Kind::LateViewer => trial.late_viewer(),
         Kind::Cut(time) => trial.cut(time),
-        Kind::TooManyRooms | Kind::TooManyViewers => bail!("{} has no link", row.name),
+        Kind::TooManyRooms { .. } | Kind::TooManyViewers => bail!("{} has no link", row.name),
     }?;
     trial.load.print_errors();
     servers.ensure_running()?;
