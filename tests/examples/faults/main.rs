@@ -195,8 +195,10 @@ allow_guests = true
         Ok(serde_json::from_str(&out)?)
     }
 
-    async fn leader(&self) -> Option<String> {
-        Some(self.status().await.ok()?["leader"].as_str()?.to_owned())
+    /// Elections won so far. `cluster status` would add the time for which it waits for a dead node.
+    fn elections(&self) -> usize {
+        let log = |(id, _)| fs::read_to_string(self.work.join(format!("{id}.log")));
+        NODES.into_iter().flat_map(log).map(|log| log.matches("elected leader").count()).sum()
     }
 
     /// Waits until every node is up and one leads.
@@ -310,11 +312,12 @@ async fn strike(lab: &mut Lab, fault: Fault, cast: &Cast) -> Result<Option<Durat
         Fault::HomeDies | Fault::HomeAndIngestDie => lab.kill(cast.home).await?,
         Fault::EdgeDies => lab.kill("e1").await?,
         Fault::LeaderDies => {
+            let elections = lab.elections();
             lab.kill(cast.leader).await?;
             let begun = Instant::now();
             while led.is_none() && begun.elapsed() < PATIENCE {
-                let leads = lab.leader().await.is_some_and(|leader| leader != cast.leader);
-                led = leads.then(|| begun.elapsed());
+                led = (lab.elections() > elections).then(|| begun.elapsed());
+                sleep(Duration::from_millis(20)).await;
             }
         }
         Fault::HomeStops => {
