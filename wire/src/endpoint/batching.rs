@@ -112,7 +112,10 @@ mod tests {
         let steps = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&steps);
         let task = std::future::poll_fn(move |cx| {
-            std::thread::sleep(step);
+            let began = Instant::now();
+            while began.elapsed() < step {
+                std::hint::spin_loop();
+            }
             counted.fetch_add(1, Ordering::Relaxed);
             cx.waker().wake_by_ref();
             Poll::Pending
