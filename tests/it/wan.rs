@@ -4,7 +4,7 @@
 //! socket to B's real one, so the nodes see each other at their advertised addresses only.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -75,11 +75,11 @@ impl Wan {
     /// Limits the paths that `has_path` selects to `bytes_per_second` together; 0 cuts them.
     pub(crate) fn limit(&self, has_path: fn(&str, &str) -> bool, bytes_per_second: u32) {
         let bottleneck = Bottleneck { has_path, bytes_per_second, busy_until: Instant::now() };
-        *self.bottleneck.lock().unwrap() = Some(bottleneck);
+        *self.bottleneck.lock().unwrap_or_else(PoisonError::into_inner) = Some(bottleneck);
     }
 
     pub(crate) fn repair(&self) {
-        *self.bottleneck.lock().unwrap() = None;
+        *self.bottleneck.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
@@ -118,7 +118,7 @@ async fn receive(
         if length > MTU || !path.delay.is_zero() && rng.random_bool(LOSS) {
             continue;
         }
-        let mut bottleneck = bottleneck.lock().unwrap();
+        let mut bottleneck = bottleneck.lock().unwrap_or_else(PoisonError::into_inner);
         let narrow = bottleneck.as_mut().filter(|narrow| (narrow.has_path)(path.ids.0, path.ids.1));
         if let Some(sent) = narrow.map_or(Some(Instant::now()), |narrow| narrow.pass(length)) {
             let _ = path.queue.try_send((sent + path.delay, buffer[..length].to_vec()));
