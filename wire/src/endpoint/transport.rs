@@ -62,6 +62,8 @@ const FIRST_OTHER_WAY_STREAMS: u32 = 128;
 /// Later packets whose acknowledgement marks a packet as lost. Paths reorder, so time should decide; but quinn drops a
 /// packet that is more than 128 places late as a possible duplicate.
 const PACKET_THRESHOLD: u32 = 129;
+/// Round trips after which a packet is lost: a quarter is allowed for reordering, as in RACK (RFC 8985 section 6.2).
+const TIME_THRESHOLD: f32 = 1.25;
 
 /// Bounds of an endpoint. What is over a bound waits, if the peer can wait for it (streams, bytes),
 /// or is refused and counted (connections).
@@ -149,6 +151,7 @@ impl Limits {
             // Without fairness, a stream that has begun goes before streams of a higher priority.
             .send_fairness(true)
             .packet_threshold(PACKET_THRESHOLD)
+            .time_threshold(TIME_THRESHOLD)
             .keep_alive_interval(Some(keep_alive))
             .max_idle_timeout(Some(idle))
             .initial_mtu(INITIAL_MTU)
