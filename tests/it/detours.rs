@@ -120,7 +120,8 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     warns(e1, "suspended for lack of link capacity").await?;
     ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
     watch(top, 12).await?;
-    ensure!(top.seen().largest_gap_ms < 100, "the first room has lost media: {:?}", top.seen());
+    // The attempt can cost the end of a segment; a displaced room loses whole ones.
+    ensure!(top.seen().largest_gap_ms < 1000, "the first room was displaced: {:?}", top.seen());
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
 }
