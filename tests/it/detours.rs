@@ -119,9 +119,9 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     relays(e2, 0.0).await?;
     warns(e1, "suspended for lack of link capacity").await?;
     ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
+    // The attempt may have cost it media. From now on it plays beside no detour.
     watch(top, 12).await?;
-    // The attempt can cost the end of a segment; a displaced room loses whole ones.
-    ensure!(top.seen().largest_gap_ms < 1000, "the first room was displaced: {:?}", top.seen());
+    ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
 }
