@@ -29,10 +29,13 @@ try {
   await bob.page.waitForFunction(() => document.querySelector('#talk-likes')?.textContent !== '0', null, { timeout: 20_000 });
   await bob.page.waitForFunction(() => /^2 /.test(document.querySelector('#talk-online')?.textContent ?? ''), null, { timeout: 20_000 });
   // The server's limits are shown, and the text stays to be sent again.
-  for (const said of ['one', 'two']) {
-    await ann.page.fill('#talk-text', said);
-    await ann.page.press('#talk-text', 'Enter');
-  }
+  // In one step, because a busy machine takes longer for two than the limit of one second.
+  await ann.page.locator('#talk-text').evaluate((/** @type {HTMLInputElement} */ box) => {
+    for (const said of ['one', 'two']) {
+      box.value = said;
+      box.form?.requestSubmit();
+    }
+  });
   await ann.page.waitForFunction(() => document.querySelector('#talk-note')?.textContent === 'Not so fast.', null, { timeout: 20_000 });
   const hurt = await Promise.all([ann, bob].map(({ page }) => page.evaluate(() => window.hurt === 1 || document.querySelector('#talk-list img, #danmaku img') !== null)));
   if (hurt.includes(true)) throw new Error('what was written became markup');

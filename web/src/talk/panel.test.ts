@@ -89,6 +89,19 @@ test('refused text is explained and back in the box', async () => {
   expect([box.value, element('talk-note').textContent]).toEqual(['odd', 'That cannot be shown.']);
 });
 
+test('a late response to an earlier message leaves the reason of a refusal', async () => {
+  const [first, second] = ['one', 'two'].map((text) => {
+    element<HTMLInputElement>('talk-text').value = text;
+    element('talk-form').dispatchEvent(new Event('submit', { cancelable: true }));
+    return (JSON.parse(FakeWebSocket.last.sent.at(-1) ?? '') as { c: string }).c;
+  });
+  // The edge refuses at once; acceptance comes from the room's home.
+  say({ ...server.unreadable, c: second });
+  say({ t: 'ok', c: first, id: 'k-9', f: 'full' });
+  await vi.advanceTimersByTimeAsync(0);
+  expect(element('talk-note').textContent).toBe('That cannot be shown.');
+});
+
 test('a pinned text appears', () => {
   say(server.pinned);
   expect(element('talk-pin').textContent).toBe('be kind');

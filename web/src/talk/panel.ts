@@ -96,6 +96,7 @@ class Panel {
   private skipped: { readonly oldest: Item; readonly next: string | undefined } | null = null;
   private liked = 0;
   private pauseTimer: ReturnType<typeof setTimeout> | undefined;
+  private newestRequest: Promise<Answer> | undefined;
   /** Since when there is no connection. */
   private lostAt: number | null = null;
 
@@ -232,8 +233,11 @@ class Panel {
   }
 
   private async explain(request: Promise<Answer>): Promise<Answer> {
+    this.newestRequest = request;
     const answer = await request;
-    this.note.textContent = answer.ok ? '' : t((WHY[answer.code] ?? 'That was refused.') + waitOf(answer.retryMs));
+    if (!answer.ok) this.note.textContent = t((WHY[answer.code] ?? 'That was refused.') + waitOf(answer.retryMs));
+    // A refusal by the edge overtakes the home's response to an earlier request.
+    else if (request === this.newestRequest) this.note.textContent = '';
     return answer;
   }
 
