@@ -11,11 +11,12 @@
 //!
 //! Telling random loss from congestion by the queue is the idea of TCP Veno; two modes of growth are that of YeAH-TCP.
 //! A delay that remains during a drain belongs to another flow, a longer route or a busy host, and becomes the new
-//! minimum.
+//! minimum. Against such a flow the window then holds nearly half of the rate before it came, without further drains.
 
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// A key frame fits into the first round trip.
@@ -35,6 +36,11 @@ const MIN_ROUND_BYTES: u64 = 8 << 10;
 const MIN_SIZING_RTT: Duration = Duration::from_millis(25);
 /// Rounds over which the highest delivery rate is kept.
 const RATE_ROUNDS: usize = 12;
+/// Time for which a delivery rate counts as the capacity, and over which it is measured for that.
+const CAPACITY_LIFE: Duration = Duration::from_secs(1);
+const CAPACITY_SPAN: Duration = Duration::from_millis(300);
+/// Part of the rate of a single round that counts: a probe shows more capacity for no longer.
+const SINGLE_ROUND_SHARE: f64 = 0.9;
 /// Age at which the minimum RTT is measured again.
 const MIN_RTT_LIFE: Duration = Duration::from_secs(10);
 /// Silence, and delay of the acknowledgement that ends it, which show an outage rather than a queue.
@@ -57,7 +63,7 @@ const MAX_QUEUE: Duration = Duration::from_millis(150);
 const HEAVY_LOSS: f64 = 0.15;
 /// Lost bytes below which that share is chance.
 const HEAVY_LOSS_BYTES: u64 = 8 << 10;
-/// Rounds of heavy loss that a short outage does not explain.
+/// Rounds of heavy loss that a short outage does not explain; half as many with a standing queue.
 const HEAVY_ROUNDS: u32 = 4;
 
 /// CUBIC's constants (RFC 9438 sections 4.6 and 5.1), and the segment size that its curve is scaled to.
@@ -72,13 +78,15 @@ const SHARED_HOLD: Duration = Duration::from_secs(6);
 const SHARED_BELOW: f64 = 0.92;
 /// Otherwise a reduction ends at this part of the bandwidth-delay product.
 const ALONE_FLOOR: f64 = 0.92;
-/// Part of that peak which is claimed when another flow has lengthened the round trip. That is measured in a drain,
-/// without most of this flow's own queue, so the claim yields half.
-const CLAIMED_SHARE: f64 = 0.7;
 /// Time for which that peak is kept.
 const PEAK_LIFE: Duration = Duration::from_secs(10);
-/// The same after a claim: CUBIC takes this long to fill a deep buffer.
-const CONTESTED_PEAK_LIFE: Duration = Duration::from_secs(60);
+/// Part of it that is claimed when another flow has lengthened the round trip.
+const CLAIMED_SHARE: f64 = 0.48;
+/// Delivery rates, as multiples of the claim, at which it holds. Below, the path is narrower than the peak; above, the
+/// other flow has left.
+const CLAIM_HOLDS: Range<f64> = 0.75..1.6;
+/// Time for which a claim lasts: CUBIC takes this long to fill a deep buffer.
+const CLAIM_LIFE: Duration = Duration::from_secs(60);
 /// Time after congestion in which the window stays close to the bandwidth-delay product.
 const CAUTION: Duration = Duration::from_secs(3);
 /// Products that it may reach then.
@@ -86,6 +94,11 @@ const PROBE_GAIN: f64 = 1.12;
 /// The same after the delivery rate has risen by the factor [`RISING`].
 const RISING_GAIN: f64 = 1.6;
 const RISING: f64 = 1.06;
+/// Growth in a round after that time, while a backlog is sent through a queue and the rate does not rise. Such a path
+/// is probably still full, and a doubled window would lose half of its packets in a shallow queue.
+const FULL_GAIN: f64 = 1.04;
+/// Part of a round for which data must wait to count as a backlog.
+const BACKLOG_SHARE: f64 = 0.8;
 
 /// The congestion state of one network path.
 #[derive(Debug, Clone)]
@@ -96,6 +109,8 @@ pub(super) struct Congestion {
     rates: [f64; RATE_ROUNDS],
     /// The highest capacity of late, and the time at which it expires.
     peak: (f64, Instant),
+    /// The rate that is defended against a flow which fills the queue, and the time at which that ends.
+    claim: Option<(f64, Instant)>,
     capacity: f64,
     min_rtt: Duration,
     min_rtt_at: Instant,
@@ -119,8 +134,9 @@ struct Round {
     start: Instant,
     acked: u64,
     lost: u64,
+    /// Bytes that were acknowledged while data was waiting.
+    limited: u64,
     is_marked: bool,
-    is_limited: bool,
     min_rtt: Duration,
     rtt_sum: Duration,
     rtt_count: u32,
@@ -129,12 +145,16 @@ struct Round {
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Phase {
     Normal,
-    /// The round after a reduction still reports on the window before it.
-    Settling,
+    /// The round after a reduction still reports on the window before it. After a drain, `rate` is the one before that.
+    Settling {
+        rate: f64,
+    },
+    /// With the window, delivery rate and minimum RTT from before.
     Draining {
         rounds_left: u8,
         window: u64,
         rate: f64,
+        min_rtt: Duration,
     },
 }
 
@@ -154,6 +174,7 @@ impl Congestion {
             round: Round::new(now),
             rates: [0.0; RATE_ROUNDS],
             peak: (0.0, now),
+            claim: None,
             capacity: 0.0,
             min_rtt: Duration::MAX,
             min_rtt_at: now,
@@ -216,14 +237,14 @@ impl Congestion {
         self.outage_end.take_if(|end| sent > *end + OUTAGE);
         let round = &mut self.round;
         round.acked += bytes;
-        round.is_limited |= is_limited;
+        round.limited += if is_limited { bytes } else { 0 };
         round.min_rtt = round.min_rtt.min(rtt);
         round.rtt_sum += rtt;
         round.rtt_count += 1;
         self.min_rtt = self.min_rtt.min(rtt);
         if sent >= round.start && now >= round.start + MIN_ROUND {
             let round = std::mem::replace(round, Round::new(now));
-            if round.acked < MIN_ROUND_BYTES && !round.is_limited {
+            if round.acked < MIN_ROUND_BYTES && round.limited == 0 {
                 (self.queue, self.queued_rounds) = (Duration::ZERO, 0);
                 return;
             }
@@ -245,7 +266,7 @@ impl Congestion {
         let rate = round.acked as f64 / (now - round.start).as_secs_f64();
         self.rates.rotate_right(1);
         self.rates[0] = rate;
-        self.capacity = self.best_rate(((now - round.start).as_secs_f64().recip() as usize).max(2));
+        self.capacity = self.estimate_capacity(now - round.start);
         if rate >= self.peak.0 || now > self.peak.1 {
             self.peak = (self.capacity, now + PEAK_LIFE);
         }
@@ -264,36 +285,48 @@ impl Congestion {
         }
         match self.phase {
             Phase::Normal => self.adapt(now, round, is_queued),
-            Phase::Settling => self.phase = Phase::Normal,
-            // A smaller window has not lowered the rate, so the rest of the queue is this flow's too.
-            Phase::Draining { rounds_left: 1, rate: before, .. }
-                if self.queue > CERTAIN_QUEUE
+            Phase::Settling { .. } => self.phase = Phase::Normal,
+            // A smaller window has not lowered the rate, so the rest of the queue is this flow's too. Part of it may be
+            // hidden in a minimum that dates from another flow's queue.
+            Phase::Draining { rounds_left: 1, rate: before, min_rtt, .. }
+                if (self.queue > CERTAIN_QUEUE || self.min_rtt + CERTAIN_QUEUE / 2 < min_rtt)
                     && rate >= 0.9 * before
                     && self.window > MIN_WINDOW =>
             {
                 self.drain(round);
             }
-            Phase::Draining { rounds_left: 1, window, rate } => {
+            Phase::Draining { rounds_left: 1, window, rate, .. } => {
                 let before = std::mem::replace(&mut self.min_rtt, round.min_rtt);
                 self.min_rtt_at = now;
                 let allowed = window.min(product(rate, self.allowed_rtt()));
+                self.reduce(now, 0, allowed, HOLD);
                 // A flow that fills a deep buffer takes a share that CUBIC would need minutes to win back.
-                let is_displaced = self.min_rtt > before + CERTAIN_QUEUE;
-                let claimed = product(rate.max(CLAIMED_SHARE * self.peak.0), self.min_rtt);
-                if is_displaced {
-                    self.peak.1 = now + CONTESTED_PEAK_LIFE;
+                if self.min_rtt > before + CERTAIN_QUEUE {
+                    let last = self.claim.filter(|(_, until)| now < *until);
+                    let claim = last.map_or(CLAIMED_SHARE * self.peak.0, |(claim, _)| claim);
+                    self.claim = Some((claim, now + CLAIM_LIFE));
+                    // The round trip of a drain lacks most of this flow's own queue.
+                    self.window = allowed.max(product(claim / (1.0 - CLAIMED_SHARE), self.min_rtt));
                 }
-                self.reduce(
-                    now,
-                    0,
-                    if is_displaced { allowed.max(claimed) } else { allowed },
-                    HOLD,
-                );
+                self.phase = Phase::Settling { rate };
             }
-            Phase::Draining { rounds_left, window, rate } => {
-                self.phase = Phase::Draining { rounds_left: rounds_left - 1, window, rate };
-            }
+            Phase::Draining { ref mut rounds_left, .. } => *rounds_left -= 1,
         }
+    }
+
+    /// The highest rate of the last second. Short rounds are averaged, because one late acknowledgement shifts their rates
+    /// by several percent. A drain and the round after it show the drain's window, not the path.
+    fn estimate_capacity(&self, round: Duration) -> f64 {
+        let rounds = |time: Duration| time.div_duration_f64(round) as usize;
+        let recent = &self.rates[..rounds(CAPACITY_LIFE).clamp(2, RATE_ROUNDS)];
+        let together = rounds(CAPACITY_SPAN).clamp(1, recent.len());
+        let means =
+            recent.windows(together).map(|rates| rates.iter().sum::<f64>() / together as f64);
+        let before_drain = match self.phase {
+            Phase::Draining { rate, .. } | Phase::Settling { rate } => rate,
+            Phase::Normal => 0.0,
+        };
+        means.fold(before_drain.max(SINGLE_ROUND_SHARE * self.best_rate(recent.len())), f64::max)
     }
 
     fn adapt(&mut self, now: Instant, round: &Round, is_queued: bool) {
@@ -311,13 +344,16 @@ impl Congestion {
         let is_full = mean_queue > STEADY_QUEUE && rate >= 0.9 * best;
         let is_shared = self.capacity < SHARED_BELOW * self.peak.0;
         let hold = if is_shared { SHARED_HOLD } else { HOLD };
+        let is_suspect =
+            self.queue > MAX_QUEUE.max(self.min_rtt * 3 / 4) || (is_queued && is_min_rtt_old);
+        let claim = self.holding_claim(now, round);
         // A queue that a reduction has not shortened may be a longer route, and its loss random.
-        if self.queue > MAX_QUEUE.max(self.min_rtt * 3 / 4)
-            || (is_queued && is_min_rtt_old)
-            || is_unchanged
-        {
+        if is_unchanged || (is_suspect && claim.is_none()) {
             self.drain(round);
-        } else if self.heavy_rounds >= HEAVY_ROUNDS || (self.heavy_rounds > 0 && is_full) {
+        } else if self.heavy_rounds >= HEAVY_ROUNDS
+            || self.heavy_rounds.min(self.queued_rounds) >= HEAVY_ROUNDS / 2
+            || (self.heavy_rounds > 0 && is_full)
+        {
             self.congested_at = Some(now);
             self.reduce(now, self.window.min(pipe + pipe / 8), self.window.min(pipe), hold);
         } else if is_overflow && scaled(self.window, BETA) > used {
@@ -330,15 +366,25 @@ impl Congestion {
             let is_losing = self.reduction.is_some_and(|last| used < last.from);
             let from = if is_losing { scaled(used, (1.0 + BETA) / 2.0) } else { used };
             self.reduce(now, from, scaled(used, BETA).max(floor), hold);
+            // Several flows in the queue overflow it often, and leave a smaller share.
+            self.claim.iter_mut().for_each(|(claim, _)| *claim *= (1.0 + BETA) / 2.0);
         } else if mean_queue > BURST_QUEUE && self.queue <= CERTAIN_QUEUE {
             self.window = self.window.min(product(best, self.allowed_rtt()));
-        } else if round.is_limited {
-            self.window = self.window.max(self.grown(now));
+        } else if round.limited > 0 {
+            let claimed = claim.map_or(0, |claim| product(claim, self.min_rtt + mean_queue));
+            self.window = self.window.max(self.grown(now, round)).max(claimed);
         }
     }
 
+    fn holding_claim(&self, now: Instant, round: &Round) -> Option<f64> {
+        let (claim, until) = self.claim?;
+        let share = self.capacity / claim;
+        let lacks_data = share < 1.0 && !round.has_backlog();
+        (now < until && (CLAIM_HOLDS.contains(&share) || lacks_data)).then_some(claim)
+    }
+
     /// The window after a round in which it was the limit.
-    fn grown(&self, now: Instant) -> u64 {
+    fn grown(&self, now: Instant, round: &Round) -> u64 {
         let best = self.best_rate(RATE_ROUNDS);
         let is_held = self.reduction.is_some_and(|last| now < last.at + last.hold);
         // One segment in two rounds is CUBIC's Reno-friendly rate (RFC 9438 section 4.3).
@@ -346,12 +392,14 @@ impl Congestion {
         let cubic = self.reduction.map_or(0, |last| last.cubic(now));
         let gentle = linear.max(cubic.min(scaled(self.window, PROBE_GAIN)));
         let bound = product(best * BURST_GAIN, self.min_rtt.max(MIN_ROUND)).max(INITIAL_WINDOW);
+        let is_rising = best > RISING * self.rates[2..].iter().copied().fold(0.0, f64::max);
         let fast = if self.queued_rounds > 0 || self.heavy_rounds > 0 || is_held {
             0
         } else if self.congested_at.is_some_and(|at| now < at + CAUTION) {
-            let before = self.rates[2..].iter().copied().fold(0.0, f64::max);
-            let gain = if best > RISING * before { RISING_GAIN } else { PROBE_GAIN };
+            let gain = if is_rising { RISING_GAIN } else { PROBE_GAIN };
             product(best * gain, self.min_rtt.max(MIN_SIZING_RTT))
+        } else if round.has_backlog() && !is_rising && self.queue + round.spread() > STEADY_QUEUE {
+            scaled(self.window, FULL_GAIN)
         } else {
             2 * self.window
         };
@@ -360,12 +408,12 @@ impl Congestion {
 
     fn reduce(&mut self, now: Instant, from: u64, to: u64, hold: Duration) {
         self.reduction = Some(Reduction { at: now, from: from.max(to), to, hold });
-        (self.window, self.phase) = (to, Phase::Settling);
+        (self.window, self.phase) = (to, Phase::Settling { rate: 0.0 });
     }
 
     fn drain(&mut self, round: &Round) {
         let (window, rate) = (self.window, self.rates[0]);
-        self.phase = Phase::Draining { rounds_left: 2, window, rate };
+        self.phase = Phase::Draining { rounds_left: 2, window, rate, min_rtt: self.min_rtt };
         self.overflow_queue = None;
         // Two fifths of the rate remain if the delay is not this flow's.
         self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 2)));
@@ -386,8 +434,8 @@ impl Round {
             start,
             acked: 0,
             lost: 0,
+            limited: 0,
             is_marked: false,
-            is_limited: false,
             min_rtt: Duration::MAX,
             rtt_sum: Duration::ZERO,
             rtt_count: 0,
@@ -397,6 +445,10 @@ impl Round {
     /// Distance of the mean RTT from the lowest.
     fn spread(&self) -> Duration {
         (self.rtt_sum / self.rtt_count.max(1)).saturating_sub(self.min_rtt)
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.limited >= scaled(self.acked, BACKLOG_SHARE)
     }
 
     fn has_heavy_loss(&self) -> bool {

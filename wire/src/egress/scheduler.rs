@@ -30,7 +30,7 @@ const CONGESTION_MEMORY: Duration = Duration::from_secs(2);
 /// Percent of the capacity that live flows may fill with media; packet headers take the rest.
 const STAY_PERCENT: u64 = 96;
 /// The same for flows that resume, so that they stay.
-const RESUME_PERCENT: u64 = 94;
+const RESUME_PERCENT: u64 = 93;
 /// Lateness up to which a flow keeps up.
 const KEEPS_UP: Duration = Duration::from_millis(400);
 /// Time after a suspension without a new probe, in which the queues drain.

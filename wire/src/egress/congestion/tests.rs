@@ -84,6 +84,21 @@ fn slightly_longer_lossy_route_is_noticed_within_seconds() {
     assert!(used > 0.8, "{used}");
 }
 
+#[test]
+fn claim_ends_when_the_other_flow_leaves_or_the_path_narrows() {
+    for (capacity, other) in [(2.5e6, 0), (5e5, 0), (5e5, 20_000)] {
+        let mut path = Path { capacity: 2.5e6, ..Path::new(40) };
+        path.run(10);
+        path.other = 500_000;
+        path.run(10);
+        assert!(path.congestion.claim.is_some());
+        (path.capacity, path.other) = (capacity, other);
+        path.run(20);
+        let (used, queue) = path.run(20);
+        assert!(used > 0.6 && queue < 2 * MAX_QUEUE, "{capacity} {other}: {used} {queue:?}");
+    }
+}
+
 /// TCP leaves slow start at the first delay, and then follows CUBIC's curve for as long as the buffer lasts.
 #[test]
 fn flow_that_slowly_fills_a_deep_buffer_leaves_a_share() {
@@ -95,6 +110,33 @@ fn flow_that_slowly_fills_a_deep_buffer_leaves_a_share() {
         path.other = (100_000 + grown as u64).min(1_500_000);
         shares.push(path.run(1).0);
     }
-    let is_fair = |period: &[f64]| period.iter().sum::<f64>() / period.len() as f64 >= 0.25;
+    let is_fair = |period: &[f64]| period.iter().sum::<f64>() / period.len() as f64 >= 0.35;
     assert!(shares.windows(5).all(is_fair) && shares.last() < Some(&0.75), "{shares:.2?}");
+}
+
+/// Rounds of 100 ms on a full path of 80 ms, whose queue is too short and unsteady to count as standing.
+fn full_shallow_rounds(congestion: &mut Congestion, now: &mut Instant, bytes: &[u64]) {
+    let ms = Duration::from_millis;
+    for bytes in bytes {
+        congestion.on_ack(*now + ms(50), *now - ms(32), bytes / 2, true);
+        congestion.on_ack(*now + ms(100), *now + ms(2), bytes / 2, true);
+        *now += ms(100);
+    }
+}
+
+#[test]
+fn window_does_not_double_on_a_path_that_stays_full() {
+    let Path { mut congestion, mut now, .. } = Path::new(80);
+    full_shallow_rounds(&mut congestion, &mut now, &[400_000; 12]);
+    congestion.window = 400_000;
+    full_shallow_rounds(&mut congestion, &mut now, &[400_000; 3]);
+    assert!((400_001..480_000).contains(&congestion.window()), "{}", congestion.window());
+}
+
+#[test]
+fn late_acknowledgement_does_not_raise_the_capacity() {
+    let Path { mut congestion, mut now, .. } = Path::new(80);
+    full_shallow_rounds(&mut congestion, &mut now, &[400_000; 12]);
+    full_shallow_rounds(&mut congestion, &mut now, &[370_000, 430_000, 400_000, 400_000]);
+    assert!((4_000_000..4_120_000).contains(&congestion.capacity()), "{}", congestion.capacity());
 }
