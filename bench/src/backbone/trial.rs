@@ -119,7 +119,8 @@ impl Trial {
         self.network.change(self.row.link())?;
         let adaptation = wait(ADAPTATION)?;
         self.load.chat.window.open();
-        let span = wait(self.measure)?;
+        // TCP holds back what arrives behind the losses of the drop, and would seem to exceed the capacity in less time.
+        let span = wait(self.measure * 3)?;
         self.load.chat.window.close();
         self.network.change(self.row.capacity(ENOUGH_CAPACITY).link())?;
         let recovery = wait(RECOVERY)?;
