@@ -59,7 +59,7 @@ pub(crate) struct Node<D: Disk> {
     /// Term, role and election clock at the last tick: a change of these means a new timeout.
     last: (u64, StateRole, usize),
     /// Voters that this leader had heard of at its last check of the quorum, itself included.
-    active_voters: usize,
+    active_voters: Vec<u64>,
     /// Time that the round trip to the most distant voter adds to [`ELECTION_MIN`].
     allowance: Duration,
     /// Grows by `allowance` with each tick of the election clock; each [`ELECTION_MIN`] of it stops that for a tick.
@@ -91,7 +91,7 @@ impl<D: Disk> Node<D> {
             rng: StdRng::seed_from_u64(seed),
             timeout_ticks: ELECTION_TICKS_MIN,
             last: (0, StateRole::Follower, 0),
-            active_voters: 0,
+            active_voters: Vec::new(),
             allowance: Duration::ZERO,
             delay: Duration::ZERO,
         };
@@ -123,7 +123,9 @@ impl<D: Disk> Node<D> {
         }
         if self.is_leader() && self.raw.raft.election_elapsed + 1 >= ELECTION_TICKS_MIN {
             // This tick checks the quorum, and the raft crate then forgets which voters it has heard.
-            self.active_voters = self.count_active_voters();
+            self.active_voters = self.recently_active_voters();
+        } else if !self.is_leader() {
+            self.active_voters.clear();
         }
         let raft = &mut self.raw.raft;
         // The raft crate redraws at every change of role, from a generator that has no seed.
@@ -133,17 +135,18 @@ impl<D: Disk> Node<D> {
         self.last = (raft.term, raft.state, raft.election_elapsed);
     }
 
-    fn count_active_voters(&self) -> usize {
-        let voters = self.raw.raft.prs().conf().to_conf_state().voters;
+    fn recently_active_voters(&self) -> Vec<u64> {
+        let tracker = self.raw.raft.prs();
+        let mut voters = tracker.conf().to_conf_state().voters;
+        voters.retain(|id| {
+            *id == self.raft_id() || tracker.get(*id).is_some_and(|voter| voter.recent_active)
+        });
         voters
-            .iter()
-            .filter(|id| self.progress(**id).is_some_and(|(_, is_active)| is_active))
-            .count()
     }
 
     /// Voters that answer this leader; 0 where this node does not lead.
     pub(crate) fn voters_reachable(&self) -> usize {
-        if self.is_leader() { self.active_voters } else { 0 }
+        if self.is_leader() { self.active_voters.len() } else { 0 }
     }
 
     fn draw_timeout(&mut self) {
@@ -238,11 +241,14 @@ impl<D: Disk> Node<D> {
         self.raw.raft.raft_log.last_index()
     }
 
-    /// The index up to which a member is known to have the log, and whether it was heard of since
-    /// the last quorum check. Only a leader knows.
+    /// The index up to which a member is known to have the log, and whether it responds. Only a leader knows.
+    ///
+    /// For a round trip after each check of the quorum, the raft crate has heard of nobody; the check's result counts too.
     pub(crate) fn progress(&self, raft_id: u64) -> Option<(u64, bool)> {
         let progress = self.raw.raft.prs().get(raft_id)?;
-        let is_active = progress.recent_active || raft_id == self.raft_id();
+        let is_active = progress.recent_active
+            || raft_id == self.raft_id()
+            || self.active_voters.contains(&raft_id);
         self.is_leader().then_some((progress.matched, is_active))
     }
 

@@ -167,6 +167,25 @@ mod tests {
     }
 
     #[test]
+    fn transfer_is_accepted_just_after_a_check_of_the_quorum() {
+        // One period of the checks, and more.
+        for ticks in 0..30 {
+            let mut trio = Trio::new();
+            (0..ticks).for_each(|_| trio.step());
+            assert_eq!(trio.transfer_leadership(Some("o2")), Ok(Response::Done), "{ticks}");
+        }
+    }
+
+    #[test]
+    fn transfer_to_a_silent_voter_is_refused() {
+        let mut trio = Trio::new();
+        trio.loses = Box::new(|message| message.from == 2);
+        (0..45).for_each(|_| trio.step());
+        let why = "voter o2 does not respond".to_owned();
+        assert_eq!(trio.transfer_leadership(Some("o2")), Err(Refusal::Conflict(why)));
+    }
+
+    #[test]
     fn dropped_transfer_is_retried() {
         let mut trio = Trio::new();
         let mut calls = 0;
