@@ -101,8 +101,11 @@ async fn location_is_stored_without_the_address() -> Result<()> {
             .any(|view| view["user"] == "ann" && view["detail"]["province"] == "Hubei"),
         "{events}"
     );
-    let stored = String::from_utf8_lossy(&std::fs::read(store)?).into_owned();
-    ensure!(stored.contains("Hubei") && !stored.contains("203.0.113"));
+    // Recent transactions are only in the write-ahead log.
+    let log = std::fs::read(store.with_extension("db-wal")).unwrap_or_default();
+    let stored = String::from_utf8_lossy(&[std::fs::read(store)?, log].concat()).into_owned();
+    ensure!(stored.contains("Hubei"));
+    ensure!(!stored.contains("203.0.113"));
     node.kill().await
 }
 
