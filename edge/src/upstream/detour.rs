@@ -90,7 +90,7 @@ fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
     let edge = Arc::clone(inner);
     inner.tasks.spawn(inner.shutdown.clone().run_until_cancelled_owned(async move {
         if downlink::is_full(edge.links.endpoint(), &before).await {
-            warn!("the downlink of this edge is full; detours are paused");
+            warn!("the downlink of this edge is full; detours are paused; add capacity or another edge");
             edge.slow_detours.avoid_all(edge.client.node().clone());
             // The detours take a moment to end.
             sleep(RETRY_PAUSE).await;
