@@ -120,7 +120,11 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     warns(e1, "suspended for lack of link capacity").await?;
     ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
     // The attempt may have cost it media. From now on it plays beside no detour.
-    watch(top, 12).await?;
+    watch(top, 4).await?;
+    let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/a.flv").await?;
+    watch(&mut newcomer, 10).await?;
+    println!("the attempt cost {} ms", top.seen().largest_gap_ms);
+    ensure!(newcomer.seen().largest_gap_ms < 500, "{:?}", newcomer.seen());
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())

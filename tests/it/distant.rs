@@ -85,6 +85,7 @@ async fn distant_origins_keep_their_rooms_when_the_leader_dies() -> Result<()> {
                 == places.len() - 1
     })
     .await?;
+    ensure!(nodes.iter().any(|node| node.log().has(&["elected leader of the control plane"])));
     for (place, (before, pushing)) in distant.iter().zip(rooms) {
         // A commit after all that the leader has decided so far; its response follows them to this node.
         place.json(&["key", "create", "live/other"]).await?;

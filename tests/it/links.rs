@@ -51,6 +51,8 @@ async fn links_are_gathered_from_all_nodes() -> Result<()> {
     let (code, text, _) = o1.command(&["cluster", "links", "--limit", "1"]).await?;
     ensure!(code == Some(0) && text.contains("\no1    e1  "), "{text}");
     ensure!(text.contains("the worst 1 of 6 links"), "{text}");
+    let (_, text, _) = o1.command(&["cluster", "links", "--node", "e2"]).await?;
+    ensure!(text.contains("not listed have no connection to e2"), "{text}");
     for (query, status) in [("node=e9", 404), ("node=E!", 400), ("limit=501", 400), ("x=1", 400)] {
         let response = http::get(o1.at(8081), &format!("/api/v1/cluster/links?{query}")).await?;
         ensure!(response.status == status, "{query}: {}", response.text());
