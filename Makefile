@@ -155,7 +155,7 @@ bad-networks: ## lose, limit and delay packets on each link (root); prints stall
 	@scripts/lab.sh network '$(ROWS)'
 
 .PHONY: backbone
-backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 30 minutes a seed; ROWS=loss)
+backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 35 minutes a seed; ROWS=loss)
 	@scripts/compare.sh
 	$(CARGO) build --locked --release -p tidewater -p bench
 	@"$${CARGO_TARGET_DIR:-target}/release/bench" backbone \
