@@ -26,6 +26,10 @@ const MIN_WINDOW: u64 = 32 << 10;
 const MAX_WINDOW: u64 = 32 << 20;
 /// The window may grow to this many bandwidth-delay products, because live media comes in bursts.
 const BURST_GAIN: f64 = 3.0;
+/// Rate in bytes per second above which the smaller gain applies. A faster burst overflows the socket buffer of an
+/// untuned receiver within one time slice of its scheduler.
+const FAST_BURST: f64 = 20e6;
+const FAST_BURST_GAIN: f64 = 1.5;
 
 /// Shortest round. A queue that lasts less is a burst or jitter.
 const MIN_ROUND: Duration = Duration::from_millis(60);
@@ -249,7 +253,7 @@ impl Congestion {
                 return;
             }
             self.end_round(now, &round);
-            self.window = self.window.clamp(MIN_WINDOW, MAX_WINDOW);
+            self.window = self.window.min(self.ceiling()).max(MIN_WINDOW);
         }
     }
 
@@ -314,8 +318,8 @@ impl Congestion {
         }
     }
 
-    /// The highest rate of the last second. Short rounds are averaged, because one late acknowledgement shifts their rates
-    /// by several percent. A drain and the round after it show the drain's window, not the path.
+    /// The highest rate of the last second. Short rounds are averaged, because one late acknowledgement shifts their
+    /// rates by several percent. A drain and the round after it show the drain's window, not the path.
     fn estimate_capacity(&self, round: Duration) -> f64 {
         let rounds = |time: Duration| time.div_duration_f64(round) as usize;
         let recent = &self.rates[..rounds(CAPACITY_LIFE).clamp(2, RATE_ROUNDS)];
@@ -417,6 +421,12 @@ impl Congestion {
         self.overflow_queue = None;
         // Two fifths of the rate remain if the delay is not this flow's.
         self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 2)));
+    }
+
+    /// The largest window, which also bounds the pace of bursts.
+    fn ceiling(&self) -> u64 {
+        let rate = (FAST_BURST_GAIN * self.best_rate(RATE_ROUNDS)).max(FAST_BURST);
+        product(rate, (self.min_rtt + self.queue).max(MIN_ROUND)).min(MAX_WINDOW)
     }
 
     fn allowed_rtt(&self) -> Duration {

@@ -140,3 +140,12 @@ fn late_acknowledgement_does_not_raise_the_capacity() {
     full_shallow_rounds(&mut congestion, &mut now, &[370_000, 430_000, 400_000, 400_000]);
     assert!((4_000_000..4_120_000).contains(&congestion.capacity()), "{}", congestion.capacity());
 }
+
+#[test]
+fn fast_sender_keeps_little_room_for_bursts() {
+    let Path { mut congestion, mut now, .. } = Path::new(80);
+    congestion.window = 10_000_000;
+    full_shallow_rounds(&mut congestion, &mut now, &[1_500_000; 12]);
+    // 15 MB/s for 80 ms, and half as much again.
+    assert!((1_700_000..2_000_000).contains(&congestion.window()), "{}", congestion.window());
+}
