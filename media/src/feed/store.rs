@@ -392,7 +392,15 @@ impl Store {
     pub(super) fn skip(&self, cursor: &mut Cursor, from: Msn) -> bool {
         for segment in self.segments.iter().filter(|s| s.open.msn >= from.max(cursor.msn.next())) {
             if let Some(index) = segment.next_start(0) {
-                *cursor = Cursor::at(segment.open.msn, index);
+                let (before, msn) = (*cursor, segment.open.msn);
+                *cursor = Cursor::at(msn, index);
+                // After a takeover, a later segment can repeat frames that were read from the previous home.
+                let mut passed = self.segments.iter().filter(|s| s.open.msn > before.msn);
+                let is_same_timeline = self.find(before.msn).is_some()
+                    && !passed.any(|s| s.open.msn <= msn && s.open.discontinuity);
+                if is_same_timeline {
+                    (cursor.seen, cursor.seen_epoch) = (before.seen, before.seen_epoch);
+                }
                 return true;
             }
         }

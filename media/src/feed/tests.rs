@@ -145,6 +145,23 @@ fn segments_are_published_in_order() {
 }
 
 #[test]
+fn skip_does_not_repeat_frames_of_the_previous_home() {
+    let feed = feed();
+    feed.apply(vec![open(10, 1, 0), part(10, 1, 2, 2 * FRAME), close(10), open(11, 2, 2 * FRAME)])
+        .unwrap();
+    for index in 0..2 {
+        feed.push(Msn(11), index, frame((2 + u64::from(index)) * FRAME, index == 0)).unwrap();
+    }
+    // The previous home had sent the first of them in its segment 10.
+    let mut cursor = Cursor::at(Msn(10), 0);
+    assert!(cursor.pass(&frame(2 * FRAME, true), Epoch(6)));
+    assert_eq!(feed.read(&mut cursor, 8), Read::Stalled);
+    assert!(feed.skip(&mut cursor));
+    let Read::Frames(read) = feed.read(&mut cursor, 8) else { panic!("no frames") };
+    assert_eq!(read.iter().map(|timed| timed.frame.dts).collect::<Vec<_>>(), [3 * FRAME]);
+}
+
+#[test]
 fn copied_feed_is_equal() {
     let (home, edge) = (feed(), Feed::new(header(7), Limits::default()));
     for msn in 10..13 {
