@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use wire::NodeId;
 use wire::control::NodeInfo;
-use wire::replica::Resume;
+use wire::replica::{Resume, SUSPENSION_SINCE};
 
 use super::choice::{BackOff, Target};
 use super::downlink::{self, Meter, Rates};
@@ -99,6 +99,16 @@ fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
     }));
 }
 
+/// Time for which a candidate of this wire version leaves others to go first; none if it is of no use. Released builds
+/// deliver almost nothing on a lossy link and cannot suspend rooms, so they are the last resort for a cut path.
+fn further_wait(cause: Cause, version: u16) -> Option<Duration> {
+    match cause {
+        _ if version >= SUSPENSION_SINCE => Some(Duration::ZERO),
+        Cause::Cut => Some(HEAD_START * 2 * CANDIDATES as u32),
+        Cause::Slow => None,
+    }
+}
+
 /// A search for a detour for one room.
 pub(super) struct Search {
     pub(super) inner: Arc<Inner>,
@@ -156,6 +166,8 @@ impl Search {
     async fn race(&self) -> Option<Session> {
         let attempt = |(place, target): (u32, Target)| async move {
             sleep(HEAD_START * place).await;
+            let peer = self.inner.links.get(&target.0, target.1).await.ok()?;
+            sleep(further_wait(self.cause, peer.version())?).await;
             let (inner, slot) = (Arc::clone(&self.inner), Arc::clone(&self.slot));
             let (node, route) = (target.0.clone(), Route::Detour(self.cause));
             let opened = session::open(inner, slot, self.feed.clone(), self.resume, route, target);
@@ -190,5 +202,20 @@ impl Search {
             edges.into_iter().partition(|spec| spec.region == *client.region());
         let in_turn = (0..2 * CANDIDATES).flat_map(|place| [near.get(place), far.get(place)]);
         in_turn.flatten().take(2 * CANDIDATES).map(|spec| (spec.id.clone(), spec.addr)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_edge_is_the_last_resort() {
+        let last_place = HEAD_START * (2 * CANDIDATES as u32 - 1);
+        assert!(further_wait(Cause::Cut, 3).unwrap() > last_place);
+        assert_eq!(further_wait(Cause::Slow, 3), None);
+        for cause in [Cause::Cut, Cause::Slow] {
+            assert_eq!(further_wait(cause, 4), Some(Duration::ZERO));
+        }
     }
 }
