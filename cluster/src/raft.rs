@@ -243,7 +243,7 @@ impl<D: Disk> Node<D> {
 
     /// The index up to which a member is known to have the log, and whether it responds. Only a leader knows.
     ///
-    /// For a round trip after each check of the quorum, the raft crate has heard of nobody; the check's result counts too.
+    /// For a round trip after each check of the quorum the raft crate has heard of nobody, so that check counts too.
     pub(crate) fn progress(&self, raft_id: u64) -> Option<(u64, bool)> {
         let progress = self.raw.raft.prs().get(raft_id)?;
         let is_active = progress.recent_active
