@@ -12,8 +12,8 @@ wanted=("$@")
 
 command -v cargo-fuzz >/dev/null || cargo install --locked --quiet cargo-fuzz
 ran=0
-for manifest in */fuzz/Cargo.toml; do
-  crate=${manifest%%/*}
+for manifest in */fuzz/Cargo.toml crates/*/fuzz/Cargo.toml; do
+  crate=${manifest%/fuzz/*}
   for target in $(cd "$crate" && cargo fuzz list); do
     if [ ${#wanted[@]} -gt 0 ] && [[ ! " ${wanted[*]} " == *" $target "* ]]; then continue; fi
     fresh=$PWD/target/fuzz-corpus/$crate/$target

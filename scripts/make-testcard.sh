@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes node/assets/testcard.flv, the picture and tone that `tidewater dev --demo` pushes to live/demo.
+# Makes crates/node/assets/testcard.flv, the picture and tone that `tidewater dev --demo` pushes to live/demo.
 #
 # The loop is 16 s long because that is a whole number of both kinds of frames: 480 pictures at
 # 30 fps and 750 AAC frames of 1024 samples at 48 kHz. Everything drawn and heard repeats after 16 s,
@@ -13,7 +13,7 @@
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
-out=node/assets/testcard.flv
+out=crates/node/assets/testcard.flv
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

@@ -32,7 +32,7 @@ use wire::room::{self, Server};
 #[path = "access.rs"]
 mod access;
 
-const CARD: &[u8] = include_bytes!("../../node/assets/testcard.flv");
+const CARD: &[u8] = include_bytes!("../../crates/node/assets/testcard.flv");
 const BITS_PER_SECOND: u64 = 2_000_000;
 /// Chunk size that encoders set; 128 is where both sides begin.
 const CHUNK_BYTES: u32 = 4096;

@@ -207,7 +207,7 @@ fn behind_delimiter(body: &[u8]) -> usize {
 mod tests {
     use super::*;
 
-    const FLV: &[u8] = include_bytes!("../../node/assets/testcard.flv");
+    const FLV: &[u8] = include_bytes!("../../crates/node/assets/testcard.flv");
 
     fn video(card: &Card) -> Vec<&Frame> {
         card.frames.iter().filter(|f| f.kind == TagKind::Video).collect()

@@ -34,7 +34,7 @@ use found::{Found, FoundRow};
 use progress::{Now, Progress};
 
 /// The test card.
-pub(crate) const CARD: &[u8] = include_bytes!("../../node/assets/testcard.flv");
+pub(crate) const CARD: &[u8] = include_bytes!("../../crates/node/assets/testcard.flv");
 /// A home fixes its tracks one second after the first media; a little more, and rooms are there.
 pub(crate) const SETTLE: Duration = Duration::from_secs(2);
 /// Time for viewers and publishers to leave.

@@ -48,10 +48,10 @@ fn every_metric_is_documented() -> Result<()> {
             && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')
     };
     let mut files = Vec::new();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let is_product = |name: &String| !["bench", "testkit", "tests"].contains(&name.as_str());
-    for name in repo::workspace()?.into_iter().filter(is_product) {
-        sources(&root.join(name).join("src"), &mut files)?;
+    for (name, folder) in repo::workspace()? {
+        if !["bench", "testkit", "tests"].contains(&name.as_str()) {
+            sources(&folder.join("src"), &mut files)?;
+        }
     }
     let mut there = BTreeSet::new();
     for file in files {

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-const CARD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/assets/testcard.flv");
+const CARD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/node/assets/testcard.flv");
 const SECRET: &str = "auth.token_secret=a secret of thirty-two bytes, here";
 
 /// A cluster with two edges that records to its data folder.

@@ -1,5 +1,6 @@
 //! Rules of the house that no compiler holds: layers, file sizes, links.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -96,11 +97,17 @@ fn container_context_has_the_whole_workspace() -> Result<()> {
     Ok(())
 }
 
-/// The crates of the workspace.
-pub(crate) fn workspace() -> Result<Vec<String>> {
-    let manifest = fs::read_to_string(root().join("Cargo.toml"))?;
-    let members = manifest.lines().find_map(|line| line.strip_prefix("members = "));
-    Ok(serde_json::from_str(members.context("members on one line")?)?)
+/// The crates of the workspace: the name of each one's folder, and its path.
+pub(crate) fn workspace() -> Result<BTreeMap<String, PathBuf>> {
+    let mut folders = Vec::new();
+    for parent in ["", "crates", "tests"] {
+        for entry in fs::read_dir(root().join(parent))? {
+            folders.push(entry?.path());
+        }
+    }
+    folders.retain(|folder| folder.join("Cargo.toml").exists());
+    let name = |folder: &Path| folder.file_name().unwrap_or_default().display().to_string();
+    Ok(folders.into_iter().map(|folder| (name(&folder), folder)).collect())
 }
 
 #[test]
@@ -159,9 +166,9 @@ fn crates_depend_downward_only() -> Result<()> {
     ];
     let ours = workspace()?;
     for (name, may) in allowed {
-        let manifest = fs::read_to_string(root().join(name).join("Cargo.toml"))?;
+        let manifest = fs::read_to_string(ours[name].join("Cargo.toml"))?;
         let normal = manifest.split("[dev-dependencies]").next().unwrap_or_default();
-        for dependency in &ours {
+        for dependency in ours.keys() {
             let uses = normal.lines().any(|line| line.starts_with(&format!("{dependency}.")));
             ensure!(!uses || may.contains(&&**dependency), "{name} must not use {dependency}");
         }
@@ -171,8 +178,8 @@ fn crates_depend_downward_only() -> Result<()> {
 
 #[test]
 fn only_cluster_names_raft() -> Result<()> {
-    for name in workspace()?.iter().filter(|name| *name != "cluster") {
-        let manifest = fs::read_to_string(root().join(name).join("Cargo.toml"))?;
+    for (name, folder) in workspace()?.iter().filter(|(name, _)| *name != "cluster") {
+        let manifest = fs::read_to_string(folder.join("Cargo.toml"))?;
         ensure!(!manifest.lines().any(|l| l.starts_with("raft")), "{name} must not use raft");
     }
     Ok(())

@@ -58,7 +58,7 @@ mod tests {
     /// Configuration and first picture of the test card, as bodies of messages.
     fn card() -> [Bytes; 2] {
         let mut reader = Reader::new();
-        reader.push(include_bytes!("../../../node/assets/testcard.flv"));
+        reader.push(include_bytes!("../../../crates/node/assets/testcard.flv"));
         let tags = std::iter::from_fn(|| reader.next_tag().unwrap());
         let bodies: Vec<_> =
             tags.filter(|tag| tag.kind == TagKind::Video).take(2).map(|tag| tag.body).collect();

@@ -536,7 +536,7 @@ mod tests {
     /// The demo's test card: 16 s of 30 fps H.264 with a key frame a second, and 48 kHz AAC.
     fn card() -> Vec<IngestMessage> {
         let mut reader = Reader::new();
-        reader.push(include_bytes!("../../../node/assets/testcard.flv"));
+        reader.push(include_bytes!("../../../crates/node/assets/testcard.flv"));
         let mut messages = Vec::new();
         while let Some(tag) = reader.next_tag().unwrap() {
             let (timestamp_ms, payload) = (tag.timestamp_ms, tag.body);

@@ -132,7 +132,7 @@ struct World {
 
 fn card() -> Card {
     let mut reader = Reader::new();
-    reader.push(include_bytes!("../../../node/assets/testcard.flv"));
+    reader.push(include_bytes!("../../../crates/node/assets/testcard.flv"));
     let mut messages = Vec::new();
     while let Some(tag) = reader.next_tag().unwrap() {
         let (timestamp_ms, payload) = (tag.timestamp_ms, tag.body);

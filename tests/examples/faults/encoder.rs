@@ -19,7 +19,7 @@ use crate::viewers::{Seen, Shared, note};
 /// Time for which an encoder waits before it connects again.
 const RECONNECT: Duration = Duration::from_secs(1);
 /// The file that ffmpeg pushes.
-const CARD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/assets/testcard.flv");
+const CARD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/node/assets/testcard.flv");
 /// Size of one copied piece.
 const PIECE_BYTES: usize = 64 << 10;
 

@@ -63,7 +63,7 @@ async fn faults_of_encoders_reach_the_webhook() -> Result<()> {
     tool::run("ffmpeg", &Vec::from_iter(encode.split(' ')), PATIENCE).await?;
     let copy = format!("-re -stream_loop 60 -c:v h264 -i {hevc} -c copy -f flv");
     pushes.insert("codec_support", ffmpeg(&ready, "codec_support", &copy)?);
-    let card = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/assets/testcard.flv");
+    let card = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/node/assets/testcard.flv");
     let damage = format!("-re -i {card} -c copy -bsf:v noise=amount=gt(n\\,60) -f flv");
     pushes.insert("undecodable_track", ffmpeg(&ready, "undecodable_track", &damage)?);
     let mut began = BTreeMap::new();

@@ -13,7 +13,7 @@ use media::manifest::{
 };
 use media::track::{Track, TrackId};
 
-const CLIP: &[u8] = include_bytes!("../../../../media/testdata/clip.flv");
+const CLIP: &[u8] = include_bytes!("../../../../crates/media/testdata/clip.flv");
 const VIDEO_FRAME: u64 = 3000;
 const AUDIO_FRAME: u64 = 1024;
 /// Video frames of a part.

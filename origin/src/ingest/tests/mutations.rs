@@ -17,7 +17,7 @@ const PROBED: usize = 10;
 
 /// The push of a clip in `media/testdata/codecs`.
 fn clip(name: &str) -> Vec<Message> {
-    let path = format!("{}/../media/testdata/codecs/{name}.flv", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../crates/media/testdata/codecs/{name}.flv", env!("CARGO_MANIFEST_DIR"));
     messages_of(&std::fs::read(path).unwrap())
 }
 

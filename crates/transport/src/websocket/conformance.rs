@@ -42,7 +42,7 @@ async fn autobahn() {
             });
         }
     });
-    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/autobahn");
+    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/autobahn");
     let out = tempfile::tempdir().unwrap();
     let mut run = std::process::Command::new("python3");
     run.arg(installed.join("bin/kosoku"))

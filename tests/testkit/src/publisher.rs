@@ -148,7 +148,7 @@ fn is_header(tag: &Tag) -> bool {
 
 /// The tags of the test card that the demo pushes.
 fn card() -> Result<Vec<Tag>> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/assets/testcard.flv");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/node/assets/testcard.flv");
     let mut reader = Reader::new();
     reader.push(&std::fs::read(&path).with_context(|| path.display().to_string())?);
     let mut tags = Vec::new();

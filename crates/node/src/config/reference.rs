@@ -9,7 +9,7 @@ use super::{
 };
 
 const TEMPLATE: &str = include_str!("reference.md");
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
 /// Longest line of text; rows of tables are longer.
 const WIDTH: usize = 120;
 
