@@ -3,8 +3,8 @@
 //! Only keys that need no earlier record are used, so the reports of a player may go to different edges. Numbers are
 //! clamped; unknown keys and values of the wrong type are ignored.
 
+use base::Protocol;
 use sfv::{BareItem, Dictionary, ListEntry, Parser};
-use wire::audience::Protocol;
 use wire::events::RoomCounts;
 
 /// Longest body.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use base::file_version::FileVersion;
 use maxminddb::PathElement::{self, Index, Key};
 use maxminddb::{MaxMindDbError, Reader};
 use wire::events::{BoundedText, Location};
-use wire::file_version::FileVersion;
 
 /// Interval of checks whether the file has changed.
 const POLL: Duration = Duration::from_secs(2);

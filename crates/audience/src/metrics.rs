@@ -1,9 +1,9 @@
 //! Metrics of what players report. The region is that of the edge, the protocol one of a closed set.
 
+use base::Protocol;
+use base::Region;
 use prometheus::core::Collector;
 use prometheus::{CounterVec, HistogramOpts, HistogramVec, IntCounter, Opts, Registry, Result};
-use wire::Region;
-use wire::audience::Protocol;
 
 use crate::cmcd::Record;
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use wire::audience::Protocol;
+use base::Protocol;
 use wire::events::{ClientInfo, Id, Location, RoomCounts, StatsShare};
 
 /// Time without a poll after which a session of HLS is over: twice the longest target duration, and a bit.

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use base::Protocol;
+use base::{Region, RoomId};
 use dashmap::DashMap;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use wire::audience::Protocol;
 use wire::events::{ClientInfo, ClientKind, Detail, Event, EventKind, Id, MINUTE_MS, RoomCounts};
-use wire::{Region, RoomId};
 
 use crate::Locator;
 use crate::cmcd::Record;

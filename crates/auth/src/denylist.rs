@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use base::RoomId;
 use parking_lot::RwLock;
 use tokio::sync::watch;
-use wire::RoomId;
 use wire::control::{Denial, DenialTarget, KeyId, KeyInfo};
 
 use crate::{Access, Claims};

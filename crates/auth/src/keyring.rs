@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use base::text_file;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde::Deserialize;
-use wire::text_file;
 
 use crate::renewal::Renewal;
 use crate::token::{Claims, MAX_TOKEN_BYTES};

@@ -40,7 +40,7 @@ pub use tx_secret::{TxKeys, TxSigned};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use wire::RoomId;
+use base::RoomId;
 
 /// Reasons why something is not allowed. The text may be shown to the client: it names what was wrong and never
 /// holds a key, a token or a signature.

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use base::Network;
+use base::RoomId;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
-use wire::RoomId;
-use wire::control::Network;
 use wire::room::model::json_text;
 
 use crate::AuthError;

@@ -7,9 +7,9 @@
 
 use std::fmt::Write as _;
 
+use base::RoomId;
 use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
-use wire::RoomId;
 
 use crate::AuthError;
 

@@ -86,7 +86,7 @@ impl Verified {
 
 #[cfg(test)]
 mod tests {
-    use wire::RoomId;
+    use base::RoomId;
 
     use super::*;
     use crate::Capability;

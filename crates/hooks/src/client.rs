@@ -11,6 +11,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use base::{system_certificates, text_file};
 use bytes::Bytes;
 use http::{Request, header};
 use http_body_util::Full;
@@ -18,7 +19,6 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
-use wire::{system_certificates, text_file};
 
 use crate::connection::{Connection, Idle, Response};
 use crate::{Error, SIGNATURE_HEADER, outbound};

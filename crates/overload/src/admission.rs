@@ -8,9 +8,9 @@ use std::os::fd::{AsFd, AsRawFd as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::RoomId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use wire::RoomId;
 
 use crate::metrics::Metrics;
 use crate::monitor::Workload;

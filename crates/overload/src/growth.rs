@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use wire::RoomId;
+use base::RoomId;
 
 /// Time for which a room grows, and the duration of the media that its memory then equals: the playlist's window,
 /// expired segments and rendered forms.

@@ -12,11 +12,11 @@ use std::task::Poll;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use base::RoomId;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use wire::RoomId;
 
 use crate::admission::{Admission, Overloaded, Shared};
 use crate::growth::{Ages, FeedSize};

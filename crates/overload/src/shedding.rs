@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use wire::RoomId;
+use base::RoomId;
 
 use crate::policy::{Excess, Resource, cpu};
 

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use wire::{RoomId, id::DEFAULT_APP, id::IdError};
+use base::{RoomId, id::DEFAULT_APP, id::IdError};
 
 /// The instance that Flash encoders name when the user named none.
 const DEFAULT_INSTANCE: &str = "_definst_";

@@ -1,6 +1,6 @@
 //! Refusals of publishers: one reason for the encoder, the log and the metrics.
 
-use wire::RoomId;
+use base::RoomId;
 
 /// A publish that is refused or ended by the server.
 #[derive(Debug, Clone, PartialEq, Eq)]

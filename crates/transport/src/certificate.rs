@@ -9,14 +9,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 use arc_swap::ArcSwap;
+use base::file_version::FileVersion;
+use base::text_file;
 use prometheus::{PullingGauge, Registry};
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
-use wire::file_version::FileVersion;
 use wire::identity::certificate_expiry;
-use wire::text_file;
 
 /// Interval at which the files' times are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -6,6 +6,7 @@
 //! Knows neither media nor chat.
 
 pub mod certificate;
+pub mod proxy_header;
 pub mod signal;
 pub mod socket;
 pub mod websocket;

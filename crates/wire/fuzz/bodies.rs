@@ -12,7 +12,7 @@ use wire::{
     events,
     frame::{FrameDecoder, decode_message, encode_message, length_prefix},
     hello::{MAX_SOFTWARE_BYTES, VersionRange},
-    node_api, proxy_header,
+    node_api,
     replica::{self, FrameRecord},
     room::{Client, Item, model::Form, relay},
 };
@@ -190,14 +190,4 @@ fn survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(message: &T) {
     let frame = FrameDecoder::default().push(&mut bytes, usize::MAX);
     let frame = frame.expect("our own frame").expect("all of it");
     assert_eq!(decode_message::<T>("message", &frame).as_ref(), Ok(message));
-}
-
-/// The first bytes of a balancer's connection: a header does not depend on what follows it, and no part of it
-/// is taken for a whole one.
-pub(crate) fn proxy_header(data: &[u8]) {
-    let Ok(Some(header)) = proxy_header::parse(data) else { return };
-    let exact = proxy_header::parse(&data[..header.len]);
-    assert_eq!(exact.expect("the same header"), Some(header));
-    let partial = proxy_header::parse(&data[..header.len - 1]);
-    assert_eq!(partial.expect("the same header, cut short"), None);
 }

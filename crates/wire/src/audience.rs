@@ -3,6 +3,7 @@
 //! In: nothing. Out: closed sets and counts. Each kind is a number rather than an enum, so that a newer edge may
 //! send what an older home does not know. Never a viewer, a name or an address.
 
+pub use base::Protocol;
 use serde::{Deserialize, Serialize};
 
 use crate::{Region, events::ClientKind};
@@ -10,31 +11,6 @@ use crate::{Region, events::ClientKind};
 /// Most counts one edge tells of a room: every protocol with every kind of program there is. Further ones are
 /// left out.
 pub const MAX_COUNTS: usize = 64;
-
-/// Protocol of a viewer. Append-only.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Protocol(pub u8);
-
-#[expect(missing_docs, reason = "the names say what it is")]
-impl Protocol {
-    pub const HLS: Self = Self(0);
-    pub const LLHLS: Self = Self(1);
-    pub const FLV: Self = Self(2);
-    pub const WSFLV: Self = Self(3);
-    pub const RTMP: Self = Self(4);
-
-    /// All that this build knows, in the order of their numbers.
-    pub const ALL: [Self; 5] = [Self::HLS, Self::LLHLS, Self::FLV, Self::WSFLV, Self::RTMP];
-
-    const NAMES: [&'static str; 5] = ["hls", "llhls", "flv", "wsflv", "rtmp"];
-
-    /// Its name; `other` for one this build does not know.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        Self::NAMES.get(usize::from(self.0)).copied().unwrap_or("other")
-    }
-}
 
 /// Number of viewers with one protocol and kind of program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

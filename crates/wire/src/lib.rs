@@ -1,4 +1,4 @@
-//! Protocols between nodes: identifiers, messages, framing, and the QUIC endpoint that carries them. Media is opaque
+//! Protocols between nodes: messages, framing, and the QUIC endpoint that carries them. Media is opaque
 //! bytes here.
 //!
 //! ```text
@@ -13,7 +13,7 @@
 //!
 //! | Modules | Subject |
 //! | --- | --- |
-//! | [`id`], [`FeedId`], [`identity`], [`hello`] | identifiers, certificates, agreement on a version |
+//! | [`identity`], [`hello`] | certificates, agreement on a version |
 //! | [`frame`], [`stream`], [`service`] | messages in streams, their transfer, kinds of streams |
 //! | [`endpoint`], [`links`] | accepting, dialling and dispatching; one connection per node |
 //! | [`egress`] | congestion control, and the order in which a connection sends |
@@ -21,10 +21,8 @@
 //! | [`contribute`], [`replica`] | media from the ingest node to a room's home, and from there to its subscribers |
 //! | [`room`], [`events`] | chat, likes and gifts; the ledger of gifts |
 //! | [`node_api`] | requests between nodes for the HTTP API |
-//! | [`trace`] | spans, and the ids of traces that nodes agree on |
-//! | [`file_version`], [`text_file`] | files that people edit |
 //!
-//! Only `stream`, `egress`, `endpoint` and `links` use sockets and tasks; only these and `trace` read clocks.
+//! Only `stream`, `egress`, `endpoint` and `links` use sockets and tasks; only these read clocks.
 
 pub mod audience;
 pub mod contribute;
@@ -33,31 +31,26 @@ pub mod egress;
 pub mod endpoint;
 pub mod error;
 pub mod events;
-mod feed_id;
-pub mod file_version;
 pub mod frame;
 pub mod health;
 pub mod hello;
-pub mod id;
 pub mod identity;
 pub mod links;
 pub mod metrics;
 pub mod node_api;
-pub mod proxy_header;
 pub mod replica;
 pub mod room;
 pub mod service;
 pub mod stream;
-pub mod system_certificates;
-pub mod text_file;
-pub mod trace;
 pub mod transcode;
 
+pub use base::{
+    ClusterId, Epoch, FeedId, Generation, IdError, MAX_RENDITION_BYTES, NodeId, Region, Rendition,
+    RoomId, file_version, id, system_certificates, text_file, trace,
+};
 pub use endpoint::{Endpoint, Limits, LinkStats, Peer};
 pub use error::Error;
-pub use feed_id::{FeedId, MAX_RENDITION_BYTES, Rendition};
 pub use hello::Hello;
-pub use id::{ClusterId, Epoch, Generation, IdError, NodeId, Region, RoomId};
 pub use identity::{Identity, IdentityFiles};
 pub use links::Links;
 pub use metrics::Metrics;

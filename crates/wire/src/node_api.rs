@@ -8,6 +8,7 @@
 
 use std::net::SocketAddr;
 
+pub use base::text::{MAX_TEXT_BYTES, clip};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +30,6 @@ pub const MAX_NODE_RESPONSE_BYTES: usize = 2 << 20;
 pub const BACKUP_FRAME_BYTES: usize = 1 << 20;
 /// Most groups of viewers in one answer.
 pub const MAX_GROUPS: usize = 2_000;
-/// Longest encoder name, advice or warning, in bytes; longer ones are cut.
-pub const MAX_TEXT_BYTES: usize = 256;
 /// Most warnings in a [`RoomReport`]; further ones are left out.
 pub const MAX_WARNINGS: usize = 8;
 /// Most links in one response; better ones are left out.
@@ -431,13 +430,6 @@ pub enum RoomState {
     Live,
     /// The publisher has gone and its grace time runs.
     Grace,
-}
-
-/// `text` as it fits [`MAX_TEXT_BYTES`].
-#[must_use]
-pub fn clip(text: &str) -> String {
-    let end = (0..=MAX_TEXT_BYTES.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
-    text[..end.unwrap_or(0)].to_owned()
 }
 
 #[cfg(test)]

@@ -25,9 +25,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 use transport::certificate::Certificate;
+use transport::proxy_header;
 use transport::socket::{ConnectionGuard, Transport};
 use wire::control::Network;
-use wire::proxy_header;
 
 use super::App;
 use super::connection::{Conn, Protocols, serve_http1, serve_http2};

@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, error, field, info, info_span, warn};
 use transport::certificate::Certificate;
-use wire::{control::Network, proxy_header};
+use transport::proxy_header;
+use wire::control::Network;
 
 use super::{Players, Publishes, connection::Connection, tls, tls::Port};
 use crate::{error::Error, metrics::Metrics};

@@ -62,8 +62,3 @@ fn room() {
 fn id() {
     replay("id", bodies::id);
 }
-
-#[test]
-fn proxy_header() {
-    replay("proxy_header", bodies::proxy_header);
-}

@@ -60,14 +60,6 @@ impl FromHome {
     }
 }
 
-impl Item {
-    /// Whether it stands in for an application event at an edge of wire version 2.
-    #[must_use]
-    pub fn is_placeholder(&self) -> bool {
-        matches!(&self.body, Some(Body::Del(del)) if del.ids.is_empty())
-    }
-}
-
 fn is_report(bytes: &Bytes) -> bool {
     matches!(Item::decode_shared(bytes), Ok(Item { body: Some(Body::Report(_)), .. }))
 }

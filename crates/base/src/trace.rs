@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use ring::digest::{SHA256, digest};
 
-use crate::node_api::clip;
+use crate::text::clip;
 use crate::{ClusterId, Epoch, RoomId};
 
 /// Operations that are traced.

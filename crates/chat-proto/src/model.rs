@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::Epoch;
+use base::Epoch;
 
 /// A member.
 #[derive(Clone, PartialEq, Eq, Hash, Message, Serialize, Deserialize)]

@@ -149,6 +149,12 @@ pub fn client_id(payload: &[u8], form: Form) -> Option<String> {
 }
 
 impl Item {
+    /// Whether it stands in for an application event at an edge of wire version 2.
+    #[must_use]
+    pub fn is_placeholder(&self) -> bool {
+        matches!(&self.body, Some(super::Body::Del(del)) if del.ids.is_empty())
+    }
+
     /// The item as nodes send it to each other.
     #[must_use]
     pub fn encode_shared(&self) -> bytes::Bytes {

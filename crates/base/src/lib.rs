@@ -1,0 +1,22 @@
+//! Vocabulary and small tools that all crates share. Opens no socket and spawns no task.
+//!
+//! | Modules | Subject |
+//! | --- | --- |
+//! | [`id`], [`FeedId`], [`Protocol`], [`Network`] | values that are valid by construction |
+//! | [`text`], [`text_file`], [`file_version`], [`system_certificates`] | text, and files that operators edit |
+//! | [`trace`] | spans, and the trace ids that nodes agree on |
+
+mod feed_id;
+pub mod file_version;
+pub mod id;
+mod network;
+mod protocol;
+pub mod system_certificates;
+pub mod text;
+pub mod text_file;
+pub mod trace;
+
+pub use feed_id::{FeedId, MAX_RENDITION_BYTES, Rendition};
+pub use id::{ClusterId, Epoch, Generation, IdError, NodeId, Region, RoomId};
+pub use network::Network;
+pub use protocol::Protocol;
