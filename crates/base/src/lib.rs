@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | [`id`], [`FeedId`], [`Protocol`], [`Network`] | values that are valid by construction |
 //! | [`text`], [`text_file`], [`file_version`], [`system_certificates`] | text, and files that operators edit |
-//! | [`trace`] | spans, and the trace ids that nodes agree on |
+//! | [`clock`], [`Backoff`], [`trace`] | Unix time; pauses between attempts; spans, and the trace ids that nodes agree on |
 
+mod backoff;
+pub mod clock;
 mod feed_id;
 pub mod file_version;
 pub mod id;
@@ -16,6 +18,7 @@ pub mod text;
 pub mod text_file;
 pub mod trace;
 
+pub use backoff::Backoff;
 pub use feed_id::{FeedId, MAX_RENDITION_BYTES, Rendition};
 pub use id::{ClusterId, Epoch, Generation, IdError, NodeId, Region, RoomId};
 pub use network::Network;

@@ -10,7 +10,6 @@ mod analytics;
 mod edge_role;
 mod handover;
 mod hooks;
-mod issuer;
 mod origin_role;
 mod players;
 mod readiness;
@@ -19,7 +18,6 @@ mod transcode_role;
 
 use std::{
     collections::BTreeSet,
-    fmt::Display,
     fs::{File, TryLockError},
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -41,7 +39,6 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tokio_util::task::AbortOnDropHandle;
-use transport::certificate::{Certificate, TlsFiles};
 use wire::{
     Endpoint, Hello, Identity, IdentityFiles, Links, NodeId, Region, Service,
     control::{Capacity, NodeSpec, Roles},
@@ -51,11 +48,12 @@ use wire::{
     trace::Tracer,
 };
 
-pub(crate) use self::access::tx_keys;
 use self::address::Directory;
 use self::analytics::Analytics;
+use config::listeners::{certificate, in_use};
+
 use crate::{
-    config::{Config, ControlNode, Role, Tls},
+    config::{Config, ControlNode, Role},
     enrol::{self, Signer},
     facts::Facts,
     ledger::Ledger,
@@ -509,20 +507,6 @@ fn donations(origin: Option<&Origin>, edge: Option<&(Edge, Arc<Upstreams>)>) -> 
     let received = edge.map(|(_, upstreams)| upstreams.holder());
     let holders = origin.map(Origin::holder).into_iter().chain(received).collect();
     Arc::new(replication::Donations::new(holders))
-}
-
-/// Error of an address that is in use, with its remedy.
-pub(crate) fn in_use(key: &str, listen: &impl Display) -> String {
-    format!(
-        "{key}: cannot start on {listen} (another address: --set {key}=ADDRESS:PORT, port 0 picks a free one)"
-    )
-}
-
-/// The certificate of a listener for clients, as `section` of the configuration names it.
-pub(crate) fn certificate(section: &str, tls: &Tls) -> anyhow::Result<Arc<Certificate>> {
-    let files = TlsFiles { cert: tls.cert.clone(), key: tls.key.clone() };
-    let cannot = || format!("{section}.tls.cert and {section}.tls.key cannot be used");
-    Ok(Arc::new(Certificate::load(files, &[]).with_context(cannot)?))
 }
 
 /// The node's endpoint, where it finds other nodes, and its connections to them.

@@ -3,15 +3,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
-use auth::{Access, Denylist, Keyring, Requirements, TxKeys};
+use auth::{Access, Denylist, Keyring, Requirements};
 use prometheus::Registry;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::issuer::{self, Source};
-use crate::config::{Config, TxSecrets};
+use crate::config::Config;
+use credentials::issuer::{self, Source};
 
 /// Reads the keys, and follows those of an issuer for as long as the handle lives. `data` is the node's
 /// folder.
@@ -31,8 +30,7 @@ pub(super) fn access(
     if let Some(secret) = &auth.token_secret {
         keyring.add_secret(None, secret.reveal().as_bytes()).context("auth.token_secret")?;
     }
-    let (push, play) =
-        (tx_keys(&auth.tx_push(), *auth.tx_grace), tx_keys(&auth.tx_play(), *auth.tx_grace));
+    let (push, play) = (auth.tx_push().keys(*auth.tx_grace), auth.tx_play().keys(*auth.tx_grace));
     let access = Arc::new(Access { keyring, push, play, denylist });
     let source = match (&auth.jwks, &auth.jwks_url) {
         (Some(file), _) => Source::File(file.clone()),
@@ -46,11 +44,4 @@ pub(super) fn access(
     };
     let follower = issuer::follow(source, Arc::clone(&access), registry)?;
     Ok((access, Some(follower)))
-}
-
-/// The keys that sign URLs of one kind, if they are set.
-pub(crate) fn tx_keys(secrets: &TxSecrets, grace: Duration) -> Option<TxKeys> {
-    let primary = secrets.key.as_ref()?.reveal().to_owned();
-    let backup = secrets.backup.as_ref().map(|key| key.reveal().to_owned());
-    Some(TxKeys { primary, backup, grace_s: grace.as_secs() })
 }

@@ -1,0 +1,223 @@
+//! `/api/v1/cluster`: the nodes, the leader, the voters.
+//!
+//! In: requests that the guard let through. Out: what the control plane says; changes go to its leader. A backup is
+//! taken by the leader.
+
+mod status;
+
+use std::time::Duration;
+
+use axum::{
+    Json, Router,
+    body::Bytes,
+    extract::{Path, Query, State, rejection::QueryRejection},
+    response::{IntoResponse, Response},
+    routing::{delete, get, post},
+};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use serde::Deserialize;
+use wire::{
+    NodeId,
+    identity::enrol::{Fingerprint, JoinToken},
+};
+
+use super::{ApiResult, Page, control, json, limit, next_page, optional_json, page};
+use crate::{AdminState, problem::Problem, view};
+
+/// Longest life of a join token: a week, as the state machine has it.
+const MAX_JOIN_TTL_S: u32 = 7 * 86_400;
+
+/// The routes, unguarded.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new()
+        .route("/api/v1/cluster", get(status))
+        .route("/api/v1/cluster/links", get(links))
+        .route("/api/v1/nodes", get(nodes))
+        .route("/api/v1/cluster/leader", post(transfer_leader))
+        .route("/api/v1/cluster/members", post(add_member))
+        .route("/api/v1/cluster/backup", get(backup))
+        .route("/api/v1/cluster/tokens", post(create_token))
+        .route("/api/v1/cluster/nodes/{id}", delete(remove_node))
+        .route("/api/v1/cluster/nodes/{id}/drain", post(drain).delete(undo_drain))
+}
+
+/// `?remembered=true`
+#[derive(Debug, Deserialize)]
+struct StatusQuery {
+    #[serde(default)]
+    remembered: bool,
+}
+
+async fn status(
+    State(state): State<AdminState>,
+    query: Result<Query<StatusQuery>, QueryRejection>,
+) -> ApiResult<Json<view::Cluster>> {
+    let query = query.map_err(|e| Problem::bad_request(e.body_text()))?;
+    match control(state.client.status()).await {
+        Ok(status) => Ok(Json(status::from_status(&state, &status).await)),
+        Err(_) if query.remembered => Ok(Json(status::last_known(&state).await)),
+        Err(problem) => Err(problem),
+    }
+}
+
+/// `?node=…&limit=…`
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LinksQuery {
+    node: Option<String>,
+    limit: Option<u16>,
+}
+
+/// By this node's copy of the node table: links matter most when the control plane is hard to reach.
+async fn links(
+    State(state): State<AdminState>,
+    query: Result<Query<LinksQuery>, QueryRejection>,
+) -> ApiResult<Json<view::Links>> {
+    let Query(query) = query.map_err(|e| Problem::bad_request(e.body_text()))?;
+    let only = query.node.as_deref().map(node_id).transpose()?;
+    let limit = limit(&Page { after: None, limit: query.limit, room: None })?;
+    let table = state.client.nodes().borrow().clone();
+    if table.nodes.is_empty() {
+        return Err(Problem::unavailable("this node has not received the node table yet"));
+    }
+    if let Some(node) = only.as_ref().filter(|node| table.get(node).is_none()) {
+        let detail = format!("node {node} is not in the cluster; GET /api/v1/nodes lists all");
+        return Err(Problem::not_found(detail).with_code("unknown_node"));
+    }
+    Ok(Json(state.node_api.links(&table, only.as_ref(), limit).await))
+}
+
+async fn nodes(
+    State(state): State<AdminState>,
+    query: Result<Query<Page>, QueryRejection>,
+) -> ApiResult<Json<view::Nodes>> {
+    let page = page(query)?;
+    let after = page.after.as_deref().map(node_id).transpose()?.map(|id| id.to_string());
+    let limit = limit(&page)?;
+    let status = control(state.client.status()).await?;
+    let mut nodes: Vec<_> = status.nodes.iter().map(status::node_view).collect();
+    nodes.sort_by(|one, other| one.id.cmp(&other.id));
+    nodes.retain(|node| after.as_ref().is_none_or(|after| node.id > *after));
+    nodes.truncate(usize::from(limit));
+    let next = next_page(&nodes, limit, |node| node.id.clone());
+    Ok(Json(view::Nodes { nodes, next }))
+}
+
+async fn transfer_leader(
+    State(state): State<AdminState>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<StatusCode> {
+    let new: view::NewLeader = optional_json(&headers, &body)?;
+    let to = new.to.as_deref().map(node_id).transpose()?;
+    control(state.client.transfer_leader(to.as_ref())).await?;
+    tracing::info!(to = to.map(tracing::field::display), "leadership handed on by the operator");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn add_member(
+    State(state): State<AdminState>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Response> {
+    let new: view::NewMember = json(&headers, &body)?;
+    let id = node_id(&new.id)?;
+    let mut addresses = tokio::net::lookup_host(&new.address)
+        .await
+        .map_err(|e| Problem::unprocessable(format!("address {:?}: {e}", new.address)))?;
+    let Some(address) = addresses.next() else {
+        return Err(Problem::unprocessable(format!("address {:?} has no address", new.address)));
+    };
+    let raft_id = control(state.client.add_member(&id, address)).await?;
+    tracing::info!(node = %id, %address, raft_id, "control node admitted");
+    let admitted = view::Admitted { id: id.to_string(), raft_id };
+    Ok((StatusCode::CREATED, Json(admitted)).into_response())
+}
+
+/// A token with which one new node gets its certificate. It carries the fingerprint of the CA that the new node
+/// shall trust.
+async fn create_token(
+    State(state): State<AdminState>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Response> {
+    let new: view::NewJoinToken = json(&headers, &body)?;
+    let node = new.node.as_deref().map(node_id).transpose()?;
+    if !(1..=MAX_JOIN_TTL_S).contains(&new.ttl_s) {
+        return Err(Problem::bad_request(format!("ttl_s: from 1 to {MAX_JOIN_TTL_S} seconds")));
+    }
+    let config = state.config.borrow().clone();
+    let Some(ca) = config.cluster.ca.clone() else {
+        let why = "this cluster has no CA in files (cluster.ca); dev makes its certificates itself";
+        return Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"));
+    };
+    let read = tokio::task::spawn_blocking(move || Fingerprint::of_file(&ca)).await;
+    let ca = match read {
+        Ok(Ok(ca)) => ca,
+        Ok(Err(error)) => return Err(Problem::unavailable(format!("cluster.ca: {error}"))),
+        Err(_) => return Err(Problem::unavailable("cluster.ca could not be read")),
+    };
+    let ttl = Duration::from_secs(u64::from(new.ttl_s));
+    let ::cluster::NewKey { id, key } =
+        control(state.client.create_join_token(node.as_ref(), ttl)).await?;
+    let only = node.as_ref().map(tracing::field::display);
+    tracing::info!(token = %id, node = only, ttl_s = new.ttl_s, "join token created");
+    let token = JoinToken { id, secret: key, ca }.to_string();
+    // Only a node that signs can say where: its own QUIC address, by TCP.
+    let join = match &config.cluster.ca_key {
+        Some(_) => {
+            let nodes = state.client.nodes();
+            let row = nodes.borrow().get(state.client.node()).map(|row| row.spec.addr);
+            row.map(|address| address.to_string())
+        }
+        None => None,
+    };
+    let made = view::CreatedJoinToken { token, ttl_s: new.ttl_s, join };
+    Ok((StatusCode::CREATED, Json(made)).into_response())
+}
+
+async fn remove_node(
+    State(state): State<AdminState>,
+    Path(id): Path<String>,
+) -> ApiResult<StatusCode> {
+    let id = node_id(&id)?;
+    control(state.client.remove_node(&id)).await?;
+    tracing::info!(node = %id, "node removed");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn drain(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<StatusCode> {
+    set_draining(&state, &id, true).await
+}
+
+async fn undo_drain(
+    State(state): State<AdminState>,
+    Path(id): Path<String>,
+) -> ApiResult<StatusCode> {
+    set_draining(&state, &id, false).await
+}
+
+async fn set_draining(state: &AdminState, id: &str, draining: bool) -> ApiResult<StatusCode> {
+    let id = node_id(id)?;
+    control(state.client.drain(&id, draining)).await?;
+    tracing::info!(node = %id, draining, "drain set by the operator");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The replicated state as a file for `cluster restore`, and in a header the log index it is of.
+async fn backup(State(state): State<AdminState>) -> ApiResult<Response> {
+    let status = control(state.client.status()).await?;
+    let backup = state.node_api.backup(&status).await;
+    let backup = backup.map_err(|error| Problem::unavailable(format!("no backup: {error}")))?;
+    state.metrics.note_backup();
+    tracing::info!(revision = backup.revision, bytes = backup.bytes.len(), "backup taken");
+    let headers = [
+        (header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream")),
+        (view::REVISION_HEADER, HeaderValue::from(backup.revision)),
+    ];
+    Ok((headers, backup.bytes).into_response())
+}
+
+pub(super) fn node_id(text: &str) -> ApiResult<NodeId> {
+    NodeId::new(text).map_err(|e| Problem::bad_request(e.to_string()))
+}

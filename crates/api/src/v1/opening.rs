@@ -1,0 +1,215 @@
+//! `PUT /api/v1/rooms/{app}/{name}`: everything an app hands out for a room, in one answer.
+//!
+//! In: the user and the lifetime. Out: where to push, to watch and to talk, with what lets the publisher and the
+//! user in. Keeps nothing: asked again, the answer is as good, with tokens of its own. With `open` the room gets
+//! its home at once.
+
+use auth::{Role, Scope};
+use axum::{
+    Json, Router,
+    body::Bytes,
+    extract::{Path, State},
+    routing::put,
+};
+use http::HeaderMap;
+use wire::{
+    RoomId,
+    control::{NodeState, Roles},
+};
+
+use super::tokens::{self, Holder, sign_token};
+use super::{
+    ApiResult, control, obs, optional_json, push_host, pushes, reachable_address, room_of,
+};
+use crate::{AdminState, problem::Problem, view};
+use config::timestamp::now_ms;
+use config::{Config, PublishPolicy};
+
+/// Lifetime of push URLs, unless the caller says: a day of streaming.
+const PUSH_TTL_S: u64 = 86_400;
+/// Lifetime of the token and the play URLs, unless the caller says.
+const TTL_S: u64 = 4 * 3600;
+
+/// The routes, unguarded.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new().route("/api/v1/rooms/{app}/{name}", put(open))
+}
+
+async fn open(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Json<view::RoomOpened>> {
+    let room = room_of(&app, &name)?;
+    let wanted: view::RoomWanted = optional_json(&headers, &body)?;
+    tokens::check_holder(wanted.user.as_deref(), wanted.name.as_deref())?;
+    tokens::check_profile(&wanted.profile)?;
+    let lifetimes = [wanted.ttl_s, wanted.push_ttl_s];
+    if lifetimes.iter().flatten().any(|ttl| !(1..=tokens::MAX_LIFETIME.as_secs()).contains(ttl)) {
+        return Err(Problem::bad_request("ttl_s, push_ttl_s: from a second to a year"));
+    }
+    let config = state.config.borrow().clone();
+    let now_s = now_ms() / 1000;
+    let push_until_s = now_s.saturating_add(wanted.push_ttl_s.unwrap_or(PUSH_TTL_S));
+    let until_s = now_s.saturating_add(wanted.ttl_s.unwrap_or(TTL_S));
+    let base = viewer_base(&state, &headers).await?;
+    let mut opened = blank(&room, format!("{}/ws", websocket(&base)));
+    opened.forbidden = pushes::forbidden(&state, &room);
+    // Apps pass the answer on: a viewer must not find a way to push in it.
+    if wanted.role.as_deref() == Some("host") || wanted.push_ttl_s.is_some() {
+        let push = format!("rtmp://{}/{room}", push_host(&state, &headers).await?);
+        add_push(&mut opened, &config, &room, &push, &base, &wanted, push_until_s)?;
+    }
+    add_play(&mut opened, &config, &room, &base, wanted.clone(), until_s)?;
+    opened.home = home(&state, &room, wanted.open).await?;
+    Ok(Json(opened))
+}
+
+fn blank(room: &RoomId, ws: String) -> view::RoomOpened {
+    view::RoomOpened {
+        room: room.to_string(),
+        home: None,
+        push_url: None,
+        push_url_tx: None,
+        obs: None,
+        health_url: None,
+        push_expires_unix_s: None,
+        play: None,
+        play_tx: None,
+        ws,
+        token: None,
+        token_id: None,
+        expires_unix_s: None,
+        forbidden: None,
+        advice: Vec::new(),
+    }
+}
+
+/// Adds the push URLs: open, with a token, or signed.
+fn add_push(
+    opened: &mut view::RoomOpened,
+    config: &Config,
+    room: &RoomId,
+    url: &str,
+    base: &str,
+    wanted: &view::RoomWanted,
+    until_s: u64,
+) -> ApiResult<()> {
+    let auth = &config.auth;
+    let signs = auth.tx_push().keys(*auth.tx_grace);
+    opened.push_url_tx = signs.map(|keys| format!("{url}?{}", keys.sign(room, until_s)));
+    opened.push_expires_unix_s = Some(until_s);
+    let (user, name) = (wanted.user.clone(), wanted.name.clone());
+    let holder = Holder { role: Role::Publisher, user, name, profile: String::new() };
+    let sign = |_| sign_token(config, Scope::Room(room.clone()), holder, until_s);
+    let signed = auth.token_secret.as_ref().map(sign).transpose()?;
+    opened.health_url =
+        signed.as_ref().map(|made| format!("{base}/{room}/health#token={}", made.token));
+    if auth.publish == PublishPolicy::Open {
+        opened.push_url = Some(url.to_owned());
+        opened.push_expires_unix_s = None;
+    } else if let Some(made) = signed {
+        opened.push_url = Some(format!("{url}?token={}", made.token));
+    } else if opened.push_url_tx.is_some() {
+        opened.push_url.clone_from(&opened.push_url_tx);
+    } else {
+        opened.push_expires_unix_s = None;
+        let what = "no push_url: set auth.token_secret on all nodes, or make a key of the room";
+        opened.advice.push(format!("{what} (POST /api/v1/keys)"));
+    }
+    opened.obs =
+        opened.push_url.as_ref().and_then(|url| obs::settings(url, room, &config.transcode.ladder));
+    Ok(())
+}
+
+/// Adds the play URLs and the token for the room.
+fn add_play(
+    opened: &mut view::RoomOpened,
+    config: &Config,
+    room: &RoomId,
+    base: &str,
+    wanted: view::RoomWanted,
+    until_s: u64,
+) -> ApiResult<()> {
+    let auth = &config.auth;
+    let signs = auth.tx_play().keys(*auth.tx_grace);
+    opened.play_tx = signs.map(|keys| play(base, room, &format!("?{}", keys.sign(room, until_s))));
+    let role = match (wanted.role.as_deref().map(tokens::role).transpose()?, &wanted.user) {
+        (Some(Role::Publisher), _) => {
+            return Err(Problem::bad_request("role: a publisher neither watches nor talks"));
+        }
+        (Some(role), Some(_)) | (Some(role @ Role::Guest), None) => role,
+        (Some(_), None) => return Err(Problem::unprocessable("role: give the user too")),
+        (None, Some(_)) => Role::Member,
+        (None, None) => Role::Guest,
+    };
+    opened.expires_unix_s = Some(until_s);
+    if auth.token_secret.is_some() {
+        let holder = Holder { role, user: wanted.user, name: wanted.name, profile: wanted.profile };
+        let made = sign_token(config, Scope::Room(room.clone()), holder, until_s)?;
+        let query =
+            if auth.allow_guests { String::new() } else { format!("?token={}", made.token) };
+        opened.play = Some(play(base, room, &query));
+        (opened.token, opened.token_id) = (Some(made.token), Some(made.id));
+    } else if auth.allow_guests {
+        opened.play = Some(play(base, room, ""));
+        opened.expires_unix_s = None;
+    } else {
+        opened.play.clone_from(&opened.play_tx);
+    }
+    if opened.token.is_none() {
+        let what = "no token: set auth.token_secret on all nodes, or let your own issuer sign";
+        opened.advice.push(format!("{what} (auth.jwks)"));
+    }
+    if opened.play.is_none() {
+        opened.expires_unix_s = None;
+    }
+    Ok(())
+}
+
+fn play(base: &str, room: &RoomId, query: &str) -> view::Play {
+    view::Play {
+        hls: format!("{base}/{room}.m3u8{query}"),
+        flv: format!("{base}/{room}.flv{query}"),
+        wsflv: format!("{}/{room}.flv{query}", websocket(base)),
+    }
+}
+
+/// The same base for WebSocket.
+fn websocket(base: &str) -> String {
+    base.strip_prefix("http").map_or_else(|| base.to_owned(), |rest| format!("ws{rest}"))
+}
+
+/// The home of the room; given one now if it shall have one.
+async fn home(state: &AdminState, room: &RoomId, open: bool) -> ApiResult<Option<String>> {
+    let grant = if open {
+        Some(control(state.client.claim(room, state.client.node())).await?)
+    } else {
+        control(state.client.locate(room)).await?.placement
+    };
+    Ok(grant.map(|grant| grant.home.to_string()))
+}
+
+/// Base URL for viewers, without a slash at its end.
+async fn viewer_base(state: &AdminState, headers: &HeaderMap) -> ApiResult<String> {
+    let config = state.config.borrow().clone();
+    if let Some(url) = config.public.http.as_ref().or(config.http.advertise.as_ref()) {
+        return Ok(url.trim_end_matches('/').to_owned());
+    }
+    if let Some(http) = state.http {
+        let scheme = if config.http.tls().is_some() { "https" } else { "http" };
+        return Ok(format!("{scheme}://{}", reachable_address(http, headers)));
+    }
+    let status = control(state.client.status()).await?;
+    let up = status
+        .nodes
+        .iter()
+        .filter(|node| node.info.spec.roles.has(Roles::EDGE) && node.info.state == NodeState::Up);
+    let named = up.filter_map(|node| node.info.spec.viewer_urls.first()).next();
+    named.map(|url| url.trim_end_matches('/').to_owned()).ok_or_else(|| {
+        Problem::unavailable(
+            "no edge says where viewers reach it: set public.http or http.advertise",
+        )
+    })
+}

@@ -1,0 +1,199 @@
+//! `/api/v1/rooms/{app}/{name}/push` and `/api/v1/forbidden`: pushes ended, forbidden, allowed again.
+//!
+//! In: requests that the guard let through, at any node. Out: a denial in the replicated state, of which every
+//! node hears by its watch, and the end of the push at the room's home, wherever that is.
+
+use axum::{
+    Json, Router,
+    body::Bytes,
+    extract::{Path, Query, State, rejection::QueryRejection},
+    routing::{get, post},
+};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use wire::{
+    RoomId,
+    control::{Denial, DenialTarget, MAX_DENIAL_BYTES, NEVER_EXPIRES},
+};
+
+use super::{
+    ApiResult, Page, condition, control, limit, next_page, not_active, optional_json, page,
+    room_id, room_of,
+};
+use crate::{AdminState, problem::Problem, view};
+use config::timestamp::now_ms;
+
+/// The routes, unguarded.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new()
+        .route("/api/v1/forbidden", get(all_forbidden))
+        .route("/api/v1/rooms/{app}/{name}/push", get(push))
+        .route("/api/v1/rooms/{app}/{name}/push/stop", post(stop))
+        .route("/api/v1/rooms/{app}/{name}/push/forbid", post(forbid))
+        .route("/api/v1/rooms/{app}/{name}/push/resume", post(resume))
+        .route("/api/v1/rooms/{app}/{name}/kick", post(stop))
+}
+
+async fn push(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+) -> ApiResult<([(HeaderName, HeaderValue); 1], Json<view::Push>)> {
+    let room = room_of(&app, &name)?;
+    let denial = active_denial(&state, &room);
+    let forbidden = denial.as_ref().map(|denial| forbidden_view(&room, denial));
+    let tag = (header::ETAG, condition::of_denial(denial.as_ref()));
+    Ok(([tag], Json(view::Push { room: room.to_string(), forbidden })))
+}
+
+/// Ends the stream at once: viewers see its end, the publisher is told why. It may push again.
+async fn stop(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+) -> ApiResult<StatusCode> {
+    let room = room_of(&app, &name)?;
+    if end_stream(&state, &room, "ended by the operator").await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(not_active(&room))
+    }
+}
+
+/// Forbids pushes for a time and ends the one there is.
+async fn forbid(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Json<view::Forbidden>> {
+    let room = room_of(&app, &name)?;
+    let new: view::NewForbidden = optional_json(&headers, &body)?;
+    let now_s = now_ms() / 1000;
+    let until_unix_s = match (new.seconds, new.until_unix_s) {
+        (Some(_), Some(_)) => {
+            return Err(Problem::unprocessable("give seconds or until_unix_s, not both"));
+        }
+        (Some(0), None) => return Err(Problem::bad_request("seconds: at least 1")),
+        (Some(seconds), None) => now_s.saturating_add(seconds),
+        (None, Some(until)) if until <= now_s => {
+            return Err(Problem::unprocessable("until_unix_s: it is over already"));
+        }
+        (None, Some(until)) => until,
+        (None, None) => NEVER_EXPIRES,
+    };
+    check_reason(&new.reason)?;
+    let denial = Denial { before_unix_s: 0, until_unix_s, set_unix_s: now_s, reason: new.reason };
+    set_push_denial(&state, &room, &headers, Some(denial.clone())).await?;
+    tracing::info!(%room, until_unix_s, "pushes forbidden by the operator");
+    let why = match denial.reason.as_str() {
+        "" => format!("publishing to {room} is forbidden"),
+        reason => format!("publishing to {room} is forbidden: {reason}"),
+    };
+    // The ingest ends it too when it hears of the denial; told here, the stream's end is at once.
+    end_stream(&state, &room, &why).await?;
+    Ok(Json(forbidden_view(&room, &denial)))
+}
+
+async fn resume(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> ApiResult<StatusCode> {
+    let room = room_of(&app, &name)?;
+    set_push_denial(&state, &room, &headers, None).await?;
+    tracing::info!(%room, "pushes allowed again by the operator");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn all_forbidden(
+    State(state): State<AdminState>,
+    query: Result<Query<Page>, QueryRejection>,
+) -> ApiResult<Json<view::AllForbidden>> {
+    let page = page(query)?;
+    let limit = limit(&page)?;
+    let after = page.after.as_deref().map(room_id).transpose()?.map(DenialTarget::Push);
+    let denylist = control(state.client.list_denials(after.as_ref(), limit)).await?;
+    let now_s = now_ms() / 1000;
+    let pushes = |on: &DenialTarget| match on {
+        DenialTarget::Push(room) => Some(room.clone()),
+        _ => None,
+    };
+    // Denials on pushes come first: a page that holds another kind is the last.
+    let next = next_page(&denylist, limit, |(on, _)| pushes(on)).flatten();
+    let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
+    let forbidden = active.filter_map(|(on, denial)| Some(forbidden_view(&pushes(on)?, denial)));
+    let next = next.map(|room| room.to_string());
+    Ok(Json(view::AllForbidden { forbidden: forbidden.collect(), next }))
+}
+
+/// Sets or lifts the denial on pushes to a room, under the condition that the request may have.
+async fn set_push_denial(
+    state: &AdminState,
+    room: &RoomId,
+    headers: &HeaderMap,
+    denial: Option<Denial>,
+) -> ApiResult<()> {
+    let (on, seen) = (DenialTarget::Push(room.clone()), active_denial(state, room));
+    if !condition::holds(headers, &condition::of_denial(seen.as_ref()))? {
+        return control(state.client.set_denial(&on, denial)).await;
+    }
+    match control(state.client.change_denial(&on, seen, denial)).await {
+        Err(problem) if problem.status() == StatusCode::CONFLICT => Err(condition::changed()),
+        done => done,
+    }
+}
+
+/// Checks a reason that people are told.
+///
+/// # Errors
+/// The problem to answer with.
+pub(super) fn check_reason(text: &str) -> ApiResult<()> {
+    if text.chars().count() > MAX_DENIAL_BYTES || text.chars().any(char::is_control) {
+        let what =
+            format!("reason: at most {MAX_DENIAL_BYTES} characters, without control characters");
+        return Err(Problem::bad_request(what));
+    }
+    if text.len() > MAX_DENIAL_BYTES {
+        return Err(Problem::unprocessable(format!("reason: at most {MAX_DENIAL_BYTES} bytes")));
+    }
+    Ok(())
+}
+
+/// The denial on pushes to a room, as this node has heard.
+fn active_denial(state: &AdminState, room: &RoomId) -> Option<Denial> {
+    state.client.denylist().push(room, now_ms() / 1000)
+}
+
+/// The same as the API shows it.
+pub(super) fn forbidden(state: &AdminState, room: &RoomId) -> Option<view::Forbidden> {
+    Some(forbidden_view(room, &active_denial(state, room)?))
+}
+
+fn forbidden_view(room: &RoomId, denial: &Denial) -> view::Forbidden {
+    view::Forbidden {
+        room: room.to_string(),
+        until_unix_s: Some(denial.until_unix_s).filter(|until| *until != NEVER_EXPIRES),
+        since_unix_s: denial.set_unix_s,
+        reason: denial.reason.clone(),
+    }
+}
+
+/// Ends the stream of a room, wherever its home is. Whether it was active.
+async fn end_stream(state: &AdminState, room: &RoomId, why: &str) -> ApiResult<bool> {
+    if state.node_api.stop_local(room, why).await {
+        tracing::info!(%room, "stream ended by the operator");
+        return Ok(true);
+    }
+    let Some(grant) = control(state.client.locate(room)).await?.placement else {
+        return Ok(false);
+    };
+    match state.node_api.stop(&grant, why).await {
+        Ok(true) => Ok(true),
+        Ok(false) => {
+            let what = format!(
+                "room {room} has no stream at {}: it moves, or ended while there was no leader; try again",
+                grant.home
+            );
+            Err(Problem::unavailable(what))
+        }
+        Err(error) => Err(Problem::unavailable(format!("the home of {room}, {error}"))),
+    }
+}

@@ -1,0 +1,178 @@
+//! `/api/v1/revocations`: tokens revoked one by one, by user or by room.
+//!
+//! In: requests that the guard let through, at any node. Out: denials in the replicated state, of which every node
+//! hears by its watch: the token's sessions end, and it is rejected from then on.
+
+use axum::{
+    Extension, Json, Router,
+    body::Bytes,
+    extract::{Query, State, rejection::QueryRejection},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use http::{HeaderMap, StatusCode};
+use serde::Deserialize;
+use wire::control::{Denial, DenialTarget};
+
+use super::{ApiResult, Page, control, json, limit, next_page, page, pushes, tokens::MAX_LIFETIME};
+use crate::{AdminState, audit::Subject, problem::Problem, view};
+use config::timestamp::now_ms;
+
+/// The routes, unguarded.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new().route("/api/v1/revocations", get(list).post(revoke).delete(lift))
+}
+
+/// `?token=…`, `?user=…&room=…` or `?room=…`
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RevocationQuery {
+    token: Option<String>,
+    user: Option<String>,
+    room: Option<String>,
+}
+
+async fn revoke(
+    State(state): State<AdminState>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Response> {
+    let new: view::Revocation = json(&headers, &body)?;
+    let on = denial_target(new.token, new.user, new.room)?;
+    let now_s = now_ms() / 1000;
+    let before_unix_s = match (&on, new.before_unix_s) {
+        (DenialTarget::Token(_), Some(_)) => {
+            return Err(Problem::unprocessable("before_unix_s is for users and rooms"));
+        }
+        (DenialTarget::Token(_), None) => 0,
+        // A token of this very second goes too.
+        (_, before) => before.unwrap_or(now_s + 1),
+    };
+    let until_unix_s = new.until_unix_s.unwrap_or(now_s + MAX_LIFETIME.as_secs());
+    if until_unix_s <= now_s {
+        return Err(Problem::unprocessable("until_unix_s: it is over already"));
+    }
+    pushes::check_reason(&new.reason)?;
+    let denial = Denial { before_unix_s, until_unix_s, set_unix_s: now_s, reason: new.reason };
+    control(state.client.set_denial(&on, Some(denial.clone()))).await?;
+    tracing::info!(?on, "tokens revoked by the operator");
+    let subject = Subject(format!("{on:?}"));
+    Ok((StatusCode::CREATED, Extension(subject), Json(revocation(&on, &denial))).into_response())
+}
+
+async fn lift(
+    State(state): State<AdminState>,
+    query: Result<Query<RevocationQuery>, QueryRejection>,
+) -> ApiResult<StatusCode> {
+    let Query(query) = query.map_err(|error| Problem::bad_request(error.body_text()))?;
+    let on = denial_target(query.token, query.user, query.room)?;
+    control(state.client.set_denial(&on, None)).await?;
+    tracing::info!(?on, "revocation lifted by the operator");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn list(
+    State(state): State<AdminState>,
+    query: Result<Query<Page>, QueryRejection>,
+) -> ApiResult<Json<view::Revocations>> {
+    let page = page(query)?;
+    let limit = limit(&page)?;
+    // Denials on pushes come first; no token has an empty name.
+    let first = DenialTarget::Token(String::new());
+    let after = page.after.as_deref().map(cursor).transpose()?.unwrap_or(first);
+    let denylist = control(state.client.list_denials(Some(&after), limit)).await?;
+    let next = next_page(&denylist, limit, |(on, _)| cursor_text(on));
+    let now_s = now_ms() / 1000;
+    let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
+    let revocations = active.map(|(on, denial)| revocation(on, denial)).collect();
+    Ok(Json(view::Revocations { revocations, next }))
+}
+
+fn denial_target(
+    token: Option<String>,
+    user: Option<String>,
+    room: Option<String>,
+) -> ApiResult<DenialTarget> {
+    let on = match (token, user, room) {
+        (Some(id), None, None) => DenialTarget::Token(id),
+        (None, Some(user), rooms) => {
+            DenialTarget::User { user, rooms: rooms.unwrap_or_else(|| "*".to_owned()) }
+        }
+        (None, None, Some(rooms)) if rooms == "*" => {
+            return Err(Problem::unprocessable(
+                "room: * is for a user's tokens; name an app, as in live/*",
+            ));
+        }
+        (None, None, Some(rooms)) => DenialTarget::Rooms(rooms),
+        _ => return Err(Problem::unprocessable("name a token, a user (and a room), or a room")),
+    };
+    on.check().map_err(Problem::bad_request)?;
+    Ok(on)
+}
+
+fn revocation(on: &DenialTarget, denial: &Denial) -> view::Revocation {
+    let (token, user, room) = match on.clone() {
+        DenialTarget::Token(id) => (Some(id), None, None),
+        DenialTarget::User { user, rooms } => (None, Some(user), Some(rooms)),
+        DenialTarget::Rooms(rooms) => (None, None, Some(rooms)),
+        DenialTarget::Push(room) => (None, None, Some(room.to_string())),
+    };
+    view::Revocation {
+        token,
+        user,
+        room,
+        before_unix_s: Some(denial.before_unix_s).filter(|before| *before > 0),
+        until_unix_s: Some(denial.until_unix_s),
+        reason: denial.reason.clone(),
+    }
+}
+
+/// A place in the list, as text that callers hand back: the parts in hexadecimal.
+fn cursor_text(on: &DenialTarget) -> String {
+    let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
+    match on {
+        DenialTarget::Push(room) => format!("p{}", hex(room.as_str())),
+        DenialTarget::Token(id) => format!("t{}", hex(id)),
+        DenialTarget::User { user, rooms } => format!("u{}-{}", hex(user), hex(rooms)),
+        DenialTarget::Rooms(rooms) => format!("r{}", hex(rooms)),
+    }
+}
+
+fn cursor(text: &str) -> ApiResult<DenialTarget> {
+    let hex = |text: &str| {
+        let pairs = text.as_bytes().chunks(2).map(|pair| {
+            let pair = std::str::from_utf8(pair).ok().filter(|pair| pair.len() == 2)?;
+            u8::from_str_radix(pair, 16).ok()
+        });
+        String::from_utf8(pairs.collect::<Option<Vec<u8>>>()?).ok()
+    };
+    let read = || match (text.chars().next()?, text.get(1..)?) {
+        ('t', id) => Some(DenialTarget::Token(hex(id)?)),
+        ('u', both) => {
+            let (user, rooms) = both.split_once('-')?;
+            Some(DenialTarget::User { user: hex(user)?, rooms: hex(rooms)? })
+        }
+        ('r', rooms) => Some(DenialTarget::Rooms(hex(rooms)?)),
+        _ => None,
+    };
+    read().ok_or_else(|| Problem::bad_request("after must be the next of an earlier page"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursors_survive_their_text() {
+        for on in [
+            DenialTarget::Token("a-b é".to_owned()),
+            DenialTarget::User { user: "u-7".to_owned(), rooms: "live/*".to_owned() },
+            DenialTarget::Rooms("live/c".to_owned()),
+        ] {
+            assert_eq!(cursor(&cursor_text(&on)).ok(), Some(on));
+        }
+        for foul in ["", "t6", "tzz", "u6161", "x61", "é"] {
+            assert!(cursor(foul).is_err(), "{foul}");
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `/api/v1/rooms/{app}/{name}/source`: the server that a room's stream is pulled from.
+
+use axum::{
+    Json, Router,
+    body::Bytes,
+    extract::{Path, State},
+    routing::get,
+};
+use http::{HeaderMap, StatusCode};
+use origin::SourceUrl;
+use wire::{
+    RoomId,
+    control::{MAX_SOURCES, RecordKind, Source},
+};
+
+use super::{ApiResult, control, json, room_of, tasks::Statuses};
+use crate::{AdminState, problem::Problem, view};
+
+const KIND: RecordKind = RecordKind::SOURCE;
+
+/// The routes, unguarded.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new().route("/api/v1/rooms/{app}/{name}/source", get(show).put(set).delete(remove))
+}
+
+async fn show(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+) -> ApiResult<Json<view::Source>> {
+    let room = room_of(&app, &name)?;
+    let Source { mode, url } = source(&state, &room).await?;
+    let url = SourceUrl::parse(&url).map(|url| url.shown()).unwrap_or_default();
+    let status = Statuses::fetch(&state, &room, KIND).await?.get(Source::ID);
+    Ok(Json(view::Source { url, mode, status }))
+}
+
+async fn set(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Json<view::Source>> {
+    let room = room_of(&app, &name)?;
+    let new: view::NewSource = json(&headers, &body)?;
+    let url = SourceUrl::parse(&new.url)
+        .map_err(|why| Problem::unprocessable(format!("url: {why}")))?
+        .shown();
+    let sources = control(state.client.sources()).await?.rooms;
+    if sources.len() >= MAX_SOURCES && !sources.contains_key(&room) {
+        return Err(Problem::unprocessable(format!(
+            "{MAX_SOURCES} rooms have a source already; remove one"
+        )));
+    }
+    let source = Source { mode: new.mode.unwrap_or_default(), url: new.url };
+    control(state.client.set_record(&room, KIND, Source::ID, Some(source.to_value()), 1)).await?;
+    tracing::info!(%room, url, "source set by the operator");
+    Ok(Json(view::Source { url, mode: source.mode, status: view::TaskStatus::default() }))
+}
+
+async fn remove(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+) -> ApiResult<StatusCode> {
+    let room = room_of(&app, &name)?;
+    source(&state, &room).await?;
+    control(state.client.set_record(&room, KIND, Source::ID, None, 1)).await?;
+    tracing::info!(%room, "source removed by the operator");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn source(state: &AdminState, room: &RoomId) -> ApiResult<Source> {
+    let records = control(state.client.records(room, KIND, 0)).await?;
+    Source::from_records(&records)
+        .ok_or_else(|| Problem::not_found(format!("room {room} has no source")))
+}

@@ -1,0 +1,110 @@
+//! `/api/v1/rooms/{app}/{name}/targets`: servers that a room's stream is pushed to.
+//!
+//! In: requests that the guard let through, at any node. Out: a record of the room in the replicated state, which its
+//! home follows, and the status of each target as the home tells it. A stream key is taken and never shown again.
+
+use axum::{
+    Json, Router,
+    body::Bytes,
+    extract::{Path, State},
+    routing::get,
+};
+use http::{HeaderMap, StatusCode};
+use origin::{MAX_TARGETS, Target};
+use wire::{
+    RoomId,
+    control::{Record, RecordKind},
+};
+
+use super::{ApiResult, control, json, room_of, tasks::Statuses};
+use crate::{AdminState, problem::Problem, view};
+
+/// Longest id of a target, in characters.
+const MAX_ID_CHARS: usize = 64;
+
+/// The routes, unguarded.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new()
+        .route("/api/v1/rooms/{app}/{name}/targets", get(targets))
+        .route("/api/v1/rooms/{app}/{name}/targets/{id}", get(target).put(set).delete(remove))
+}
+
+async fn targets(
+    State(state): State<AdminState>,
+    Path((app, name)): Path<(String, String)>,
+) -> ApiResult<Json<view::Targets>> {
+    let room = room_of(&app, &name)?;
+    Ok(Json(view::Targets { targets: views(&state, &room).await? }))
+}
+
+async fn target(
+    State(state): State<AdminState>,
+    Path((app, name, id)): Path<(String, String, String)>,
+) -> ApiResult<Json<view::Target>> {
+    let room = room_of(&app, &name)?;
+    let found = views(&state, &room).await?.into_iter().find(|target| target.id == id);
+    found.map(Json).ok_or_else(|| unknown(&room, &id))
+}
+
+/// Adds a target or replaces it.
+async fn set(
+    State(state): State<AdminState>,
+    Path((app, name, id)): Path<(String, String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Json<view::Target>> {
+    let room = room_of(&app, &name)?;
+    check_id(&id)?;
+    let new: view::NewTarget = json(&headers, &body)?;
+    let target = Target::new(&new.url, new.key.as_deref())
+        .map_err(|error| Problem::unprocessable(format!("url: {error}")))?;
+    let (kind, value) = (RecordKind::TARGET, Some(target.to_value()));
+    control(state.client.set_record(&room, kind, &id, value, MAX_TARGETS)).await?;
+    tracing::info!(%room, target = id, url = target.shown(), "target set by the operator");
+    Ok(Json(view::Target { id, url: target.shown(), status: view::TaskStatus::default() }))
+}
+
+async fn remove(
+    State(state): State<AdminState>,
+    Path((app, name, id)): Path<(String, String, String)>,
+) -> ApiResult<StatusCode> {
+    let room = room_of(&app, &name)?;
+    if !records(&state, &room).await?.iter().any(|record| record.id == id) {
+        return Err(unknown(&room, &id));
+    }
+    let kind = RecordKind::TARGET;
+    control(state.client.set_record(&room, kind, &id, None, MAX_TARGETS)).await?;
+    tracing::info!(%room, target = id, "target removed by the operator");
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn records(state: &AdminState, room: &RoomId) -> ApiResult<Vec<Record>> {
+    control(state.client.records(room, RecordKind::TARGET, 0)).await
+}
+
+/// The targets of a room with what its home tells of them.
+async fn views(state: &AdminState, room: &RoomId) -> ApiResult<Vec<view::Target>> {
+    let records = records(state, room).await?;
+    if records.is_empty() {
+        return Ok(Vec::new());
+    }
+    let statuses = Statuses::fetch(state, room, RecordKind::TARGET).await?;
+    let views = records.iter().filter_map(|record| {
+        let url = Target::from_record(record)?.shown();
+        Some(view::Target { id: record.id.clone(), url, status: statuses.get(&record.id) })
+    });
+    Ok(views.collect())
+}
+
+fn check_id(id: &str) -> ApiResult<()> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if id.len() <= MAX_ID_CHARS && !id.is_empty() && id.chars().all(is_plain) {
+        return Ok(());
+    }
+    let what = format!("a target's id has 1 to {MAX_ID_CHARS} of the characters A-Z a-z 0-9 . _ -");
+    Err(Problem::bad_request(what))
+}
+
+fn unknown(room: &RoomId, id: &str) -> Problem {
+    Problem::not_found(format!("room {room} has no target {id:?}")).with_code("unknown_target")
+}

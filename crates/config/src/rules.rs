@@ -1,0 +1,293 @@
+//! Rules between keys, and rules on values that other crates know.
+//!
+//! In: a configuration whose values are valid by themselves. Out: the [`Problem`]s of values that do not fit each
+//! other.
+
+use std::{collections::BTreeSet, fmt::Display};
+
+use auth::MIN_SECRET_BYTES;
+use events::order::MIN_KEY_BYTES;
+
+use media::manifest::MAX_RENDITIONS;
+
+use super::{Config, EventStore, Problem, RecordStore, Role, Secret};
+use crate::Collector;
+
+/// Numbers of control nodes that a cluster can be founded with.
+const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
+
+/// Live window that covers the time until a segment is listed in the store.
+const MIN_RECORDED_WINDOW_S: u64 = 20;
+
+/// Checks all rules.
+pub(super) fn check(config: &Config) -> Vec<Problem> {
+    let mut rules = Rules { config, problems: Vec::new() };
+    rules.node();
+    rules.control_nodes();
+    rules.certificates();
+    rules.urls();
+    rules.listeners();
+    rules.hls();
+    rules.auth();
+    rules.hooks();
+    rules.traces();
+    rules.events();
+    rules.export();
+    rules.record();
+    rules.transcode();
+    rules.problems
+}
+
+struct Rules<'a> {
+    config: &'a Config,
+    problems: Vec<Problem>,
+}
+
+impl Rules<'_> {
+    fn node(&mut self) {
+        if self.config.node.roles.is_empty() {
+            self.report(
+                "node.roles",
+                "is empty; give at least one of control, origin, edge, transcode",
+            );
+        }
+        let filter = &self.config.log.filter;
+        if let Err(error) = tracing_subscriber::EnvFilter::try_new(filter) {
+            self.report("log.filter", format!("is {filter:?}: {error}"));
+        }
+    }
+
+    fn transcode(&mut self) {
+        if self.config.has(Role::Transcode) && self.config.has(Role::Edge) {
+            let what = "has both edge and transcode; ffmpeg would delay viewers, so give it a node of its own";
+            self.report("node.roles", what);
+        }
+        let ladder = &self.config.transcode.ladder;
+        let sizes: std::collections::BTreeSet<_> = ladder.iter().map(|rung| rung.lines).collect();
+        if sizes.len() < ladder.len() || ladder.len() > MAX_RENDITIONS {
+            self.report(
+                "transcode.ladder",
+                format!("may have up to {MAX_RENDITIONS} renditions, each size once"),
+            );
+        }
+    }
+
+    fn control_nodes(&mut self) {
+        let control = &self.config.cluster.control;
+        let voters = control.len();
+        if voters == 0 {
+            return;
+        }
+        if !VOTER_COUNTS.contains(&voters) {
+            let what = format!("lists {voters} nodes; a cluster starts with 1, 3 or 5");
+            self.report("cluster.control", what);
+        }
+        let ids: BTreeSet<_> = control.iter().map(|node| &node.id).collect();
+        if ids.len() < voters {
+            self.report("cluster.control", "lists a node twice");
+        }
+        let Some(id) = &self.config.node.id else { return };
+        match (self.config.has(Role::Control), ids.contains(id)) {
+            (true, false) => {
+                let what = format!("does not list {id}, which has the role control");
+                self.report("cluster.control", what);
+            }
+            (false, true) => {
+                let what = format!("lacks control, but cluster.control lists {id}");
+                self.report("node.roles", what);
+            }
+            _ => {}
+        }
+    }
+
+    fn record(&mut self) {
+        let record = &self.config.record;
+        if record.store != RecordStore::Off
+            && self.config.hls.window_time.as_secs() < MIN_RECORDED_WINDOW_S
+        {
+            self.report(
+                "hls.window_time",
+                format!("must be at least {MIN_RECORDED_WINDOW_S}s with record.store"),
+            );
+        }
+        if !record.apps.is_empty() && record.policy().all {
+            self.report(
+                "record.apps",
+                "has no effect while all rooms are recorded; set record.mode to selected",
+            );
+        }
+        if !matches!(record.store, RecordStore::S3 { .. }) {
+            return;
+        }
+        for (key, is_set) in [
+            ("record.s3.endpoint", record.s3_endpoint.is_some()),
+            ("record.s3.access_key", record.s3_access_key.is_some()),
+            ("record.s3.secret_key", record.s3_secret_key.is_some()),
+        ] {
+            if !is_set {
+                self.report("record.store", format!("is S3, which needs {key}"));
+            }
+        }
+        for (key, text) in [
+            ("record.s3.access_key", record.s3_access_key.as_ref()),
+            ("record.s3.region", Some(&record.s3_region)),
+        ] {
+            if text.is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {
+                self.report(key, "must be ASCII without spaces or line ends");
+            }
+        }
+        let Some(endpoint) = &record.s3_endpoint else { return };
+        let uri = endpoint.parse::<http::Uri>().unwrap_or_default();
+        let is_address = uri.host().is_some_and(|host| {
+            host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok()
+        });
+        if let Err(error) = hooks::Target::parse(endpoint) {
+            self.report("record.s3.endpoint", format!("cannot be used: {error}"));
+        } else if is_address && !record.s3_path_style {
+            self.report("record.s3.endpoint", "is an IP address, which needs record.s3.path_style");
+        }
+    }
+
+    fn certificates(&mut self) {
+        let Config { rtmp, http, api, .. } = self.config;
+        for (cert_key, cert, key_key, key) in [
+            ("rtmp.tls.cert", &rtmp.tls_cert, "rtmp.tls.key", &rtmp.tls_key),
+            ("http.tls.cert", &http.tls_cert, "http.tls.key", &http.tls_key),
+            ("api.tls.cert", &api.tls_cert, "api.tls.key", &api.tls_key),
+        ] {
+            match (cert, key) {
+                (Some(_), None) => self.report(cert_key, format!("needs {key_key} beside it")),
+                (None, Some(_)) => self.report(key_key, format!("needs {cert_key} beside it")),
+                _ => {}
+            }
+        }
+    }
+
+    fn urls(&mut self) {
+        let (http, public) = (&self.config.http, &self.config.public);
+        for (key, url) in [("http.advertise", &http.advertise), ("public.http", &public.http)] {
+            if url.as_deref().is_some_and(|url| after_scheme(url).is_none()) {
+                self.report(key, "must start with http:// or https://");
+            }
+        }
+        for origin in http.origins.iter() {
+            if !after_scheme(origin).is_some_and(|host| !host.is_empty() && !host.contains('/')) {
+                let what = format!("has {origin:?}; an origin is as in https://example.org:8443");
+                self.report("http.origins", what);
+            }
+        }
+    }
+
+    fn listeners(&mut self) {
+        const TOKEN: &str = "needs a token: set TIDEWATER_ADMIN__TOKEN in the environment";
+        let Config { rtmp, admin, api, .. } = self.config;
+        if rtmp.tls_listen.is_some() && rtmp.tls().is_none() {
+            self.report("rtmp.tls.listen", "needs rtmp.tls.cert and rtmp.tls.key");
+        }
+        if admin.require_token && admin.token.is_none() {
+            self.report("admin.require_token", TOKEN);
+        }
+        let Some(listen) = *api.listen else { return };
+        if admin.token.is_none() {
+            self.report("api.listen", TOKEN);
+        }
+        if !listen.ip().is_loopback() && api.tls().is_none() {
+            self.report("api.listen", "is not on loopback and needs api.tls.cert and api.tls.key");
+        }
+    }
+
+    fn hls(&mut self) {
+        let hls = &self.config.hls;
+        if *hls.part > *hls.segment {
+            self.report("hls.part", "must not be longer than hls.segment");
+        }
+        if *hls.segment > *hls.max_target_duration {
+            self.report("hls.segment", "must not be longer than hls.max_target_duration");
+        }
+        if *hls.target_duration > *hls.max_target_duration {
+            self.report("hls.target_duration", "must not be longer than hls.max_target_duration");
+        }
+        for (key, duration) in [
+            ("hls.target_duration", hls.target_duration),
+            ("hls.max_target_duration", hls.max_target_duration),
+        ] {
+            // EXT-X-TARGETDURATION is a decimal integer (RFC 8216bis section 4.4.3.1).
+            if duration.subsec_nanos() != 0 {
+                self.report(key, "must be a whole number of seconds");
+            }
+        }
+    }
+
+    fn auth(&mut self) {
+        let auth = &self.config.auth;
+        let bytes = |secret: &Option<Secret>| secret.as_ref().map(|key| key.reveal().len());
+        if let Some(found) = bytes(&auth.token_secret).filter(|found| *found < MIN_SECRET_BYTES) {
+            let what = format!("has {found} bytes; it must have {MIN_SECRET_BYTES} or more");
+            self.report("auth.token_secret", what);
+        }
+        if let Some(url) = &auth.jwks_url {
+            if auth.jwks.is_some() {
+                self.report("auth.jwks_url", "excludes auth.jwks; set one of them");
+            }
+            if let Err(error) = auth.jwks_documents().check(url) {
+                self.report("auth.jwks_url", format!("cannot be used: {error}"));
+            }
+        }
+        for (kind, secrets) in [("push", auth.tx_push()), ("play", auth.tx_play())] {
+            if secrets.key.is_none() && secrets.backup.is_some() {
+                let what = format!("is only for a change of keys; set auth.tx_{kind}_key too");
+                self.report(&format!("auth.tx_{kind}_backup_key"), what);
+            }
+        }
+        if bytes(&self.config.room.shop_key).is_some_and(|found| found < MIN_KEY_BYTES) {
+            self.report("room.shop_key", format!("must have at least {MIN_KEY_BYTES} bytes"));
+        }
+    }
+
+    fn hooks(&mut self) {
+        if let Some(Err(error)) = self.config.hooks.url.as_deref().map(hooks::Target::parse) {
+            self.report("hooks.url", format!("cannot be used: {error}"));
+        }
+    }
+
+    fn traces(&mut self) {
+        if let Some(Err(error)) = Collector::of(&self.config.traces).as_ref().map(Collector::check)
+        {
+            self.report("traces.endpoint", format!("cannot be used: {error}"));
+        }
+    }
+
+    fn export(&mut self) {
+        let export = &self.config.export;
+        if export.parquet && self.config.record.store == RecordStore::Off {
+            let what = "needs record.store; with record.mode = selected no room is recorded";
+            self.report("export.parquet.enabled", what);
+        }
+        if let Err(error) = export.clickhouse() {
+            self.report("export.clickhouse.url", format!("cannot be used: {error}"));
+        }
+        if !::export::ClickHouse::is_table_name(&export.clickhouse_table) {
+            let what = "must be table or database.table, of letters, digits and underscores";
+            self.report("export.clickhouse.table", what);
+        }
+    }
+
+    fn events(&mut self) {
+        let events = &self.config.events;
+        if let EventStore::Postgres(url) = &events.store
+            // With a CA the URL is checked when the store starts, together with the CA's file.
+            && events.ca.is_none()
+            && let Err(error) = events::Server::new(url.reveal(), None)
+        {
+            self.report("events.store", format!("is {error}"));
+        }
+    }
+
+    fn report(&mut self, key: &str, what: impl Display) {
+        self.problems.push(self.config.problem(key, what));
+    }
+}
+
+fn after_scheme(url: &str) -> Option<&str> {
+    url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))
+}
