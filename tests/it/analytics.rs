@@ -16,7 +16,7 @@ use testkit::process::{Ready, Tidewater};
 use testkit::{eventually, http, json_server};
 use tokio::sync::mpsc::Receiver;
 
-use crate::members::SECRET;
+use crate::chat::members::SECRET;
 
 /// A cluster that takes tokens, with arguments and `key=value` settings separated by spaces.
 async fn cluster(data: &Path, options: &str) -> Result<(Tidewater, Ready)> {

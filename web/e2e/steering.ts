@@ -1,6 +1,6 @@
 /**
  * Content steering in Chromium: hls.js with its defaults and the player page watch live/c while the edge that they play
- * from drains, the next one hangs, and the third is killed. `tests/it/steering.rs` starts the four edges and runs it.
+ * from drains, the next one hangs, and the third is killed. `tests/it/playback/steering.rs` starts the four edges and runs it.
  *
  *     npm run e2e:steering -- ADMIN TOKEN '[{"id":"e1","host":"127.0.0.1:8080","pid":1234}, …]'
  */

@@ -12,7 +12,7 @@ use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::{backend, cluster, get, items, until};
-use crate::members::Token;
+use crate::chat::members::Token;
 
 /// Code, speed of the input and options of the output. Faults that do not begin with the push begin after 2 s.
 const FAULTS: &[(&str, &str, &str)] = &[

@@ -7,7 +7,7 @@ use testkit::PATIENCE;
 use testkit::member::Member;
 
 use super::{backend, cluster, items, until};
-use crate::members::{ROOM, Token};
+use crate::chat::members::{ROOM, Token};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_reach_moderators_api_and_webhook() -> Result<()> {

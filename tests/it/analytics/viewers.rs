@@ -9,7 +9,7 @@ use testkit::publisher::Publisher;
 use testkit::{PATIENCE, eventually, flv, hls, http, tool};
 
 use super::{cluster, get, items, mmdb, until};
-use crate::members::{ROOM, Token};
+use crate::chat::members::{ROOM, Token};
 
 const STATS: &str = "/api/v1/rooms/live/c/stats";
 

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::s3::{Fault, S3};
 use super::{Push, answers, dev, ensure_complete, found, metric, recording, text, uris};
-use crate::crowd::{home, settle_at};
-use crate::places::lay_out;
+use crate::fixtures::crowd::{home, settle_at};
+use crate::fixtures::places::lay_out;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_frame_is_lost_when_nodes_die() -> Result<()> {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use testkit::{PATIENCE, eventually, http, tool};
 
 use super::{Push, dev, found, metric, text};
-use crate::backend::backend;
+use crate::api::backend::backend;
 
 /// The child process of a node.
 fn decoder(node: u32) -> Option<String> {

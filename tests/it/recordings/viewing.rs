@@ -10,8 +10,8 @@ use super::{
     Push, SECRET, answers, dev, ensure_complete, found, frames, json, metric, recording, text,
     token, uris,
 };
-use crate::backend::command;
-use crate::crowd::keep_pushing;
+use crate::api::backend::command;
+use crate::fixtures::crowd::keep_pushing;
 
 const ROOM: &str = "/api/v1/rooms/live/a";
 

@@ -1,4 +1,4 @@
-/** The client on a fake network, with frames that a real server wrote (`tests/it/frames.rs`). */
+/** The client on a fake network, with frames that a real server wrote (`tests/it/chat/frames.rs`). */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
 import { RoomClient, retryDelayMs, type Answer, type Item, type Options, type Socket, type SocketEvents, type Welcome } from './client';

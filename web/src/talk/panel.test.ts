@@ -1,5 +1,5 @@
 // @vitest-environment jsdom
-/** The panel in the page's own markup, with frames that a real server wrote (`tests/it/frames.rs`). */
+/** The panel in the page's own markup, with frames that a real server wrote (`tests/it/chat/frames.rs`). */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 

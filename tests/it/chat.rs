@@ -1,0 +1,13 @@
+//! Chat, gifts and application events.
+
+pub(crate) mod applications;
+mod audit;
+mod event_source;
+mod events;
+mod frames;
+mod hostile_members;
+pub(crate) mod members;
+mod moderation;
+mod reconnects;
+mod room_state;
+mod rooms;

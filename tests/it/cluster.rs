@@ -1,0 +1,17 @@
+//! Clusters of separate processes: membership, failover, long links and overload.
+
+mod addresses;
+mod detours;
+mod distant;
+mod homes;
+mod joining;
+mod links;
+mod moves;
+mod operations;
+mod overload;
+pub(crate) mod quorum;
+mod readiness;
+pub(crate) mod regional_relays;
+mod separate;
+mod stalled_relay;
+mod starts;

@@ -1,0 +1,131 @@
+//! An edge whose path to the home is cut or too slow, while another edge has a good one.
+
+use anyhow::{Result, ensure};
+use testkit::publisher::Publisher;
+use testkit::{eventually, flv, http};
+use tokio::time::Instant;
+
+use crate::cluster::regional_relays::metric;
+use crate::fixtures::crowd::keep_pushing;
+use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::wan::Wan;
+
+const ROOMS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+/// Bytes per second that carry half of them: the test card has about 35 kB/s.
+const NARROW: u32 = 150_000;
+
+async fn warns(edge: &Place, warning: &str) -> Result<()> {
+    let is_listed = async || {
+        let ready = http::get(edge.at(8081), "/readyz").await.ok()?;
+        ready.text().contains(warning).then_some(())
+    };
+    eventually(warning, is_listed).await
+}
+
+async fn relays(edge: &Place, count: f64) -> Result<()> {
+    let is_reached = async || (metric(edge, "tidewater_edge_relays").await? == count).then_some(());
+    eventually("the other edge relays so many rooms", is_reached).await
+}
+
+/// Watches `seconds` more of the stream on the same connection.
+async fn watch(viewer: &mut flv::Viewer, seconds: u64) -> Result<()> {
+    let frames = viewer.seen().video + 30 * seconds;
+    ensure!(!viewer.watch(|seen| seen.video >= frames).await?.ended, "the response has ended");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cut_edge_takes_rooms_through_another_edge() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    let [o1, e1, e2] = &places;
+    let wan = Wan::between(&places, |_, _| 0).await?;
+    let _origin = o1.start().await?;
+    let _edges = (e2.start().await?, e1.start().await?);
+    let first = keep_pushing(Publisher::connect(o1.at(1935), "live", "watched").await?);
+    let second = keep_pushing(Publisher::connect(o1.at(1935), "live", "later").await?);
+    let mut viewer = flv::Viewer::when_live(e1.at(8080), "/live/watched.flv").await?;
+    watch(&mut viewer, 1).await?;
+
+    // The home is also the only control node.
+    wan.limit(|from, to| matches!((from, to), ("o1", "e1") | ("e1", "o1")), 0);
+    let cut_at = Instant::now();
+    relays(e2, 1.0).await?;
+    println!("detour after {:?}", cut_at.elapsed());
+    warns(e1, "on a detour around a bad path to their home: 1").await?;
+    ensure!(metric(e1, "tidewater_edge_detours").await == Some(1.0));
+    watch(&mut viewer, 6).await?;
+    let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/later.flv").await?;
+    watch(&mut newcomer, 1).await?;
+
+    wan.repair();
+    relays(e2, 0.0).await?;
+    viewer.watch(|seen| seen.last_ms >= cut_at.elapsed().as_millis() as u32).await?;
+    watch(&mut viewer, 3).await?;
+    first.abort();
+    second.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn suspended_room_comes_through_another_edge() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    let [o1, e1, e2] = &places;
+    let wan = Wan::between(&places, |_, _| 0).await?;
+    let _origin = o1.start().await?;
+    let _edges = (e2.start().await?, e1.start().await?);
+    let (mut pushes, mut viewers) = (Vec::new(), Vec::new());
+    for name in ROOMS {
+        pushes.push(keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?));
+        viewers.push(flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await?);
+    }
+
+    wan.limit(|from, to| (from, to) == ("o1", "e1"), NARROW);
+    let slow_at = Instant::now();
+    let is_relaying = async || (metric(e2, "tidewater_edge_relays").await? > 0.0).then_some(());
+    eventually("a room takes a detour", is_relaying).await?;
+    println!("first detour after {:?}", slow_at.elapsed());
+    let live_ms = slow_at.elapsed().as_millis() as u32 + 8_000;
+    for viewer in &mut viewers {
+        ensure!(!viewer.watch(|seen| seen.last_ms >= live_ms).await?.ended);
+    }
+    let relayed = metric(e2, "tidewater_edge_relays").await.unwrap_or_default();
+    ensure!(relayed < ROOMS.len() as f64, "the rooms that fit stay on the direct path");
+    pushes.iter().for_each(tokio::task::JoinHandle::abort);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn detours_end_on_a_full_downlink() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    let [o1, e1, e2] = &places;
+    let wan = Wan::between(&places, |_, _| 0).await?;
+    let _origin = o1.start().await?;
+    let (_other, edge) = (e2.start().await?, e1.start().await?);
+    let (mut pushes, mut viewers) = (Vec::new(), Vec::new());
+    for name in ROOMS {
+        pushes.push(keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?));
+        viewers.push(flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await?);
+    }
+    // Among equally watched rooms the oldest goes first.
+    let top = &mut viewers[0];
+    watch(top, 3).await?;
+
+    wan.limit(|_, to| to == "e1", NARROW);
+    let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
+    eventually("the edge notices", is_noticed).await?;
+    relays(e2, 0.0).await?;
+    warns(e1, "suspended for lack of link capacity").await?;
+    ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
+    // The attempt may have cost it media. From now on it plays beside no detour.
+    watch(top, 4).await?;
+    let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/a.flv").await?;
+    watch(&mut newcomer, 10).await?;
+    println!("the attempt cost {} ms", top.seen().largest_gap_ms);
+    ensure!(newcomer.seen().largest_gap_ms < 500, "{:?}", newcomer.seen());
+    ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
+    pushes.iter().for_each(tokio::task::JoinHandle::abort);
+    Ok(())
+}

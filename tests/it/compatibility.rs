@@ -1,0 +1,4 @@
+//! Compatibility with released builds.
+
+mod released;
+mod upgrade;

@@ -1,0 +1,221 @@
+//! A cluster of the released build is upgraded under load, one node after the other, and taken back again.
+//!
+//! `make upgrade` builds the release and names its binary in `TIDEWATER_RELEASED`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use testkit::member::Member;
+use testkit::process::{self, Tidewater};
+use testkit::publisher::Publisher;
+use testkit::{eventually, http};
+use tokio::process::Command;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::fixtures::places::{Place, lay_out};
+
+/// What a viewer met that asks for the playlist all the time, at the next edge when one does not answer.
+#[derive(Debug, Default)]
+struct Seen {
+    playlists: u32,
+    /// Connections refused or broken: the player turned to the other edge.
+    turned: u32,
+    status_4xx: u32,
+    status_5xx: u32,
+    /// Requests that no edge answered with a playlist.
+    lost: u32,
+    /// Longest time without a new part.
+    gap: Duration,
+}
+
+async fn watch(edges: [SocketAddr; 2], is_over: Arc<AtomicBool>) -> Seen {
+    let (mut seen, mut last, mut since) = (Seen::default(), String::new(), Instant::now());
+    let mut turn = 0;
+    while !is_over.load(Ordering::Relaxed) {
+        let mut found = None;
+        for _ in edges {
+            let asked = http::get(edges[turn], "/live/a/main.m3u8");
+            match timeout(Duration::from_secs(2), asked).await {
+                Ok(Ok(answer)) if answer.status == 200 => found = Some(answer.text()),
+                Ok(Ok(answer)) if answer.status >= 500 => seen.status_5xx += 1,
+                Ok(Ok(_)) => seen.status_4xx += 1,
+                _ => seen.turned += 1,
+            }
+            if found.is_some() {
+                break;
+            }
+            turn = 1 - turn;
+        }
+        match found {
+            None => seen.lost += 1,
+            Some(list) => {
+                seen.playlists += 1;
+                let newest = list.lines().rfind(|line| line.starts_with("#EXT-X-PART:"));
+                if newest.is_some_and(|newest| newest != last) {
+                    newest.unwrap_or_default().clone_into(&mut last);
+                    since = Instant::now();
+                }
+                seen.gap = seen.gap.max(since.elapsed());
+            }
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    seen
+}
+
+/// An encoder that connects again when it is cut off, to the next origin.
+fn encoder(origins: [SocketAddr; 3]) -> JoinHandle<()> {
+    tokio::spawn(async move {
+        for turn in 0.. {
+            if let Ok(mut publisher) = Publisher::connect(origins[turn % 3], "live", "a").await {
+                let _ = publisher.send(Duration::from_secs(3600)).await;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    })
+}
+
+struct Cluster {
+    places: [Place; 5],
+    nodes: [Option<Tidewater>; 5],
+    /// Backup of the ledger from before the upgrade.
+    ledger: PathBuf,
+}
+
+impl Cluster {
+    async fn start(&mut self, at: usize, binary: &str) -> Result<()> {
+        let place = &self.places[at];
+        let node = Tidewater::run_as(Command::new(binary), &place.config, place.at(8081)).await?;
+        self.nodes[at] = Some(node);
+        Ok(())
+    }
+
+    /// The first node keeps the ledger, whose file an older build does not open once it was migrated.
+    fn restore_ledger(&self) -> Result<()> {
+        let data = self.places[0].data();
+        for name in ["events.db", "events.db-wal", "events.db-shm"] {
+            let _ = fs::remove_file(data.join(name));
+        }
+        fs::copy(&self.ledger, data.join("events.db"))?;
+        Ok(())
+    }
+
+    /// Restarts each node as docs/operations.md says: edges, origins, the leader last.
+    async fn change_to(&mut self, binary: &str, is_older: bool) -> Result<()> {
+        let leader = self.places[0].json(&["cluster", "status"]).await?["leader"].clone();
+        let mut order = vec![3, 4, 0, 1, 2];
+        order.sort_by_key(|at| leader == self.places[*at].id);
+        for (upgraded, at) in (1..).zip(order) {
+            let (id, asked) = (self.places[at].id, &self.places[(at + 1) % 3]);
+            asked.json(&["cluster", "drain", id]).await?;
+            let node = self.nodes[at].take().context("it runs")?;
+            ensure!(node.terminate().await? == Some(0), "{id} did not stop in order");
+            if at == 0 && is_older {
+                self.restore_ledger()?;
+            }
+            self.start(at, binary).await?;
+            let asked = &self.places[(at + 1) % 3];
+            eventually(&format!("{id} is up again"), async || {
+                let status = asked.json(&["cluster", "status"]).await.ok()?;
+                let nodes = status["nodes"].as_array()?.iter();
+                let is_up = nodes.filter(|node| node["state"] == "up").count() == 5;
+                let members = status["members"].as_array()?.iter();
+                (is_up && members.filter(|member| member["part"] == "voter").count() == 3)
+                    .then_some(())
+            })
+            .await?;
+            if !is_older {
+                self.links(at, upgraded).await?;
+            }
+            self.chat(&format!("{id}-{is_older}"))
+                .await
+                .with_context(|| format!("chat after {id}"))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that `cluster links` at an upgraded node names all nodes that are not upgraded yet.
+    async fn links(&self, at: usize, upgraded: usize) -> Result<()> {
+        eventually("nodes of the release are named", async || {
+            let links = self.places[at].json(&["cluster", "links"]).await.ok()?;
+            let missing = links["missing"].as_array()?;
+            let are_older = missing.iter().all(|node| node["reason"] == "older_release");
+            (are_older && missing.len() + upgraded == self.places.len()).then_some(())
+        })
+        .await
+    }
+
+    /// Has members at both edges hear each other, whichever builds these and the home run.
+    async fn chat(&self, step: &str) -> Result<()> {
+        let mut members = Vec::new();
+        for edge in &self.places[3..] {
+            let secret = format!("a member at {} after {step}", edge.id);
+            let join = async || Member::join(edge.at(8080), "live/a", &secret, None).await.ok();
+            members.push(eventually("a member joins", join).await?);
+        }
+        for from in 0..2 {
+            let text = format!("{step}-{from}");
+            let answer = members[from].say(&text, &text).await?;
+            ensure!(answer["t"] == "ok", "{answer}");
+            members[1 - from].item(|item| item["x"] == text).await?;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released build: make upgrade"]
+async fn release_is_upgraded_and_taken_back() -> Result<()> {
+    let released = std::env::var("TIDEWATER_RELEASED").context("make upgrade sets it")?;
+    let current = process::binary().to_string_lossy().into_owned();
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
+    for place in &places {
+        // A key of this build; what the release knows must do for both.
+        let text = fs::read_to_string(&place.config)?.replace("drain_delay = \"0s\"\n", "");
+        fs::write(&place.config, text)?;
+    }
+    let origins = [0, 1, 2].map(|at| places[at].at(1935));
+    let edges = [3, 4].map(|at| places[at].at(8080));
+    let ledger = dir.path().join("ledger.db");
+    let mut cluster = Cluster { places, nodes: Default::default(), ledger };
+    // A majority of the voters must start together.
+    let [o1, o2, o3, ..] = &cluster.places;
+    let start = |place: &Place| {
+        let (config, admin) = (place.config.clone(), place.at(8081));
+        let program = Command::new(&released);
+        async move { Tidewater::run_as(program, &config, admin).await }
+    };
+    let (o1, o2, o3) = tokio::try_join!(start(o1), start(o2), start(o3))?;
+    cluster.nodes = [Some(o1), Some(o2), Some(o3), None, None];
+    cluster.start(3, &released).await?;
+    cluster.start(4, &released).await?;
+
+    let pushing = encoder(origins);
+    eventually("the stream", async || {
+        http::get(edges[0], "/live/a/main.m3u8").await.ok().filter(|answer| answer.status == 200)
+    })
+    .await?;
+    let store = cluster.places[0].data().join("events.db");
+    let (store, copy) = (store.to_string_lossy(), cluster.ledger.to_string_lossy());
+    let backup = Tidewater::command(&["events", "backup", "--store", &store, &copy]).await?;
+    ensure!(backup.0 == Some(0), "{backup:?}");
+    for (binary, is_older) in [(&current, false), (&released, true)] {
+        let is_over = Arc::new(AtomicBool::new(false));
+        let viewer = tokio::spawn(watch(edges, Arc::clone(&is_over)));
+        let changed = cluster.change_to(binary, is_older).await;
+        is_over.store(true, Ordering::Relaxed);
+        let seen = viewer.await?;
+        println!("to {binary}: {seen:?}");
+        changed.with_context(|| format!("to {binary}: {seen:?}"))?;
+        ensure!(seen.lost == 0 && seen.status_5xx == 0 && seen.playlists > 100, "{seen:?}");
+    }
+    pushing.abort();
+    Ok(())
+}

@@ -1,0 +1,5 @@
+//! Clusters, viewers and networks that the tests of several subjects share.
+
+pub(crate) mod crowd;
+pub(crate) mod places;
+pub(crate) mod wan;

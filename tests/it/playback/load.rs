@@ -1,0 +1,53 @@
+//! The load generator's viewers and members against a node that speaks TLS.
+
+use anyhow::{Result, ensure};
+use bench::run::{Show, run};
+use bench::scenario::{Options, Scenario};
+use testkit::flv;
+use testkit::publisher::Publisher;
+
+use crate::fixtures::crowd::keep_pushing;
+use crate::fixtures::places::lay_out;
+
+async fn all_protocols_are_served(http2: bool) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1, e2] = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    e1.append("[http.tls]\ncert = 'certs/e1.pem'\nkey = 'certs/e1.key'\n")?;
+    let _nodes = tokio::try_join!(o1.start(), e1.start(), e2.start())?;
+    let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "c").await?);
+    flv::Viewer::when_live(e2.at(8080), "/live/c.flv").await?.watch(|seen| seen.video > 70).await?;
+    let scenario = Scenario::new(Options {
+        target: vec![format!("https://{}/live/c", e1.at(8080))],
+        ca: Some(dir.path().join("certs/ca.pem")),
+        http2,
+        flv: Some(2),
+        wsflv: Some(2),
+        hls: Some(2),
+        llhls: Some(2),
+        members: Some(10),
+        chat_rate: Some(4.0),
+        warmup: Some(1.0),
+        secs: Some(4.0),
+        ..Options::default()
+    })?;
+    let report = tokio::task::spawn_blocking(move || run(&scenario, Show::Nothing)).await??;
+    ensure!(report.rows.len() == 5);
+    for row in &report.rows {
+        ensure!(
+            row.started == u64::from(row.viewers) && row.bytes > 0 && row.errors == 0,
+            "{row:?}"
+        );
+    }
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_protocols_over_tls() -> Result<()> {
+    all_protocols_are_served(false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_protocols_over_http2() -> Result<()> {
+    all_protocols_are_served(true).await
+}

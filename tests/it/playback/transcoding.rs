@@ -1,0 +1,223 @@
+//! Transcoding with the real ffmpeg: the pictures of a rendition, when it is made, and failures of all its parts.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use testkit::process::Tidewater;
+use testkit::publisher::Publisher;
+use testkit::{PATIENCE, eventually, flv, hls, http, tool};
+
+use crate::fixtures::crowd::{keep_pushing, settle_at};
+use crate::fixtures::places::lay_out;
+
+const API: &str = "/api/v1/rooms/live/c/transcoding";
+const ALWAYS: [&str; 4] = ["--set", "transcode.ladder=180p", "--set", "transcode.viewers=0"];
+
+async fn rendition(admin: SocketAddr, is_it: impl Fn(&Value) -> bool) -> Result<Value> {
+    http::json_when(admin, API, |all| is_it(&all["renditions"][0])).await
+}
+
+async fn fails_with(admin: SocketAddr, words: &str) -> Result<Value> {
+    rendition(admin, |status| status["reason"].as_str().is_some_and(|why| why.contains(words)))
+        .await
+}
+
+async fn listed(edge: SocketAddr, is_listed: bool) -> Result<()> {
+    eventually(&format!("180p listed: {is_listed}"), async || {
+        let list =
+            http::get(edge, "/live/c.m3u8").await.ok().filter(|answer| answer.status == 200)?;
+        (list.text().contains("c/180p.m3u8") == is_listed).then_some(())
+    })
+    .await
+}
+
+/// The id of the newest ffmpeg process of a node.
+fn ffmpeg_of(node: &Tidewater) -> Option<String> {
+    let line = node.log().lines().into_iter().rfind(|line| line.contains("ffmpeg started"))?;
+    let after = line.split_once("pid")?.1;
+    after.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty()).map(str::to_owned)
+}
+
+async fn has_ended(pid: &str) -> Result<()> {
+    eventually("ffmpeg ends", async || {
+        (!Path::new("/proc").join(pid).join("exe").exists()).then_some(())
+    })
+    .await
+}
+
+/// Decodes a segment of a playlist: key flag, time, width and height of each picture.
+async fn pictures(edge: SocketAddr, list: &str, segment: &str) -> Result<Vec<[u64; 4]>> {
+    let text = http::get(edge, &format!("/live/c/{list}.m3u8")).await?.text();
+    let before = text.split_once(segment).context("the segment is listed")?.0;
+    let init = before.rsplit("#EXT-X-MAP:URI=\"").next().and_then(|rest| rest.split('"').next());
+    let init = http::get(edge, &format!("/live/c/{}", init.context("a map")?)).await?;
+    let media = http::get(edge, &format!("/live/c/{list}/{segment}")).await?;
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, [init.body, media.body].concat())?;
+    let args =
+        format!("-v error -select_streams v -show_frames -of json {}", file.path().display());
+    let (out, errors) =
+        tool::run("ffprobe", &args.split(' ').collect::<Vec<_>>(), PATIENCE).await?;
+    ensure!(errors.is_empty(), "{errors}");
+    let probed: Value = serde_json::from_str(&out)?;
+    let fields = |frame: &Value| {
+        ["key_frame", "pts", "width", "height"].map(|name| frame[name].as_u64().unwrap_or(0))
+    };
+    Ok(probed["frames"].as_array().context("frames")?.iter().map(fields).collect())
+}
+
+/// Waits for a segment that has each picture of the source, at the same time, in the size `width` by `height`.
+async fn follows_source(edge: SocketAddr, width: u64, height: u64) -> Result<()> {
+    let last = std::cell::Cell::new(None);
+    let compare = async || {
+        let text = http::get(edge, "/live/c/180p.m3u8").await?.text();
+        let segment =
+            text.lines().rev().find_map(|line| line.strip_prefix("180p/")).context("a segment")?;
+        let (source, low) =
+            (pictures(edge, "main", segment).await?, pictures(edge, "180p", segment).await?);
+        let scaled: Vec<_> =
+            source.iter().map(|[key, pts, ..]| [*key, *pts, width, height]).collect();
+        ensure!(low.len() > 10 && low == scaled, "{low:?} is not {scaled:?}");
+        Ok(())
+    };
+    let found = eventually("the rendition follows its source", async || {
+        compare().await.map_err(|error| last.set(Some(error))).ok()
+    });
+    found.await.with_context(|| format!("{:?}", last.take()))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rendition_has_each_picture_of_its_source() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;
+    // Upright, with B-frames, at a rate that is no whole number.
+    let args = format!(
+        "-v error -re -f lavfi -i testsrc2=size=216x384:rate=30000/1001 -c:v libx264 -preset veryfast -bf 3 -g 37 -f flv rtmp://{}/live/c",
+        ready.rtmp
+    );
+    let _encoder = tool::start("ffmpeg", &args.split(' ').collect::<Vec<_>>())?;
+    listed(ready.http[0], true).await?;
+    let mut viewer = hls::Viewer::new(&ready.http, "live/c").of("180p");
+    viewer.watch(|tally, _| tally.segments >= 3).await?;
+    follows_source(ready.http[0], 180, 320).await?;
+    let mut viewer = flv::Viewer::connect(ready.http[0], "/live/c.flv?q=180p").await?;
+    ensure!(!viewer.watch(|seen| seen.video > 30 && seen.audio > 30).await?.ended);
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn viewers_start_it_unless_switched_off() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings = ["--set", "transcode.ladder=180p,900p", "--set", "transcode.viewers=2"];
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let pushing = keep_pushing(Publisher::connect(ready.rtmp, "live", "c").await?);
+    let mut first = flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
+    first.watch(|seen| seen.video > 100).await?;
+    ensure!(ffmpeg_of(&node).is_none(), "one viewer is not enough");
+
+    let _second = flv::Viewer::connect(ready.http[0], "/live/c.flv").await?;
+    let all = rendition(ready.admin, |status| status["state"] == "live").await?;
+    ensure!(all["renditions"][1]["state"] == "idle", "720p is not enlarged: {all}");
+    listed(ready.http[0], true).await?;
+
+    ensure!(http::put(ready.admin, API, &json!({"enabled": false})).await?.status == 200);
+    has_ended(&ffmpeg_of(&node).context("a process")?).await?;
+    listed(ready.http[0], false).await?;
+    pushing.abort();
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hanging_ffmpeg_is_replaced() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;
+    let pushing = keep_pushing(Publisher::connect(ready.rtmp, "live", "c").await?);
+    listed(ready.http[0], true).await?;
+    let mut source = flv::Viewer::connect(ready.http[0], "/live/c.flv").await?;
+    let mut low = hls::Viewer::new(&ready.http, "live/c").of("180p");
+    let pid = ffmpeg_of(&node).context("a process")?;
+    let replaced = async {
+        tool::run("kill", &["-STOP", &pid], PATIENCE).await?;
+        node.log().says(&["transcoding failed", "hangs"]).await?;
+        has_ended(&pid).await?;
+        follows_source(ready.http[0], 320, 180).await
+    };
+    tokio::select! {
+        replaced = replaced => replaced?,
+        ended = source.watch(|_| false) => anyhow::bail!("the source ended: {ended:?}"),
+        ended = low.watch(|_, _| false) => anyhow::bail!("the rendition ended: {ended:?}"),
+    }
+    ensure!(source.seen().largest_gap_ms < 50, "the source lost frames: {:?}", source.seen());
+    pushing.abort();
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ffmpeg_over_its_memory_fails_alone() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings = [&ALWAYS[..], &["--set", "transcode.memory=80MiB"]].concat();
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let args = format!(
+        "-v error -re -f lavfi -i color=size=3840x2160:rate=4 -c:v libx264 -preset ultrafast -tune zerolatency -g 4 -f flv rtmp://{}/live/c",
+        ready.rtmp
+    );
+    let _encoder = tool::start("ffmpeg", &args.split(' ').collect::<Vec<_>>())?;
+    fails_with(ready.admin, "ffmpeg ended").await?;
+    let mut source = flv::Viewer::connect(ready.http[0], "/live/c.flv").await?;
+    ensure!(!source.watch(|seen| seen.video >= 2).await?.ended);
+    node.kill().await
+}
+
+#[tokio::test]
+async fn transcoder_without_ffmpeg_does_not_start() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings = [&ALWAYS[..], &["--set", "transcode.ffmpeg=no-such-program"]].concat();
+    let refused = Tidewater::dev(data.path(), &settings).await.err().context("it started")?;
+    ensure!(refused.to_string().contains("install ffmpeg"), "{refused}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rendition_outlives_transcoder_and_home() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, o2, o3, e1, t1, t2] =
+        &lay_out(dir.path(), ["o1", "o2", "o3", "e1", "t1", "t2"]).await?;
+    for origin in [o1, o2, o3] {
+        origin.append("[transcode]\nladder = [\"180p\"]\n")?;
+    }
+    let (home, _second, _third, _edge) =
+        tokio::try_join!(o1.start(), o2.start(), o3.start(), e1.start())?;
+    let pushing = keep_pushing(Publisher::connect(o2.at(1935), "live", "c").await?);
+    settle_at(o1, "live/c").await?;
+    ensure!(o3.json(&["room", "transcode", "live/c", "on"]).await?["enabled"] == true);
+    fails_with(o3.at(8081), "no node with the role transcode").await?;
+
+    let first = t1.start().await?;
+    follows_source(e1.at(8080), 320, 180).await?;
+    let (_spare, pid) = (t2.start().await?, ffmpeg_of(&first).context("a process")?);
+    first.kill().await?;
+    has_ended(&pid).await?;
+    home.log().says(&["transcoding started", "t2"]).await?;
+
+    home.kill().await?;
+    rendition(o3.at(8081), |status| status["state"] == "live").await?;
+    let mut viewer = hls::Viewer::new(&[e1.at(8080)], "live/c");
+    viewer.watch(|tally, _| tally.segments >= 3).await?;
+    follows_source(e1.at(8080), 320, 180).await?;
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test]
+async fn confined_ffmpeg_opens_no_socket() -> Result<()> {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let args = format!(
+        "run-confined -- 1000000000 ffmpeg -v error -i tcp://{}?timeout=1000000",
+        listener.local_addr()?
+    );
+    let (_, _, errors) = Tidewater::command(&args.split(' ').collect::<Vec<_>>()).await?;
+    ensure!(errors.contains("Operation not permitted"), "{errors}");
+    Ok(())
+}
