@@ -13,8 +13,8 @@ pub(crate) mod replay;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{Reason, Refusal};
 use cluster::{Grant, RoomWatch};
-use rtmp::{Reason, Refusal};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug, info, info_span, warn};
 use wire::contribute::{
@@ -30,12 +30,12 @@ use wire::{Epoch, NodeId, RoomId};
 
 use self::replay::Replay;
 use crate::error::Error;
-use crate::publish::Pushed;
+use crate::ingest::Pushed;
+use crate::ingest::Undelivered;
+use crate::ingest::shortcut::{Consumer, Loan, Shortcut};
+use crate::ingest::{End, IngestMessage, Intake, Publication};
 use crate::registry::{Place, Registry};
 use crate::room::{Room, elapsed_ms};
-use crate::rtmp_server::publication::Undelivered;
-use crate::rtmp_server::shortcut::{Consumer, Loan, Shortcut};
-use crate::rtmp_server::{End, IngestMessage, Intake, Publication};
 
 /// Time limit for a home's answer: as long as it judges an incumbent, and a little more.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

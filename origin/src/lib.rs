@@ -12,17 +12,14 @@
 mod chat_host;
 mod contribute;
 mod error;
-mod forward;
 pub mod ingest;
 pub mod metrics;
+pub mod protocols;
 mod publish;
-mod pull;
 mod registry;
 mod replicate;
 mod room;
-pub mod rtmp_server;
 mod tasks;
-pub mod transcoding;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,10 +27,10 @@ use std::time::Duration;
 
 use auth::Access;
 use auth::limits::Limits;
+use base::{Reason, Refusal};
 use chat::home::{ChatError, RoomActivity, Sequencers};
 use cluster::Client;
 use prometheus::{IntCounterVec, Registry as MetricsRegistry};
-use rtmp::{Reason, Refusal};
 use tokio_util::task::AbortOnDropHandle;
 use wire::control::RecordKind;
 use wire::links::Links;
@@ -44,20 +41,22 @@ use wire::trace::Tracer;
 use wire::{NodeId, RoomId};
 
 pub use error::Error;
-pub use forward::{MAX_TARGETS, Target};
 pub use media::feed::Limits as FeedLimits;
 pub use media::segmenter::Settings as HlsSettings;
+pub use protocols::pull::SourceUrl;
+pub use protocols::rtmp as rtmp_server;
 pub use publish::Policy;
-pub use pull::SourceUrl;
 pub use room::describe_warnings;
 pub use room::{AudienceStats, Facts, State, Viewers};
+pub use tasks::restream::{MAX_TARGETS, Target};
+pub use tasks::transcode as transcoding;
 
 use crate::chat_host::ChatHost;
 use crate::metrics::Metrics;
+use crate::protocols::rtmp::{Listener, Server};
 use crate::publish::Publisher;
 use crate::registry::Registry;
 use crate::replicate::Replicate;
-use crate::rtmp_server::{Listener, Server};
 use crate::tasks::RoomTasks;
 
 /// Settings of an origin.
@@ -217,7 +216,7 @@ impl Origin {
         let rtmp = Server::start(listener.with_limits(config.limits));
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
         let opener =
-            AbortOnDropHandle::new(tokio::spawn(pull::opener::keep_open(Arc::clone(&rooms))));
+            AbortOnDropHandle::new(tokio::spawn(registry::pulled::keep_open(Arc::clone(&rooms))));
         Ok(Self { rooms, replicate, sequencers, rtmp, opener })
     }
 
@@ -287,7 +286,7 @@ impl Rooms {
 
     /// Has a room that is placed here pulled for a viewer. Returns whether it has a stream then.
     pub async fn pull(&self, room: &RoomId) -> bool {
-        pull::opener::for_viewer(&self.registry, room).await
+        registry::pulled::for_viewer(&self.registry, room).await
     }
 
     /// The feed of the room, if this node is its home.

@@ -5,16 +5,14 @@
 //! plane's answer; only the order of the checks is decided here. A running push is ended when its room is denied or
 //! its key or token revoked.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use auth::limits::{Account, LimitScope, Limits, Operation};
 use auth::{Access, AuthError, Credentials, Denylist, SessionGrant};
+use base::{Reason, Refusal};
 use cluster::Client;
 use hooks::{Decision, Hooks, Kind};
-use overload::Overloaded;
-use rtmp::{Reason, Refusal};
 use tokio::time::Instant;
 use tracing::{Span, field, warn};
 use wire::contribute::Admission;
@@ -24,30 +22,8 @@ use wire::node_api::clip;
 use wire::{NodeId, RoomId, trace};
 
 use crate::contribute::Relay;
+use crate::ingest::{Kicker, Publication, PublishRequest, Publishes, Pushed};
 use crate::registry::Registry;
-use crate::rtmp_server::{Intake, Kicker, Publication, PublishRequest, Publishes};
-use rtmp::address::is_like_key;
-
-/// A push that wants a room, or has it.
-#[derive(Debug)]
-pub(crate) struct Pushed {
-    /// Its messages, and the way to end it.
-    pub(crate) intake: Intake,
-    /// The node the publisher is connected to.
-    pub(crate) ingest: NodeId,
-    /// The publisher's address.
-    pub(crate) source: SocketAddr,
-    /// Name of its encoder.
-    pub(crate) encoder: String,
-    /// Time of its arrival, in milliseconds since the Unix epoch.
-    pub(crate) since_unix_ms: u64,
-    /// Names it, from home to home: random, never 0.
-    pub(crate) publish: u64,
-    /// Creation time of its key, in seconds since 1970, where a newer key takes over; else 0.
-    pub(crate) standing: u64,
-    /// The key or user that let it in.
-    pub(crate) admission: Admission,
-}
 
 /// Condition under which clients may publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -147,7 +123,7 @@ impl Publisher {
             Err(denied) => return Err(Refusal::denied(denied.to_string())),
         }
         let denied = || {
-            Refusal::denied(match is_like_key(room) {
+            Refusal::denied(match room.is_like_key() {
                 // The name stays out of texts and logs.
                 true => "the stream name is missing: push to .../APP/NAME?token=KEY".to_owned(),
                 // One text for a missing, a wrong and a revoked key, which says nothing to a guesser.
@@ -254,7 +230,7 @@ impl Drop for Told {
 impl Publishes for Publisher {
     async fn open(&self, request: PublishRequest) -> Result<Publication, Refusal> {
         // A key that was pasted in place of the name stays out of traces as it does out of logs.
-        let mut span = match is_like_key(&request.room) {
+        let mut span = match request.room.is_like_key() {
             true => trace::Tracer::default().start(trace::Operation::Push, &request.room),
             false => self.rooms.trace(trace::Operation::Push, &request.room),
         };
@@ -366,14 +342,4 @@ fn forbidden(room: &RoomId, denial: &Denial) -> Refusal {
 
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// The node has no resources for a push.
-pub(crate) fn overloaded(why: Overloaded) -> Refusal {
-    Refusal::new(Reason::Overloaded, format!("{why}; push to another node or try again later"))
-}
-
-/// The room or its home is closing.
-pub(crate) fn closing() -> Refusal {
-    Refusal::unavailable("the room is closing; push again in a moment")
 }

@@ -9,6 +9,7 @@
 mod admission;
 mod claim;
 mod handoff;
+pub(crate) mod pulled;
 mod stranded;
 pub(crate) mod takeover;
 
@@ -28,10 +29,10 @@ use wire::{Epoch, NodeId, RoomId};
 use self::handoff::Handoff;
 pub(crate) use self::takeover::DonorOffer;
 use self::takeover::{Distance, Donors, RecoveredStream};
-use crate::publish;
+use crate::ingest;
 use crate::room::{Authority, Config, Metrics, Room};
 use crate::tasks::RoomTasks;
-use rtmp::Refusal;
+use base::Refusal;
 
 /// Requests about a room.
 #[derive(Debug)]
@@ -245,7 +246,7 @@ impl Registry {
             this.find_or_open(&slot, &room, ingest.as_ref()).await
         };
         let opened = tokio::spawn(opening.in_current_span()).await;
-        Some(opened.unwrap_or_else(|_| Err(publish::closing())))
+        Some(opened.unwrap_or_else(|_| Err(ingest::closing())))
     }
 
     /// To be called by the holder of the lock.
@@ -272,7 +273,7 @@ impl Registry {
         }
         if self.leaving.is_cancelled() {
             // Placed here or not, the room goes on elsewhere, and its grant is not given back.
-            return Err(publish::closing());
+            return Err(ingest::closing());
         }
         let spent = *slot.spent.lock();
         let mut span = self.trace(Operation::Placement, room);

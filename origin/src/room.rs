@@ -18,11 +18,13 @@ pub(crate) mod renditions;
 mod sim;
 pub(crate) mod stream_info;
 mod task;
+pub(crate) mod task_status;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use base::Refusal;
 use chat::home::RetainedState;
 use chat::home::ledger::Handle;
 use cluster::Grant;
@@ -31,7 +33,6 @@ use media::feed::{Feed, Limits};
 use media::rendition::Transcoded;
 use media::segmenter::Settings;
 use parking_lot::Mutex;
-use rtmp::Refusal;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -49,9 +50,8 @@ use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
 use self::renditions::RenditionFeeds;
 use self::task::Task;
-use crate::publish::{self, Pushed};
-use crate::pull::Demand;
-use crate::tasks::Statuses;
+use self::task_status::{Demand, Statuses};
+use crate::ingest::{self, Pushed};
 pub use chat::home::ledger::AudienceStats;
 
 /// Commands a room takes before their senders wait.
@@ -289,8 +289,8 @@ impl Room {
     pub(crate) async fn publish(&self, pushed: Pushed) -> Result<Option<u64>, Refusal> {
         let (answer, verdict) = oneshot::channel();
         let command = Command::Publish(Box::new(pushed), answer);
-        self.commands.send(command).await.map_err(|_| publish::closing())?;
-        verdict.await.unwrap_or_else(|_| Err(publish::closing()))
+        self.commands.send(command).await.map_err(|_| ingest::closing())?;
+        verdict.await.unwrap_or_else(|_| Err(ingest::closing()))
     }
 
     /// Whether the room has a past at another home.

@@ -1,35 +1,28 @@
 //! Tasks that a home runs beside a room's loop, under the control of the room's records.
 //!
-//! In: the records, as they change. Out: a [`Status`] of each task for the API. No task can hold up the room, and the
+//! In: the records, as they change. Out: a status of each task for the API. No task can hold up the room, and the
 //! next home starts the same tasks from the same records.
 
-mod life;
+pub(crate) mod restream;
+pub mod transcode;
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Client;
-use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tracing::debug;
 use wire::control::{Record, RecordKind};
-use wire::node_api::TaskStatus;
 
-use self::life::{Life, Now};
+use self::restream::Forwarder;
+use self::transcode::Transcoding;
 use crate::Config;
-use crate::forward::{self, Forwarder};
-use crate::pull::Puller;
+use crate::protocols::pull::Puller;
 use crate::room::Room;
-use crate::transcoding::Transcoding;
 
 /// Pause before records that could not be read are asked for again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-
-/// The records of a room, without those of its chat. The first change tells that they are known.
-pub(crate) type Records = watch::Receiver<Vec<Record>>;
 
 /// Starts the tasks of the rooms at home here.
 #[derive(Debug)]
@@ -49,7 +42,7 @@ impl RoomTasks {
     ) -> prometheus::Result<Arc<Self>> {
         let outbound =
             || hooks::Outbound::new(config.forward_to_private, config.forward_ca.clone());
-        let forward_metrics = forward::Metrics::register(registry)?;
+        let forward_metrics = restream::Metrics::register(registry)?;
         Ok(Arc::new(Self {
             client: client.clone(),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
@@ -92,60 +85,4 @@ impl RoomTasks {
             }
         }
     }
-}
-
-/// The statuses of a room's tasks.
-#[derive(Debug, Default)]
-pub(crate) struct Statuses(Mutex<BTreeMap<TaskName, Weak<Mutex<Life>>>>);
-
-type TaskName = (RecordKind, String);
-
-impl Statuses {
-    /// Lists a task for as long as its status lives, in place of one with the same name.
-    pub(crate) fn add(&self, kind: RecordKind, id: &str) -> Status {
-        let life = Arc::new(Mutex::new(Life::new(now())));
-        let mut tasks = self.0.lock();
-        tasks.retain(|_, life| life.strong_count() > 0);
-        tasks.insert((kind, id.to_owned()), Arc::downgrade(&life));
-        Status(life)
-    }
-
-    /// The tasks of a kind, by id.
-    pub(crate) fn of(&self, kind: RecordKind) -> Vec<TaskStatus> {
-        let tasks = self.0.lock();
-        let of_kind = tasks.iter().filter(|((known, _), _)| *known == kind);
-        of_kind.filter_map(|((_, id), life)| Some(life.upgrade()?.lock().status(id))).collect()
-    }
-}
-
-/// A task's handle on its [`Life`].
-#[derive(Debug)]
-pub(crate) struct Status(Arc<Mutex<Life>>);
-
-impl Status {
-    pub(crate) fn idle(&self) {
-        self.0.lock().idle(now());
-    }
-
-    pub(crate) fn connecting(&self) {
-        self.0.lock().connecting(now());
-    }
-
-    pub(crate) fn live(&self) {
-        self.0.lock().live(now());
-    }
-
-    pub(crate) fn transferred(&self, bytes: usize) {
-        self.0.lock().transferred(bytes);
-    }
-
-    /// Returns the time until the next attempt.
-    pub(crate) fn failed(&self, reason: &impl Display) -> Duration {
-        self.0.lock().failed(now(), &reason.to_string(), rand::random())
-    }
-}
-
-fn now() -> Now {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    Now { mono: START.elapsed(), unix_ms: cluster::unix_ms() }
 }

@@ -56,6 +56,13 @@ impl RoomId {
         Ok(Self { text: text.into(), app_bytes: app.len() })
     }
 
+    /// Whether the name has the form of a publish key, 40 hexadecimal digits. It may be a key pasted in the wrong
+    /// place, so it stays out of logs.
+    #[must_use]
+    pub fn is_like_key(&self) -> bool {
+        self.name().len() == 40 && self.name().bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+
     /// Reads `app/name`.
     ///
     /// # Errors
@@ -165,7 +172,7 @@ pub struct Epoch(pub u64);
 #[serde(transparent)]
 pub struct Generation(pub u64);
 
-/// A cluster, for its whole life: 128 random bits, written as 32 hexadecimal digits.
+/// A cluster, for its whole life: 128 random bits, written as 40 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(u128);
 
@@ -254,8 +261,8 @@ pub enum IdError {
     /// A room without a slash.
     #[error("room has no \"/\"; a room is app/name, as in live/demo")]
     NoSlash,
-    /// A cluster id is not 32 hexadecimal digits.
-    #[error("cluster id is not 32 hexadecimal digits")]
+    /// A cluster id is not 40 hexadecimal digits.
+    #[error("cluster id is not 40 hexadecimal digits")]
     NotHex,
     /// The operating system gave no random bytes.
     #[error("the operating system's random source failed")]

@@ -3,6 +3,7 @@
 //! | Modules | Subject |
 //! | --- | --- |
 //! | [`id`], [`FeedId`], [`Protocol`], [`Network`] | values that are valid by construction |
+//! | [`Refusal`] | why a publisher is refused, in any protocol |
 //! | [`text`], [`text_file`], [`file_version`], [`system_certificates`] | text, and files that operators edit |
 //! | [`clock`], [`Backoff`], [`trace`] | Unix time; pauses between attempts; spans, and the trace ids that nodes agree on |
 
@@ -13,6 +14,7 @@ pub mod file_version;
 pub mod id;
 mod network;
 mod protocol;
+mod refusal;
 pub mod system_certificates;
 pub mod text;
 pub mod text_file;
@@ -23,3 +25,4 @@ pub use feed_id::{FeedId, MAX_RENDITION_BYTES, Rendition};
 pub use id::{ClusterId, Epoch, Generation, IdError, NodeId, Region, RoomId};
 pub use network::Network;
 pub use protocol::Protocol;
+pub use refusal::{Reason, Refusal};

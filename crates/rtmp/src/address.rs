@@ -13,8 +13,6 @@ use base::{RoomId, id::DEFAULT_APP, id::IdError};
 const DEFAULT_INSTANCE: &str = "_definst_";
 /// The query parameter that carries the publish token.
 const TOKEN: &str = "token";
-/// Digits of a publish key, as the cluster makes them.
-const KEY_DIGITS: usize = 40;
 
 /// Address of a push or a playback.
 #[derive(Clone, PartialEq, Eq)]
@@ -140,8 +138,7 @@ pub fn shown(room: &RoomId) -> Cow<'_, str> {
 /// Whether the name of the room has the form of a publish key.
 #[must_use]
 pub fn is_like_key(room: &RoomId) -> bool {
-    let name = room.name();
-    name.len() == KEY_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    room.is_like_key()
 }
 
 fn room(app: &str, name: &str) -> Result<RoomId, AddressError> {

@@ -22,4 +22,4 @@ pub mod session;
 pub mod url;
 
 pub use error::Error;
-pub use refusal::{Reason, Refusal};
+pub use refusal::{Reason, Refusal, status_code};

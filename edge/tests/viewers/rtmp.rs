@@ -41,7 +41,7 @@ async fn serve(players: RtmpPlayers, listener: TcpListener) {
                 return admitted.serve(Transport::from(stream), session, unread);
             }
             Err(refusal) => {
-                session.close(refusal.reason.code(), &refusal.description);
+                session.close(rtmp::status_code(refusal.reason), &refusal.description);
                 return stream.write_all(&session.take_output()).await.unwrap();
             }
         }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque, btree_map};
 
 use media::flv::{Body, audio, multitrack, video};
 
-use crate::rtmp_server::IngestMessage;
+use crate::ingest::IngestMessage;
 
 /// Milliseconds for which a message is kept: a death is noticed, the room placed again and its new home settled
 /// well within.

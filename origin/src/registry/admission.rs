@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Refusal;
 use cluster::Grant;
 use overload::{Overloaded, Resource, Ticket, Work};
-use rtmp::Refusal;
 use wire::{Epoch, NodeId, RoomId};
 
 use super::{Registry, Slot};
-use crate::publish;
+use crate::ingest;
 
 /// Pause before a push is refused for CPU: encoders reconnect at once, and a handshake is expensive.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ impl Registry {
                 if why.0 == Resource::Cpu {
                     tokio::time::sleep(REFUSAL_PAUSE).await;
                 }
-                Err(publish::overloaded(why))
+                Err(ingest::overloaded(why))
             }
         }
     }
@@ -41,7 +41,7 @@ impl Registry {
     /// Admits the first stream of a room whose publisher is at `ingest`. One at this node was admitted on arrival.
     pub(super) async fn admit_home(&self, ingest: Option<&NodeId>) -> Result<(), Refusal> {
         if ingest.is_some_and(|ingest| *ingest != self.node) {
-            self.config.admission.admit(Work::Push).await.map_err(publish::overloaded)?.begin();
+            self.config.admission.admit(Work::Push).await.map_err(ingest::overloaded)?.begin();
         }
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Registry {
         let Some(room) = self.get(room) else { return };
         // Ends by itself.
         tokio::spawn(async move {
-            room.stop(publish::overloaded(why)).await;
+            room.stop(ingest::overloaded(why)).await;
             tokio::time::sleep(END_TIME).await;
             room.close().await;
         });

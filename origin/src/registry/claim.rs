@@ -13,7 +13,7 @@ use wire::links::within;
 use wire::{Epoch, NodeId, RoomId};
 
 use super::Registry;
-use rtmp::Refusal;
+use base::Refusal;
 
 /// Time for which a push is held while placement is settling.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -22,8 +22,8 @@ use super::life::{Life, Phase, PublishId, Verdict};
 use super::pace::Pace;
 use super::renditions::RenditionFeeds;
 use super::{Config, Metrics, State};
+use crate::ingest::IngestMessage;
 use crate::ingest::{Arrival, Event, Ingest, OtherTracks};
-use crate::rtmp_server::IngestMessage;
 
 /// Interval at which a stream is continued while its publisher is away: the length of a part.
 const COVER_EVERY_MS: u64 = 200;

@@ -1,6 +1,6 @@
 //! A room's core while its task waits: the task that receives the push applies the messages.
 //!
-//! In: messages by the push's [shortcut](crate::rtmp_server::shortcut). Out: the feed, and a wake-up for the room's
+//! In: messages by the push's [shortcut](crate::ingest::shortcut). Out: the feed, and a wake-up for the room's
 //! task whenever a message leaves something for it to do.
 
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use tracing::Span;
 
 use super::core::{Core, Decision};
 use super::{Authority, elapsed_ms};
-use crate::rtmp_server::IngestMessage;
-use crate::rtmp_server::shortcut::Consumer;
+use crate::ingest::IngestMessage;
+use crate::ingest::shortcut::Consumer;
 
 /// Milliseconds of a running push after which the room's task looks at its warnings.
 pub(super) const REVIEW_MS: u64 = 200;

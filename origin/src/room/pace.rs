@@ -9,7 +9,7 @@ use media::Warning;
 use media::amf0::{self, Amf0};
 
 use super::health::Lingering;
-use crate::rtmp_server::IngestMessage as Message;
+use crate::ingest::IngestMessage as Message;
 
 /// Half of the window.
 const HALF_MS: u64 = 2_000;

@@ -32,8 +32,8 @@ use self::ingest::{Contribution, Encoder};
 use self::nemesis::Fault;
 use super::core::{Core, Decision};
 use super::{Config, Metrics};
+use crate::ingest::IngestMessage;
 use crate::registry::takeover::candidates::{Candidate, Candidates};
-use crate::rtmp_server::IngestMessage;
 
 /// Origins there are, and edges.
 const NODES: usize = 3;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rtmp::Refusal;
+use base::Refusal;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -17,9 +17,9 @@ use super::core::{Core, Decision};
 use super::lent_core::{LentCore, REVIEW_MS};
 use super::lifecycle_events::LifecycleEvents;
 use super::{Answer, Authority, Command, Facts, Metrics, Room, elapsed_ms, life, metrics};
-use crate::publish::{self, Pushed};
-use crate::rtmp_server::IngestMessage;
-use crate::rtmp_server::shortcut::Loan;
+use crate::ingest::IngestMessage;
+use crate::ingest::shortcut::Loan;
+use crate::ingest::{self, Pushed};
 
 /// Messages taken from a publisher before other inputs are looked at again.
 const MESSAGES_PER_TURN: usize = 64;
@@ -209,7 +209,7 @@ impl Task {
         self.metrics.fenced();
         self.core.fence(decisions);
         if let Some((_, incumbent)) = self.incumbent.take() {
-            incumbent.intake.kick(publish::closing());
+            incumbent.intake.kick(ingest::closing());
         }
     }
 

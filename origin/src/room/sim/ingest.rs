@@ -9,7 +9,7 @@ use super::super::core::Decision;
 use super::super::life::PublishId;
 use super::{Card, NODES, World};
 use crate::contribute::replay::Replay;
-use crate::rtmp_server::IngestMessage;
+use crate::ingest::IngestMessage;
 
 /// The length of the card's loop.
 const LOOP_MS: u64 = 16_000;

@@ -18,7 +18,7 @@ use wire::control::{Record, RecordKind, RecordValue};
 use wire::{Links, NodeId};
 
 use crate::room::Room;
-use crate::tasks::{self, Records};
+use crate::room::task_status::{self, Records};
 
 /// Interval at which viewers and the stream are looked at.
 const POLL: Duration = Duration::from_millis(500);
@@ -164,7 +164,7 @@ impl Task<'_> {
     }
 
     /// Runs one job after the other, whenever the rung suits the source.
-    async fn transcode(&self, status: &tasks::Status) {
+    async fn transcode(&self, status: &task_status::Status) {
         let mut last = None;
         loop {
             let Some((job, source)) = self.job() else {
@@ -232,7 +232,7 @@ impl Task<'_> {
         &self,
         node: &NodeId,
         mut job: Job,
-        status: &tasks::Status,
+        status: &task_status::Status,
     ) -> Result<(), Failure> {
         let mut nodes = self.transcoding.client.nodes();
         let left = async {

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use media::flv::{multitrack, video};
 
 use super::health::Fault;
-use super::picture::Video;
+use super::video::Video;
 use super::{Arrival, Event};
-use crate::rtmp_server::IngestMessage as Message;
+use crate::ingest::IngestMessage as Message;
 
 /// Tracks of one push; further ones are ignored.
 const MAX_TRACKS: usize = multitrack::MAX_TRACKS;
@@ -58,7 +58,7 @@ mod tests {
     /// Configuration and first picture of the test card, as bodies of messages.
     fn card() -> [Bytes; 2] {
         let mut reader = Reader::new();
-        reader.push(include_bytes!("../../../crates/node/assets/testcard.flv"));
+        reader.push(include_bytes!("../../../../crates/node/assets/testcard.flv"));
         let tags = std::iter::from_fn(|| reader.next_tag().unwrap());
         let bodies: Vec<_> =
             tags.filter(|tag| tag.kind == TagKind::Video).take(2).map(|tag| tag.body).collect();

@@ -34,13 +34,15 @@ use transport::socket::Transport;
 use wire::RoomId;
 
 use self::input::Input;
-use super::listener::OPEN_TIME;
-use super::publication::Undelivered;
 use super::{
     End, IngestMessage, PlayerSocket, Players, Publication, PublishRequest, Publishes, ServePlayer,
 };
+use crate::ingest::Undelivered;
 use crate::metrics::Metrics;
 
+/// Time limit for [`Publishes::open`]: 5 s for placement to settle, 3 s against an incumbent, and some slack. After
+/// that the encoder is told to try again.
+pub const OPEN_TIME: Duration = Duration::from_secs(10);
 /// Time limit for a write: a peer that does not read our few answers is gone or hostile.
 const WRITE_TIME: Duration = Duration::from_secs(10);
 /// Time for the room to accept one message.
@@ -370,7 +372,7 @@ impl<P: Publishes> Actor<P> {
             // ffmpeg hears nothing before it has written a message of any length up to 16 MiB: only closing
             // without reading on, which resets the connection, ends it.
             Error::NotFlv { .. } => {
-                self.session.close(refusal.reason.code(), &refusal.description);
+                self.session.close(rtmp::status_code(refusal.reason), &refusal.description);
                 let _ = self.flush().await;
             }
             // A peer that does not take it in time is not waited for.
@@ -385,7 +387,7 @@ impl<P: Publishes> Actor<P> {
             return;
         };
         let encoder = self.session.connect().map_or("", |connect| &connect.encoder);
-        let (code, reason) = (refusal.reason.code(), refusal.reason.label());
+        let (code, reason) = (rtmp::status_code(refusal.reason), refusal.reason.label());
         let description = &refusal.description;
         let live = self.live.as_ref().map(|live| &live.room);
         let room = live.or(room).map(shown).unwrap_or_default();
@@ -398,7 +400,7 @@ impl<P: Publishes> Actor<P> {
 
     async fn say(&mut self, refusal: Refusal, end: End) -> Result<Done, Error> {
         self.end_publish(end);
-        self.session.close(refusal.reason.code(), &refusal.description);
+        self.session.close(rtmp::status_code(refusal.reason), &refusal.description);
         self.flush().await?;
         let stream = &mut self.connection.stream;
         stream.shutdown().await?;

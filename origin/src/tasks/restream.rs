@@ -25,7 +25,7 @@ use wire::control::{Record, RecordKind, RecordValue};
 
 pub(crate) use self::metrics::Metrics;
 use crate::room::Room;
-use crate::tasks::Records;
+use crate::room::task_status::Records;
 
 /// Most targets of a room; a further one is refused.
 pub const MAX_TARGETS: u16 = 16;

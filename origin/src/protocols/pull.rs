@@ -1,9 +1,8 @@
 //! Pulling: a room's home plays the stream of another server and publishes it as an encoder would.
 //!
 //! In: the room's [`Source`], and its viewers. Out: a push into the room, and a status. Rooms are opened for this by
-//! [`opener`]. A publisher that has the room keeps it.
+//! the registry. A publisher that has the room keeps it.
 
-pub(crate) mod opener;
 mod player;
 mod url;
 
@@ -13,9 +12,7 @@ use cluster::Client;
 use hooks::Outbound;
 use media::flv::TagKind;
 use media::flv::reader::Tag;
-use parking_lot::Mutex;
 use prometheus::{IntCounter, Registry};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span};
 use wire::RoomId;
@@ -24,34 +21,20 @@ use wire::control::{PullMode, RecordKind, Source};
 
 use self::player::{Failure, Player};
 pub use self::url::SourceUrl;
-use crate::publish::{self, Pushed};
+use crate::ingest::Undelivered;
+use crate::ingest::{self, Pushed};
+use crate::ingest::{IngestMessage, Publication};
+use crate::room::task_status::{Records, Status};
 use crate::room::{Room, State};
-use crate::rtmp_server::publication::Undelivered;
-use crate::rtmp_server::{IngestMessage, Publication};
-use crate::tasks::{Records, Status};
 
 /// Interval at which the viewers are looked at.
-const POLL: Duration = Duration::from_millis(500);
+pub(crate) const POLL: Duration = Duration::from_millis(500);
 
 /// Time for a server to begin and to send more, and for the room to take it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The encoder of a pulled stream, as the API shows it.
 const ENCODER: &str = "(pulled)";
-
-/// Requests of viewers for a room without a stream.
-#[derive(Debug, Default)]
-pub(crate) struct Demand {
-    last: Mutex<Option<Instant>>,
-    renewed: Notify,
-}
-
-impl Demand {
-    fn renew(&self) {
-        *self.last.lock() = Some(Instant::now());
-        self.renewed.notify_waiters();
-    }
-}
 
 /// Pulls the rooms at home here.
 #[derive(Debug)]
@@ -105,7 +88,7 @@ impl Puller {
         if room.audience_tracker().count() > 0 {
             room.demand().renew();
         }
-        let has_demand = room.demand().last.lock().is_some_and(|last| last.elapsed() < self.linger);
+        let has_demand = room.demand().is_within(self.linger);
         (mode == PullMode::Always || has_demand)
             && !room.is_over()
             && !is_forbidden(&self.client, room.id())
@@ -151,7 +134,7 @@ impl Task<'_> {
     async fn end_stream(&mut self) {
         if std::mem::take(&mut self.has_stream) && !self.has_publisher() {
             info!("pull ended");
-            self.room.stop(publish::closing()).await;
+            self.room.stop(ingest::closing()).await;
         }
     }
 
@@ -194,7 +177,7 @@ impl Task<'_> {
             ingest: client.node().clone(),
             source: player.server,
             encoder: ENCODER.to_owned(),
-            since_unix_ms: cluster::unix_ms(),
+            since_unix_ms: base::clock::unix_ms(),
             publish: rand::random::<u64>().max(1),
             standing: 0,
             admission: Admission::default(),
@@ -231,6 +214,6 @@ async fn deliver(publication: &mut Publication, message: IngestMessage) -> Resul
 }
 
 /// A room that may not be pushed to is not pulled either.
-fn is_forbidden(client: &Client, room: &RoomId) -> bool {
-    client.denylist().push(room, cluster::unix_ms() / 1000).is_some()
+pub(crate) fn is_forbidden(client: &Client, room: &RoomId) -> bool {
+    client.denylist().push(room, base::clock::unix_s()).is_some()
 }

@@ -27,12 +27,10 @@ use transport::certificate::Certificate;
 use transport::proxy_header;
 use wire::control::Network;
 
+pub use super::connection::OPEN_TIME;
 use super::{Players, Publishes, connection::Connection, tls, tls::Port};
 use crate::{error::Error, metrics::Metrics};
 
-/// Time limit for [`Publishes::open`]: 5 s for placement to settle, 3 s against an incumbent, and some slack. After
-/// that the encoder is told to try again.
-pub const OPEN_TIME: Duration = Duration::from_secs(10);
 /// Pause after a failed accept, doubled up to the second value: it fails when the process or the system is out of
 /// sockets, which passes only when open ones are closed.
 const ACCEPT_PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));

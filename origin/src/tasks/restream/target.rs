@@ -18,7 +18,7 @@ use tracing::info;
 
 use super::mux::{Broken, Mux};
 use super::{Forwarder, Target};
-use crate::tasks;
+use crate::room::task_status;
 
 /// Time to resolve the name, connect and shake hands over TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ pub(super) struct Task {
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) feed: Feed,
     pub(super) target: Target,
-    pub(super) status: tasks::Status,
+    pub(super) status: task_status::Status,
     pub(super) removed: CancellationToken,
 }
 

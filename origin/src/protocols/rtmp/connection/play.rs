@@ -5,7 +5,7 @@ use rtmp::playback::PlayRequest;
 use rtmp::{Error, Reason, Refusal};
 
 use super::{Actor, Done};
-use crate::rtmp_server::{End, Publishes};
+use crate::ingest::{End, Publishes};
 
 impl<P: Publishes> Actor<P> {
     /// Has the edge decide. What it refuses it has counted and logged.

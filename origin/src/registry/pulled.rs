@@ -13,8 +13,8 @@ use wire::RoomId;
 use wire::control::{PullMode, RecordKind};
 use wire::node_api::TaskState;
 
-use super::{POLL, is_forbidden};
-use crate::registry::{Place, Registry};
+use super::{Place, Registry};
+use crate::protocols::pull::{POLL, is_forbidden};
 use crate::room::State;
 
 /// Time for which a viewer waits for a pull to begin.

@@ -16,7 +16,7 @@ use tokio::sync::{
     watch,
 };
 
-use rtmp::Refusal;
+use base::Refusal;
 use transport::signal::Signal;
 
 use super::shortcut::Shortcut;

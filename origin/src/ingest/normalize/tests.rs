@@ -33,7 +33,7 @@ const AV1_SEQUENCE: [u8; 13] = [0x0a, 0x0b, 0, 0, 0, 4, 0x3c, 0xfe, 0xcc, 0xda, 
 
 /// Three seconds of the test card: 30 fps H.264 with a key frame a second, and 48 kHz AAC.
 fn card() -> Vec<Message> {
-    messages_of(include_bytes!("../../../crates/node/assets/testcard.flv"))
+    messages_of(include_bytes!("../../../../crates/node/assets/testcard.flv"))
 }
 
 /// The first three seconds of an FLV file.

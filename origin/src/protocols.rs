@@ -1,0 +1,4 @@
+//! Ingest protocols. Each one demultiplexes its input and delivers it through [`crate::ingest`].
+
+pub(crate) mod pull;
+pub mod rtmp;
