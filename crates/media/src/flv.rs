@@ -10,12 +10,14 @@
 pub mod audio;
 mod enhanced;
 pub mod multitrack;
+mod packets;
 pub mod reader;
 pub mod video;
 pub mod writer;
 
 use bytes::Bytes;
 
+pub use self::packets::{demux, mux};
 use crate::codec::Codec;
 
 /// The largest tag body FLV can carry: its size field has 24 bits (FLV, E.4.1).

@@ -1,6 +1,6 @@
 //! Formats and the feed: everything that is true of a live stream regardless of sockets.
 //!
-//! The path through this crate, in order: FLV tags (what RTMP and HTTP-FLV carry) → [`frame`]s of
+//! The path through this crate, in order: [`packet`]s (from FLV tags, for example) → [`frame`]s of
 //! [`track`]s → the timeline (room ticks) → the segmenter (parts, segments, numbers) → [`manifest`]
 //! (what the home says about them) → the feed (rolling window, one producer, many cursors) →
 //! playlists and fMP4, or FLV again (what viewers read).
@@ -19,6 +19,7 @@ pub mod frame;
 #[cfg(test)]
 mod golden;
 pub mod manifest;
+pub mod packet;
 pub mod playlist;
 pub mod rendition;
 pub mod segmenter;

@@ -102,7 +102,7 @@ pub struct Now {
 pub struct Sample {
     /// The track it belongs to.
     pub track: TrackId,
-    /// Its RTMP timestamp: decode time in milliseconds, modulo 2^32.
+    /// Its decode time in milliseconds, modulo 2^32.
     pub timestamp_ms: u32,
     /// Presentation minus decode time in milliseconds.
     pub cts_ms: i32,

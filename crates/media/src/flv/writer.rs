@@ -52,7 +52,7 @@ pub enum TagForm {
 }
 
 /// Names of a codec in FLV.
-enum Syntax {
+pub(super) enum Syntax {
     Legacy(u8),
     Enhanced(&'static [u8; 4]),
 }
@@ -75,7 +75,7 @@ pub fn timestamp_ms(track: &Track, ticks: u64) -> u32 {
 }
 
 impl TagForm {
-    fn syntax(self, codec: Codec) -> Result<Syntax, Error> {
+    pub(super) fn syntax(self, codec: Codec) -> Result<Syntax, Error> {
         Ok(match codec {
             Codec::Avc => Syntax::Legacy(CODEC_AVC),
             Codec::Aac => Syntax::Legacy(CODEC_AAC),
@@ -313,7 +313,7 @@ fn finish(out: &mut BytesMut, framed_len: usize) {
 }
 
 /// A composition time beyond 24 bits (over two hours) cannot be said; the nearest that can is.
-fn put_si24(out: &mut BytesMut, value: i64) {
+pub(super) fn put_si24(out: &mut BytesMut, value: i64) {
     let value = value.clamp(-0x80_0000, 0x7f_ffff);
     out.put_uint((value & 0xff_ffff) as u64, 3);
 }
