@@ -19,7 +19,6 @@ use media::playlist;
 use media::segmenter::{Identity, Now, Output, Sample, Segmenter, Settings};
 use media::track::{Track, TrackId};
 use origin::ingest::{Arrival, Ingest};
-use origin::rtmp_server::IngestMessage;
 use rml_rtmp::chunk_io::ChunkSerializer;
 use rml_rtmp::messages::MessagePayload;
 use rml_rtmp::time::RtmpTimestamp;
@@ -142,13 +141,15 @@ fn ingest(card: &Card) -> Work {
     let run = move || {
         let (mut ingest, mut events) = (Ingest::default(), Vec::new());
         for (message_number, (kind, now_ms, payload)) in (0..).zip(&sent) {
-            let (timestamp_ms, payload) = (*now_ms as u32, payload.clone());
-            let message = match kind {
-                TagKind::Video => IngestMessage::Video { timestamp_ms, payload },
-                _ => IngestMessage::Audio { timestamp_ms, payload },
+            let tag = media::flv::reader::Tag {
+                kind: *kind,
+                timestamp_ms: *now_ms as u32,
+                body: payload.clone(),
             };
             let at = Arrival { now_ms: *now_ms, message_number };
-            ingest.take(at, message, &mut events).expect("a push that can be served");
+            for packet in media::flv::demux(&tag) {
+                ingest.take(at, packet, &mut events).expect("a push that can be served");
+            }
             events.drain(..).for_each(|event| drop(black_box(event)));
         }
     };

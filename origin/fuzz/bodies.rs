@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use media::amf0::{self, Amf0};
 use media::codec::nal::{AccessUnit, NalCodec};
+use media::flv::{self, TagKind, reader::Tag};
 use media::manifest::Config;
 use origin::ingest::{self, Arrival, Ingest, OtherTracks};
-use origin::rtmp_server::IngestMessage;
 use rtmp::Error;
 use rtmp::address::Address;
 use rtmp::chunk::Writer;
@@ -148,14 +148,20 @@ pub(crate) fn ingest(mut data: &[u8]) {
         let (payload, after) = rest.split_at(rest.len().min(usize::from(*len)));
         data = after;
         timestamp_ms = timestamp_ms.wrapping_add(u32::from(*step));
-        let payload = payload.to_vec().into();
-        let message = match kind & 1 {
-            0 => IngestMessage::Video { timestamp_ms, payload },
-            _ => IngestMessage::Audio { timestamp_ms, payload },
-        };
+        let kind = if kind & 1 == 0 { TagKind::Video } else { TagKind::Audio };
         let at = Arrival { now_ms: u64::from(timestamp_ms), message_number };
-        others.take(at, &message, &mut Vec::new());
-        let taken = ingest.take(at, message, &mut events);
+        let tag = Tag { kind, timestamp_ms, body: payload.to_vec().into() };
+        let taken = flv::demux(&tag).try_for_each(|packet| {
+            if packet.data().is_some() {
+                let muxed: Vec<_> = flv::demux(&flv::mux(&packet, 0)).collect();
+                assert_eq!(muxed, std::slice::from_ref(&packet));
+            }
+            if let Some((_, 1..)) = packet.track() {
+                others.take(at, packet, &mut Vec::new());
+                return Ok(());
+            }
+            ingest.take(at, packet, &mut events)
+        });
         for event in events.drain(..) {
             match event {
                 ingest::Event::Track { track, .. } => {

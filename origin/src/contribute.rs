@@ -8,6 +8,7 @@
 //!
 //! Does not decide which push has the room: the home does.
 
+pub(crate) mod codec;
 pub(crate) mod replay;
 
 use std::sync::Arc;
@@ -18,22 +19,22 @@ use cluster::{Grant, RoomWatch};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug, info, info_span, warn};
 use wire::contribute::{
-    Admission, Contribute, MAX_CONTROL_BYTES, MAX_MEDIA_BYTES, MediaKind, MediaMessage,
-    PushPriority, Reply, StopReason,
+    Admission, Contribute, MAX_CONTROL_BYTES, MAX_MEDIA_BYTES, PushPriority, Reply, StopReason,
 };
 use wire::endpoint::Peer;
 use wire::links::Links;
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
 use wire::trace::Operation;
-use wire::{Epoch, NodeId, RoomId};
+use wire::{Epoch, RoomId};
 
+use self::codec::{Decoder, Encoder};
 use self::replay::Replay;
 use crate::error::Error;
-use crate::ingest::Pushed;
 use crate::ingest::Undelivered;
 use crate::ingest::shortcut::{Consumer, Loan, Shortcut};
 use crate::ingest::{End, IngestMessage, Intake, Publication};
+use crate::ingest::{PublisherInfo, Pushed};
 use crate::registry::{Place, Registry};
 use crate::room::{Room, elapsed_ms};
 
@@ -61,20 +62,9 @@ pub(crate) struct Relay {
     room: RoomId,
     watch: RoomWatch,
     /// The publisher, as reported to the home.
-    who: Who,
+    publisher: PublisherInfo,
     replay: Replay,
     started: Instant,
-}
-
-#[derive(Debug, Clone)]
-struct Who {
-    ingest: NodeId,
-    source: std::net::SocketAddr,
-    encoder: String,
-    since_unix_ms: u64,
-    publish: u64,
-    standing: u64,
-    admission: Admission,
 }
 
 /// The way to a home that has accepted the push.
@@ -89,7 +79,7 @@ enum Way {
     /// Into a room of this node.
     Here(Publication),
     /// To another node.
-    There(Sender, Receiver),
+    There(Sender, Receiver, Encoder),
 }
 
 /// The relay to a room of this node, run by the publisher's connection.
@@ -131,12 +121,11 @@ impl Relay {
         room: RoomId,
         pushed: Pushed,
     ) -> Result<Epoch, Refusal> {
-        let Pushed { intake, ingest, source, encoder, since_unix_ms, publish, standing, admission } =
-            pushed;
-        let who = Who { ingest, source, encoder, since_unix_ms, publish, standing, admission };
+        let Pushed { intake, publisher } = pushed;
         let (watch, started) = (rooms.watch(&room), Instant::now());
         let span = info_span!("push", %room);
-        let relay = Self { links, rooms, room, watch, who, replay: Replay::default(), started };
+        let relay =
+            Self { links, rooms, room, watch, publisher, replay: Replay::default(), started };
         let link = relay.find_home(SETTLE_TIMEOUT, true).instrument(span.clone()).await?;
         let epoch = link.epoch;
         tokio::spawn(relay.run(intake, link).instrument(span));
@@ -149,7 +138,7 @@ impl Relay {
                 Ended::Left => {
                     match link.way {
                         Way::Here(publication) => publication.end(intake.end()),
-                        Way::There(mut sender, _) => sender.finish(),
+                        Way::There(mut sender, ..) => sender.finish(),
                     }
                     return;
                 }
@@ -217,7 +206,8 @@ impl Relay {
     async fn find_home(&self, within: Duration, is_new: bool) -> Result<Link, Refusal> {
         let give_up = Instant::now() + within;
         loop {
-            let refusal = match self.rooms.activate(&self.room, Some(&self.who.ingest)).await {
+            let refusal = match self.rooms.activate(&self.room, Some(&self.publisher.ingest)).await
+            {
                 // Cut off from the leader, this node may be the home no more: it keeps the publisher
                 // that it has and takes no other.
                 Ok(Place::Here(_)) if is_new && !self.rooms.sees_leader() => {
@@ -276,10 +266,7 @@ impl Relay {
     /// Contends for a room of this node.
     async fn enter(&self, room: &Arc<Room>) -> Result<Link, Refusal> {
         let (publication, intake) = Publication::new();
-        let Who { ingest, source, encoder, since_unix_ms, publish, standing, admission } =
-            self.who.clone();
-        let pushed =
-            Pushed { intake, ingest, source, encoder, since_unix_ms, publish, standing, admission };
+        let pushed = Pushed { intake, publisher: self.publisher.clone() };
         let from = room.publish(pushed).await?;
         Ok(Link { way: Way::Here(publication), epoch: room.epoch(), from })
     }
@@ -291,22 +278,23 @@ impl Relay {
         let ask = Contribute {
             room: self.room.clone(),
             epoch: grant.epoch,
-            source: self.who.source,
-            encoder: self.who.encoder.clone(),
-            since_unix_ms: self.who.since_unix_ms,
-            publish: self.who.publish,
+            source: self.publisher.source,
+            encoder: self.publisher.encoder.clone(),
+            since_unix_ms: self.publisher.since_unix_ms,
+            publish: self.publisher.publish,
         };
         sender.write_message(&ask).await?;
         if peer.version() >= PushPriority::SINCE {
-            sender.write_message(&PushPriority { since_unix_s: self.who.standing }).await?;
+            sender.write_message(&PushPriority { since_unix_s: self.publisher.priority }).await?;
         }
         if peer.version() >= Admission::SINCE {
-            sender.write_message(&self.who.admission).await?;
+            sender.write_message(&self.publisher.admission).await?;
         }
         match receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await? {
             Reply::Accepted { from } => {
                 sender.carry_source();
-                Ok(Ok(Link { way: Way::There(sender, receiver), epoch: grant.epoch, from }))
+                let way = Way::There(sender, receiver, Encoder::new(peer.version()));
+                Ok(Ok(Link { way, epoch: grant.epoch, from }))
             }
             Reply::Stop { why, description } => Ok(Err(refusal(why, description))),
             _ => Err(Error::NotHome),
@@ -334,7 +322,7 @@ async fn ended(way: &mut Way) -> Ended {
                 Ended::Stopped(refusal)
             }
         }
-        Way::There(_, receiver) => said(receiver).await,
+        Way::There(_, receiver, _) => said(receiver).await,
     }
 }
 
@@ -366,16 +354,14 @@ async fn send(
                 Some(Ended::Lost)
             }
             Err(Undelivered::Kicked(refusal)) => Some(Ended::Stopped(refusal)),
-            Err(Undelivered::TimedOut) => {
-                let why = "the room takes nothing now; push again in a moment";
-                Some(Ended::Stopped(Refusal::unavailable(why)))
-            }
+            Err(Undelivered::TimedOut) => Some(Ended::Stopped(stalled())),
         },
-        Way::There(sender, receiver) => {
+        Way::There(sender, receiver, encoder) => {
+            let parts = encoder.encode(&message);
             // A message cut off in the middle goes with its stream.
             tokio::select! {
                 biased;
-                sent = write(sender, message) => sent.err().map(|error| {
+                sent = sender.write_frame_parts(&parts) => sent.err().map(|error| {
                     debug!(%error, "link to home ended");
                     Ended::Lost
                 }),
@@ -397,7 +383,7 @@ pub(crate) async fn receive(
     mut receiver: Receiver,
 ) -> Result<(), Error> {
     let asked: Contribute = receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?;
-    let PushPriority { since_unix_s: standing } = match peer.version() >= PushPriority::SINCE {
+    let PushPriority { since_unix_s: priority } = match peer.version() >= PushPriority::SINCE {
         true => receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
         false => PushPriority::default(),
     };
@@ -416,46 +402,49 @@ pub(crate) async fn receive(
         Err(refusal) => return stop(sender, refusal).await,
     };
     let (mut publication, intake) = Publication::new();
-    let pushed = Pushed {
-        intake,
+    let publisher = PublisherInfo {
         ingest: peer.node().clone(),
         source: asked.source,
         encoder: asked.encoder.chars().filter(|c| !c.is_control()).take(64).collect(),
         since_unix_ms: asked.since_unix_ms,
         publish: asked.publish,
-        standing,
+        priority,
         admission,
     };
+    let pushed = Pushed { intake, publisher };
     let from = match room.publish(pushed).await {
         Ok(from) => from,
         Err(refusal) => return stop(sender, refusal).await,
     };
     sender.write_message(&Reply::Accepted { from }).await?;
     info!(room = %asked.room, ingest = %peer.node(), from, "push received from another node");
+    let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
     loop {
-        tokio::select! {
+        let frame = tokio::select! {
             biased;
-            refusal = publication.kicked() => {
-                return stop(sender, refusal).await;
-            }
-            frame = receiver.read_frame(MAX_MEDIA_BYTES) => {
-                let Some(frame) = frame? else {
-                    publication.end(End::Unpublished);
-                    return Ok(());
-                };
-                let message = message(MediaMessage::decode(frame)?)?;
-                match publication.send(message, ROOM_TIMEOUT).await {
-                    Ok(()) => {}
-                    Err(Undelivered::Kicked(refusal)) => return stop(sender, refusal).await,
-                    Err(_) => {
-                        publication.end(End::RoomStalled);
-                        let why = "the room takes nothing now; push again in a moment";
-                        return stop(sender, Refusal::unavailable(why)).await;
-                    }
+            refusal = publication.kicked() => return stop(sender, refusal).await,
+            frame = receiver.read_frame(MAX_MEDIA_BYTES) => frame?,
+        };
+        let Some(frame) = frame else {
+            publication.end(End::Unpublished);
+            return Ok(());
+        };
+        decoder.decode(frame, &mut messages)?;
+        for message in messages.drain(..) {
+            match publication.send(message, ROOM_TIMEOUT).await {
+                Ok(()) => {}
+                Err(Undelivered::Kicked(refusal)) => return stop(sender, refusal).await,
+                Err(Undelivered::TimedOut) => {
+                    publication.end(End::RoomStalled);
+                    return stop(sender, stalled()).await;
                 }
             }
         }
     }
+}
+
+fn stalled() -> Refusal {
+    Refusal::unavailable("the room takes nothing now; push again in a moment")
 }
 
 async fn stop(mut sender: Sender, refusal: Refusal) -> Result<(), Error> {
@@ -481,33 +470,4 @@ fn refusal(why: StopReason, description: String) -> Refusal {
         _ => Reason::Unavailable,
     };
     Refusal { reason, description }
-}
-
-async fn write(sender: &mut Sender, message: IngestMessage) -> Result<(), Error> {
-    let (kind, timestamp_ms, payload) = match message {
-        IngestMessage::Video { timestamp_ms, payload } => (MediaKind::Video, timestamp_ms, payload),
-        IngestMessage::Audio { timestamp_ms, payload } => (MediaKind::Audio, timestamp_ms, payload),
-        IngestMessage::Metadata { timestamp_ms, payload } => {
-            (MediaKind::Metadata, timestamp_ms, payload)
-        }
-        IngestMessage::Numbered { next } => {
-            let message = MediaMessage::number(next);
-            return Ok(sender.write_frame_parts(&[message.header(), message.payload]).await?);
-        }
-    };
-    let message = MediaMessage { kind, timestamp_ms, payload };
-    Ok(sender.write_frame_parts(&[message.header(), message.payload]).await?)
-}
-
-fn message(message: MediaMessage) -> Result<IngestMessage, Error> {
-    let number = message.as_number();
-    let MediaMessage { kind, timestamp_ms, payload } = message;
-    Ok(match kind {
-        MediaKind::Video => IngestMessage::Video { timestamp_ms, payload },
-        MediaKind::Audio => IngestMessage::Audio { timestamp_ms, payload },
-        MediaKind::Metadata => IngestMessage::Metadata { timestamp_ms, payload },
-        MediaKind::Number => IngestMessage::Numbered {
-            next: number.ok_or(wire::contribute::MediaMessageError::Truncated)?,
-        },
-    })
 }

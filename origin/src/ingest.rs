@@ -3,7 +3,7 @@
 //! A protocol module passes a [`PublishRequest`] to [`Publishes::open`] and sends what it demultiplexes into the
 //! returned [`Publication`]. The room's home normalises it with [`Ingest`].
 
-mod normalize;
+pub(crate) mod normalize;
 pub mod publication;
 pub(crate) mod shortcut;
 
@@ -14,7 +14,9 @@ pub use base::{Reason, Refusal};
 use overload::Overloaded;
 use wire::contribute::Admission;
 
-pub use normalize::{Arrival, Event, Ingest, KEY_FRAME_PATIENCE_MS, OtherTracks, PATIENCE_MS};
+pub use normalize::{
+    Arrival, Event, Ingest, KEY_FRAME_PATIENCE_MS, MAX_OTHER_TRACKS, OtherTracks, PATIENCE_MS,
+};
 pub use publication::{End, IngestMessage, Intake, Kicker, Publication, Undelivered};
 
 /// Receiver of accepted publishes.
@@ -33,6 +35,8 @@ pub trait Publishes: Send + Sync + 'static {
 /// An encoder wants to publish.
 #[derive(Clone)]
 pub struct PublishRequest {
+    /// Name of its protocol, as webhooks report it.
+    pub protocol: &'static str,
     /// The room.
     pub room: RoomId,
     /// The token it brought, unchecked. Never logged.
@@ -62,6 +66,12 @@ impl std::fmt::Debug for PublishRequest {
 pub(crate) struct Pushed {
     /// Its messages, and the way to end it.
     pub(crate) intake: Intake,
+    pub(crate) publisher: PublisherInfo,
+}
+
+/// The publisher of a push, as reported to each of its homes.
+#[derive(Debug, Clone)]
+pub(crate) struct PublisherInfo {
     /// The node the publisher is connected to.
     pub(crate) ingest: NodeId,
     /// The publisher's address.
@@ -73,7 +83,7 @@ pub(crate) struct Pushed {
     /// Names it, from home to home: random, never 0.
     pub(crate) publish: u64,
     /// Creation time of its key, in seconds since 1970, where a newer key takes over; else 0.
-    pub(crate) standing: u64,
+    pub(crate) priority: u64,
     /// The key or user that let it in.
     pub(crate) admission: Admission,
 }

@@ -1,13 +1,13 @@
-//! The origin role: RTMP in, the room's home, replication out.
+//! The origin role: publishers in, the room's home, replication out.
 //!
 //! ```text
-//!  encoder ─▶ rtmp ─▶ publish ─▶ registry ─▶ room ─▶ feed ─▶ replicate ─▶ edges
-//!             bytes    who may    whose home   timeline, segments    streams
+//!  encoder ─▶ protocols ─▶ publish ─▶ contribute ─▶ room ─▶ feed ─▶ replicate ─▶ edges
+//!             packets      admission  to the home   segments        streams
 //! ```
 //!
-//! [`rtmp_server`] turns an encoder's bytes into messages; `publish` admits publishers; `registry`
-//! claims rooms from the control plane; `room` owns one room's stream; `replicate` serves the streams
-//! on which edges subscribe; [`chat::home`] orders the chat of a room. No viewer ever connects here.
+//! A module of [`protocols`] demultiplexes its input and delivers it through [`ingest`]. `registry` claims rooms from
+//! the control plane; `room` owns one room's stream; `tasks` restream, pull and transcode it; [`chat::home`] orders its
+//! chat. Viewers are served by edges.
 
 mod chat_host;
 mod contribute;
@@ -21,9 +21,8 @@ mod replicate;
 mod room;
 mod tasks;
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use auth::Access;
 use auth::limits::Limits;
@@ -40,12 +39,13 @@ use wire::service::Service;
 use wire::trace::Tracer;
 use wire::{NodeId, RoomId};
 
+pub use config::PublishPolicy as Policy;
 pub use error::Error;
 pub use media::feed::Limits as FeedLimits;
 pub use media::segmenter::Settings as HlsSettings;
 pub use protocols::pull::SourceUrl;
 pub use protocols::rtmp as rtmp_server;
-pub use publish::Policy;
+pub use publish::Publisher;
 pub use room::describe_warnings;
 pub use room::{AudienceStats, Facts, State, Viewers};
 pub use tasks::restream::{MAX_TARGETS, Target};
@@ -54,78 +54,36 @@ pub use tasks::transcode as transcoding;
 use crate::chat_host::ChatHost;
 use crate::metrics::Metrics;
 use crate::protocols::rtmp::{Listener, Server};
-use crate::publish::Publisher;
 use crate::registry::Registry;
 use crate::replicate::Replicate;
 use crate::tasks::RoomTasks;
 
-/// Settings of an origin.
+/// Rooms that a node may be the home of.
+const MAX_ROOMS: usize = 10_000;
+
+/// The configuration of an origin, and the parts of its node that it uses.
 #[derive(Debug, Clone)]
 pub struct Config {
+    /// The node's configuration as it was at the start.
+    pub settings: Arc<config::Config>,
     /// The RTMP listener.
     pub rtmp: rtmp_server::Config,
-    /// Segmentation of streams for HLS.
-    pub hls: HlsSettings,
-    /// Time for which a publisher's return is awaited.
-    pub publish_grace: Duration,
-    /// The picture for that time; without one the last picture stands.
+    /// The image shown while a publisher is away; without one the last frame is held.
     pub slate: Option<media::slate::Slate>,
-    /// Condition under which clients may publish.
-    pub policy: Policy,
     /// Keys and rules by which tokens and signed URLs admit publishers, besides publish keys.
     pub access: Arc<Access>,
-    /// Limits of one room's feed.
-    pub feed: FeedLimits,
-    /// Settings of rooms, and the store of their gifts.
+    /// Settings of chat, and the store of gifts.
     pub rooms: chat::home::Config,
     /// Region of this node.
     pub region: wire::Region,
-    /// Rooms this node may be the home of.
-    pub max_rooms: usize,
-    /// The application's back-end, where it is asked and told.
+    /// Webhooks.
     pub hooks: Option<hooks::Hooks>,
     /// Rate limits by address, key and room.
     pub limits: Arc<Limits>,
     /// Starts the spans of pushes, placements and failovers.
     pub tracer: Tracer,
-    /// Whether a push with a newer key takes the room from one with an older key.
-    pub take_over: bool,
-    /// Whether rooms may be pushed to and pulled from servers on this machine and in private networks.
-    pub forward_to_private: bool,
-    /// The certificates that sign those of such servers; without them those of the system.
-    pub forward_ca: Option<PathBuf>,
-    /// Time for which a pull on demand goes on without viewers.
-    pub pull_linger: Duration,
-    /// Renditions that transcoders make of the rooms at home here.
-    pub transcoding: transcoding::Settings,
     /// Admission of new pushes by the resources of the process.
     pub admission: overload::Admission,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            rtmp: rtmp_server::Config::default(),
-            hls: HlsSettings::default(),
-            publish_grace: Duration::from_secs(10),
-            slate: None,
-            policy: Policy::default(),
-            access: Arc::default(),
-            feed: FeedLimits::default(),
-            rooms: chat::home::Config::default(),
-            region: wire::Region::default(),
-            max_rooms: 10_000,
-            hooks: None,
-            limits: Arc::default(),
-            tracer: Tracer::default(),
-            take_over: false,
-            forward_to_private: false,
-            forward_ca: None,
-            pull_linger: Duration::from_secs(30),
-            transcoding: transcoding::Settings::default(),
-            admission: overload::Admission::default(),
-        }
-    }
 }
 
 /// A room at home here, as the API shows it.
@@ -151,6 +109,7 @@ pub struct Origin {
     rooms: Arc<Registry>,
     replicate: Arc<Replicate>,
     sequencers: Arc<Sequencers>,
+    publisher: Arc<Publisher>,
     rtmp: Server,
     /// Opens the rooms that are pulled permanently.
     opener: AbortOnDropHandle<()>,
@@ -171,11 +130,12 @@ impl Origin {
     ) -> Result<Self, Error> {
         let metrics = Arc::new(Metrics::register(registry, refused)?);
         let room_metrics = Arc::new(room::Metrics::register(registry)?);
-        let tasks = RoomTasks::new(&config, &client, &links, registry)?;
+        let tasks = RoomTasks::new(&config.settings, &client, &links, registry)?;
+        let settings = config.settings;
         let room_config = room::Config {
-            segmenter: config.hls,
-            feed: config.feed,
-            publish_grace: config.publish_grace,
+            segmenter: segmenter_settings(&settings.hls),
+            feed: FeedLimits { max_bytes: *settings.room.cache },
+            publish_grace: *settings.room.publish_grace,
             slate: config.slate,
             ledger: config.rooms.ledger.clone(),
             hooks: config.hooks.clone(),
@@ -188,7 +148,7 @@ impl Origin {
             client.clone(),
             links.clone(),
             room_config,
-            config.max_rooms,
+            MAX_ROOMS,
             Arc::clone(&room_metrics),
             tasks,
         );
@@ -200,24 +160,30 @@ impl Origin {
             registry,
         )?;
         let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), room_metrics));
-        let publisher = Publisher {
+        let publisher = Arc::new(Publisher {
             node,
-            policy: config.policy,
+            settings,
             access: config.access,
             client,
             links,
             rooms: Arc::clone(&rooms),
             hooks: config.hooks,
             limits: Arc::clone(&config.limits),
-            take_over: config.take_over,
-        };
+            metrics: Arc::clone(&metrics),
+        });
         let address = config.rtmp.listen;
-        let listener = Listener::bind(config.rtmp, Arc::new(publisher), metrics).await?;
+        let listener = Listener::bind(config.rtmp, Arc::clone(&publisher), metrics).await?;
         let rtmp = Server::start(listener.with_limits(config.limits));
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
         let opener =
             AbortOnDropHandle::new(tokio::spawn(registry::pulled::keep_open(Arc::clone(&rooms))));
-        Ok(Self { rooms, replicate, sequencers, rtmp, opener })
+        Ok(Self { rooms, replicate, sequencers, publisher, rtmp, opener })
+    }
+
+    /// The entry for publishers: all that a further ingest protocol needs.
+    #[must_use]
+    pub fn publisher(&self) -> Arc<Publisher> {
+        Arc::clone(&self.publisher)
     }
 
     /// The RTMP ports.
@@ -388,20 +354,27 @@ impl Rooms {
     }
 }
 
+fn segmenter_settings(hls: &config::sections::Hls) -> HlsSettings {
+    HlsSettings {
+        part_ms: hls.part.as_millis() as u32,
+        segment_ms: hls.segment.as_millis() as u32,
+        target_duration_s: hls.target_duration.as_secs() as u32,
+        max_target_duration_s: hls.max_target_duration.as_secs() as u32,
+        window: *hls.window as usize,
+        window_ms: hls.window_time.as_millis() as u32,
+        ..HlsSettings::default()
+    }
+}
+
 fn report(room: &room::Room) -> RoomReport {
-    use std::{
-        sync::atomic::Ordering::Relaxed,
-        time::{SystemTime, UNIX_EPOCH},
-    };
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
+    let now_ms = base::clock::unix_ms();
     let live_edge_ms = room.feed().manifest().live_edge_unix_ms();
     RoomReport {
         room: room.id().clone(),
         epoch: room.epoch(),
         facts: room.facts(),
         viewers: room.audience_tracker().count(),
-        subscribers: room.subscribers().load(Relaxed),
+        subscribers: room.subscribers().load(Ordering::Relaxed),
         lag_ms: live_edge_ms.map(|edge_ms| now_ms.saturating_sub(edge_ms)),
     }
 }

@@ -75,3 +75,19 @@ impl Metrics {
         self.refused.with_label_values(&[self.role, reason]).inc();
     }
 }
+
+/// Counts in a gauge as long as it lives, also through a panic.
+pub(crate) struct Counted(IntGauge);
+
+impl Counted {
+    pub(crate) fn new(gauge: &IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge.clone())
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

@@ -1,53 +1,43 @@
-//! Pushes on their way to rooms: admission of publishers, and what the home is told of a push.
+//! Admission of publishers, whatever their protocol.
 //!
-//! In: requests of RTMP connections. Out: to the [`Relay`], which carries the push's [`Intake`] to the room's home
-//! until one side ends it. Whether the room is free is the home's decision; whether the key is right is the control
-//! plane's answer; only the order of the checks is decided here. A running push is ended when its room is denied or
-//! its key or token revoked.
+//! The home decides whether a room is free and the control plane whether a key is valid; this module orders the checks.
+//! The [`Relay`] then carries the push to the room's home. A running push is ended when its room is denied or its key
+//! or token is revoked.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use auth::limits::{Account, LimitScope, Limits, Operation};
 use auth::{Access, AuthError, Credentials, Denylist, SessionGrant};
+use base::clock::{unix_ms, unix_s};
 use base::{Reason, Refusal};
 use cluster::Client;
+use config::PublishPolicy;
 use hooks::{Decision, Hooks, Kind};
 use tokio::time::Instant;
 use tracing::{Span, field, warn};
 use wire::contribute::Admission;
-use wire::control::{Denial, KeyInfo, KeyVerdict, NEVER_EXPIRES};
+use wire::control::{Denial, KeyDetails, KeyId, KeyInfo, KeyTerms, KeyVerdict, NEVER_EXPIRES};
 use wire::links::Links;
 use wire::node_api::clip;
 use wire::{NodeId, RoomId, trace};
 
 use crate::contribute::Relay;
-use crate::ingest::{Kicker, Publication, PublishRequest, Publishes, Pushed};
+use crate::ingest::{Kicker, Publication, PublishRequest, PublisherInfo, Publishes, Pushed};
+use crate::metrics::{Counted, Metrics};
 use crate::registry::Registry;
 
-/// Condition under which clients may publish.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Policy {
-    /// With a key of the room, a token that allows it, or a signed URL.
-    #[default]
-    Key,
-    /// Without credentials.
-    Open,
-}
-
-/// Leads pushes to their rooms.
+/// Admits publishers and leads their pushes to their rooms; see [`Publishes::open`].
 #[derive(Debug)]
-pub(crate) struct Publisher {
+pub struct Publisher {
     pub(crate) node: NodeId,
-    pub(crate) policy: Policy,
+    pub(crate) settings: Arc<config::Config>,
     pub(crate) access: Arc<Access>,
     pub(crate) client: Client,
     pub(crate) links: Links,
     pub(crate) rooms: Arc<Registry>,
     pub(crate) hooks: Option<Hooks>,
     pub(crate) limits: Arc<Limits>,
-    /// Whether a push with a newer key takes the room from one with an older key.
-    pub(crate) take_over: bool,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 /// The credential by which a push was admitted.
@@ -57,8 +47,13 @@ enum Credential {
     Open,
     /// A token, which may be taken back.
     Token(Box<SessionGrant>),
-    /// A key of the room; not known if the control plane is of a build that does not say which.
-    Key(Option<KeyInfo>),
+    /// A key of the room.
+    Key {
+        /// None if the control plane is of a build that does not identify keys.
+        info: Option<KeyInfo>,
+        /// Whether it is a single-use key that has yet to be spent.
+        is_unspent: bool,
+    },
 }
 
 impl Credential {
@@ -66,8 +61,8 @@ impl Credential {
     fn record(&self, span: &Span) {
         match self {
             Self::Token(grant) => span.record("user", grant.claims().user.as_deref()),
-            Self::Key(Some(key)) => span.record("key", field::display(&key.id)),
-            Self::Open | Self::Key(None) => span,
+            Self::Key { info: Some(key), .. } => span.record("key", field::display(&key.id)),
+            Self::Open | Self::Key { .. } => span,
         };
     }
 
@@ -78,7 +73,9 @@ impl Credential {
                 let user = grant.claims().user.as_deref().map(clip);
                 Admission { key: None, user }
             }
-            Self::Key(key) => Admission { key: key.as_ref().map(|key| key.id), user: None },
+            Self::Key { info: key, .. } => {
+                Admission { key: key.as_ref().map(|key| key.id), user: None }
+            }
             Self::Open => Admission::default(),
         }
     }
@@ -102,13 +99,13 @@ impl Publisher {
         request: &PublishRequest,
         push: u64,
     ) -> Result<Credential, Refusal> {
-        if self.policy == Policy::Open {
+        if self.settings.auth.publish == PublishPolicy::Open {
             return Ok(Credential::Open);
         }
         let room = &request.room;
         let (token, from) = (request.token.as_deref(), Some(request.peer.ip()));
         let credentials = Credentials { token, query: &request.query, from };
-        let judge = || self.access.publish(room, credentials, now().as_secs());
+        let judge = || self.access.publish(room, credentials, unix_s());
         let judged = match judge() {
             Err(AuthError::UnknownKey) if self.access.keyring.renewed().await => judge(),
             judged => judged,
@@ -122,54 +119,68 @@ impl Publisher {
             Err(AuthError::Missing | AuthError::Malformed(_)) => {}
             Err(denied) => return Err(Refusal::denied(denied.to_string())),
         }
-        let denied = || {
-            Refusal::denied(match room.is_like_key() {
-                // The name stays out of texts and logs.
-                true => "the stream name is missing: push to .../APP/NAME?token=KEY".to_owned(),
-                // One text for a missing, a wrong and a revoked key, which says nothing to a guesser.
-                false => format!("no valid key for {room}: push to .../{room}?token=KEY"),
-            })
+        let key = request.token.as_deref().ok_or_else(|| invalid_key(room))?;
+        let (info, is_unspent) = match self.find_key(room, key).await {
+            Ok(Some(found)) if !self.access.denylist.revokes_key(&found.info, unix_s()) => {
+                let KeyDetails { info, terms, is_used } = found;
+                let verdict = terms.verdict(unix_s(), request.peer.ip());
+                let is_unspent = terms.once && !is_used && verdict == KeyVerdict::Opens;
+                // The leader's clock decides on terms: now, or when the key is spent.
+                if !is_unspent && terms != KeyTerms::default() {
+                    self.use_key(request, push).await?;
+                }
+                (Some(info), is_unspent)
+            }
+            Ok(_) => return Err(invalid_key(room)),
+            Err(error @ cluster::Error::Refused(_)) => {
+                self.use_key(request, push).await?;
+                warn!(%room, %error, "publish key not identified; revoking it will not end the push");
+                (None, false)
+            }
+            Err(error) => return Err(unchecked_key(room, &error)),
         };
-        let key = request.token.as_deref().ok_or_else(denied)?;
+        Ok(Credential::Key { info, is_unspent })
+    }
+
+    /// Looks a key up without spending it.
+    async fn find_key(
+        &self,
+        room: &RoomId,
+        key: &str,
+    ) -> Result<Option<KeyDetails>, cluster::Error> {
+        let Some(info) = self.client.find_key(room, key).await? else { return Ok(None) };
+        let after = info.id.0.checked_sub(1).map(KeyId);
+        let page = self.client.key_details(Some(room), after, 1).await?;
+        Ok(page.into_iter().find(|details| details.info.id == info.id))
+    }
+
+    /// Has the leader check the terms of the request's key, which spends a single-use key.
+    async fn use_key(&self, request: &PublishRequest, push: u64) -> Result<(), Refusal> {
+        let (room, key) = (&request.room, request.token.as_deref().unwrap_or_default());
         let verdict = self.client.use_key(room, key, request.peer.ip(), push).await;
         // A holder of the secret may learn why it is rejected.
-        let why = match verdict {
-            Ok(KeyVerdict::Opens) => match self.client.find_key(room, key).await {
-                Ok(Some(info)) if !self.access.denylist.revokes_key(&info, now().as_secs()) => {
-                    return Ok(Credential::Key(Some(info)));
-                }
-                // Revoked since it was asked about.
-                Ok(_) => return Err(denied()),
-                Err(error) => {
-                    warn!(%room, %error, "publish key not identified; revoking it will not end the push");
-                    return Ok(Credential::Key(None));
-                }
-            },
-            Ok(KeyVerdict::Unknown) => return Err(denied()),
-            Ok(KeyVerdict::NotYet) => "does not open yet",
-            Ok(KeyVerdict::Expired) => "has expired",
-            Ok(KeyVerdict::Used) => "was for one push, and has been used",
-            Ok(KeyVerdict::WrongAddress) => "may not be used from this address",
-            Err(error) => {
-                warn!(%room, %error, "publish key not checked");
-                let why = "keys cannot be checked now; push again in a moment";
-                return Err(Refusal::unavailable(why));
-            }
+        let why = match verdict.map_err(|error| unchecked_key(room, &error))? {
+            KeyVerdict::Opens => return Ok(()),
+            KeyVerdict::Unknown => return Err(invalid_key(room)),
+            KeyVerdict::NotYet => "does not open yet",
+            KeyVerdict::Expired => "has expired",
+            KeyVerdict::Used => "was for one push, and has been used",
+            KeyVerdict::WrongAddress => "may not be used from this address",
         };
         Err(Refusal::denied(format!("the key for {room} {why}")))
     }
 
     /// Creation time of a push's key, where that decides anything. A signed URL has only an end.
-    fn standing(&self, credential: &Credential) -> u64 {
+    fn priority(&self, credential: &Credential) -> u64 {
         match credential {
-            _ if !self.take_over => 0,
+            _ if !self.settings.auth.take_over => 0,
             Credential::Token(grant) => {
                 let claims = grant.claims();
                 let ends_s = claims.is_signed_url.then_some(claims.expires_s);
                 ends_s.or(claims.issued_s).unwrap_or(0)
             }
-            Credential::Key(Some(key)) => key.created_unix_s,
-            Credential::Key(None) | Credential::Open => 0,
+            Credential::Key { info: Some(key), .. } => key.created_unix_s,
+            Credential::Key { .. } | Credential::Open => 0,
         }
     }
 
@@ -180,47 +191,47 @@ impl Publisher {
         })
     }
 
-    /// Asks the application whether this push may be. What is returned tells it of the end when dropped.
-    async fn ask(
+    /// Calls the `on_publish` webhook.
+    async fn authorize(
         &self,
         request: &PublishRequest,
         credential: &Credential,
         push: u64,
-    ) -> Result<Option<Told>, Refusal> {
+    ) -> Result<Option<UnpublishGuard>, Refusal> {
         let Some(hooks) = &self.hooks else { return Ok(None) };
         let user = match credential {
             Credential::Token(grant) => grant.claims().user.clone().unwrap_or_default(),
-            Credential::Open | Credential::Key(_) => String::new(),
+            Credential::Open | Credential::Key { .. } => String::new(),
         };
         let room = &request.room;
         let event = hooks::Event {
             address: Some(request.peer),
             user,
-            protocol: "rtmp",
+            protocol: request.protocol,
             session: format!("{push:016x}"),
             query: request.query.clone(),
             ..hooks::Event::new(Kind::Publish, room.app(), room.name())
         };
         match hooks.decide(event.clone()).await {
-            Decision::Allow => Ok(Some(Told { hooks: hooks.clone(), event })),
+            Decision::Allow => Ok(Some(UnpublishGuard { hooks: hooks.clone(), event })),
             Decision::Deny(why) => Err(Refusal::denied(why)),
         }
     }
 
     /// The refusal of pushes to a room that is denied.
     fn forbidden(&self, room: &RoomId) -> Option<Refusal> {
-        let denial = self.access.denylist.push(room, now().as_secs())?;
+        let denial = self.access.denylist.push(room, unix_s())?;
         Some(forbidden(room, &denial))
     }
 }
 
-/// A push that the application knows of; dropped, it is told of the end.
-struct Told {
+/// Sends the `on_unpublish` webhook when dropped.
+struct UnpublishGuard {
     hooks: Hooks,
     event: hooks::Event,
 }
 
-impl Drop for Told {
+impl Drop for UnpublishGuard {
     fn drop(&mut self) {
         let event = hooks::Event { kind: Kind::Unpublish, ..self.event.clone() };
         self.hooks.notify(event);
@@ -253,7 +264,6 @@ impl Publisher {
             return Err(Refusal::denied(why));
         }
         self.screen(&request)?;
-        // Before the key is checked, which would use up one that is for a single push.
         let ticket = self.rooms.admit_push(&request.room).await?;
         let publish = rand::random::<u64>().max(1);
         let credential = self.authenticate(&request, publish).await?;
@@ -261,31 +271,36 @@ impl Publisher {
         span.event("authenticated");
         // Only now: a stranger must not use up what the room has.
         self.charge(&[self.limits.of(LimitScope::Room, request.room.as_str())])?;
-        let told = self.ask(&request, &credential, publish).await?;
+        let unpublish = self.authorize(&request, &credential, publish).await?;
         span.event("allowed");
-        let standing = self.standing(&credential);
+        let priority = self.priority(&credential);
         let (publication, intake) = Publication::new();
         let kicker = intake.kicker();
-        let pushed = Pushed {
-            intake,
+        let publisher = PublisherInfo {
             ingest: self.node.clone(),
             source: request.peer,
-            encoder: request.encoder,
-            since_unix_ms: u64::try_from(now().as_millis()).unwrap_or(u64::MAX),
+            encoder: request.encoder.clone(),
+            since_unix_ms: unix_ms(),
             publish,
-            standing,
+            priority,
             admission: credential.admission(),
         };
+        let pushed = Pushed { intake, publisher };
         let (links, rooms) = (self.links.clone(), Arc::clone(&self.rooms));
         let room = request.room.clone();
-        span.set_epoch(Relay::open(links, rooms, request.room, pushed).await?);
+        span.set_epoch(Relay::open(links, rooms, room.clone(), pushed).await?);
+        // Last, so that no other refusal costs the key. No media flows before the publication is returned.
+        if let Credential::Key { is_unspent: true, .. } = credential {
+            self.use_key(&request, publish).await?;
+        }
         ticket.begin();
+        let counted = Counted::new(&self.metrics.publishers);
         let denylist = Arc::clone(&self.access.denylist);
         // Ends with the push.
         tokio::spawn(async move {
             watch_over(&kicker, room, credential, denylist).await;
             kicker.released().await;
-            drop(told);
+            drop((counted, unpublish));
         });
         Ok(publication)
     }
@@ -302,7 +317,7 @@ async fn watch_over(
     let denied = async {
         loop {
             changes.mark_unchanged();
-            if let Some(denial) = denylist.push(&room, now().as_secs()) {
+            if let Some(denial) = denylist.push(&room, unix_s()) {
                 return forbidden(&room, &denial);
             }
             if changes.changed().await.is_err() {
@@ -313,8 +328,8 @@ async fn watch_over(
     let revoked = async {
         match &credential {
             Credential::Token(grant) => grant.revoked().await,
-            Credential::Key(Some(key)) => denylist.key_revoked(key).await,
-            Credential::Open | Credential::Key(None) => std::future::pending().await,
+            Credential::Key { info: Some(key), .. } => denylist.key_revoked(key).await,
+            Credential::Open | Credential::Key { .. } => std::future::pending().await,
         }
     };
     tokio::select! {
@@ -324,12 +339,26 @@ async fn watch_over(
     }
 }
 
+fn invalid_key(room: &RoomId) -> Refusal {
+    Refusal::denied(match room.is_like_key() {
+        // The name stays out of texts and logs.
+        true => "the stream name is missing: push to .../APP/NAME?token=KEY".to_owned(),
+        // One text for a missing, a wrong and a revoked key, which reveals nothing to a guesser.
+        false => format!("no valid key for {room}: push to .../{room}?token=KEY"),
+    })
+}
+
+fn unchecked_key(room: &RoomId, error: &cluster::Error) -> Refusal {
+    warn!(%room, %error, "publish key not checked");
+    Refusal::unavailable("keys cannot be checked now; push again in a moment")
+}
+
 /// The refusal of pushes to a room on which there is `denial`.
 fn forbidden(room: &RoomId, denial: &Denial) -> Refusal {
     let until = match denial.until_unix_s {
         NEVER_EXPIRES => String::new(),
         until => {
-            let left_s = until.saturating_sub(now().as_secs()) + 1;
+            let left_s = until.saturating_sub(unix_s()) + 1;
             format!(" for another {left_s} s")
         }
     };
@@ -338,8 +367,4 @@ fn forbidden(room: &RoomId, denial: &Denial) -> Refusal {
         reason => format!(": {reason}"),
     };
     Refusal::new(Reason::Forbidden, format!("publishing to {room} is forbidden{until}{why}"))
-}
-
-fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Client;
+use config::Config;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::debug;
@@ -17,7 +18,6 @@ use wire::control::{Record, RecordKind};
 
 use self::restream::Forwarder;
 use self::transcode::Transcoding;
-use crate::Config;
 use crate::protocols::pull::Puller;
 use crate::room::Room;
 
@@ -41,14 +41,17 @@ impl RoomTasks {
         registry: &prometheus::Registry,
     ) -> prometheus::Result<Arc<Self>> {
         let outbound =
-            || hooks::Outbound::new(config.forward_to_private, config.forward_ca.clone());
+            || hooks::Outbound::new(config.forward.allow_private, config.forward.ca.clone());
         let forward_metrics = restream::Metrics::register(registry)?;
         Ok(Arc::new(Self {
             client: client.clone(),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
-            puller: Puller::new(client.clone(), outbound(), config.pull_linger, registry)?,
+            puller: Puller::new(client.clone(), outbound(), *config.forward.pull_linger, registry)?,
             transcoding: Transcoding::new(
-                config.transcoding.clone(),
+                transcode::Settings {
+                    ladder: config.transcode.ladder.to_vec(),
+                    viewers: u64::from(*config.transcode.viewers),
+                },
                 client.clone(),
                 links.clone(),
                 registry,

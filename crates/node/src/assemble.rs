@@ -256,6 +256,12 @@ impl Node {
         &self.id
     }
 
+    /// Its origin role, if it has one.
+    #[must_use]
+    pub fn origin(&self) -> Option<&Origin> {
+        self.origin.as_ref()
+    }
+
     /// Address at which other nodes reach its QUIC endpoint.
     #[must_use]
     pub fn address(&self) -> SocketAddr {

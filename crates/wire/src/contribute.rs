@@ -11,7 +11,7 @@
 //! ([`MediaKind::Number`]), then the messages from it on. A home that has taken the room over says
 //! from which message on it wants them.
 //!
-//! Media is opaque: a [`MediaMessage`] is sent on as the publisher sent it.
+//! Media is opaque here: packets from wire version 5 on, FLV tag bodies before.
 
 use std::net::SocketAddr;
 
@@ -24,8 +24,11 @@ use crate::id::{Epoch, NodeId, RoomId};
 /// The longest message other than media.
 pub const MAX_CONTROL_BYTES: usize = 4 << 10;
 
-/// The longest [`MediaMessage`]: the largest RTMP message an origin accepts, and its header.
-pub const MAX_MEDIA_BYTES: usize = (8 << 20) + MEDIA_HEADER_BYTES;
+/// The longest [`MediaMessage`]: the largest frame that an origin accepts, and its headers.
+pub const MAX_MEDIA_BYTES: usize = (8 << 20) + MAX_CONTROL_BYTES;
+
+/// The first wire version with [`MediaKind::Packet`].
+pub const PACKETS_SINCE: u16 = 5;
 
 /// Kind and timestamp.
 const MEDIA_HEADER_BYTES: usize = 5;
@@ -127,6 +130,8 @@ pub enum MediaKind {
     Metadata,
     /// Not the publisher's: the number of the message that follows, 64 bits big-endian.
     Number,
+    /// A packet in postcard form, followed by its data. The timestamp is 0.
+    Packet,
 }
 
 /// One message of the publisher.
@@ -150,6 +155,9 @@ pub enum MediaMessageError {
     /// A kind this build does not know.
     #[error("contributed message: unknown kind {0}")]
     Kind(u8),
+    /// A packet that cannot be decoded.
+    #[error("contributed message: malformed packet")]
+    Packet,
 }
 
 impl MediaMessage {
@@ -168,7 +176,7 @@ impl MediaMessage {
     }
 
     /// The header; header and payload together are one frame of the stream, so that the payload is
-    /// not copied. Layout: kind (1 video, 2 audio, 3 metadata, 4 number), timestamp big-endian.
+    /// not copied. Layout: kind (1 video, 2 audio, 3 metadata, 4 number, 5 packet), timestamp big-endian.
     #[must_use]
     pub fn header(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(MEDIA_HEADER_BYTES);
@@ -177,6 +185,7 @@ impl MediaMessage {
             MediaKind::Audio => 2,
             MediaKind::Metadata => 3,
             MediaKind::Number => 4,
+            MediaKind::Packet => 5,
         });
         out.put_u32(self.timestamp_ms);
         out.freeze()
@@ -195,6 +204,7 @@ impl MediaMessage {
             2 => MediaKind::Audio,
             3 => MediaKind::Metadata,
             4 => MediaKind::Number,
+            5 => MediaKind::Packet,
             other => return Err(MediaMessageError::Kind(other)),
         };
         let timestamp_ms = frame.get_u32();
@@ -234,7 +244,7 @@ mod tests {
 
     #[test]
     fn media_messages_round_trip() {
-        for kind in [MediaKind::Video, MediaKind::Audio, MediaKind::Metadata] {
+        for kind in [MediaKind::Video, MediaKind::Audio, MediaKind::Metadata, MediaKind::Packet] {
             let message = MediaMessage {
                 kind,
                 timestamp_ms: 0x0102_0304,

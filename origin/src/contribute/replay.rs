@@ -4,11 +4,12 @@
 //! home takes the room over, what to send it: the configurations in force before the first message
 //! it wants, then that message and all after it.
 
-use std::collections::{BTreeMap, VecDeque, btree_map};
+use std::collections::{BTreeMap, VecDeque};
 
-use media::flv::{Body, audio, multitrack, video};
+use media::packet::Packet;
+use media::track::TrackId;
 
-use crate::ingest::IngestMessage;
+use crate::ingest::{IngestMessage, MAX_OTHER_TRACKS};
 
 /// Milliseconds for which a message is kept: a death is noticed, the room placed again and its new home settled
 /// well within.
@@ -21,7 +22,7 @@ pub(crate) const KEPT_BYTES: usize = 16 << 20;
 /// thousand a second. Over it the oldest leave first.
 pub(crate) const KEPT_MESSAGES: usize = 16_384;
 
-/// Longest configuration of another video track that is looked for: pictures are longer.
+/// Longest configuration of a further track that is repeated for a new home.
 const MAX_CONFIGURATION_BYTES: usize = 8 * 1024;
 
 /// The last messages of one push.
@@ -39,9 +40,6 @@ pub(crate) struct Replay {
 struct Kept {
     at_ms: u64,
     message: IngestMessage,
-    part: Option<Slot>,
-    /// Whether a stream with video can begin here.
-    is_key: bool,
 }
 
 impl Replay {
@@ -49,15 +47,14 @@ impl Replay {
     pub(crate) fn push(&mut self, now_ms: u64, message: IngestMessage) {
         self.next += 1;
         self.bytes += message.payload_bytes();
-        let (part, is_key) = inspect(&message);
-        self.kept.push_back(Kept { at_ms: now_ms, message, part, is_key });
+        self.kept.push_back(Kept { at_ms: now_ms, message });
         while self.kept.len() > KEPT_MESSAGES
             || self.bytes > KEPT_BYTES
             || self.kept.front().is_some_and(|oldest| oldest.at_ms + KEPT_MS < now_ms)
         {
             let Some(oldest) = self.kept.pop_front() else { break };
             self.bytes -= oldest.message.payload_bytes();
-            self.before.note(&oldest);
+            self.before.note(&oldest.message);
         }
     }
 
@@ -69,8 +66,8 @@ impl Replay {
         let from = from.unwrap_or_else(|| self.newest_start(first)).clamp(first, self.next);
         let skip = usize::try_from(from - first).unwrap_or(usize::MAX);
         let mut preamble = self.before.clone();
-        self.kept.iter().take(skip).for_each(|kept| preamble.note(kept));
-        let mut out = preamble.into_messages();
+        self.kept.iter().take(skip).for_each(|kept| preamble.note(&kept.message));
+        let mut out: Vec<_> = preamble.0.into_values().collect();
         out.push(IngestMessage::Numbered { next: from });
         out.extend(self.kept.iter().skip(skip).map(|kept| kept.message.clone()));
         out
@@ -79,7 +76,7 @@ impl Replay {
     /// First message for a home without a past: the newest key frame; the start of the push if it has only begun;
     /// else, where there is no video, the next message.
     fn newest_start(&self, first: u64) -> u64 {
-        match self.kept.iter().rposition(|kept| kept.is_key) {
+        match self.kept.iter().rposition(|kept| is_video_key(&kept.message)) {
             Some(index) => first + index as u64,
             None if first == 0 => 0,
             None => self.next,
@@ -87,99 +84,55 @@ impl Replay {
     }
 }
 
-/// Messages that a home needs before media makes sense to it.
+/// The latest hints and the latest configuration of each track, by track number and kind.
 #[derive(Debug, Default, Clone)]
-struct Preamble {
-    slots: [Option<IngestMessage>; 3],
-    /// Configurations of other video tracks, by their ids.
-    others: BTreeMap<u8, IngestMessage>,
-}
-
-/// A place in a [`Preamble`].
-#[derive(Debug, Clone, Copy)]
-enum Slot {
-    Metadata,
-    Video,
-    Audio,
-    /// Another video track.
-    Other(u8),
-}
+struct Preamble(BTreeMap<Option<(u8, TrackId)>, IngestMessage>);
 
 impl Preamble {
-    fn note(&mut self, kept: &Kept) {
-        let message = || kept.message.clone();
-        match kept.part {
-            Some(Slot::Metadata) => self.slots[0] = Some(message()),
-            Some(Slot::Video) => self.slots[1] = Some(message()),
-            Some(Slot::Audio) => self.slots[2] = Some(message()),
-            Some(Slot::Other(track)) => {
-                let is_full = self.others.len() >= multitrack::MAX_TRACKS;
-                let others = self.others.entry(track);
-                if !is_full || matches!(others, btree_map::Entry::Occupied(_)) {
-                    others.insert_entry(message());
-                }
+    fn note(&mut self, message: &IngestMessage) {
+        let IngestMessage::Packet(packet @ (Packet::Config { .. } | Packet::Hints(_))) = message
+        else {
+            return;
+        };
+        let key = packet.track().map(|(kind, track)| (track, kind));
+        if key.is_some_and(|(track, _)| track > 0) {
+            let others = self.0.range(Some((1, TrackId::Video))..).count();
+            let has_room = others < MAX_OTHER_TRACKS || self.0.contains_key(&key);
+            if !has_room || message.payload_bytes() > MAX_CONFIGURATION_BYTES {
+                return;
             }
-            None => {}
         }
-    }
-
-    fn into_messages(self) -> Vec<IngestMessage> {
-        self.slots.into_iter().flatten().chain(self.others.into_values()).collect()
+        self.0.insert(key, message.clone());
     }
 }
 
-/// The part of the preamble that a message is, and whether a stream with video can begin with it.
-fn inspect(message: &IngestMessage) -> (Option<Slot>, bool) {
-    if let Some(track) = configured_track(message) {
-        return (Some(Slot::Other(track)), false);
-    }
-    let (body, slot) = match message {
-        IngestMessage::Metadata { .. } => return (Some(Slot::Metadata), false),
-        IngestMessage::Video { payload, .. } if !payload.is_empty() => {
-            (video::parse(payload), Slot::Video)
-        }
-        IngestMessage::Audio { payload, .. } if !payload.is_empty() => {
-            (audio::parse(payload), Slot::Audio)
-        }
-        _ => return (None, false),
-    };
-    match body {
-        Ok(Body::SequenceHeader { .. }) => (Some(slot), false),
-        Ok(Body::Frame { key_flag, .. }) => (None, key_flag && matches!(slot, Slot::Video)),
-        _ => (None, false),
-    }
-}
-
-/// The other video track that a message configures, if it does nothing else.
-fn configured_track(message: &IngestMessage) -> Option<u8> {
-    let IngestMessage::Video { payload, .. } = message else { return None };
-    if payload.len() > MAX_CONFIGURATION_BYTES {
-        return None;
-    }
-    let found = multitrack::split(payload).ok()??;
-    match &found.others[..] {
-        [(track, body)] if !found.has_first => {
-            matches!(video::parse(body), Ok(Body::SequenceHeader { .. })).then_some(*track)
-        }
-        _ => None,
-    }
+/// Whether a stream with video can begin with `message`.
+fn is_video_key(message: &IngestMessage) -> bool {
+    matches!(
+        message,
+        IngestMessage::Packet(Packet::Frame { track: 0, key: true, codec, .. }) if codec.is_video()
+    )
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
+    use media::codec::Codec;
+    use media::packet::{Hints, Timing};
 
     use super::*;
 
-    fn video(tag: [u8; 2], timestamp_ms: u32, len: usize) -> IngestMessage {
-        let mut payload = tag.to_vec();
-        payload.resize(len.max(6), 0);
-        IngestMessage::Video { timestamp_ms, payload: Bytes::from(payload) }
+    fn video(key: Option<bool>, timestamp_ms: u32, len: usize) -> IngestMessage {
+        let (track, codec, data) = (0, Codec::Avc, vec![0; len].into());
+        let timing = Timing::from_ms(timestamp_ms, 0);
+        match key {
+            Some(key) => Packet::Frame { track, codec, timing, key, data }.into(),
+            None => Packet::Config { track, codec, data }.into(),
+        }
     }
 
-    const HEADER: [u8; 2] = [0x17, 0];
-    const KEY: [u8; 2] = [0x17, 1];
-    const FRAME: [u8; 2] = [0x27, 1];
+    const HEADER: Option<bool> = None;
+    const KEY: Option<bool> = Some(true);
+    const FRAME: Option<bool> = Some(false);
 
     /// A header, then a key frame each second and 9 more frames.
     fn push(replay: &mut Replay, frames: u32, len: usize) {
@@ -201,6 +154,18 @@ mod tests {
         let fresh = replay.from(None);
         assert_eq!(fresh[1..3], [IngestMessage::Numbered { next: 31 }, video(KEY, 3_000, 10)]);
         assert_eq!(replay.from(Some(1_000))[1], IngestMessage::Numbered { next: 36 });
+    }
+
+    #[test]
+    fn preamble_has_the_main_tracks_however_many_others_there_are() {
+        let config = |track, codec| Packet::Config { track, codec, data: vec![1].into() }.into();
+        let mut replay = Replay::default();
+        (0..=255).rev().for_each(|track| replay.push(0, config(track, Codec::Avc)));
+        replay.push(0, config(0, Codec::Aac));
+        replay.push(0, Packet::Hints(Hints::default()).into());
+        let sent = replay.from(Some(1_000));
+        assert_eq!(sent[1..3], [config(0, Codec::Avc), config(0, Codec::Aac)]);
+        assert_eq!(sent.len(), 3 + MAX_OTHER_TRACKS + 1);
     }
 
     #[test]

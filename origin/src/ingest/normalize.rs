@@ -1,12 +1,10 @@
-//! Media messages as encoders send them → tracks and access units in one clean form. Pure.
+//! Turns packets as publishers send them into tracks and access units in one clean form. Pure.
 //!
-//! In: FLV tag bodies, out of RTMP or a contribution link, with the time. Out: checked codec
-//! configurations and samples for [`media::segmenter`]: H.264 and H.265 with four-byte lengths and whole pictures,
-//! raw AAC, other codecs as MP4 has them. A payload is copied only where it changes. Timestamps pass through
-//! untouched; the timeline is the segmenter's.
+//! Out: checked codec configurations and samples for [`media::segmenter`]: H.264 and H.265 with four-byte lengths and
+//! whole frames, raw AAC, other codecs as MP4 stores them. A payload is copied only where it changes.
 //!
-//! `picture` and `sound` read one track each, with `frames` where a codec needs no repair; `health` judges whether what
-//! comes can be served. One bad message or track does not end a push.
+//! `video` and `audio` read one track each, with `frames` for codecs that need no repair; `health` decides whether the
+//! push can be served. One bad packet or track does not end a push.
 
 mod audio;
 mod frames;
@@ -16,9 +14,9 @@ mod video;
 
 use std::borrow::Cow;
 
-use media::amf0::{self, Amf0};
-use media::flv::{self, Body};
+use base::text::clip;
 use media::manifest::{MORE_CODECS_SINCE, RENDER_VERSION};
+use media::packet::{Packet, Unusable};
 use media::segmenter::Sample;
 use media::track::{Track, TrackId};
 use media::{Error, Warning};
@@ -26,12 +24,8 @@ use media::{Error, Warning};
 use self::audio::Audio;
 use self::health::{Fault, Health};
 pub use self::health::{KEY_FRAME_PATIENCE_MS, PATIENCE_MS};
-pub use self::other_tracks::OtherTracks;
+pub use self::other_tracks::{MAX_OTHER_TRACKS, OtherTracks};
 use self::video::Video;
-use crate::ingest::IngestMessage as Message;
-
-/// Frame rates a publisher may hint at; anything else is noise.
-const FRAME_RATES: std::ops::RangeInclusive<f64> = 1.0..=240.0;
 
 /// Results of a message.
 #[derive(Debug)]
@@ -89,56 +83,42 @@ impl Ingest {
     /// Goes on with a push that another home has read so far, by the tracks that it had: the push may never
     /// tell its configurations again.
     #[must_use]
-    pub fn go_on(render_version: u16, tracks: &[Track]) -> Self {
-        let mut ingest = Self { health: Health::go_on(), ..Self::new(render_version) };
+    pub fn resume(render_version: u16, tracks: &[Track]) -> Self {
+        let mut ingest = Self { health: Health::resume(), ..Self::new(render_version) };
         for track in tracks {
             match track.id {
-                TrackId::Video => ingest.video.go_on(track),
-                TrackId::Audio => ingest.audio = Audio::go_on(track),
+                TrackId::Video => ingest.video.resume(track),
+                TrackId::Audio => ingest.audio = Audio::resume(track),
             }
         }
         ingest
     }
 
-    /// Reads the next message and says what it makes known, in order.
+    /// Reads the next packet of a main track, or hints, and appends the results to `out`.
     ///
     /// # Errors
     /// When nothing that can be served has come for [`PATIENCE_MS`], or no key frame for
     /// [`KEY_FRAME_PATIENCE_MS`]. The error names what came instead; the push ends.
-    pub fn take(
-        &mut self,
-        at: Arrival,
-        message: Message,
-        out: &mut Vec<Event>,
-    ) -> Result<(), Error> {
+    pub fn take(&mut self, at: Arrival, packet: Packet, out: &mut Vec<Event>) -> Result<(), Error> {
         let known = out.len();
-        let (track, result) = match message {
-            Message::Metadata { payload, .. } => {
-                // Hints only: metadata that cannot be read hints at nothing.
-                for value in amf0::read_all(&payload).unwrap_or_default() {
-                    self.note(&value);
-                }
+        let track = match (&packet, packet.track()) {
+            (Packet::Hints(hints), _) => {
+                self.video.frame_rate = hints.plausible_frame_rate().or(self.video.frame_rate);
+                self.audio.sample_rate = hints.sample_rate.or(self.audio.sample_rate);
                 return Ok(());
             }
-            Message::Numbered { .. } => return Ok(()),
-            // An empty one says nothing, or silence (E-RTMP v2, "Enhanced Audio").
-            Message::Video { payload, .. } | Message::Audio { payload, .. }
-                if payload.is_empty() =>
-            {
-                out.push(Event::Ignored("an empty message".into()));
-                return Ok(());
-            }
-            Message::Video { timestamp_ms, payload } => {
-                let body = self.known(flv::video::parse(&payload));
-                (TrackId::Video, body.and_then(|body| self.video.take(at, timestamp_ms, body, out)))
-            }
-            Message::Audio { timestamp_ms, payload } => {
-                // A fault of a picture that had waited shows with the next one, too.
-                let _ = self.video.expire(at.now_ms, out);
-                let body = self.known(flv::audio::parse(&payload));
-                (TrackId::Audio, body.and_then(|body| self.audio.take(at, timestamp_ms, body, out)))
-            }
+            (_, Some((track, 0))) => track,
+            _ => return Ok(()),
         };
+        if track == TrackId::Audio {
+            // A fault of the held video frame shows with the next one, too.
+            let _ = self.video.expire(at.now_ms, out);
+        }
+        let result = usable(packet, self.render_version, out).and_then(|packet| match packet {
+            Some(packet) if track == TrackId::Video => self.video.take(at, packet, out),
+            Some(packet) => self.audio.take(at, packet, out),
+            None => Ok(()),
+        });
         let verdict = result.or_else(|fault| {
             out.push(Event::Ignored(fault.to_string().into()));
             self.health.bad(at.now_ms, track, fault)
@@ -167,30 +147,38 @@ impl Ingest {
         }
         warnings
     }
+}
 
-    /// A body whose codec all nodes can render.
-    fn known(&self, body: Result<Body, Error>) -> Result<Body, Fault> {
-        let body = body?;
-        match &body {
-            Body::SequenceHeader { codec, .. } | Body::Frame { codec, .. }
-                if codec.since().is_none_or(|since| since > self.render_version) =>
-            {
-                Err(Fault::Unsupported(format!("{} before all nodes are upgraded", codec.name())))
+/// `packet`, unless it is to be ignored or nodes of `render_version` cannot render its codec.
+fn usable(
+    packet: Packet,
+    render_version: u16,
+    out: &mut Vec<Event>,
+) -> Result<Option<Packet>, Fault> {
+    let ignored = match packet {
+        Packet::Config { codec, ref data, .. } | Packet::Frame { codec, ref data, .. } => {
+            match codec.since() {
+                None => return Err(Fault::Unsupported(codec.name().into())),
+                Some(_) if data.is_empty() => "an empty packet".into(),
+                Some(since) if since <= render_version => return Ok(Some(packet)),
+                Some(_) => {
+                    let name = format!("{} before all nodes are upgraded", codec.name());
+                    return Err(Fault::Unsupported(name));
+                }
             }
-            _ => Ok(body),
         }
-    }
-
-    fn note(&mut self, values: &Amf0) {
-        let claimed = values.get("framerate").or_else(|| values.get("videoframerate"));
-        let claimed = claimed.and_then(Amf0::as_f64);
-        if let Some(rate) = claimed.filter(|rate| FRAME_RATES.contains(rate)) {
-            self.video.frame_rate = Some(rate);
+        Packet::Unusable { reason: Unusable::Ignored(what), .. } => what,
+        Packet::Unusable { reason: Unusable::Unsupported(name), .. } => {
+            return Err(Fault::Unsupported(clip(&name)));
         }
-        let claimed = values.get("audiosamplerate").and_then(Amf0::as_f64);
-        self.audio.sample_rate = claimed.or(self.audio.sample_rate);
-    }
+        Packet::Unusable { reason: Unusable::Malformed(why), .. } => {
+            return Err(Fault::Undecodable(clip(&why).into()));
+        }
+        Packet::EndOfSequence { .. } | Packet::Hints(_) => return Ok(Some(packet)),
+    };
+    out.push(Event::Ignored(ignored));
+    Ok(None)
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

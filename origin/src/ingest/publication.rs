@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use media::packet::Packet;
 use tokio::sync::{
     OwnedSemaphorePermit, Semaphore,
     mpsc::{self, error::TrySendError},
@@ -27,33 +28,13 @@ pub const QUEUE_MESSAGES: usize = 512;
 /// Most bytes that may wait for the room: two messages of the largest size. When full the connection waits.
 pub const QUEUE_BYTES: usize = 16 * 1024 * 1024;
 
-/// A publisher's message, as it came.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A message on the way to a room.
+#[derive(Debug, Clone, PartialEq)]
 pub enum IngestMessage {
-    /// A video message.
-    Video {
-        /// Milliseconds modulo 2^32 on the encoder's clock.
-        timestamp_ms: u32,
-        /// The body of an FLV video tag, legacy or enhanced RTMP.
-        payload: Bytes,
-    },
-    /// An audio message.
-    Audio {
-        /// Milliseconds modulo 2^32 on the encoder's clock.
-        timestamp_ms: u32,
-        /// The body of an FLV audio tag, legacy or enhanced RTMP.
-        payload: Bytes,
-    },
-    /// `onMetaData`.
-    Metadata {
-        /// Milliseconds modulo 2^32 on the encoder's clock.
-        timestamp_ms: u32,
-        /// The body of an FLV script tag: the name `onMetaData` and its value, readable by
-        /// [`media::amf0::read_all`].
-        payload: Bytes,
-    },
-    /// Not the encoder's: the message after this one has this number among those of its push. Those
-    /// before the first such word only repeat what must be known of earlier ones.
+    /// Media of the publisher. Packets are numbered consecutively within their push.
+    Packet(Packet),
+    /// The number of the next packet; protocols do not send this. Packets before the first number only repeat
+    /// configurations and hints.
     Numbered {
         /// The number.
         next: u64,
@@ -61,15 +42,17 @@ pub enum IngestMessage {
 }
 
 impl IngestMessage {
-    /// Bytes of the payload.
+    /// Bytes of coded media.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
-        match self {
-            Self::Video { payload, .. }
-            | Self::Audio { payload, .. }
-            | Self::Metadata { payload, .. } => payload.len(),
-            Self::Numbered { .. } => 0,
-        }
+        let Self::Packet(packet) = self else { return 0 };
+        packet.data().map_or(0, Bytes::len)
+    }
+}
+
+impl From<Packet> for IngestMessage {
+    fn from(packet: Packet) -> Self {
+        Self::Packet(packet)
     }
 }
 
@@ -293,12 +276,13 @@ impl Kicker {
 
 #[cfg(test)]
 mod tests {
-    use rtmp::Reason;
+    use base::Reason;
+    use media::codec::Codec;
 
     use super::*;
 
     fn video(bytes: usize) -> IngestMessage {
-        IngestMessage::Video { timestamp_ms: 1, payload: Bytes::from(vec![0; bytes]) }
+        Packet::Config { track: 0, codec: Codec::Avc, data: vec![0; bytes].into() }.into()
     }
 
     const LONG: Duration = Duration::from_secs(60);

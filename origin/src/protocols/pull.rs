@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use cluster::Client;
 use hooks::Outbound;
-use media::flv::TagKind;
-use media::flv::reader::Tag;
+use media::flv::{self, TagKind};
 use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span};
@@ -22,7 +21,7 @@ use wire::control::{PullMode, RecordKind, Source};
 use self::player::{Failure, Player};
 pub use self::url::SourceUrl;
 use crate::ingest::Undelivered;
-use crate::ingest::{self, Pushed};
+use crate::ingest::{self, PublisherInfo, Pushed};
 use crate::ingest::{IngestMessage, Publication};
 use crate::room::task_status::{Records, Status};
 use crate::room::{Room, State};
@@ -172,16 +171,16 @@ impl Task<'_> {
             timeout(TIMEOUT, Player::open(outbound, url, &client.user_agent())).await??;
         let mut tag = timeout(TIMEOUT, player.next()).await??;
         let (mut publication, intake) = Publication::new();
-        let pushed = Pushed {
-            intake,
+        let publisher = PublisherInfo {
             ingest: client.node().clone(),
             source: player.server,
             encoder: ENCODER.to_owned(),
             since_unix_ms: base::clock::unix_ms(),
             publish: rand::random::<u64>().max(1),
-            standing: 0,
+            priority: 0,
             admission: Admission::default(),
         };
+        let pushed = Pushed { intake, publisher };
         self.room.publish(pushed).await.map_err(|refusal| Failure::Room(refusal.description))?;
         self.has_stream = true;
         info!(server = %player.server, "pull started");
@@ -189,16 +188,12 @@ impl Task<'_> {
         deliver(&mut publication, IngestMessage::Numbered { next: 0 }).await?;
         let mut deadline = Instant::now() + TIMEOUT;
         loop {
-            let Tag { kind, timestamp_ms, body: payload } = tag;
-            received.inc_by(payload.len() as u64);
-            status.transferred(payload.len());
-            let message = match kind {
-                TagKind::Video => IngestMessage::Video { timestamp_ms, payload },
-                TagKind::Audio => IngestMessage::Audio { timestamp_ms, payload },
-                TagKind::Script => IngestMessage::Metadata { timestamp_ms, payload },
-            };
-            deliver(&mut publication, message).await?;
-            if kind != TagKind::Script {
+            received.inc_by(tag.body.len() as u64);
+            status.transferred(tag.body.len());
+            for packet in flv::demux(&tag) {
+                deliver(&mut publication, packet.into()).await?;
+            }
+            if tag.kind != TagKind::Script {
                 deadline = Instant::now() + TIMEOUT;
             }
             tag = tokio::time::timeout_at(deadline, player.next()).await??;

@@ -13,7 +13,7 @@ use wire::links::within;
 use wire::{Epoch, NodeId, RoomId};
 
 use super::Registry;
-use base::Refusal;
+use base::{Backoff, Refusal};
 
 /// Time for which a push is held while placement is settling.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,8 +51,9 @@ impl Registry {
         spent: Epoch,
     ) -> Result<Grant, Refusal> {
         let give_up = Instant::now() + PLACEMENT_TIMEOUT;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, PLACEMENT_TIMEOUT);
         loop {
+            let pause = backoff.next_pause();
             match tokio::time::timeout_at(give_up, self.claim_anew(room, ingest, spent)).await {
                 Ok(Ok(grant)) => return Ok(grant),
                 Ok(Err(error)) if error.is_retryable() && Instant::now() + pause < give_up => {
@@ -60,7 +61,6 @@ impl Registry {
                     let half = pause / 2;
                     let jitter = rand::rng().random_range(Duration::ZERO..=half);
                     sleep(half + jitter).await;
-                    pause *= 2;
                 }
                 Ok(Err(error)) => {
                     warn!(%room, %error, "room cannot be placed");

@@ -5,7 +5,7 @@
 //! restarted. A home that dies leaves nothing but its subscribers.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use cluster::{Grant, RoomWatch};
 use dashmap::DashMap;
@@ -147,9 +147,7 @@ fn resume(room: &Room) -> Option<Resume> {
     let last = announced.segment(head.msn).filter(|_| announced.status() != Status::Ended)?;
     // By the date of the stream, which is that of this home.
     let length: u64 = last.parts.iter().map(|part| u64::from(part.duration)).sum();
-    let ended = Duration::from_millis(last.open.pdt_ms + length / 90);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let age_ms = u64::try_from(now.saturating_sub(ended).as_millis()).unwrap_or(u64::MAX);
+    let age_ms = base::clock::unix_ms().saturating_sub(last.open.pdt_ms + length / 90);
     let subscribers = room.subscribers().load(std::sync::atomic::Ordering::Relaxed);
     // They come to the next home, and this one does.
     let subscribers = u32::try_from(subscribers).unwrap_or(u32::MAX).saturating_add(1);

@@ -5,7 +5,6 @@
 //! that changes its home has a share at each: they add up.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use chat::home::ledger::AudienceStats;
 use parking_lot::Mutex;
@@ -81,9 +80,7 @@ impl AudienceTracker {
 
     /// A broadcast begins, or goes on: then nothing changes.
     pub(crate) fn begin(&self) {
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let unix_ms = u64::try_from(unix.as_millis()).unwrap_or(u64::MAX);
-        self.book.lock().begin(self.now_ms(), unix_ms);
+        self.book.lock().begin(self.now_ms(), base::clock::unix_ms());
     }
 
     /// The broadcast is over here, if one was on.

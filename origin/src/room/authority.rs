@@ -6,7 +6,7 @@
 //! of the cluster from a home that is no longer one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use cluster::Client;
 use tokio::sync::watch;
@@ -52,7 +52,7 @@ impl Authority {
 
     /// Whether all credentials for `room` were revoked in the last `time`, or just before.
     pub(crate) fn has_revoked(&self, room: &RoomId, time: Duration) -> bool {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = Duration::from_millis(base::clock::unix_ms());
         let revoked_s = self.client.denylist().room_revoked_s(room, now.as_secs());
         revoked_s.is_some_and(|at_s| at_s >= now.saturating_sub(time + REVOCATION_SLACK).as_secs())
     }

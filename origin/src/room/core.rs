@@ -5,12 +5,13 @@
 //! PROGRAM-DATE-TIME anchor.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use cluster::Grant;
 use media::Warning;
 use media::feed::{Feed, Limits};
 use media::manifest::{Entry, Epoch, Manifest, Status};
+use media::packet::Packet;
 use media::rendition::{RenditionSet, Transcoded};
 use media::segmenter::{ABSENCE_MS, Identity, Now, Output, Segmenter};
 use media::track::TrackId;
@@ -64,8 +65,6 @@ pub(super) struct Core {
     segmenter: Segmenter,
     feed: Feed,
     other_tracks: OtherTracks,
-    /// Events of the other tracks in the current message; empty between messages.
-    other_events: Vec<(u8, Event)>,
     renditions: RenditionSet,
     rendition_feeds: Arc<RenditionFeeds>,
     limits: Limits,
@@ -155,7 +154,6 @@ impl Core {
             health: Monitor::default(),
             events: Vec::new(),
             other_tracks: OtherTracks::default(),
-            other_events: Vec::new(),
             renditions: RenditionSet::new(&feed.announced()),
             rendition_feeds: Arc::default(),
             limits: config.feed,
@@ -228,13 +226,13 @@ impl Core {
         Some(self.covered_ms.map_or(due, |last| last + COVER_EVERY_MS).max(due))
     }
 
-    /// A push of this name and standing wants the room; returns what it is decided under. The push that has the
+    /// A push of this name and priority wants the room; returns what it is decided under. The push that has the
     /// room and comes again has lost its way here and takes its own place.
     pub(super) fn request_publish(
         &mut self,
         now_ms: u64,
         name: u64,
-        standing: u64,
+        priority: u64,
         out: &mut Vec<Decision>,
     ) -> PublishId {
         if matches!(self.life.phase(), Phase::Live { .. }) && self.push.name == name {
@@ -246,7 +244,7 @@ impl Core {
         let id = self.next_id;
         self.next_id += 1;
         self.names.push((id, name));
-        self.life.request_publish(now_ms, id, standing, &mut self.verdicts);
+        self.life.request_publish(now_ms, id, priority, &mut self.verdicts);
         self.settle(out);
         id
     }
@@ -266,18 +264,22 @@ impl Core {
         message: IngestMessage,
         out: &mut Vec<Decision>,
     ) -> Result<(), media::Error> {
-        if let IngestMessage::Numbered { next } = message {
-            self.number(now_ms, next);
-            return Ok(());
-        }
+        let packet = match message {
+            IngestMessage::Packet(packet) => packet,
+            IngestMessage::Numbered { next } => {
+                self.number(now_ms, next);
+                return Ok(());
+            }
+        };
         self.health.heard(now_ms);
         let at = Arrival { now_ms, message_number: self.push.next };
         self.push.next += 1;
-        if self.take_other_tracks(at, &message) {
+        if let Some((_, id @ 1..)) = packet.track() {
+            self.take_other_track(at, id, packet);
             return Ok(());
         }
-        self.pace.note(now_ms, &message);
-        let taken = self.ingest.take(at, message, &mut self.events);
+        self.pace.note(now_ms, &packet);
+        let taken = self.ingest.take(at, packet, &mut self.events);
         for event in self.events.drain(..) {
             match event {
                 Event::Track { track, frame_rate } => self.segmenter.configure(track, frame_rate),
@@ -299,10 +301,10 @@ impl Core {
         Ok(())
     }
 
-    /// Reads the tracks of renditions. Returns whether the message has nothing else.
-    fn take_other_tracks(&mut self, at: Arrival, message: &IngestMessage) -> bool {
-        let is_all = self.other_tracks.take(at, message, &mut self.other_events);
-        for (id, event) in self.other_events.drain(..) {
+    /// Reads a packet of a rendition's track.
+    fn take_other_track(&mut self, at: Arrival, id: u8, packet: Packet) {
+        self.other_tracks.take(at, packet, &mut self.events);
+        for event in self.events.drain(..) {
             match event {
                 Event::Track { track, frame_rate } => {
                     let frame_rate_milli = frame_rate.map(|rate| (rate * 1000.0).round() as u32);
@@ -318,10 +320,7 @@ impl Core {
                 }
             }
         }
-        if is_all {
-            self.publish_renditions();
-        }
-        is_all
+        self.publish_renditions();
     }
 
     /// The incumbent's next message has this number: it begins, or goes on where an earlier home
@@ -417,7 +416,7 @@ impl Core {
                     let from = wanted.map(|(_, from)| from);
                     if from.is_some() {
                         let tracks = self.segmenter.tracks().to_vec();
-                        self.ingest = Ingest::go_on(self.render_version, &tracks);
+                        self.ingest = Ingest::resume(self.render_version, &tracks);
                         tracks.into_iter().for_each(|track| self.segmenter.configure(track, None));
                     }
                     self.push = Push { name, from, ..Push::default() };
@@ -516,8 +515,7 @@ fn fill(feed: &Feed, outputs: impl IntoIterator<Item = Output>) {
 }
 
 fn clock(mono_ms: u64) -> Now {
-    let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Now { mono_ms, unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX) }
+    Now { mono_ms, unix_ms: base::clock::unix_ms() }
 }
 
 #[cfg(test)]
@@ -525,39 +523,13 @@ mod tests {
     use std::time::Duration;
 
     use media::feed::Lookup;
-    use media::flv::TagKind;
-    use media::flv::reader::Reader;
+    use media::packet::Unusable;
     use media::playlist::check::Checker;
     use media::playlist::{self, Form};
     use wire::{Epoch, NodeId};
 
     use super::*;
-
-    /// The demo's test card: 16 s of 30 fps H.264 with a key frame a second, and 48 kHz AAC.
-    fn card() -> Vec<IngestMessage> {
-        let mut reader = Reader::new();
-        reader.push(include_bytes!("../../../crates/node/assets/testcard.flv"));
-        let mut messages = Vec::new();
-        while let Some(tag) = reader.next_tag().unwrap() {
-            let (timestamp_ms, payload) = (tag.timestamp_ms, tag.body);
-            messages.push(match tag.kind {
-                TagKind::Video => IngestMessage::Video { timestamp_ms, payload },
-                TagKind::Audio => IngestMessage::Audio { timestamp_ms, payload },
-                TagKind::Script => IngestMessage::Metadata { timestamp_ms, payload },
-            });
-        }
-        messages
-    }
-
-    fn time(message: &IngestMessage) -> u64 {
-        let (IngestMessage::Video { timestamp_ms, .. }
-        | IngestMessage::Audio { timestamp_ms, .. }
-        | IngestMessage::Metadata { timestamp_ms, .. }) = message
-        else {
-            panic!("{message:?}")
-        };
-        u64::from(*timestamp_ms)
-    }
+    use crate::ingest::normalize::tests::card_packets;
 
     fn core() -> Core {
         let grant = Grant {
@@ -591,8 +563,12 @@ mod tests {
         core.message(0, IngestMessage::Numbered { next: 0 }, &mut out).unwrap();
         let mut checker = Checker::new();
         let mut head = core.feed().manifest().head();
-        for message in card() {
-            core.message(time(&message), message, &mut out).unwrap();
+        let mut now_ms = 0;
+        for packet in card_packets() {
+            if let Packet::Frame { timing, .. } = &packet {
+                now_ms = timing.dts_ms().into();
+            }
+            core.message(now_ms, packet.into(), &mut out).unwrap();
             let manifest = core.feed().manifest();
             if manifest.is_playable() && manifest.head() != head {
                 head = manifest.head();
@@ -623,8 +599,9 @@ mod tests {
     fn push_ends_by_name_without_usable_media() {
         let (mut core, mut out) = (core(), Vec::new());
         core.request_publish(0, 9, 0, &mut out);
-        let payload = bytes::Bytes::from_static(b"\x90vvc1\x01\x02\x03");
-        let message = IngestMessage::Video { timestamp_ms: 0, payload };
+        let reason = Unusable::Unsupported("h266".into());
+        let message: IngestMessage =
+            Packet::Unusable { kind: TrackId::Video, track: 0, reason }.into();
         core.message(1, message.clone(), &mut out).unwrap();
         assert_eq!(core.warnings()[0].code(), "unsupported_track");
         let error = core.message(5_001, message, &mut out).unwrap_err();

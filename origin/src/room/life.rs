@@ -45,7 +45,7 @@ pub(crate) enum Verdict {
         /// The push.
         id: PublishId,
     },
-    /// A push of higher standing has, or had, the stream.
+    /// A push of higher priority has, or had, the stream.
     Outrank {
         /// The push.
         id: PublishId,
@@ -88,7 +88,7 @@ pub(crate) enum Phase {
 #[derive(Debug)]
 struct Challenger {
     id: PublishId,
-    standing: u64,
+    priority: u64,
     since_ms: u64,
 }
 
@@ -97,7 +97,7 @@ struct Challenger {
 pub(crate) struct Life {
     phase: Phase,
     /// That of the push that has the stream, or had it last.
-    standing: u64,
+    priority: u64,
     challengers: VecDeque<Challenger>,
     grace_ms: u64,
     /// Members keep the room open.
@@ -108,7 +108,7 @@ impl Life {
     pub(crate) fn new(now_ms: u64, grace_ms: u64) -> Self {
         Self {
             phase: Phase::Idle { since_ms: now_ms },
-            standing: 0,
+            priority: 0,
             challengers: VecDeque::new(),
             grace_ms,
             held: false,
@@ -135,22 +135,22 @@ impl Life {
 
     /// A push wants the room. The verdict may come now or by [`Self::poll`].
     ///
-    /// One of higher `standing` than the incumbent takes its place at once, and one of lower standing does not
+    /// One of higher `priority` than the incumbent takes its place at once, and one of lower priority does not
     /// come back as long as the stream lives. All have the same where keys do not decide that.
     pub(crate) fn request_publish(
         &mut self,
         now_ms: u64,
         id: PublishId,
-        standing: u64,
+        priority: u64,
         out: &mut Vec<Verdict>,
     ) {
-        let challenger = Challenger { id, standing, since_ms: now_ms };
+        let challenger = Challenger { id, priority, since_ms: now_ms };
         match self.phase {
-            Phase::Live { .. } | Phase::Grace { .. } if standing < self.standing => {
+            Phase::Live { .. } | Phase::Grace { .. } if priority < self.priority => {
                 out.push(Verdict::Outrank { id });
             }
             Phase::Idle { .. } | Phase::Grace { .. } => self.accept(now_ms, &challenger, None, out),
-            Phase::Live { id: incumbent, .. } if standing > self.standing => {
+            Phase::Live { id: incumbent, .. } if priority > self.priority => {
                 self.accept(now_ms, &challenger, Some(incumbent), out);
             }
             Phase::Live { .. } if self.challengers.len() < MAX_CHALLENGERS => {
@@ -270,15 +270,15 @@ impl Life {
     fn accept(
         &mut self,
         now_ms: u64,
-        &Challenger { id, standing, .. }: &Challenger,
+        &Challenger { id, priority, .. }: &Challenger,
         replaces: Option<PublishId>,
         out: &mut Vec<Verdict>,
     ) {
         self.phase = Phase::Live { id, media_ms: now_ms };
-        self.standing = standing;
+        self.priority = priority;
         out.push(Verdict::Accept { id, replaces });
         self.challengers.retain(|waiting| {
-            let stays = waiting.standing >= standing;
+            let stays = waiting.priority >= priority;
             if !stays {
                 out.push(Verdict::Outrank { id: waiting.id });
             }

@@ -6,7 +6,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use cluster::Grant;
 use hooks::{Hooks, Kind};
@@ -121,9 +120,8 @@ impl LifecycleEvents {
 
     fn note(&self, kind: EventKind, from: Option<IpAddr>) {
         let Some(ledger) = &self.ledger else { return };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         ledger.note(Event {
-            at_unix_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+            at_unix_ms: base::clock::unix_ms(),
             room: self.room.clone(),
             uid: String::new(),
             region: self.region.as_str().to_owned(),

@@ -1,15 +1,14 @@
 //! Pace of a push, against its own clock and against its encoder's announcement.
 //!
-//! In: each media message with the time of its arrival, and `onMetaData`. Out: warnings. Warns of what both halves
+//! In: frames with the time of their arrival, and hints. Out: warnings. Warns of what both halves
 //! of a sliding window show, so that a key frame or a stall that is made up for causes no warning. Pure.
 
 use std::collections::VecDeque;
 
 use media::Warning;
-use media::amf0::{self, Amf0};
+use media::packet::{Hints, Packet};
 
 use super::health::Lingering;
-use crate::ingest::IngestMessage as Message;
 
 /// Half of the window.
 const HALF_MS: u64 = 2_000;
@@ -29,8 +28,6 @@ const BREAK_MS: u32 = 1_000;
 const FEW_FRAMES_PERCENT: u64 = 70;
 /// A bit rate above this share of the one announced is too high, in percent.
 const HIGH_RATE_PERCENT: u64 = 150;
-/// Frame rates that an announcement may name; anything else is noise.
-const FRAME_RATES: std::ops::RangeInclusive<f64> = 1.0..=240.0;
 /// Bit rates that an announcement may name, in kbit/s.
 const BIT_RATES: std::ops::RangeInclusive<f64> = 16.0..=1_000_000.0;
 
@@ -46,7 +43,7 @@ pub(super) struct Pace {
     warnings: Lingering,
 }
 
-/// Content of `onMetaData`.
+/// The plausible hints.
 #[derive(Debug, Default)]
 struct Announced {
     frames_per_s: Option<u64>,
@@ -72,19 +69,15 @@ struct Track {
 }
 
 impl Pace {
-    /// Notes a message that arrived at `now_ms`.
-    pub(super) fn note(&mut self, now_ms: u64, message: &Message) {
-        let (track, timestamp_ms, payload) = match message {
-            Message::Video { timestamp_ms, payload } => {
-                (&mut self.totals.video, timestamp_ms, payload)
-            }
-            Message::Audio { timestamp_ms, payload } => {
-                (&mut self.totals.audio, timestamp_ms, payload)
-            }
-            Message::Metadata { payload, .. } => return self.announced.read(payload),
-            Message::Numbered { .. } => return,
+    /// Notes a packet that arrived at `now_ms`.
+    pub(super) fn note(&mut self, now_ms: u64, packet: &Packet) {
+        let (codec, timing, payload) = match packet {
+            Packet::Frame { codec, timing, data, .. } => (codec, timing, data),
+            Packet::Hints(hints) => return self.announced.read(hints),
+            _ => return,
         };
-        if !track.note(*timestamp_ms) {
+        let track = if codec.is_video() { &mut self.totals.video } else { &mut self.totals.audio };
+        if !track.note(timing.dts_ms()) {
             self.window.clear();
         }
         self.totals.bytes += payload.len() as u64;
@@ -129,17 +122,12 @@ impl Pace {
 }
 
 impl Announced {
-    /// Metadata that cannot be read announces nothing.
-    fn read(&mut self, payload: &[u8]) {
-        for value in amf0::read_all(payload).unwrap_or_default() {
-            let number = |name: &str| value.get(name).and_then(Amf0::as_f64);
-            let rate = number("framerate").filter(|rate| FRAME_RATES.contains(rate));
-            self.frames_per_s = rate.map(|rate| rate as u64).or(self.frames_per_s);
-            let kbps = number("videodatarate").filter(|kbps| BIT_RATES.contains(kbps));
-            let with_audio =
-                |kbps: f64| kbps + number("audiodatarate").unwrap_or_default().max(0.0);
-            self.kbps = kbps.map(|kbps| with_audio(kbps) as u64).or(self.kbps);
-        }
+    fn read(&mut self, hints: &Hints) {
+        let rate = hints.plausible_frame_rate();
+        self.frames_per_s = rate.map(|rate| rate as u64).or(self.frames_per_s);
+        let video = hints.video_kbps.filter(|kbps| BIT_RATES.contains(kbps));
+        let audio = hints.audio_kbps.unwrap_or_default().max(0.0);
+        self.kbps = video.map(|video| (video + audio) as u64).or(self.kbps);
     }
 }
 
@@ -198,6 +186,8 @@ impl Track {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use media::codec::Codec;
+    use media::packet::Timing;
 
     use super::*;
 
@@ -207,23 +197,27 @@ mod tests {
         let mut at = start;
         for frame in 1..=seconds * 25 {
             at = (from_ms + u64::from(frame) * 4000 / percent, from.wrapping_add(frame * 40));
-            let payload = Bytes::from_static(&[0; 1000]);
-            pace.note(at.0, &Message::Video { timestamp_ms: at.1, payload });
+            let (data, timing) = (Bytes::from_static(&[0; 1000]), Timing::from_ms(at.1, 0));
+            pace.note(
+                at.0,
+                &Packet::Frame { track: 0, codec: Codec::Avc, timing, key: false, data },
+            );
         }
         at
     }
 
-    fn announce(pace: &mut Pace, members: &[(&str, f64)]) {
-        let members = members.iter().map(|(name, value)| ((*name).to_owned(), (*value).into()));
-        let mut payload = Vec::new();
-        amf0::write(&mut payload, &Amf0::Object(members.collect()));
-        pace.note(0, &Message::Metadata { timestamp_ms: 0, payload: payload.into() });
+    fn announce(pace: &mut Pace, frame_rate: f64, video_kbps: f64, audio_kbps: Option<f64>) {
+        let (frame_rate, video_kbps) = (Some(frame_rate), Some(video_kbps));
+        pace.note(
+            0,
+            &Packet::Hints(Hints { frame_rate, video_kbps, audio_kbps, sample_rate: None }),
+        );
     }
 
     #[test]
     fn live_push_has_no_warnings() {
         let mut pace = Pace::default();
-        announce(&mut pace, &[("framerate", 25.0), ("videodatarate", 200.0)]);
+        announce(&mut pace, 25.0, 200.0, None);
         push(&mut pace, (0, u32::MAX - 5_000), 60, 100);
         assert_eq!(pace.warnings(), []);
     }
@@ -261,10 +255,7 @@ mod tests {
     #[test]
     fn announced_rates_are_held_against_measured_ones() {
         let mut pace = Pace::default();
-        announce(
-            &mut pace,
-            &[("framerate", 60.0), ("videodatarate", 90.0), ("audiodatarate", 10.0)],
-        );
+        announce(&mut pace, 60.0, 90.0, Some(10.0));
         push(&mut pace, (0, 0), 5, 100);
         let frames = Warning::FrameRate { announced: 60, measured: 25 };
         let bits = Warning::BitRate { announced_kbps: 100, measured_kbps: 200 };

@@ -19,8 +19,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use media::flv::TagKind;
-use media::flv::reader::Reader;
+use media::packet::Packet;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use replication::injected_bugs::{Bug, inject};
@@ -32,7 +31,7 @@ use self::ingest::{Contribution, Encoder};
 use self::nemesis::Fault;
 use super::core::{Core, Decision};
 use super::{Config, Metrics};
-use crate::ingest::IngestMessage;
+use crate::ingest::normalize::tests::card_packets;
 use crate::registry::takeover::candidates::{Candidate, Candidates};
 
 /// Origins there are, and edges.
@@ -54,7 +53,7 @@ const WANDER_MS: u32 = 8;
 const SEEDS: u64 = 60;
 
 /// The messages of the demo's card with their times: 16 s of 30 fps video and 48 kHz audio.
-type Card = Arc<Vec<(u64, IngestMessage)>>;
+type Card = Arc<Vec<(u64, Packet)>>;
 
 /// The home of the room, by the log.
 #[derive(Debug, Clone, Copy)]
@@ -131,19 +130,12 @@ struct World {
 }
 
 fn card() -> Card {
-    let mut reader = Reader::new();
-    reader.push(include_bytes!("../../../crates/node/assets/testcard.flv"));
-    let mut messages = Vec::new();
-    while let Some(tag) = reader.next_tag().unwrap() {
-        let (timestamp_ms, payload) = (tag.timestamp_ms, tag.body);
-        let message = match tag.kind {
-            TagKind::Video if payload.get(1) == Some(&2) => continue,
-            TagKind::Video => IngestMessage::Video { timestamp_ms, payload },
-            TagKind::Audio => IngestMessage::Audio { timestamp_ms, payload },
-            TagKind::Script => continue,
-        };
-        messages.push((u64::from(timestamp_ms), message));
-    }
+    let timed = card_packets().into_iter().filter_map(|packet| match &packet {
+        Packet::Frame { timing, .. } => Some((u64::from(timing.dts_ms()), packet)),
+        Packet::Config { .. } => Some((0, packet)),
+        _ => None,
+    });
+    let mut messages: Vec<_> = timed.collect();
     messages.sort_by_key(|(at_ms, _)| *at_ms);
     Arc::new(messages)
 }
@@ -151,10 +143,11 @@ fn card() -> Card {
 /// The card as a camera or a phone would stamp it: each picture up to [`WANDER_MS`] late.
 fn wandering(card: &Card) -> Card {
     let mut rng = StdRng::seed_from_u64(1);
-    let wander = |(at_ms, message): &(u64, IngestMessage)| {
+    let wander = |(at_ms, message): &(u64, Packet)| {
         let mut message = message.clone();
-        if let IngestMessage::Video { timestamp_ms, .. } = &mut message {
-            *timestamp_ms += rng.random_range(0..=WANDER_MS);
+        if let Packet::Frame { timing, codec: media::codec::Codec::Avc, .. } = &mut message {
+            let late = i64::from(rng.random_range(0..=WANDER_MS));
+            (timing.dts, timing.pts) = (timing.dts + late, timing.pts + late);
         }
         (*at_ms, message)
     };

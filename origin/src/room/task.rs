@@ -122,7 +122,8 @@ impl Task {
             }
             self.forget_who_left();
             self.tell();
-            let publisher = self.incumbent.as_ref().map(|(id, pushed)| (*id, pushed.source));
+            let publisher =
+                self.incumbent.as_ref().map(|(id, pushed)| (*id, pushed.publisher.source));
             self.lifecycle_events.see(publisher);
             self.lifecycle_events.follow(self.core.state());
             // The stream of a room that closes may go on at another home.
@@ -217,8 +218,12 @@ impl Task {
         let now_ms = self.now_ms();
         match command {
             Command::Publish(pushed, answer) => {
-                let id =
-                    self.core.request_publish(now_ms, pushed.publish, pushed.standing, decisions);
+                let id = self.core.request_publish(
+                    now_ms,
+                    pushed.publisher.publish,
+                    pushed.publisher.priority,
+                    decisions,
+                );
                 self.waiting.push(Waiting { id, pushed, answer });
             }
             Command::Stop(reason) => {
@@ -263,7 +268,7 @@ impl Task {
                 let Some(at) = self.waiting.iter().position(|w| w.id == id) else { return };
                 let Waiting { pushed, answer, .. } = self.waiting.swap_remove(at);
                 if let Some((old, incumbent)) = self.incumbent.take() {
-                    let again = incumbent.publish == pushed.publish;
+                    let again = incumbent.publisher.publish == pushed.publisher.publish;
                     debug_assert!(again || Some(old) == replaces, "only the incumbent is replaced");
                     incumbent.intake.kick(Refusal::replaced(self.core.room()));
                 }
@@ -293,7 +298,7 @@ impl Task {
     }
 
     fn tell(&self) {
-        let pushed = self.incumbent.as_ref().map(|(_, pushed)| pushed);
+        let pushed = self.incumbent.as_ref().map(|(_, pushed)| &pushed.publisher);
         let state = self.core.state();
         let warnings = self.core.warnings();
         self.facts.send_if_modified(|facts| {

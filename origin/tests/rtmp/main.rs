@@ -16,6 +16,8 @@ use std::{
 
 use bytes::Bytes;
 use media::amf0::{self, Amf0};
+use media::flv::{self, TagKind, reader::Tag};
+use media::packet::{Hints, Packet};
 use origin::metrics::Metrics;
 use origin::rtmp_server::{
     Config, End, IngestMessage, Intake, Listener, Publication, PublishRequest, Publishes,
@@ -68,7 +70,7 @@ struct Server {
 
 impl Server {
     async fn start() -> Self {
-        Self::with(Config::default()).await
+        Self::with(defaults()).await
     }
 
     async fn with(config: Config) -> Self {
@@ -108,7 +110,7 @@ impl Server {
 struct Received {
     video: Vec<(u32, Bytes)>,
     audio: Vec<(u32, Bytes)>,
-    metadata: Vec<Amf0>,
+    metadata: Vec<Hints>,
     end: Option<End>,
 }
 
@@ -116,19 +118,12 @@ impl Received {
     async fn all_of(intake: &mut Intake) -> Self {
         let mut received = Self::default();
         while let Some(message) = timeout(PATIENCE, intake.recv()).await.expect("the end") {
-            match message {
-                IngestMessage::Video { timestamp_ms, payload } => {
-                    received.video.push((timestamp_ms, payload));
-                }
-                IngestMessage::Audio { timestamp_ms, payload } => {
-                    received.audio.push((timestamp_ms, payload));
-                }
-                IngestMessage::Metadata { payload, .. } => {
-                    let mut values = amf0::read_all(&payload).unwrap();
-                    assert_eq!(values[0].as_str(), Some("onMetaData"));
-                    received.metadata.push(values.remove(1));
-                }
-                IngestMessage::Numbered { .. } => panic!("no encoder sends this"),
+            let IngestMessage::Packet(packet) = message else { panic!("no encoder sends this") };
+            let Tag { kind, timestamp_ms, body } = flv::mux(&packet, 0);
+            match packet {
+                Packet::Hints(hints) => received.metadata.push(hints),
+                _ if kind == TagKind::Video => received.video.push((timestamp_ms, body)),
+                _ => received.audio.push((timestamp_ms, body)),
             }
         }
         received.end = Some(intake.end());
@@ -142,7 +137,12 @@ const PICTURE: &str = "-f lavfi -i testsrc=size=320x180:rate=25:duration=2";
 const TONE: &str = "-f lavfi -i sine=sample_rate=48000:duration=2";
 /// Defaults of OBS: B-frames and long GOPs.
 const H264: &str = "-c:v libx264 -preset veryfast -bf 2 -g 250 -pix_fmt yuv420p";
+const FRAME: &[u8] = b"\x27\x01\0\0\0vv";
 const AAC: &str = "-c:a aac";
+
+fn defaults() -> Config {
+    (&config::Config::default().rtmp).into()
+}
 
 /// Runs ffmpeg with a push to `path`.
 async fn ffmpeg(address: SocketAddr, options: &[&str], path: &str) -> Output {
@@ -169,7 +169,9 @@ async fn pushed(options: &[&str], path: &str) -> (PublishRequest, Received) {
     };
     let (output, received) = tokio::join!(push, receive);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    server.eventually("no publisher left", |server| server.metrics.publishers.get() == 0).await;
+    server
+        .eventually("no connection left", |server| server.metrics.rtmp_connections.get() == 0)
+        .await;
     assert!(server.metrics.received_bytes.get() > 3073);
     received
 }
@@ -183,8 +185,8 @@ async fn ffmpeg_pushes_both_tracks() {
     assert!(request.encoder.starts_with("FMLE/3.0 (compatible; Lavf"), "{}", request.encoder);
     assert_eq!(received.end, Some(End::Unpublished));
     let metadata = &received.metadata[0];
-    assert_eq!(metadata.get("width"), Some(&Amf0::from(320.0)));
-    assert_eq!(metadata.get("audiosamplerate"), Some(&Amf0::from(48_000.0)));
+    assert_eq!(metadata.frame_rate, Some(25.0));
+    assert_eq!(metadata.sample_rate, Some(48_000.0));
     // Tag bodies: the AVC configuration first, then 50 frames, of which the first is a key frame.
     assert_eq!(received.video[0].1[..5], [0x17, 0, 0, 0, 0]);
     let frames: Vec<_> = received.video.iter().filter(|(_, body)| body[1] == 1).collect();
@@ -252,7 +254,6 @@ async fn kick_reaches_the_encoder() {
     let mut server = Server::start().await;
     let pusher = Pusher::publish(server.address, "live", "x").await;
     let (_, mut intake) = server.opened().await;
-    assert_eq!(server.metrics.publishers.get(), 1);
     intake.kick(Refusal::new(Reason::Kicked, "enough"));
     assert_eq!(timeout(PATIENCE, pusher.refused()).await.unwrap(), "NetStream.Publish.Rejected");
     assert_eq!(Received::all_of(&mut intake).await.end, Some(End::Kicked));
@@ -262,20 +263,21 @@ async fn kick_reaches_the_encoder() {
     let (_, intake) = server.opened().await;
     drop(intake);
     assert_eq!(timeout(PATIENCE, pusher.refused()).await.unwrap(), "NetStream.Publish.Rejected");
-    server.eventually("no publisher left", |server| server.metrics.publishers.get() == 0).await;
+    server
+        .eventually("no connection left", |server| server.metrics.rtmp_connections.get() == 0)
+        .await;
 }
 
 #[tokio::test]
 async fn an_encoder_that_goes_away_ends_its_push() {
     let mut server = Server::start().await;
     let mut pusher = Pusher::publish(server.address, "live", "x").await;
-    pusher.video(1, Bytes::from_static(b"vv")).await;
+    pusher.video(1, Bytes::from_static(FRAME)).await;
     drop(pusher);
     let (_, mut intake) = server.opened().await;
     let received = Received::all_of(&mut intake).await;
-    assert_eq!(received.video, [(1, Bytes::from_static(b"vv"))]);
+    assert_eq!(received.video, [(1, Bytes::from_static(FRAME))]);
     assert_eq!(received.end, Some(End::Disconnected));
-    assert_eq!(server.metrics.publishers.get(), 0);
 }
 
 #[tokio::test]
@@ -300,9 +302,11 @@ async fn panic_ends_only_its_connection() {
     let mut pusher = Pusher::connect(server.address, "live").await;
     pusher.request("panic").await;
     timeout(PATIENCE, pusher.closed()).await.unwrap();
-    other.video(7, Bytes::from_static(b"vv")).await;
+    other.video(7, Bytes::from_static(FRAME)).await;
     let message = timeout(PATIENCE, intake.recv()).await.unwrap();
-    assert!(matches!(message, Some(IngestMessage::Video { timestamp_ms: 7, .. })));
+    assert!(
+        matches!(message, Some(IngestMessage::Packet(Packet::Frame { timing, .. })) if timing.dts == 7)
+    );
     let gone = |server: &Server| server.metrics.rtmp_connections.get() == 1;
     server.eventually("its connection is not counted any more", gone).await;
 }
@@ -353,7 +357,7 @@ async fn errors_reach_the_encoder_before_the_end() {
 
 #[tokio::test]
 async fn listener_limits_connections() {
-    let config = Config { max_connections_per_ip: 2, max_connections: 3, ..Config::default() };
+    let config = Config { max_connections_per_ip: 2, max_connections: 3, ..defaults() };
     let server = Server::with(config).await;
     let first = Pusher::connect(server.address, "live").await;
     let _second = Pusher::connect(server.address, "live").await;
@@ -365,7 +369,7 @@ async fn listener_limits_connections() {
     server.eventually("one left", |server| server.metrics.rtmp_connections.get() == 1).await;
     Pusher::connect(server.address, "live").await;
 
-    let config = Config { max_connections_per_ip: 0, max_connections: 1, ..Config::default() };
+    let config = Config { max_connections_per_ip: 0, max_connections: 1, ..defaults() };
     let server = Server::with(config).await;
     let first = Pusher::connect(server.address, "live").await;
     let waiting = Pusher::connect(server.address, "live");
@@ -383,7 +387,7 @@ async fn listener_limits_connections() {
 #[tokio::test]
 async fn balancers_name_the_encoder() {
     let proxy_protocol = vec!["127.0.0.0/8".parse().unwrap()];
-    let mut server = Server::with(Config { proxy_protocol, ..Config::default() }).await;
+    let mut server = Server::with(Config { proxy_protocol, ..defaults() }).await;
     let header = b"PROXY TCP4 203.0.113.9 192.0.2.1 5000 1935\r\n";
     let mut pusher = Pusher::connect_behind(header, server.address, "live").await;
     pusher.request("x").await;
@@ -414,7 +418,8 @@ async fn slow_room_applies_backpressure() {
     let (_, mut intake) = server.opened().await;
     let push = tokio::spawn(async move {
         for timestamp_ms in 0..MESSAGES {
-            pusher.video(timestamp_ms, Bytes::from(vec![timestamp_ms as u8; BYTES])).await;
+            let body = [FRAME, &vec![timestamp_ms as u8; BYTES - FRAME.len()]].concat();
+            pusher.video(timestamp_ms, body.into()).await;
         }
         pusher.unpublish().await;
         // Kept: closing with unread acknowledgements would reset the connection.
@@ -428,7 +433,7 @@ async fn slow_room_applies_backpressure() {
     assert_eq!(received.end, Some(End::Unpublished));
     assert_eq!(received.video.len(), MESSAGES as usize);
     let in_order = (0..).zip(&received.video).all(|(expected, (timestamp_ms, payload))| {
-        *timestamp_ms == expected && payload.len() == BYTES && payload[0] == expected as u8
+        *timestamp_ms == expected && payload.len() == BYTES && payload[BYTES - 1] == expected as u8
     });
     assert!(in_order);
 }
@@ -489,7 +494,7 @@ async fn shutdown_does_not_wait_for_a_slow_room() {
     let push = tokio::spawn(async move {
         // More than the queue and the sockets hold, so it ends with the connection.
         for timestamp_ms in 0.. {
-            if !pusher.try_video(timestamp_ms, Bytes::from(vec![0; 1 << 20])).await {
+            if !pusher.try_video(timestamp_ms, [FRAME, &vec![0; 1 << 20]].concat().into()).await {
                 break;
             }
         }

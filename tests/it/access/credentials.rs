@@ -8,7 +8,7 @@ use testkit::http::{self, Answer};
 use testkit::member::Member;
 use testkit::process::{Ready, Tidewater};
 use testkit::publisher::{Publisher, Refused};
-use testkit::{PATIENCE, eventually, flv};
+use testkit::{PATIENCE, eventually, flv, json_server};
 use tokio::time::{Instant, timeout};
 
 const SECRET: &str = "a secret of thirty-two bytes, here";
@@ -353,5 +353,40 @@ async fn tx_secret_admits_publishers() -> Result<()> {
     let mut publisher = Publisher::connect(ready.rtmp, "live", good).await?;
     publisher.send(Duration::from_millis(200)).await?;
     publisher.finish().await?;
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn single_use_key_is_spent_only_on_acceptance() -> Result<()> {
+    let mut statuses = [503].into_iter();
+    let respond = move |_: &Value| (statuses.next().unwrap_or(200), r#"{"allow":true}"#);
+    let (backend, _requests) = json_server::start(respond).await?;
+    let data = tempfile::tempdir()?;
+    let url = format!("hooks.url=http://{backend}/");
+    let settings =
+        ["auth.publish=key", &url, "hooks.allow_private=true", "hooks.events=on_publish"];
+    let args: Vec<&str> = settings.iter().flat_map(|setting| ["--set", setting]).collect();
+    let (node, ready) = Tidewater::dev(data.path(), &args).await?;
+    let stream = async |once: bool| {
+        let body = json!({"room": "live/c", "once": once});
+        let created = http::post(ready.admin, "/api/v1/keys", &body).await?;
+        let created: Value = serde_json::from_str(&created.text())?;
+        anyhow::Ok(format!("c?token={}", created["key"].as_str().context("a key")?))
+    };
+    let (single, plain) = (stream(true).await?, stream(false).await?);
+
+    refusal(&ready, &single).await?;
+    node.log().says(&["push refused", "the application is unavailable"]).await?;
+
+    let mut incumbent = Publisher::connect(ready.rtmp, "live", &plain).await?;
+    tokio::select! {
+        sent = incumbent.send(PATIENCE) => anyhow::bail!("the incumbent has ended: {sent:?}"),
+        refused = refusal(&ready, &single) => ensure!(refused?.contains("BadName")),
+    }
+    incumbent.finish().await?;
+
+    Publisher::connect(ready.rtmp, "live", &single).await?.finish().await?;
+    refusal(&ready, &single).await?;
+    node.log().says(&["push refused", "was for one push"]).await?;
     node.kill().await
 }

@@ -2,7 +2,6 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use media::feed;
 use origin::{
     Origin,
     rtmp_server::{self, Tls},
@@ -10,7 +9,7 @@ use origin::{
 
 use super::{Plan, RoleParts, certificate, in_use};
 use crate::{
-    config::{Config, Problems, PublishPolicy, Role},
+    config::{Config, Problems, Role},
     ledger::{self, Ledger},
     telemetry::NodeMetrics,
 };
@@ -30,38 +29,15 @@ pub(super) async fn start(
     let RoleParts { client, rules, links, tracer, ledger, metrics, admission, .. } = parts;
     let origin = origin::Config {
         rtmp: rtmp_config(config, *config.rtmp.listen, parts)?,
-        hls: origin::HlsSettings {
-            part_ms: config.hls.part.as_millis() as u32,
-            segment_ms: config.hls.segment.as_millis() as u32,
-            target_duration_s: config.hls.target_duration.as_secs() as u32,
-            max_target_duration_s: config.hls.max_target_duration.as_secs() as u32,
-            window: *config.hls.window as usize,
-            window_ms: config.hls.window_time.as_millis() as u32,
-            ..origin::HlsSettings::default()
-        },
-        publish_grace: *config.room.publish_grace,
+        settings: Arc::new(config.clone()),
         slate: config.slate().map_err(|problem| Problems(vec![problem]))?,
         access: Arc::clone(&rules.access),
         limits: Arc::clone(&rules.limits),
-        policy: match config.auth.publish {
-            PublishPolicy::Key => origin::Policy::Key,
-            PublishPolicy::Open => origin::Policy::Open,
-        },
-        feed: feed::Limits { max_bytes: *config.room.cache },
         rooms: chat_config(config, ledger),
         region: plan.region.clone(),
         hooks: rules.hooks.clone(),
         tracer: tracer.clone(),
-        take_over: config.auth.take_over,
-        forward_to_private: config.forward.allow_private,
-        forward_ca: config.forward.ca.clone(),
-        pull_linger: *config.forward.pull_linger,
-        transcoding: origin::transcoding::Settings {
-            ladder: config.transcode.ladder.to_vec(),
-            viewers: u64::from(*config.transcode.viewers),
-        },
         admission: admission.clone(),
-        ..origin::Config::default()
     };
     let (registry, refused) = (&metrics.registry, metrics.refused.clone());
     Origin::start(origin, plan.id.clone(), client.clone(), links.clone(), registry, refused)
@@ -78,11 +54,9 @@ pub(super) fn rtmp_config(
 ) -> anyhow::Result<rtmp_server::Config> {
     Ok(rtmp_server::Config {
         listen,
-        max_connections: *config.rtmp.max_connections as usize,
-        max_connections_per_ip: *config.rtmp.max_connections_per_address as usize,
-        proxy_protocol: config.rtmp.proxy_protocol.to_vec(),
         tls: rtmps(config, parts.metrics)?,
         admission: parts.admission.clone(),
+        ..(&config.rtmp).into()
     })
 }
 

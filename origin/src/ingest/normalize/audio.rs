@@ -1,6 +1,6 @@
 //! The audio track: AAC, whatever way its configuration comes, and other codecs as they are.
 //!
-//! In: bodies of audio messages. Out: raw access units, after a configuration out of a sequence header, out
+//! In: packets of the audio track. Out: raw access units, after a configuration out of a sequence header, out
 //! of ADTS headers, or guessed from the frames.
 
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use media::Error;
 use media::codec::Codec;
 use media::codec::aac::AudioConfig;
 use media::codec::aac::adts::{self, Guess};
-use media::flv::Body;
+use media::packet::Packet;
 use media::segmenter::Sample;
 use media::track::{Track, TrackId};
 
@@ -31,9 +31,9 @@ pub(super) struct Audio {
 }
 
 impl Audio {
-    pub(super) fn go_on(track: &Track) -> Self {
+    pub(super) fn resume(track: &Track) -> Self {
         if track.codec != Codec::Aac {
-            return Self { other: Some(Frames::go_on(track)), ..Self::default() };
+            return Self { other: Some(Frames::resume(track)), ..Self::default() };
         }
         Self { config: AudioConfig::parse(&track.config).ok(), ..Self::default() }
     }
@@ -59,12 +59,11 @@ impl Audio {
     pub(super) fn take(
         &mut self,
         at: Arrival,
-        timestamp_ms: u32,
-        body: Body,
+        packet: Packet,
         out: &mut Vec<Event>,
     ) -> Result<(), Fault> {
-        match body {
-            Body::SequenceHeader { codec: Codec::Aac, config } => {
+        match packet {
+            Packet::Config { codec: Codec::Aac, data: config, .. } => {
                 let told = match adts::split(&mut config.clone()) {
                     Some(frame) => Bytes::copy_from_slice(&frame.config),
                     None => config,
@@ -74,18 +73,13 @@ impl Audio {
                 (self.has_header, self.is_made) = (true, false);
                 Ok(())
             }
-            Body::Frame { codec: Codec::Aac, payload, .. } => {
+            Packet::Frame { codec: Codec::Aac, timing, data, .. } => {
                 self.other = None;
-                self.frames(at, timestamp_ms, payload, out)
+                self.frames(at, timing.dts_ms(), data, out)
             }
-            Body::SequenceHeader { codec, config } => self.other(codec).configure(config, out),
-            Body::Frame { codec, payload, .. } => {
-                self.other(codec).take(at, timestamp_ms, &payload, out)
-            }
-            Body::Unsupported { codec } => Err(Fault::Unsupported(codec.to_owned())),
-            Body::Ignored(why) => {
-                out.push(Event::Ignored(why.into()));
-                Ok(())
+            Packet::Config { codec, data, .. } => self.other(codec).configure(data, out),
+            Packet::Frame { codec, timing, data, .. } => {
+                self.other(codec).take(at, timing.dts_ms(), &data, out)
             }
             _ => Ok(()),
         }

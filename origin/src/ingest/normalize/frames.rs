@@ -29,7 +29,7 @@ impl Frames {
     }
 
     /// Goes on with a push that another home has read so far.
-    pub(super) fn go_on(track: &Track) -> Self {
+    pub(super) fn resume(track: &Track) -> Self {
         let record = (!track.config.is_empty()).then(|| track.config.clone());
         Self { codec: track.codec, record, track: Some(track.clone()), frame_rate: None }
     }

@@ -136,7 +136,7 @@ enum KeyFrame {
 
 impl Health {
     /// A push that goes on from another home: its key frames came there.
-    pub(super) fn go_on() -> Self {
+    pub(super) fn resume() -> Self {
         Self { key_frame: KeyFrame::Seen { key_ms: u64::MAX, last_ms: 0 }, ..Self::default() }
     }
 
@@ -238,7 +238,7 @@ mod tests {
             health.warnings(&mut out);
             out
         };
-        for mut health in [Health::default(), Health::go_on()] {
+        for mut health in [Health::default(), Health::resume()] {
             health.good(0, TrackId::Video, true).unwrap();
             health.good(9_999, TrackId::Video, false).unwrap();
             assert_eq!(warned(&health), []);
@@ -247,7 +247,7 @@ mod tests {
             health.good(10_040, TrackId::Video, true).unwrap();
             assert_eq!(warned(&health), []);
         }
-        let mut moved = Health::go_on();
+        let mut moved = Health::resume();
         moved.good(7_000, TrackId::Video, false).unwrap();
         assert_eq!(warned(&moved), []);
     }

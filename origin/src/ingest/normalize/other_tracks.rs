@@ -1,103 +1,81 @@
 //! Video tracks of a push besides the first: an encoder's own renditions.
 //!
-//! In: video messages that carry them (Enhanced RTMP multitrack). Out: configurations and pictures in the same clean form
-//! as those of the first track, each with its track's id. What is wrong with one of them costs that one alone, and is no
-//! reason to end the push.
+//! Out: configurations and frames in the same clean form as those of the main track. A fault costs its own track alone
+//! and never ends the push.
 
 use std::collections::BTreeMap;
 
-use media::flv::{multitrack, video};
+use media::manifest::RENDER_VERSION;
+use media::packet::Packet;
+use media::track::TrackId;
 
-use super::health::Fault;
 use super::video::Video;
-use super::{Arrival, Event};
-use crate::ingest::IngestMessage as Message;
+use super::{Arrival, Event, usable};
 
-/// Tracks of one push; further ones are ignored.
-const MAX_TRACKS: usize = multitrack::MAX_TRACKS;
+/// Tracks of one push besides the main ones; further ones are ignored.
+pub const MAX_OTHER_TRACKS: usize = 16;
 
-/// Reads the other video tracks of one push.
+/// Reads the further video tracks of one push.
 #[derive(Debug, Default)]
-pub struct OtherTracks {
-    tracks: BTreeMap<u8, Video>,
-    events: Vec<Event>,
-}
+pub struct OtherTracks(BTreeMap<u8, Video>);
 
 impl OtherTracks {
-    /// Reads what the message has of other tracks. Returns whether it has nothing else.
-    pub fn take(&mut self, at: Arrival, message: &Message, out: &mut Vec<(u8, Event)>) -> bool {
-        let Message::Video { timestamp_ms, payload } = message else { return false };
-        let Ok(Some(found)) = multitrack::split(payload) else { return false };
-        for (id, body) in &found.others {
-            if self.tracks.len() >= MAX_TRACKS && !self.tracks.contains_key(id) {
-                out.push((*id, Event::Ignored("too many tracks".into())));
-                continue;
-            }
-            let track = self.tracks.entry(*id).or_insert_with(|| Video::new(true));
-            let read = video::parse(body).map_err(Fault::from);
-            let taken = read.and_then(|body| track.take(at, *timestamp_ms, body, &mut self.events));
-            if let Err(fault) = taken {
-                self.events.push(Event::Ignored(fault.to_string().into()));
-            }
-            out.extend(self.events.drain(..).map(|event| (*id, event)));
+    /// Reads the next packet of such a track and appends the results to `out`.
+    pub fn take(&mut self, at: Arrival, packet: Packet, out: &mut Vec<Event>) {
+        let Some((TrackId::Video, id)) = packet.track() else {
+            return out.push(Event::Ignored("a further audio track".into()));
+        };
+        if self.0.len() >= MAX_OTHER_TRACKS && !self.0.contains_key(&id) {
+            return out.push(Event::Ignored("too many tracks".into()));
         }
-        !found.has_first && !found.others.is_empty()
+        let track = self.0.entry(id).or_insert_with(|| Video::new(true));
+        let packet = usable(packet, RENDER_VERSION, out);
+        if let Err(fault) = packet.and_then(|p| p.map_or(Ok(()), |p| track.take(at, p, out))) {
+            out.push(Event::Ignored(fault.to_string().into()));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use media::flv::TagKind;
-    use media::flv::reader::Reader;
-
+    use super::super::tests::card_packets;
     use super::*;
 
     const AT: Arrival = Arrival { now_ms: 0, message_number: 0 };
 
-    /// Configuration and first picture of the test card, as bodies of messages.
-    fn card() -> [Bytes; 2] {
-        let mut reader = Reader::new();
-        reader.push(include_bytes!("../../../../crates/node/assets/testcard.flv"));
-        let tags = std::iter::from_fn(|| reader.next_tag().unwrap());
-        let bodies: Vec<_> =
-            tags.filter(|tag| tag.kind == TagKind::Video).take(2).map(|tag| tag.body).collect();
-        bodies.try_into().unwrap()
+    /// The test card's video packet `index`, on track `id`.
+    fn packet(index: usize, id: u8) -> Packet {
+        let is_video = |packet: &Packet| packet.track() == Some((TrackId::Video, 0));
+        let mut packet = card_packets().into_iter().filter(is_video).nth(index).unwrap();
+        if let Packet::Config { track, .. } | Packet::Frame { track, .. } = &mut packet {
+            *track = id;
+        }
+        packet
     }
 
-    fn message(head: &[u8], body: &[u8]) -> Message {
-        let payload = Bytes::from([head, body].concat());
-        Message::Video { timestamp_ms: 40, payload }
+    fn take(tracks: &mut OtherTracks, packet: Packet) -> Vec<Event> {
+        let mut out = Vec::new();
+        tracks.take(AT, packet, &mut out);
+        out
     }
 
     #[test]
     fn tracks_are_read_apart() {
-        let (mut tracks, mut out) = (OtherTracks::default(), Vec::new());
-        let [header, picture] = card();
-        assert!(!tracks.take(AT, &message(&header, b""), &mut out));
-        assert!(out.is_empty(), "the first track is not for it");
+        let mut tracks = OtherTracks::default();
+        assert!(matches!(take(&mut tracks, packet(0, 1))[..], [Event::Track { .. }]));
         for id in [1, 2] {
-            let head = |kind: &[u8]| [kind, b"avc1", &[id]].concat();
-            assert!(tracks.take(AT, &message(&head(b"\x96\x00"), &header[5..]), &mut out));
-            // The first picture waits for the message after it.
-            for _ in 0..2 {
-                let again = message(&head(b"\x96\x03"), &picture[5..]);
-                assert!(tracks.take(AT, &again, &mut out));
-            }
+            assert!(take(&mut tracks, packet(1, id)).is_empty(), "the first frame is held");
         }
-        let ids = |wanted: fn(&Event) -> bool| -> Vec<u8> {
-            out.iter().filter(|(_, event)| wanted(event)).map(|(id, _)| *id).collect()
-        };
-        assert_eq!(ids(|event| matches!(event, Event::Track { .. })), [1, 2]);
-        let is_key = |event: &Event| matches!(event, Event::Sample(sample) if sample.key);
-        assert_eq!(ids(is_key), [1, 1, 2, 2]);
+        let samples = take(&mut tracks, packet(2, 1));
+        assert!(matches!(&samples[..], [Event::Sample(first), Event::Sample(_)] if first.key));
+        let unconfigured = take(&mut tracks, packet(2, 2));
+        assert!(matches!(unconfigured[..], [Event::Ignored(_)]), "{unconfigured:?}");
     }
 
     #[test]
-    fn broken_track_costs_itself_alone() {
-        let (mut tracks, mut out) = (OtherTracks::default(), Vec::new());
-        assert!(tracks.take(AT, &message(b"\x96\x00avc1\x01", b"\x01"), &mut out));
-        assert!(matches!(out[..], [(1, Event::Ignored(_))]), "{out:?}");
-        assert!(!tracks.take(AT, &message(b"\x96\x10avc1\x01\xff\xff\xff", b""), &mut out));
+    fn tracks_are_limited() {
+        let mut tracks = OtherTracks::default();
+        let read = (1..=20).flat_map(|id| take(&mut tracks, packet(0, id)));
+        assert_eq!(read.filter(|event| matches!(event, Event::Track { .. })).count(), 16);
     }
 }

@@ -7,8 +7,8 @@ use media::codec::Codec;
 use media::codec::aac::AudioConfig;
 use media::codec::avc;
 use media::codec::nal::{AccessUnit, NalCodec, nal_units};
-use media::flv::TagKind;
-use media::flv::reader::Reader;
+use media::flv::reader::{Reader, Tag};
+use media::flv::{self, TagKind};
 use media::manifest::{Config, Entry, Epoch};
 use media::segmenter::{Identity, Now, Output, Segmenter, Settings};
 use rand::rngs::SmallRng;
@@ -31,9 +31,41 @@ const HEVC_RECORD: [u8; 111] = [
 /// The sequence header of libaom: 320x180.
 const AV1_SEQUENCE: [u8; 13] = [0x0a, 0x0b, 0, 0, 0, 4, 0x3c, 0xfe, 0xcc, 0xda, 0xf9, 0, 0x40];
 
+const CARD: &[u8] = include_bytes!("../../../../crates/node/assets/testcard.flv");
+
+/// A message of an encoder, in the form that tests change byte by byte.
+#[derive(Debug, Clone)]
+enum Message {
+    Video { timestamp_ms: u32, payload: Bytes },
+    Audio { timestamp_ms: u32, payload: Bytes },
+    Metadata { timestamp_ms: u32, payload: Bytes },
+}
+
+impl Message {
+    fn packets(self) -> impl Iterator<Item = Packet> {
+        let (kind, timestamp_ms, body) = match self {
+            Self::Video { timestamp_ms, payload } => (TagKind::Video, timestamp_ms, payload),
+            Self::Audio { timestamp_ms, payload } => (TagKind::Audio, timestamp_ms, payload),
+            Self::Metadata { timestamp_ms, payload } => (TagKind::Script, timestamp_ms, payload),
+        };
+        flv::demux(&Tag { kind, timestamp_ms, body })
+    }
+
+    fn send(self, ingest: &mut Ingest, at: Arrival, out: &mut Vec<Event>) -> Result<(), Error> {
+        self.packets().try_for_each(|packet| ingest.take(at, packet, out))
+    }
+}
+
+/// The whole test card: 16 s.
+pub(crate) fn card_packets() -> Vec<Packet> {
+    let mut reader = Reader::new();
+    reader.push(CARD);
+    std::iter::from_fn(|| reader.next_tag().unwrap()).flat_map(|tag| flv::demux(&tag)).collect()
+}
+
 /// Three seconds of the test card: 30 fps H.264 with a key frame a second, and 48 kHz AAC.
 fn card() -> Vec<Message> {
-    messages_of(include_bytes!("../../../../crates/node/assets/testcard.flv"))
+    messages_of(CARD)
 }
 
 /// The first three seconds of an FLV file.
@@ -99,7 +131,7 @@ fn read(ingest: &mut Ingest, messages: Vec<Message>) -> ([Option<Track>; 2], Vec
             }
             _ => 0,
         };
-        ingest.take(Arrival { now_ms, message_number }, message, &mut out).unwrap();
+        message.send(ingest, Arrival { now_ms, message_number }, &mut out).unwrap();
         for event in out.drain(..) {
             match event {
                 Event::Track { track, .. } => {
@@ -323,7 +355,7 @@ fn codecs_of_enhanced_rtmp_are_read() {
         assert!(!samples[0].payload.starts_with(&[0x12, 0]), "{name}: no temporal delimiter");
         assert_eq!(ingest.warnings(), [Warning::CodecSupport(track.codec)], "{name}");
         // Another home goes on from the tracks alone.
-        let rest = read(&mut Ingest::go_on(RENDER_VERSION, &[track]), messages[2..].to_vec()).1;
+        let rest = read(&mut Ingest::resume(RENDER_VERSION, &[track]), messages[2..].to_vec()).1;
         assert!(rest.iter().all(|sample| sample.timestamp_ms == 40), "{name}");
         // Nodes that do not know the codec could not render it.
         let mut older = Ingest::new(MORE_CODECS_SINCE - 1);
@@ -384,7 +416,7 @@ fn configuration_in_band_survives_a_move() {
     let (tracks, samples) = read(&mut Ingest::default(), whole.clone());
     let tracks: Vec<Track> = tracks.into_iter().flatten().collect();
     let from = whole.len() / 2 + 7;
-    let (_, rest) = read(&mut Ingest::go_on(RENDER_VERSION, &tracks), whole[from..].to_vec());
+    let (_, rest) = read(&mut Ingest::resume(RENDER_VERSION, &tracks), whole[from..].to_vec());
     for id in [TrackId::Video, TrackId::Audio] {
         let of = |samples: &[Sample], from| -> Vec<Seen> {
             samples.iter().filter(|s| s.track == id && s.message_number >= from).map(seen).collect()
@@ -410,7 +442,7 @@ fn older_header_does_not_undo_sets_in_band() {
     let mut ingest = Ingest::default();
     assert_eq!(read(&mut ingest, messages).0[0], tracks[0]);
     // A home that takes the push over hears the old record before the next message.
-    let mut moved = Ingest::go_on(RENDER_VERSION, tracks[0].as_slice());
+    let mut moved = Ingest::resume(RENDER_VERSION, tracks[0].as_slice());
     assert_eq!(read(&mut moved, vec![other]).0[0], None);
 }
 
@@ -455,7 +487,7 @@ fn check(seed: u64, messages: Vec<Message>) -> usize {
     for (message_number, message) in (0..).zip(messages) {
         let now = Now { mono_ms: message_number * 13, unix_ms: message_number * 13 };
         let taken =
-            ingest.take(Arrival { now_ms: now.mono_ms, message_number }, message, &mut events);
+            message.send(&mut ingest, Arrival { now_ms: now.mono_ms, message_number }, &mut events);
         for event in events.drain(..) {
             match event {
                 Event::Track { track, frame_rate } => segmenter.configure(track, frame_rate),

@@ -1,14 +1,14 @@
 //! The video track: H.264 and H.265, whatever way their parameter sets, NAL units and pictures come, and other codecs
 //! as they are.
 //!
-//! In: bodies of video messages. Out: whole pictures in clean form ([`Framing::clean`]), each configuration
+//! In: packets of one video track. Out: whole pictures in clean form ([`Framing::clean`]), each configuration
 //! before the first key frame that needs it. Slices that come as messages of their own are joined: the first
 //! picture of a push waits for the message after it, later ones only once the push has been seen to do so.
 
 use bytes::{Bytes, BytesMut};
 use media::codec::nal::{AccessUnit, DecoderConfig, Framing, NalCodec, RareFormat, nal_units};
 use media::codec::{Codec, avc, hevc};
-use media::flv::Body;
+use media::packet::Packet;
 use media::segmenter::Sample;
 use media::track::{Track, TrackId};
 use wire::replica::MAX_FRAME_BYTES;
@@ -95,9 +95,9 @@ impl Video {
     }
 
     /// Goes on with a push that another home has read so far.
-    pub(super) fn go_on(&mut self, track: &Track) {
+    pub(super) fn resume(&mut self, track: &Track) {
         match NalCodec::of(track.codec) {
-            None => self.other = Some(Frames::go_on(track)),
+            None => self.other = Some(Frames::resume(track)),
             Some(codec) => {
                 self.config = codec.parse(&track.config).ok();
                 (self.codec, self.label) = (codec, codec);
@@ -122,30 +122,22 @@ impl Video {
     pub(super) fn take(
         &mut self,
         at: Arrival,
-        timestamp_ms: u32,
-        body: Body,
+        packet: Packet,
         out: &mut Vec<Event>,
     ) -> Result<(), Fault> {
-        let (Body::SequenceHeader { codec, .. } | Body::Frame { codec, .. }) = &body else {
-            return match body {
-                Body::EndOfSequence => self.release(out),
-                Body::Unsupported { codec } => Err(Fault::Unsupported(codec.to_owned())),
-                Body::Ignored(why) => {
-                    out.push(Event::Ignored(why.into()));
-                    Ok(())
-                }
-                _ => Ok(()),
-            };
+        let (Packet::Config { codec, .. } | Packet::Frame { codec, .. }) = &packet else {
+            return self.release(out);
         };
         let earlier = self.turn_to(*codec, out);
-        let result = match (body, &mut self.other) {
-            (Body::SequenceHeader { config, .. }, Some(other)) => other.configure(config, out),
-            (Body::SequenceHeader { config, .. }, None) => self.configure(&config, out),
-            (Body::Frame { payload, .. }, Some(other)) => {
-                other.take(at, timestamp_ms, &payload, out)
+        let result = match (packet, &mut self.other) {
+            (Packet::Config { data, .. }, Some(other)) => other.configure(data, out),
+            (Packet::Config { data, .. }, None) => self.configure(&data, out),
+            (Packet::Frame { timing, data, .. }, Some(other)) => {
+                other.take(at, timing.dts_ms(), &data, out)
             }
-            (Body::Frame { cts_ms, payload, .. }, None) => {
-                let (payload, unit) = self.clean(&payload)?;
+            (Packet::Frame { timing, data, .. }, None) => {
+                let (timestamp_ms, cts_ms) = (timing.dts_ms(), timing.cts_ms());
+                let (payload, unit) = self.clean(&data)?;
                 let (bytes, more) = (payload.len(), Vec::new());
                 self.piece(Picture { timestamp_ms, cts_ms, payload, more, bytes, unit, at }, out)
             }

@@ -1,6 +1,6 @@
 //! One RTMP connection: the actor that drives a [`Session`] with a socket, a clock and a room.
 //!
-//! In: an accepted socket. Out: a [`PublishRequest`], then [`IngestMessage`]s to the room. When the
+//! In: an accepted socket. Out: a [`PublishRequest`], then packets to the room. When the
 //! room is slow the socket is not read; when the encoder is slow, silent or wrong the connection
 //! ends, and with it only this publish.
 
@@ -17,7 +17,7 @@ use std::{
 
 use auth::limits::LogLimit;
 use bytes::Bytes;
-use prometheus::IntGauge;
+use media::flv::{self, TagKind, reader::Tag};
 use rtmp::address::{Address, AddressError, shown};
 use rtmp::session::{Event, Session};
 use rtmp::{Error, Reason, Refusal};
@@ -34,11 +34,9 @@ use transport::socket::Transport;
 use wire::RoomId;
 
 use self::input::Input;
-use super::{
-    End, IngestMessage, PlayerSocket, Players, Publication, PublishRequest, Publishes, ServePlayer,
-};
+use super::{End, PlayerSocket, Players, Publication, PublishRequest, Publishes, ServePlayer};
 use crate::ingest::Undelivered;
-use crate::metrics::Metrics;
+use crate::metrics::{Counted, Metrics};
 
 /// Time limit for [`Publishes::open`]: 5 s for placement to settle, 3 s against an incumbent, and some slack. After
 /// that the encoder is told to try again.
@@ -88,11 +86,7 @@ struct Live {
     room: RoomId,
     since: Instant,
     bytes: u64,
-    _counted: Counted,
 }
-
-/// Counts in a gauge as long as it lives, also through a panic.
-struct Counted(IntGauge);
 
 /// Reasons why the actor ended without an error.
 enum Done {
@@ -217,7 +211,7 @@ impl<P: Publishes> Actor<P> {
     }
 
     async fn apply(&mut self, event: Event) -> Result<Option<Done>, Error> {
-        let message = match event {
+        let (kind, timestamp_ms, body) = match event {
             // Boxed, because this future is made anew for every message, and would be moved with all that
             // finding a home takes.
             Event::PublishRequested { address } => return Box::pin(self.publish(address)).await,
@@ -228,38 +222,34 @@ impl<P: Publishes> Actor<P> {
             Event::PlayRequested { address } => return Box::pin(self.play(address)).await,
             // Only while an edge has the connection.
             Event::Paused(_) | Event::Unplayed => return Ok(None),
-            Event::Video { timestamp_ms, payload } => {
-                IngestMessage::Video { timestamp_ms, payload }
-            }
-            Event::Audio { timestamp_ms, payload } => {
-                IngestMessage::Audio { timestamp_ms, payload }
-            }
+            Event::Video { timestamp_ms, payload } => (TagKind::Video, timestamp_ms, payload),
+            Event::Audio { timestamp_ms, payload } => (TagKind::Audio, timestamp_ms, payload),
             Event::Metadata { timestamp_ms, payload, .. } => {
-                IngestMessage::Metadata { timestamp_ms, payload }
+                (TagKind::Script, timestamp_ms, payload)
             }
         };
         let Some(live) = &mut self.live else { return Ok(None) };
-        let is_media = !matches!(message, IngestMessage::Metadata { .. });
-        let sent = tokio::select! {
-            biased;
-            sent = live.publication.send(message, ROOM_TIME) => sent,
-            () = self.connection.shutdown.cancelled() => {
-                let done = self.last_word(Refusal::shutting_down(), End::ShuttingDown).await;
-                return done.map(Some);
-            }
-        };
-        match sent {
-            Ok(()) => {
-                if is_media {
-                    self.session.delivered(Instant::now().into_std());
+        for packet in flv::demux(&Tag { kind, timestamp_ms, body }) {
+            let sent = tokio::select! {
+                biased;
+                sent = live.publication.send(packet.into(), ROOM_TIME) => sent,
+                () = self.connection.shutdown.cancelled() => {
+                    let done = self.last_word(Refusal::shutting_down(), End::ShuttingDown).await;
+                    return done.map(Some);
                 }
-                Ok(None)
+            };
+            match sent {
+                Ok(()) => {}
+                Err(Undelivered::Kicked(refusal)) => {
+                    return self.last_word(refusal, End::Kicked).await.map(Some);
+                }
+                Err(Undelivered::TimedOut) => return Err(Error::RoomStalled { after: ROOM_TIME }),
             }
-            Err(Undelivered::Kicked(refusal)) => {
-                self.last_word(refusal, End::Kicked).await.map(Some)
-            }
-            Err(Undelivered::TimedOut) => Err(Error::RoomStalled { after: ROOM_TIME }),
         }
+        if kind != TagKind::Script {
+            self.session.delivered(Instant::now().into_std());
+        }
+        Ok(None)
     }
 
     async fn publish(
@@ -274,6 +264,7 @@ impl<P: Publishes> Actor<P> {
         let (room, opened) = match address {
             Ok(Address { room, token, query }) => {
                 let request = PublishRequest {
+                    protocol: "rtmp",
                     room: room.clone(),
                     token,
                     query,
@@ -293,13 +284,7 @@ impl<P: Publishes> Actor<P> {
             (None, Ok(_)) => return Ok(None),
         };
         info!(%room, encoder, "push accepted");
-        self.live = Some(Live {
-            publication,
-            room,
-            since: Instant::now(),
-            bytes: 0,
-            _counted: Counted::new(&self.connection.metrics.publishers),
-        });
+        self.live = Some(Live { publication, room, since: Instant::now(), bytes: 0 });
         self.session.accept_publish(Instant::now().into_std());
         self.flush().await?;
         Ok(None)
@@ -411,24 +396,11 @@ impl<P: Publishes> Actor<P> {
 
     /// Lets go of the publish under way, if there is one.
     fn end_publish(&mut self, end: End) {
-        if let Some(Live { publication, room, since, bytes, _counted }) = self.live.take() {
+        if let Some(Live { publication, room, since, bytes }) = self.live.take() {
             publication.end(end);
             let seconds = since.elapsed().as_secs();
             info!(%room, ?end, seconds, bytes, "push ended");
         }
-    }
-}
-
-impl Counted {
-    fn new(gauge: &IntGauge) -> Self {
-        gauge.inc();
-        Self(gauge.clone())
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.dec();
     }
 }
 

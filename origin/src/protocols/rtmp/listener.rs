@@ -69,13 +69,13 @@ pub struct Tls {
     pub listen: Option<SocketAddr>,
 }
 
-impl Default for Config {
-    fn default() -> Self {
+impl From<&config::sections::Rtmp> for Config {
+    fn from(rtmp: &config::sections::Rtmp) -> Self {
         Self {
-            listen: SocketAddr::from(([0, 0, 0, 0], 1935)),
-            max_connections: 4096,
-            max_connections_per_ip: 256,
-            proxy_protocol: Vec::new(),
+            listen: *rtmp.listen,
+            max_connections: *rtmp.max_connections as usize,
+            max_connections_per_ip: *rtmp.max_connections_per_address as usize,
+            proxy_protocol: rtmp.proxy_protocol.to_vec(),
             tls: None,
             admission: overload::Admission::default(),
         }

@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use media::packet::Packet;
 use rand::Rng as _;
+use wire::contribute::PACKETS_SINCE;
 
 use super::super::core::Decision;
 use super::super::life::PublishId;
 use super::{Card, NODES, World};
+use crate::contribute::codec::tests::carried;
 use crate::contribute::replay::Replay;
 use crate::ingest::IngestMessage;
 
@@ -62,14 +65,12 @@ impl Encoder {
 
     /// Whether it sends a message now. Configurations always come, and sound while there is no picture: a
     /// push without either is one that has stopped.
-    fn sends(&self, message: &IngestMessage, now_ms: u64) -> bool {
+    fn sends(&self, message: &Packet, now_ms: u64) -> bool {
         let is_in = |spans: &[Range<u64>]| spans.iter().any(|span| span.contains(&now_ms));
         let is_dark = is_in(&self.dark_ms);
         match message {
-            IngestMessage::Video { payload, .. } => payload.get(1) == Some(&0) || !is_dark,
-            IngestMessage::Audio { payload, .. } => {
-                payload.get(1) == Some(&0) || is_dark || !is_in(&self.silent_ms)
-            }
+            Packet::Frame { codec, .. } if codec.is_video() => !is_dark,
+            Packet::Frame { .. } => is_dark || !is_in(&self.silent_ms),
             _ => true,
         }
     }
@@ -245,6 +246,8 @@ impl World {
                 return Ok(());
             }
             let Some((_, message)) = link.under_way.pop_front() else { return Ok(()) };
+            // Every other node is of the version before packets, so pushes move between both forms.
+            let message = carried(&message, PACKETS_SINCE - node as u16 % 2);
             let taken =
                 self.with_core(node, |core, now_ms, out| core.message(now_ms, message, out))?;
             if let Some(Err(error)) = taken {
@@ -268,16 +271,12 @@ impl Contribution {
             if !encoder.sends(message, now_ms) {
                 continue;
             }
-            let later = |stamp_ms: u32| stamp_ms.wrapping_add((round * LOOP_MS) as u32);
-            let message = match message.clone() {
-                IngestMessage::Video { timestamp_ms, payload } => {
-                    IngestMessage::Video { timestamp_ms: later(timestamp_ms), payload }
-                }
-                IngestMessage::Audio { timestamp_ms, payload } => {
-                    IngestMessage::Audio { timestamp_ms: later(timestamp_ms), payload }
-                }
-                other => other,
-            };
+            let mut packet = message.clone();
+            if let Packet::Frame { timing, .. } = &mut packet {
+                let later = (round * LOOP_MS).cast_signed();
+                (timing.dts, timing.pts) = (timing.dts + later, timing.pts + later);
+            }
+            let message = IngestMessage::from(packet);
             self.replay.push(now_ms - self.started_ms, message.clone());
             fresh.push(message);
         }

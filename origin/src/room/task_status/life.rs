@@ -68,7 +68,7 @@ impl Life {
         if self.state == TaskState::Live && lasted >= STABLE {
             self.failures = 0;
         }
-        let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(6)).min(MAX_PAUSE);
+        let pause = base::Backoff::new(FIRST_PAUSE, MAX_PAUSE).pause_after(self.failures);
         self.failures += 1;
         self.enter(TaskState::Failed, now);
         self.reason = Some(clip(reason));

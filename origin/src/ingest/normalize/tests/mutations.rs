@@ -51,7 +51,7 @@ fn mutants(push: &[Message]) -> Vec<Vec<Message>> {
 fn serve(push: Vec<Message>) -> Option<(Track, Vec<u8>)> {
     let (mut ingest, mut events) = (Ingest::default(), Vec::new());
     for (message_number, message) in (0..).zip(push) {
-        ingest.take(Arrival { now_ms: 0, message_number }, message, &mut events).unwrap();
+        message.send(&mut ingest, Arrival { now_ms: 0, message_number }, &mut events).unwrap();
     }
     let mut known = None;
     for event in events {
@@ -150,13 +150,11 @@ fn oversized_messages_cost_only_themselves() {
         ("a record of 8 MiB", largest(b"\x96\x00avc1\x01", &[0xff])),
     ] {
         let mut events = Vec::new();
-        OtherTracks::default().take(
-            Arrival { now_ms: 0, message_number: 0 },
-            &message,
-            &mut events,
-        );
+        let (mut tracks, at) = (OtherTracks::default(), Arrival { now_ms: 0, message_number: 0 });
+        let others = message.clone().packets().filter(|packet| packet.track().unwrap().1 > 0);
+        others.for_each(|packet| tracks.take(at, packet, &mut events));
         assert!(events.len() <= media::flv::multitrack::MAX_TRACKS, "{what}");
-        assert!(events.iter().all(|(_, event)| matches!(event, Event::Ignored(_))), "{what}");
+        assert!(events.iter().all(|event| matches!(event, Event::Ignored(_))), "{what}");
         let mut push = card();
         push.insert(10, message);
         let samples = read(&mut Ingest::default(), push).1;
