@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use axum::response::Response;
+use base::clock;
 use http::Method;
 use serde_json::json;
 use wire::{
@@ -15,7 +16,6 @@ use wire::{
 };
 
 use super::{AdminState, guard::Principal};
-use config::timestamp::now_ms;
 
 /// Subject of a call, where its path does not name it; handlers put it into their answers.
 #[derive(Debug, Clone)]
@@ -44,7 +44,7 @@ pub(super) fn record(
     let region = state.config.borrow().node.region.clone();
     state.audit.emit(Event {
         kind: EventKind::AUDIT,
-        at_unix_ms: now_ms(),
+        at_unix_ms: clock::unix_ms(),
         room: room_of_path(path),
         user: Id::clip(&principal.name),
         client_info: ClientInfo::new(region, ClientKind::SERVER, from),

@@ -16,7 +16,6 @@ pub mod node_api;
 pub mod problem;
 mod retry;
 pub mod routes;
-mod schema;
 mod v1;
 pub mod view;
 
@@ -30,6 +29,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use base::clock;
 use http::{HeaderValue, StatusCode, header};
 use prometheus::IntCounterVec;
 use tokio::{
@@ -46,12 +46,11 @@ use crate::facts::Facts;
 use crate::node_api::NodeApi;
 use config::Config;
 use config::listeners::{certificate, in_use};
-use config::timestamp::now_ms;
 use guard::{Caller, ListenerKind};
 pub(crate) use idempotency::IdempotencyCache;
 use problem::Problem;
+use routes::{Rule, Rules};
 use telemetry::Metrics;
-use telemetry::version::Versions;
 pub use v1::{EventPage, EventSums};
 
 /// The largest request body, in bytes. The API takes small JSON objects.
@@ -212,9 +211,10 @@ async fn on_runtime(State(runtime): State<Handle>, request: Request, next: Next)
 }
 
 fn router(state: AdminState, kind: ListenerKind) -> Router {
+    let (api, rules) = routes::router();
     let guarded = match kind {
-        ListenerKind::Admin => v1::routes().route("/metrics", get(metrics)),
-        ListenerKind::Api => v1::routes(),
+        ListenerKind::Admin => api.route("/metrics", get(metrics)),
+        ListenerKind::Api => api,
     };
     let guarded = guarded
         .fallback(|| async { Problem::not_found("there is no such resource here") })
@@ -222,7 +222,7 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not take that method")
         })
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
-        .layer(middleware::from_fn_with_state((state.clone(), kind), authorize));
+        .layer(middleware::from_fn_with_state((state.clone(), kind, Arc::new(rules)), authorize));
     let guarded = match kind {
         ListenerKind::Admin => {
             guarded.layer(middleware::from_fn_with_state(Handle::current(), on_runtime))
@@ -240,13 +240,13 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
 }
 
 async fn authorize(
-    State((state, listener)): State<(AdminState, ListenerKind)>,
+    State((state, listener, rules)): State<(AdminState, ListenerKind, Arc<Rules>)>,
     Extension(caller): Extension<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
     let config = Arc::clone(&state.config.borrow());
-    let (denylist, now_s) = (state.client.denylist(), now_ms() / 1000);
+    let (denylist, now_s) = (state.client.denylist(), clock::unix_s());
     let principal = match guard::authenticate(
         listener,
         &config.admin,
@@ -263,12 +263,12 @@ async fn authorize(
         }
     };
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let needed = routes::needed(&method, &path);
-    let is_once = routes::find(&method, &path).is_some_and(|route| route.idempotent);
+    let Rule { scope: needed, idempotent } = rules.find(&method, &path);
     let mut response = if principal.has_scope(needed) {
         // Log lines of the call name the operator.
         let span = tracing::info_span!("api", by = principal.name);
-        match is_once && !path.ends_with("/messages") {
+        // The room deduplicates messages itself, by the same key.
+        match idempotent && !path.ends_with("/messages") {
             true => retry::answer(&state, &principal, request, next).instrument(span).await,
             false => next.run(request).instrument(span).await,
         }
@@ -332,14 +332,4 @@ async fn metrics(State(state): State<AdminState>) -> Response {
                 .into_response()
         }
     }
-}
-
-/// `/api/v1/openapi.json`.
-async fn openapi() -> Json<serde_json::Value> {
-    Json(routes::document())
-}
-
-/// `/api/v1/version`.
-async fn version() -> Json<Versions> {
-    Json(Versions::of_this_build())
 }

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use wire::room;
 
 /// The media type of problem documents (RFC 9457 section 3).
@@ -46,18 +47,22 @@ pub const CODES: &[&str] = &[
     "unavailable",
 ];
 
-/// A refused or failed request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// An error response (RFC 9457).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
+    /// Always `about:blank`.
     #[serde(rename = "type")]
+    #[schema(value_type = String)]
     kind: Box<str>,
-    /// The status in words.
+    /// Reason phrase of the status.
     pub title: String,
+    /// HTTP status code.
     status: u16,
-    /// Code for programs: see [`CODES`]. Empty in answers of older nodes.
+    /// Stable, machine-readable error code. Empty in responses of older nodes.
     #[serde(default)]
+    #[schema(value_type = String, required)]
     pub code: Cow<'static, str>,
-    /// The problem and its remedy.
+    /// Human-readable explanation and remedy. The wording may change.
     pub detail: String,
     #[serde(skip)]
     retry_after_s: Option<u32>,

@@ -28,15 +28,17 @@ mod watching;
 
 use std::{future::Future, net::SocketAddr};
 
+use auth::AdminScope::{Cluster, Read};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, Query, State},
-    routing::{get, post},
 };
+use base::clock;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
+use utoipa::IntoParams;
 use wire::{
     RoomId,
     control::{Grant, NodeState, Refusal, Roles},
@@ -44,9 +46,13 @@ use wire::{
 };
 
 use super::{
-    AdminState, CONTROL_TIMEOUT, openapi, problem::Problem, schema::MAX_EXACT, version, view,
+    AdminState, CONTROL_TIMEOUT,
+    problem::Problem,
+    view::{
+        self,
+        format::{self, MAX_EXACT},
+    },
 };
-use config::timestamp::now_ms;
 use config::types::host_port;
 
 /// The RTMP port of a node that says no other (RTMP 1.0, section 1).
@@ -57,42 +63,65 @@ const PAGE: u16 = 100;
 pub use self::events::{Page as EventPage, Sums as EventSums};
 
 type ApiResult<T> = Result<T, Problem>;
+pub(crate) type Routes = utoipa_axum::router::OpenApiRouter<AdminState>;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/version", get(version))
-        .route("/api/v1/openapi.json", get(openapi))
-        .merge(cluster::routes())
-        .merge(events::routes())
+/// A router of annotated handlers, with the tag of their operations.
+macro_rules! router {
+    ($tag:literal: $($handler:ident),+) => {
+        $crate::v1::tagged($tag, $crate::v1::Routes::default()$(.routes(utoipa_axum::routes!($handler)))+)
+    };
+}
+pub(crate) use router;
+
+pub(crate) fn tagged(tag: &str, mut routes: Routes) -> Routes {
+    for item in routes.get_openapi_mut().paths.paths.values_mut() {
+        let methods =
+            [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
+        for operation in methods.into_iter().flatten() {
+            operation.tags = Some(vec![tag.to_owned()]);
+        }
+    }
+    routes
+}
+
+/// The routes, unguarded and relative to `/api/v1`.
+pub(crate) fn routes() -> Routes {
+    router!("Rooms": rooms, room, place)
         .merge(analytics::routes())
+        .merge(cluster::routes())
         .merge(counters::routes())
-        .merge(talk::routes())
-        .merge(tokens::routes())
-        .merge(messages::routes())
+        .merge(events::routes())
         .merge(keys::routes())
+        .merge(messages::routes())
         .merge(opening::routes())
         .merge(pushes::routes())
         .merge(recordings::routes())
         .merge(revocations::routes())
         .merge(source::routes())
+        .merge(talk::routes())
         .merge(targets::routes())
+        .merge(tokens::routes())
         .merge(transcoding::routes())
         .merge(watching::routes())
-        .route("/api/v1/rooms", get(rooms))
-        .route("/api/v1/rooms/{app}/{name}", get(room))
-        .route("/api/v1/rooms/{app}/{name}/place", post(place))
 }
 
-/// `?after=…&limit=…&room=…`
-#[derive(Debug, Deserialize)]
+/// Pagination. A route declares `after` itself, because cursors differ, and `room` only if it filters by it.
+#[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 struct Page {
+    #[param(ignore)]
     after: Option<String>,
+    /// Maximum number of items.
+    #[param(value_type = Option<format::Limit>)]
     limit: Option<u16>,
+    #[param(ignore)]
     room: Option<String>,
 }
 
+/// List active rooms.
+#[utoipa::path(get, path = "/rooms", security(("bearer" = [Read])),
+    params(Page, ("after" = Option<format::RoomName>, Query)), responses((status = 200, body = view::Rooms)))]
 async fn rooms(
     State(state): State<AdminState>,
     query: Result<Query<Page>, axum::extract::rejection::QueryRejection>,
@@ -107,6 +136,9 @@ async fn rooms(
     Ok(Json(view::Rooms { rooms, next }))
 }
 
+/// Get an active room: its placement, publisher, stream and health.
+#[utoipa::path(get, path = "/rooms/{app}/{name}", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Room, headers(("ETag" = String)))))]
 async fn room(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -123,7 +155,10 @@ async fn room(
     }
 }
 
-/// Moves the room; viewers go on.
+/// Move a room to another origin without interrupting its viewers.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/place", security(("bearer" = [Cluster])),
+    params(("If-Match", Header), ("Idempotency-Key", Header)), request_body = Option<view::NewHome>,
+    responses((status = 200, body = view::Placed)))]
 async fn place(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -210,7 +245,7 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
         key_id: admission.key.map(|key| key.to_string()),
         user: admission.user,
         since_unix_ms,
-        uptime_s: since_unix_ms.map(|since| now_ms().saturating_sub(since) / 1000),
+        uptime_s: since_unix_ms.map(|since| clock::unix_ms().saturating_sub(since) / 1000),
         stream: stream.map(watching::stream_view),
         health,
         advice: facts.and_then(|f| f.advice.clone()),

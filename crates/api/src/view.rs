@@ -1,10 +1,12 @@
-//! The JSON of the admin API, as the server writes it and the command line reads it.
+//! The JSON of the API, as the server writes it and the command line reads it.
 //!
-//! Field names are part of the outside contract (DESIGN section 9): append only.
+//! Field names are a public contract: append only. Doc comments become the descriptions in the OpenAPI document.
 
 mod access;
+pub(crate) mod format;
 mod links;
 mod recordings;
+pub mod schemas;
 mod tasks;
 mod watching;
 
@@ -26,166 +28,179 @@ pub use self::watching::{
 };
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use wire::health::{Health, Severity};
 
 /// Says the log index a backup is of.
 pub const REVISION_HEADER: HeaderName = HeaderName::from_static("tidewater-revision");
 
-/// `GET /api/v1/cluster`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Status of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
-    /// The cluster's id.
+    /// Cluster ID.
     pub cluster: String,
-    /// The node that leads, if one is known.
+    /// The Raft leader, or null if none is known.
+    #[schema(required)]
     pub leader: Option<String>,
-    /// The Raft term.
+    /// Raft term.
     pub term: u64,
-    /// The log index up to which the answering node has applied.
+    /// Last log index that the responding node has applied.
     pub revision: u64,
     /// The control nodes.
     pub members: Vec<Member>,
-    /// All nodes, by id.
+    /// All nodes, ordered by ID.
     pub nodes: Vec<Node>,
-    /// Active rooms.
+    /// Number of active rooms.
     pub rooms: u64,
-    /// Source of the answer: the `leader`; a `member` while there is no leader; or the `memory` of the node that was
-    /// asked. Without a leader the states of nodes are old, and `answers` is what that node sees.
+    /// Origin of this status: the `leader`, a `member` while there is no leader, or the `memory` of the responding
+    /// node. Without a leader, node states are stale and `answers` shows reachability.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
 }
 
-/// One control node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A control node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterMember)]
 pub struct Member {
-    /// The node.
+    /// Node ID.
     pub id: String,
-    /// Its raft id.
+    /// Raft ID.
     pub raft_id: u64,
-    /// `host:port` of its QUIC endpoint.
+    /// QUIC endpoint, as `host:port`.
     pub address: String,
-    /// `voter`, `learner` or `joining`.
+    /// Raft role: `voter`, `learner` or `joining`.
     pub part: String,
-    /// Content of its control store: this `member`; nothing, so it is `empty`; or a `former` membership, with which
-    /// it cannot take part. Absent when it does not answer.
+    /// Content of its control store: this `member`, `empty`, or a `former` membership that prevents it from taking
+    /// part. Absent if the node is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
 }
 
-/// One node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A node of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Node {
-    /// Its id.
+    /// Node ID.
     pub id: String,
-    /// Its roles.
+    /// Roles, such as `control`, `origin` and `edge`.
     pub roles: Vec<String>,
-    /// Its region.
+    /// Region.
     pub region: String,
     /// `up`, `draining` or `down`.
     pub state: String,
-    /// `host:port` of its QUIC endpoint.
+    /// QUIC endpoint, as `host:port`.
     pub address: String,
-    /// Rooms it is home of.
+    /// Number of rooms whose home it is.
     pub rooms: u32,
-    /// Viewers it serves, if the leader answered.
+    /// Number of viewers; null unless the leader responded.
+    #[schema(required)]
     pub viewers: Option<u32>,
-    /// Share of its cores in use, in thousandths, if the leader answered.
+    /// CPU usage, in thousandths of all cores; null unless the leader responded.
+    #[schema(required)]
     pub cpu_permille: Option<u16>,
-    /// Bits per second it sends to viewers, if the leader answered.
+    /// Bits per second sent to viewers; null unless the leader responded.
+    #[schema(required)]
     pub egress_bps: Option<u64>,
-    /// Highest log format it applies.
+    /// Highest supported format version of the replicated log.
     pub log: u16,
-    /// Highest render version it produces.
+    /// Highest supported format version of playlists and segments.
     pub render: u16,
-    /// Reasons why it gets no new work: `cpu`, `memory`, `files` or `starved`; absent if there is none.
+    /// Reasons why it receives no new work: `cpu`, `memory`, `files` or `starved`. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
-    /// Whether it answers the node that was asked; absent when that did not try.
+    /// Whether the responding node can reach it. Absent if it was not probed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answers: Option<bool>,
-    /// Milliseconds by which its clock is ahead of the other nodes', negative if behind; absent unless the leader has
-    /// compared them.
+    /// Milliseconds by which its clock is ahead of the other nodes; negative if behind. Absent unless measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_offset_ms: Option<i64>,
 }
 
-/// `GET /api/v1/nodes`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Nodes {
-    /// One page, by id.
+    /// Nodes, ordered by ID.
     pub nodes: Vec<Node>,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-/// `POST /api/v1/rooms/{app}/{name}/place`: where a room shall live.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to move a room.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewHome {
-    /// An origin; without it the leader chooses the best other one.
+    /// Destination origin. By default the leader selects one.
+    #[schema(value_type = Option<format::NodeId>)]
     pub to: Option<String>,
 }
 
-/// The answer to `POST /api/v1/rooms/{app}/{name}/place`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The placement of a room after a move.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Placed {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// The node that holds it now.
+    /// The room's new home node.
     pub home: String,
-    /// The right under which it does.
+    /// Placement epoch, which increases with every move.
     pub epoch: u64,
 }
 
-/// `POST /api/v1/cluster/tokens`: a token with which one new node gets its certificate.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a join token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewJoinToken {
-    /// The only node it is for; without it any that the cluster does not know.
+    /// The only node that may use the token. By default any new node may.
+    #[schema(value_type = Option<format::NodeId>)]
     pub node: Option<String>,
-    /// Its lifetime, in seconds.
+    /// Lifetime, in seconds.
+    #[schema(minimum = 1, maximum = 604800)]
     pub ttl_s: u32,
 }
 
-/// The answer to `POST /api/v1/cluster/tokens`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A token with which one new node obtains its certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedJoinToken {
-    /// The token, shown this once.
+    /// The token. It is returned only once.
     pub token: String,
-    /// Its lifetime, in seconds.
+    /// Lifetime, in seconds.
     pub ttl_s: u32,
-    /// `host:port` of a node that takes it, if the answering one does.
+    /// `host:port` at which to redeem the token; null if the responding node cannot sign certificates.
+    #[schema(required)]
     pub join: Option<String>,
 }
 
-/// `POST /api/v1/cluster/members`: the control node to admit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A control node to add to the Raft group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewMember {
-    /// The node.
+    /// Node ID.
+    #[schema(value_type = format::NodeId)]
     pub id: String,
-    /// `host:port` of its QUIC endpoint.
+    /// QUIC endpoint, as `host:port`.
+    #[schema(pattern = "^[a-z0-9.-]{1,60}:[0-9]{1,4}$")]
     pub address: String,
 }
 
-/// The answer to `POST /api/v1/cluster/members`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A control node that was added to the Raft group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Admitted {
-    /// The node.
+    /// Node ID.
     pub id: String,
-    /// The raft id it was given.
+    /// Assigned Raft ID.
     pub raft_id: u64,
 }
 
-/// `POST /api/v1/cluster/leader`: the next leader.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to transfer leadership.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewLeader {
-    /// A voter; without it the leader chooses the one that is furthest.
+    /// The voter that becomes leader. By default the most up-to-date one.
+    #[schema(value_type = Option<format::NodeId>)]
     pub to: Option<String>,
 }
 
 /// State of a room.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RoomState {
     /// The room has a publisher.
@@ -196,81 +211,84 @@ pub enum RoomState {
     Idle,
 }
 
-/// `GET /api/v1/rooms/{app}/{name}`, and an item of `GET /api/v1/rooms`.
-///
-/// What only the home knows is absent while it does not answer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// An active room. Fields that only its home node knows are absent while that node is unreachable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Room {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// The node that holds it.
+    /// The origin that hosts the room.
     pub home: String,
-    /// The node its publisher is connected to, if there is one.
+    /// The node that the publisher is connected to, or null.
+    #[schema(required)]
     pub ingest: Option<String>,
-    /// The right under which the home holds it.
+    /// Placement epoch, which increases with every move.
     pub epoch: u64,
-    /// Its state.
+    /// `live` with a publisher, `grace` while waiting for it to reconnect, otherwise `idle`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<RoomState>,
-    /// Viewers on all edges, as these last said.
+    /// Number of viewers, as last reported by the edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub viewers: Option<u64>,
-    /// Edges subscribed to it.
+    /// Number of subscribed edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscribers: Option<u64>,
-    /// Age of the newest media at its home, in milliseconds, while it is live.
+    /// Age of the newest media at the home node, in milliseconds, while the room is live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
-    /// The publisher's address.
+    /// Network address of the publisher.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Name of its encoder.
+    /// Name of the encoder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
-    /// The id of the publish key that let the publisher in.
+    /// ID of the publish key that authorized the publisher.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
-    /// The user whose token let the publisher in.
+    /// The user whose token authorized the publisher.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Time at which the present push was accepted, in milliseconds since 1970.
+    /// Start of the current publishing session, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
-    /// For how many seconds the present push has been going on.
+    /// Duration of the current publishing session, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uptime_s: Option<u64>,
-    /// Properties of its stream, once there is one.
+    /// Properties of the stream, once known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<Stream>,
-    /// Status of its stream.
+    /// Overall health, derived from the most severe warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Health>)]
     pub health: Option<Health>,
-    /// The text of the first warning.
+    /// Text of the first warning.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
-    /// Advice about its push, although it is served.
+    /// Problems with the stream, the most severe first.
     #[serde(default)]
+    #[schema(required)]
     pub warnings: Vec<Warning>,
 }
 
-/// Something wrong with a push that is served all the same.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A problem with a stream that does not stop its delivery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Warning {
-    /// Its name, which never changes.
+    /// Stable, machine-readable code.
     pub code: String,
     /// The problem and its remedy.
     pub text: String,
-    /// Its effect on viewers.
+    /// Impact on viewers.
     #[serde(default)]
+    #[schema(value_type = format::Severity, required)]
     pub severity: Severity,
 }
 
-/// `GET /api/v1/rooms`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of active rooms.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rooms {
-    /// One page, by name.
+    /// Rooms, ordered by name.
     pub rooms: Vec<Room>,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 

@@ -7,47 +7,50 @@ mod status;
 
 use std::time::Duration;
 
+use auth::AdminScope::{Cluster, Read};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
-    routing::{delete, get, post},
 };
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Deserialize;
+use utoipa::IntoParams;
 use wire::{
     NodeId,
     identity::enrol::{Fingerprint, JoinToken},
 };
 
-use super::{ApiResult, Page, control, json, limit, next_page, optional_json, page};
-use crate::{AdminState, problem::Problem, view};
+use super::{
+    ApiResult, Page, Routes, control, json, limit, next_page, optional_json, page, router,
+};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{self, format},
+};
 
 /// Longest life of a join token: a week, as the state machine has it.
 const MAX_JOIN_TTL_S: u32 = 7 * 86_400;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/cluster", get(status))
-        .route("/api/v1/cluster/links", get(links))
-        .route("/api/v1/nodes", get(nodes))
-        .route("/api/v1/cluster/leader", post(transfer_leader))
-        .route("/api/v1/cluster/members", post(add_member))
-        .route("/api/v1/cluster/backup", get(backup))
-        .route("/api/v1/cluster/tokens", post(create_token))
-        .route("/api/v1/cluster/nodes/{id}", delete(remove_node))
-        .route("/api/v1/cluster/nodes/{id}/drain", post(drain).delete(undo_drain))
+pub(super) fn routes() -> Routes {
+    router!("Cluster":
+        status, links, nodes, transfer_leader, add_member, backup, create_token, remove_node, drain, undo_drain)
 }
 
-/// `?remembered=true`
-#[derive(Debug, Deserialize)]
+/// Options of the cluster status.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct StatusQuery {
+    /// If no control node is reachable, return this node's last known state instead of an error.
     #[serde(default)]
     remembered: bool,
 }
 
+/// Get the cluster status: leader, Raft members and nodes.
+#[utoipa::path(get, path = "/cluster", security(("bearer" = [Read])), params(StatusQuery),
+    responses((status = 200, body = view::Cluster)))]
 async fn status(
     State(state): State<AdminState>,
     query: Result<Query<StatusQuery>, QueryRejection>,
@@ -60,15 +63,22 @@ async fn status(
     }
 }
 
-/// `?node=…&limit=…`
-#[derive(Debug, Deserialize)]
+/// Filter of the links.
+#[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 struct LinksQuery {
+    /// Only links from and to this node.
+    #[param(value_type = Option<format::NodeId>)]
     node: Option<String>,
+    /// Maximum number of links; 100 by default.
+    #[param(value_type = Option<format::Limit>)]
     limit: Option<u16>,
 }
 
-/// By this node's copy of the node table: links matter most when the control plane is hard to reach.
+/// List the links between nodes, the worst first.
+#[utoipa::path(get, path = "/cluster/links", security(("bearer" = [Read])), params(LinksQuery),
+    responses((status = 200, body = view::Links)))]
 async fn links(
     State(state): State<AdminState>,
     query: Result<Query<LinksQuery>, QueryRejection>,
@@ -76,6 +86,7 @@ async fn links(
     let Query(query) = query.map_err(|e| Problem::bad_request(e.body_text()))?;
     let only = query.node.as_deref().map(node_id).transpose()?;
     let limit = limit(&Page { after: None, limit: query.limit, room: None })?;
+    // The local copy of the node table: links matter most when the control plane is hard to reach.
     let table = state.client.nodes().borrow().clone();
     if table.nodes.is_empty() {
         return Err(Problem::unavailable("this node has not received the node table yet"));
@@ -87,6 +98,9 @@ async fn links(
     Ok(Json(state.node_api.links(&table, only.as_ref(), limit).await))
 }
 
+/// List nodes with their roles, state and load.
+#[utoipa::path(get, path = "/nodes", security(("bearer" = [Read])),
+    params(Page, ("after" = Option<format::NodeId>, Query)), responses((status = 200, body = view::Nodes)))]
 async fn nodes(
     State(state): State<AdminState>,
     query: Result<Query<Page>, QueryRejection>,
@@ -103,6 +117,9 @@ async fn nodes(
     Ok(Json(view::Nodes { nodes, next }))
 }
 
+/// Transfer Raft leadership.
+#[utoipa::path(post, path = "/cluster/leader", security(("bearer" = [Cluster])),
+    request_body = Option<view::NewLeader>, responses((status = 204)))]
 async fn transfer_leader(
     State(state): State<AdminState>,
     headers: HeaderMap,
@@ -115,6 +132,9 @@ async fn transfer_leader(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Add a control node to the Raft voters.
+#[utoipa::path(post, path = "/cluster/members", security(("bearer" = [Cluster])),
+    request_body = view::NewMember, responses((status = 201, body = view::Admitted)))]
 async fn add_member(
     State(state): State<AdminState>,
     headers: HeaderMap,
@@ -134,8 +154,10 @@ async fn add_member(
     Ok((StatusCode::CREATED, Json(admitted)).into_response())
 }
 
-/// A token with which one new node gets its certificate. It carries the fingerprint of the CA that the new node
-/// shall trust.
+/// Create a join token, with which one new node obtains its certificate.
+#[utoipa::path(post, path = "/cluster/tokens", security(("bearer" = [Cluster])),
+    params(("Idempotency-Key", Header)), request_body = view::NewJoinToken,
+    responses((status = 201, body = view::CreatedJoinToken)))]
 async fn create_token(
     State(state): State<AdminState>,
     headers: HeaderMap,
@@ -151,6 +173,7 @@ async fn create_token(
         let why = "this cluster has no CA in files (cluster.ca); dev makes its certificates itself";
         return Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"));
     };
+    // The token carries the fingerprint of the CA that the new node must trust.
     let read = tokio::task::spawn_blocking(move || Fingerprint::of_file(&ca)).await;
     let ca = match read {
         Ok(Ok(ca)) => ca,
@@ -176,6 +199,9 @@ async fn create_token(
     Ok((StatusCode::CREATED, Json(made)).into_response())
 }
 
+/// Remove a node permanently.
+#[utoipa::path(delete, path = "/cluster/nodes/{id}", security(("bearer" = [Cluster])),
+    params(("id" = format::NodeId, Path)), responses((status = 204)))]
 async fn remove_node(
     State(state): State<AdminState>,
     Path(id): Path<String>,
@@ -186,10 +212,16 @@ async fn remove_node(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Drain a node: move its rooms and viewers to other nodes.
+#[utoipa::path(post, path = "/cluster/nodes/{id}/drain", security(("bearer" = [Cluster])),
+    params(("id" = format::NodeId, Path)), responses((status = 204)))]
 async fn drain(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<StatusCode> {
     set_draining(&state, &id, true).await
 }
 
+/// Return a drained node to service.
+#[utoipa::path(delete, path = "/cluster/nodes/{id}/drain", security(("bearer" = [Cluster])),
+    params(("id" = format::NodeId, Path)), responses((status = 204)))]
 async fn undo_drain(
     State(state): State<AdminState>,
     Path(id): Path<String>,
@@ -204,7 +236,9 @@ async fn set_draining(state: &AdminState, id: &str, draining: bool) -> ApiResult
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The replicated state as a file for `cluster restore`, and in a header the log index it is of.
+/// Download a backup of the replicated state, for `cluster restore`.
+#[utoipa::path(get, path = "/cluster/backup", security(("bearer" = [Cluster])),
+    responses((status = 200, content_type = "application/octet-stream")))]
 async fn backup(State(state): State<AdminState>) -> ApiResult<Response> {
     let status = control(state.client.status()).await?;
     let backup = state.node_api.backup(&status).await;

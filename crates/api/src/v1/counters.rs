@@ -2,48 +2,62 @@
 //!
 //! Changes go through the room's home, which tells the members; the ledger answers reads. Additions are messages.
 
+use auth::AdminScope::{Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
-    routing::get,
 };
 use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use wire::RoomId;
 use wire::events::{Adder, Counter, CounterChange, CounterEntry, CounterRules, Name};
 use wire::room::relay::MessageContent;
 use wire::room::{Code, User};
 
 use super::events::{event_query, page_limit, problem};
-use super::{ApiResult, messages, optional_json, room_of};
-use crate::{AdminState, problem::Problem};
+use super::{ApiResult, Routes, messages, optional_json, room_of, router};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{format, schemas},
+};
 
 /// Life of a counter unless the caller says otherwise, in seconds.
 const TTL_S: u32 = 7 * 86_400;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/rooms/{app}/{name}/counters", get(list))
-        .route("/api/v1/rooms/{app}/{name}/counters/{id}", get(show).put(set).delete(remove))
-        .route("/api/v1/rooms/{app}/{name}/counters/{id}/entries", get(entries))
+pub(super) fn routes() -> Routes {
+    router!("Counters": list, show, set, remove, entries)
 }
 
 type CounterPath = Path<(String, String, String)>;
 
-#[derive(Debug, Default, Deserialize)]
+/// The rules of a counter.
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct NewCounter {
+    /// The least trusted kind of sender that may add; `api` by default.
+    #[schema(value_type = format::Adder)]
     open_to: Adder,
+    /// Whether each user may add only once.
     once: bool,
+    /// Maximum value.
+    #[schema(value_type = Option<format::Unsigned>)]
     max: Option<u64>,
+    /// Up to 16 options, of which each addition names one.
+    #[schema(value_type = Vec<format::Identifier>)]
     options: Vec<String>,
+    /// Seconds until the counter is removed; 7 days by default.
+    #[schema(value_type = Option<format::Lifetime>)]
     ttl: Option<u32>,
 }
 
-#[derive(Debug, Serialize)]
+/// The counters of a room.
+#[derive(Debug, Serialize, ToSchema)]
 struct Counters {
+    /// All counters.
+    #[schema(value_type = Vec<schemas::Counter>)]
     counters: Vec<Counter>,
 }
 
@@ -54,12 +68,21 @@ struct EntryQuery {
     limit: Option<u16>,
 }
 
-#[derive(Debug, Serialize)]
+/// A page of additions to a counter.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = CounterEntries)]
 struct Entries {
+    /// Additions, oldest first.
+    #[schema(value_type = Vec<schemas::CounterEntry>)]
     entries: Vec<CounterEntry>,
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     next: Option<u64>,
 }
 
+/// List a room's counters.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/counters", security(("bearer" = [Read])),
+    responses((status = 200, body = Counters)))]
 async fn list(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -67,6 +90,9 @@ async fn list(
     Ok(Json(Counters { counters: read(&state, &room_of(&app, &name)?).await? }))
 }
 
+/// Get a counter.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/counters/{id}", security(("bearer" = [Read])),
+    params(("id" = format::Identifier, Path)), responses((status = 200, body = schemas::Counter)))]
 async fn show(
     State(state): State<AdminState>,
     Path((app, name, id)): CounterPath,
@@ -74,6 +100,10 @@ async fn show(
     find(&state, &room_of(&app, &name)?, &id).await.map(Json)
 }
 
+/// Create a counter or change its rules.
+#[utoipa::path(put, path = "/rooms/{app}/{name}/counters/{id}", security(("bearer" = [Rooms])),
+    params(("id" = format::Identifier, Path)), request_body = Option<NewCounter>,
+    responses((status = 200, body = schemas::Counter)))]
 async fn set(
     State(state): State<AdminState>,
     Path((app, name, id)): CounterPath,
@@ -87,6 +117,9 @@ async fn set(
     find(&state, &room, &id).await.map(Json)
 }
 
+/// Delete a counter and its entries.
+#[utoipa::path(delete, path = "/rooms/{app}/{name}/counters/{id}", security(("bearer" = [Rooms])),
+    params(("id" = format::Identifier, Path)), responses((status = 204)))]
 async fn remove(
     State(state): State<AdminState>,
     Path((app, name, id)): CounterPath,
@@ -97,6 +130,10 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// List the additions to a counter.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/counters/{id}/entries", security(("bearer" = [Read])),
+    params(("id" = format::Identifier, Path), super::Page, ("after" = Option<format::U32>, Query)),
+    responses((status = 200, body = Entries)))]
 async fn entries(
     State(state): State<AdminState>,
     Path((app, name, id)): CounterPath,

@@ -3,78 +3,96 @@
 //! In: requests that the guard let through. Out: pages of records in the form of the export, sums. The
 //! node that keeps the store answers, whichever node is asked.
 
+use auth::AdminScope::Read;
 use axum::{
-    Json, Router,
+    Json,
     extract::{Path, Query, State, rejection::QueryRejection},
-    routing::get,
 };
+use base::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
 use wire::events::{Cursor, EventFilter, Id, MAX_PAGE, Record, Refusal, Totals};
 
-use super::{ApiResult, room_id};
-use crate::{AdminState, problem::Problem};
-use config::timestamp::{self, now_ms};
+use super::{ApiResult, Routes, room_id, router};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{format, schemas},
+};
+use config::timestamp;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/events", get(page))
-        .route("/api/v1/events/totals", get(totals))
-        .route("/api/v1/reports", get(reports))
-        .route("/api/v1/orders/{id}", get(order))
+pub(super) fn routes() -> Routes {
+    router!("Events": page, reports, totals, order)
 }
 
-/// `?since=…&until=…&room=…&after=…&limit=…`
-#[derive(Debug, Deserialize)]
+/// Filter and pagination of stored records. A route declares the ignored parameters itself if it uses them.
+#[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct EventQuery {
+    /// Start of the time range: RFC 3339, a date, a duration ago such as `24h`, or Unix milliseconds.
+    #[param(value_type = Option<format::Time>)]
     since: Option<String>,
+    /// End of the time range, in the same formats as `since`.
+    #[param(value_type = Option<format::Time>)]
     until: Option<String>,
+    #[param(ignore)]
     room: Option<String>,
+    #[param(ignore)]
     pub(super) after: Option<String>,
+    #[param(ignore)]
     limit: Option<u16>,
 }
 
-/// A page of records.
-#[derive(Debug, Serialize, Deserialize)]
+/// A page of gifts and events.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Events)]
 pub struct Page {
-    /// The records, each in the form of a line of the export.
+    /// Records in the export format, oldest first.
+    #[schema(value_type = Vec<schemas::Event>)]
     pub events: Vec<Value>,
-    /// The next value of `after`, if there may be more.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-/// Sums of the gifts of a span.
-#[derive(Debug, Serialize, Deserialize)]
+/// Gift totals of a time range.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Totals)]
 pub struct Sums {
-    /// Rows in the ledger.
+    /// Number of ledger rows.
     pub rows: u64,
-    /// Gifts in them.
+    /// Number of gifts in those rows.
     pub count: u64,
-    /// Price paid for them.
+    /// Total price paid.
     pub value: u64,
-    /// Rows without a place in their room's order.
+    /// Rows that have no position in their room's message order yet.
     pub unsequenced: u64,
-    /// Rows that repeat another: 0, or the ledger is broken.
+    /// Duplicate rows; any value but 0 indicates a damaged ledger.
     pub duplicates: u64,
-    /// By gift, the most valuable first.
+    /// Totals by gift, the most valuable first.
     pub by_gift: Vec<Sum>,
 }
 
-/// Sums of one kind of gift.
-#[derive(Debug, Serialize, Deserialize)]
+/// Totals of one kind of gift.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = GiftTotal)]
 pub struct Sum {
-    /// The gift.
+    /// Gift name.
     pub gift: String,
-    /// Rows in the ledger.
+    /// Number of ledger rows.
     pub rows: u64,
-    /// Gifts in them.
+    /// Number of gifts in those rows.
     pub count: u64,
-    /// Price paid for them.
+    /// Total price paid.
     pub value: u64,
 }
 
+/// List gifts and events in chronological order.
+#[utoipa::path(get, path = "/events", security(("bearer" = [Read])),
+    params(EventQuery, ("room" = Option<format::RoomName>, Query), super::Page,
+    ("after" = Option<format::EventCursor>, Query)), responses((status = 200, body = Page)))]
 async fn page(
     State(state): State<AdminState>,
     query: Result<Query<EventQuery>, QueryRejection>,
@@ -85,6 +103,10 @@ async fn page(
     page_view(state.events.export(&span(&query)?, after, limit).await, limit)
 }
 
+/// List viewers' reports of rooms and messages, oldest first.
+#[utoipa::path(get, path = "/reports", security(("bearer" = [Read])),
+    params(EventQuery, ("room" = Option<format::RoomName>, Query), super::Page,
+    ("after" = Option<format::EventCursor>, Query)), responses((status = 200, body = Page)))]
 async fn reports(
     State(state): State<AdminState>,
     query: Result<Query<EventQuery>, QueryRejection>,
@@ -102,6 +124,9 @@ fn page_view(found: Result<Vec<Record>, Refusal>, limit: u16) -> ApiResult<Json<
     Ok(Json(Page { events, next }))
 }
 
+/// Get gift totals.
+#[utoipa::path(get, path = "/events/totals", security(("bearer" = [Read])),
+    params(EventQuery, ("room" = Option<format::RoomName>, Query)), responses((status = 200, body = Sums)))]
 async fn totals(
     State(state): State<AdminState>,
     query: Result<Query<EventQuery>, QueryRejection>,
@@ -118,6 +143,9 @@ async fn totals(
     Ok(Json(Sums { rows, count, value, unsequenced, duplicates, by_gift: by_gift.collect() }))
 }
 
+/// Get the gift that redeemed a shop order.
+#[utoipa::path(get, path = "/orders/{id}", security(("bearer" = [Read])), params(("id" = format::Id, Path)),
+    responses((status = 200, body = schemas::Event)))]
 async fn order(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<Json<Value>> {
     let unknown = || Problem::not_found("no gift has used this order").with_code("unknown_order");
     let found = state.events.order(Id::new(id).map_err(|_| unknown())?).await;
@@ -143,7 +171,7 @@ pub(super) fn page_limit(limit: Option<u16>) -> ApiResult<u16> {
 
 pub(super) fn span(query: &EventQuery) -> ApiResult<EventFilter> {
     let time = |name: &str, text: &Option<String>, default: u64| match text {
-        Some(text) => timestamp::parse(text, now_ms())
+        Some(text) => timestamp::parse(text, clock::unix_ms())
             .map_err(|why| Problem::bad_request(format!("{name} {text:?}: {why}"))),
         None => Ok(default),
     };

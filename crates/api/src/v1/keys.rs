@@ -3,12 +3,12 @@
 //! In: requests that the guard let through. Out: what the control plane keeps, which is hashes; a secret is
 //! in the answer that makes it and nowhere else.
 
+use auth::AdminScope::{Keys, Read};
 use axum::{
-    Extension, Json, Router,
+    Extension, Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
-    routing::{delete, get, post},
 };
 use http::{HeaderMap, StatusCode};
 use wire::{
@@ -17,21 +17,27 @@ use wire::{
 };
 
 use super::{
-    ApiResult, Page, control, json, limit, next_page, optional_json, page, push_host, room_id,
+    ApiResult, Page, Routes, control, json, limit, next_page, optional_json, page, push_host,
+    room_id, router,
 };
-use crate::{AdminState, audit::Subject, problem::Problem, view};
+use crate::{
+    AdminState,
+    audit::Subject,
+    problem::Problem,
+    view::{self, format},
+};
 
 /// Longest time that a key goes on opening after another took its place.
 const MAX_OVERLAP_S: u32 = 30 * 86_400;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/keys", get(keys).post(create))
-        .route("/api/v1/keys/{id}", delete(revoke))
-        .route("/api/v1/keys/{id}/rotate", post(rotate))
+pub(super) fn routes() -> Routes {
+    router!("Access": keys, create, rotate, revoke)
 }
 
+/// List publish keys, without their secrets.
+#[utoipa::path(get, path = "/keys", security(("bearer" = [Read])),
+    params(Page, ("room" = Option<format::RoomName>, Query), ("after" = Option<format::KeyId>, Query)),
+    responses((status = 200, body = view::Keys)))]
 async fn keys(
     State(state): State<AdminState>,
     query: Result<Query<Page>, QueryRejection>,
@@ -45,6 +51,9 @@ async fn keys(
     Ok(Json(view::Keys { keys: keys.into_iter().map(key_view).collect(), next }))
 }
 
+/// Create a publish key. Only this response contains its secret.
+#[utoipa::path(post, path = "/keys", security(("bearer" = [Keys])), params(("Idempotency-Key", Header)),
+    request_body = view::NewKey, responses((status = 201, body = view::CreatedKey)))]
 async fn create(
     State(state): State<AdminState>,
     headers: HeaderMap,
@@ -57,7 +66,10 @@ async fn create(
     created(&state, &headers, &room, key).await
 }
 
-/// Makes a key on the terms of another, which ceases to open.
+/// Replace a publish key with a new one that has the same restrictions.
+#[utoipa::path(post, path = "/keys/{id}/rotate", security(("bearer" = [Keys])),
+    params(("id" = format::KeyId, Path), ("Idempotency-Key", Header)), request_body = Option<view::Rotation>,
+    responses((status = 201, body = view::CreatedKey)))]
 async fn rotate(
     State(state): State<AdminState>,
     Path(id): Path<String>,
@@ -83,6 +95,9 @@ async fn rotate(
     created(&state, &headers, &room, key).await
 }
 
+/// Revoke a publish key.
+#[utoipa::path(delete, path = "/keys/{id}", security(("bearer" = [Keys])),
+    params(("id" = format::KeyId, Path)), responses((status = 204)))]
 async fn revoke(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<StatusCode> {
     let id = key_id(&id)?;
     if !control(state.client.revoke_key(id)).await? {

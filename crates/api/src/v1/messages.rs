@@ -4,16 +4,18 @@
 //! room's home made of it. The same id again is the same message: a shop that got no answer asks again.
 //! The application is trusted: its gifts need no signed order. Any node may be asked: it asks the home.
 
+use auth::AdminScope::{Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
-    routing::{get, post},
 };
 use http::{HeaderMap, StatusCode};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
 use wire::{
     RoomId,
     node_api::{NodeRequest, NodeResponse},
@@ -26,91 +28,162 @@ use wire::{
 };
 
 use super::{
-    ApiResult,
+    ApiResult, Routes,
     events::{event_query, page_limit, problem},
-    json, room_of,
+    json, room_of, router,
     talk::{ask_home, unexpected},
     tokens::check_profile,
 };
-use crate::{AdminState, problem::Problem, retry};
+use crate::{
+    AdminState,
+    problem::Problem,
+    retry,
+    view::{format, schemas},
+};
 
 /// The longest id of a message, in bytes: that of a ledger's column.
 const MAX_ID_BYTES: usize = 128;
 /// Items on a page of history, unless the caller says otherwise.
 const HISTORY_PAGE: u16 = 50;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/rooms/{app}/{name}/messages", post(post_message))
-        .route("/api/v1/rooms/{app}/{name}/history", get(history))
+pub(super) fn routes() -> Routes {
+    router!("Chat": post_message, history)
 }
 
-#[derive(Debug, Deserialize)]
-struct Message {
-    #[serde(flatten)]
-    what: Content,
-    /// The message's id, if the header does not give it.
-    c: Option<String>,
-    /// In whose name.
-    u: Option<User>,
-}
-
-#[derive(Debug, Deserialize)]
+/// A message from the application's back-end.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "t", rename_all = "lowercase", deny_unknown_fields)]
-enum Content {
+enum Message {
+    /// A chat message in the name of a user.
+    #[schema(title = "ChatMessage")]
     Chat {
+        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        #[schema(value_type = Option<format::Id>)]
+        c: Option<String>,
+        /// The sender.
+        #[schema(value_type = schemas::User)]
+        u: Option<User>,
+        /// Text.
         x: String,
+        /// Stream position that the message refers to, in milliseconds.
+        #[schema(value_type = Option<format::Unsigned>)]
         pts: Option<u64>,
+        /// ID of the message that this one replies to.
+        #[schema(value_type = Option<format::Identifier>)]
         re: Option<String>,
     },
+    /// A gift in the name of a user.
+    #[schema(title = "GiftMessage")]
     Gift {
+        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        #[schema(value_type = Option<format::Id>)]
+        c: Option<String>,
+        /// The sender.
+        #[schema(value_type = schemas::User)]
+        u: Option<User>,
+        /// Gift name.
+        #[schema(value_type = format::Id)]
         g: String,
-        #[serde(default = "default_count")]
-        n: u32,
+        /// Quantity; 1 by default.
+        #[schema(value_type = Option<format::U32>)]
+        n: Option<u32>,
+        /// ID of the shop order, which can be redeemed once.
+        #[schema(value_type = Option<format::Id>)]
         order: Option<String>,
     },
+    /// An application event.
+    #[schema(title = "AppMessage")]
     App {
+        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        #[schema(value_type = Option<format::Id>)]
+        c: Option<String>,
+        /// Read only to be rejected with a helpful error.
+        #[schema(ignore)]
+        u: Option<User>,
+        /// Event kind.
+        #[schema(value_type = format::Identifier)]
         k: String,
+        /// Payload: any JSON of up to 2,048 bytes.
         #[serde(default, with = "json_text")]
+        #[schema(value_type = Value)]
         d: String,
-        #[serde(default)]
-        lane: u32,
+        /// Delivery priority, from 0 (never dropped; the default) to 3 (sampled like chat).
+        #[schema(maximum = 3)]
+        lane: Option<u32>,
+        /// Seconds for which members who join later still receive the event.
+        #[schema(value_type = Option<format::Lifetime>)]
         ttl: Option<u32>,
+        /// The only user who receives the event.
+        #[schema(value_type = Option<format::Id>)]
         to: Option<String>,
     },
+    /// An addition to a counter.
+    #[schema(title = "CountMessage")]
     Count {
+        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        #[schema(value_type = Option<format::Id>)]
+        c: Option<String>,
+        /// The user who adds.
+        #[schema(value_type = Option<schemas::User>)]
+        u: Option<User>,
+        /// Counter name.
+        #[schema(value_type = format::Identifier)]
         k: String,
+        /// Amount, which may be negative; 1 by default.
+        #[schema(value_type = Option<format::Signed>)]
         n: Option<i64>,
+        /// The chosen option, if the counter has options.
         opt: Option<String>,
     },
 }
 
-#[derive(Debug, Serialize)]
+/// The result of sending a message.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Said)]
 struct MessageResult {
+    /// `ok`, or `held` if the message was accepted without a position in the room's order.
     t: &'static str,
+    /// The caller's ID of the message.
     c: String,
+    /// The message ID that the room assigned.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
+    /// Offset of the message in the room's order.
     #[serde(skip_serializing_if = "Option::is_none")]
     o: Option<u64>,
+    /// Value of the counter after an addition.
     #[serde(skip_serializing_if = "Option::is_none")]
     v: Option<u64>,
 }
 
-#[derive(Debug, Deserialize)]
+/// Pagination of chat history.
+#[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 struct HistoryQuery {
+    /// Pagination cursor: `next` of the previous page.
+    #[param(pattern = "^[0-9]{1,15}-[0-9]{1,15}$")]
     before: Option<String>,
+    /// Maximum number of items; 50 by default.
+    #[param(value_type = Option<format::Limit>)]
     limit: Option<u16>,
 }
 
-#[derive(Debug, Serialize)]
+/// A page of chat history.
+#[derive(Debug, Serialize, ToSchema)]
 struct History {
+    /// Messages and events as items of the chat protocol, oldest first.
+    #[schema(value_type = Vec<Object>)]
     messages: Vec<Item>,
+    /// Value of `before` for the next older page; null on the last page.
+    #[schema(required)]
     next: Option<String>,
 }
 
+/// Send a chat message, gift or application event to a room, or add to a counter.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/messages", security(("bearer" = [Rooms])),
+    params(("Idempotency-Key", Header)), request_body = Message,
+    responses((status = 200, body = MessageResult), (status = 202, body = MessageResult)))]
 async fn post_message(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -118,18 +191,23 @@ async fn post_message(
     body: Bytes,
 ) -> ApiResult<Response> {
     let room = RoomId::new(&app, &name).map_err(|e| Problem::bad_request(e.to_string()))?;
-    let Message { what, c, u } = json(&headers, &body)?;
+    let what: Message = json(&headers, &body)?;
+    let (Message::Chat { c, u, .. }
+    | Message::Gift { c, u, .. }
+    | Message::App { c, u, .. }
+    | Message::Count { c, u, .. }) = &what;
+    let (c, u) = (c.clone(), u.clone());
     let key = retry::key(&headers)?.map(str::to_owned);
     let cid = c.or(key).filter(|id| (1..=MAX_ID_BYTES).contains(&id.len())).ok_or_else(|| {
         let what = "give the message an id of 1 to 128 bytes: \"c\", or the header Idempotency-Key";
         Problem::unprocessable(what)
     })?;
     let user = match (u, &what) {
-        (Some(_), Content::App { .. }) => {
+        (Some(_), Message::App { .. }) => {
             return Err(Problem::bad_request("an event has no u; name the user in d"));
         }
         (Some(user), _) => checked(user)?,
-        (None, Content::App { .. } | Content::Count { .. }) => User::default(),
+        (None, Message::App { .. } | Message::Count { .. }) => User::default(),
         (None, _) => return Err(Problem::bad_request("body: missing field `u`")),
     };
     let ok = MessageResult { t: "ok", c: cid.clone(), id: None, o: None, v: None };
@@ -152,21 +230,27 @@ fn checked(user: User) -> ApiResult<User> {
     Ok(User { n: text::normalise(&user.n).unwrap_or_default(), ..user })
 }
 
-fn content(what: Content) -> ApiResult<MessageContent> {
+fn content(what: Message) -> ApiResult<MessageContent> {
     Ok(match what {
-        Content::Chat { re: Some(id), .. } if !text::is_identifier(&id) => {
+        Message::Chat { re: Some(id), .. } if !text::is_identifier(&id) => {
             return Err(invalid(Code::BadRequest, "re is the id of a message"));
         }
-        Content::Chat { x, pts, re } => {
+        Message::Chat { x, pts, re, .. } => {
             let text = text::normalise(&x)
                 .map_err(|error| invalid(Code::BadRequest, &error.to_string()))?;
             MessageContent::chat(text, pts, re)
         }
-        Content::Gift { g, n, order } => MessageContent::Gift { gift: g, count: n, order },
-        Content::App { k, d, lane, ttl, to } => {
-            MessageContent::App(AppEvent { kind: k, data: d, lane, ttl_s: ttl, to })
+        Message::Gift { g, n, order, .. } => {
+            MessageContent::Gift { gift: g, count: n.unwrap_or(1), order }
         }
-        Content::Count { k, n, opt } => MessageContent::Count {
+        Message::App { k, d, lane, ttl, to, .. } => MessageContent::App(AppEvent {
+            kind: k,
+            data: d,
+            lane: lane.unwrap_or(0),
+            ttl_s: ttl,
+            to,
+        }),
+        Message::Count { k, n, opt, .. } => MessageContent::Count {
             name: k,
             option: opt.unwrap_or_default(),
             amount: n.unwrap_or(1),
@@ -194,6 +278,9 @@ pub(super) async fn send(
     }
 }
 
+/// List a room's messages and events, starting with the newest page.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/history", security(("bearer" = [Read])), params(HistoryQuery),
+    responses((status = 200, body = History)))]
 async fn history(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -214,7 +301,7 @@ fn invalid(code: Code, why: &str) -> Problem {
 
 fn rejection(code: Code, retry_ms: Option<u32>) -> Problem {
     let name = serde_json::to_value(code).ok();
-    let name = name.as_ref().and_then(serde_json::Value::as_str).unwrap_or("refused").to_owned();
+    let name = name.as_ref().and_then(Value::as_str).unwrap_or("refused").to_owned();
     let what = match retry_ms {
         Some(ms) if ms < u32::MAX => format!("{name}; try again in {ms} ms"),
         _ => name,
@@ -228,8 +315,4 @@ fn rejection(code: Code, retry_ms: Option<u32>) -> Problem {
         _ => Problem::unprocessable(what),
     };
     problem.with_room_code(code)
-}
-
-fn default_count() -> u32 {
-    1
 }

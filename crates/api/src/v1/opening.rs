@@ -4,13 +4,14 @@
 //! user in. Keeps nothing: asked again, the answer is as good, with tokens of its own. With `open` the room gets
 //! its home at once.
 
+use auth::AdminScope::Rooms;
 use auth::{Role, Scope};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, State},
-    routing::put,
 };
+use base::clock;
 use http::HeaderMap;
 use wire::{
     RoomId,
@@ -19,10 +20,10 @@ use wire::{
 
 use super::tokens::{self, Holder, sign_token};
 use super::{
-    ApiResult, control, obs, optional_json, push_host, pushes, reachable_address, room_of,
+    ApiResult, Routes, control, obs, optional_json, push_host, pushes, reachable_address, room_of,
+    router,
 };
 use crate::{AdminState, problem::Problem, view};
-use config::timestamp::now_ms;
 use config::{Config, PublishPolicy};
 
 /// Lifetime of push URLs, unless the caller says: a day of streaming.
@@ -30,11 +31,13 @@ const PUSH_TTL_S: u64 = 86_400;
 /// Lifetime of the token and the play URLs, unless the caller says.
 const TTL_S: u64 = 4 * 3600;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new().route("/api/v1/rooms/{app}/{name}", put(open))
+pub(super) fn routes() -> Routes {
+    router!("Rooms": open)
 }
 
+/// Get a room's publish, playback and chat URLs, with new tokens.
+#[utoipa::path(put, path = "/rooms/{app}/{name}", security(("bearer" = [Rooms])),
+    request_body = Option<view::RoomWanted>, responses((status = 200, body = view::RoomOpened)))]
 async fn open(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -50,7 +53,7 @@ async fn open(
         return Err(Problem::bad_request("ttl_s, push_ttl_s: from a second to a year"));
     }
     let config = state.config.borrow().clone();
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let push_until_s = now_s.saturating_add(wanted.push_ttl_s.unwrap_or(PUSH_TTL_S));
     let until_s = now_s.saturating_add(wanted.ttl_s.unwrap_or(TTL_S));
     let base = viewer_base(&state, &headers).await?;

@@ -3,12 +3,13 @@
 //! In: requests that the guard let through, at any node. Out: a denial in the replicated state, of which every
 //! node hears by its watch, and the end of the push at the room's home, wherever that is.
 
+use auth::AdminScope::{Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
-    routing::{get, post},
 };
+use base::clock;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use wire::{
     RoomId,
@@ -16,23 +17,22 @@ use wire::{
 };
 
 use super::{
-    ApiResult, Page, condition, control, limit, next_page, not_active, optional_json, page,
-    room_id, room_of,
+    ApiResult, Page, Routes, condition, control, limit, next_page, not_active, optional_json, page,
+    room_id, room_of, router,
 };
-use crate::{AdminState, problem::Problem, view};
-use config::timestamp::now_ms;
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{self, format},
+};
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/forbidden", get(all_forbidden))
-        .route("/api/v1/rooms/{app}/{name}/push", get(push))
-        .route("/api/v1/rooms/{app}/{name}/push/stop", post(stop))
-        .route("/api/v1/rooms/{app}/{name}/push/forbid", post(forbid))
-        .route("/api/v1/rooms/{app}/{name}/push/resume", post(resume))
-        .route("/api/v1/rooms/{app}/{name}/kick", post(stop))
+pub(super) fn routes() -> Routes {
+    router!("Publishing": push, stop, kick, forbid, resume, all_forbidden)
 }
 
+/// Get a room's publishing ban.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/push", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Push, headers(("ETag" = String)))))]
 async fn push(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -44,7 +44,9 @@ async fn push(
     Ok(([tag], Json(view::Push { room: room.to_string(), forbidden })))
 }
 
-/// Ends the stream at once: viewers see its end, the publisher is told why. It may push again.
+/// End a room's stream immediately. The publisher may reconnect.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/push/stop", security(("bearer" = [Rooms])),
+    responses((status = 204)))]
 async fn stop(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -57,7 +59,17 @@ async fn stop(
     }
 }
 
-/// Forbids pushes for a time and ends the one there is.
+/// End a room's stream; an alias of `push/stop`.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/kick", security(("bearer" = [Rooms])),
+    responses((status = 204)))]
+async fn kick(state: State<AdminState>, path: Path<(String, String)>) -> ApiResult<StatusCode> {
+    stop(state, path).await
+}
+
+/// End a room's stream and ban publishing, temporarily or permanently.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/push/forbid", security(("bearer" = [Rooms])),
+    params(("If-Match", Header)), request_body = Option<view::NewForbidden>,
+    responses((status = 200, body = view::Forbidden)))]
 async fn forbid(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -66,7 +78,7 @@ async fn forbid(
 ) -> ApiResult<Json<view::Forbidden>> {
     let room = room_of(&app, &name)?;
     let new: view::NewForbidden = optional_json(&headers, &body)?;
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let until_unix_s = match (new.seconds, new.until_unix_s) {
         (Some(_), Some(_)) => {
             return Err(Problem::unprocessable("give seconds or until_unix_s, not both"));
@@ -92,6 +104,9 @@ async fn forbid(
     Ok(Json(forbidden_view(&room, &denial)))
 }
 
+/// Lift a room's publishing ban.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/push/resume", security(("bearer" = [Rooms])),
+    params(("If-Match", Header)), responses((status = 204)))]
 async fn resume(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -103,6 +118,10 @@ async fn resume(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// List publishing bans.
+#[utoipa::path(get, path = "/forbidden", security(("bearer" = [Read])),
+    params(Page, ("after" = Option<format::RoomName>, Query)),
+    responses((status = 200, body = view::AllForbidden)))]
 async fn all_forbidden(
     State(state): State<AdminState>,
     query: Result<Query<Page>, QueryRejection>,
@@ -111,7 +130,7 @@ async fn all_forbidden(
     let limit = limit(&page)?;
     let after = page.after.as_deref().map(room_id).transpose()?.map(DenialTarget::Push);
     let denylist = control(state.client.list_denials(after.as_ref(), limit)).await?;
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let pushes = |on: &DenialTarget| match on {
         DenialTarget::Push(room) => Some(room.clone()),
         _ => None,
@@ -159,7 +178,7 @@ pub(super) fn check_reason(text: &str) -> ApiResult<()> {
 
 /// The denial on pushes to a room, as this node has heard.
 fn active_denial(state: &AdminState, room: &RoomId) -> Option<Denial> {
-    state.client.denylist().push(room, now_ms() / 1000)
+    state.client.denylist().push(room, clock::unix_s())
 }
 
 /// The same as the API shows it.

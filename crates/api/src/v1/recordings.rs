@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
+use auth::AdminScope::{Cluster, Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
-    routing::{get, post, put},
 };
+use base::clock;
 use http::{HeaderMap, StatusCode};
 use recording::{
     Error, deletion,
@@ -20,9 +21,12 @@ use recording::{
 };
 use wire::{RoomId, node_api::RoomState};
 
-use super::{ApiResult, Page, control, json, limit, page, room_id, room_of};
-use crate::{AdminState, problem::Problem, view};
-use config::timestamp::now_ms;
+use super::{ApiResult, Page, Routes, control, json, limit, page, room_id, room_of, router};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{self, format},
+};
 
 /// Time by which the store may be behind a live broadcast; edges have the rest of a clip in their live window.
 const STORE_LAG_MS: u64 = 20_000;
@@ -30,16 +34,14 @@ const STORE_LAG_MS: u64 = 20_000;
 type RoomPath = Path<(String, String)>;
 type RecordingPath = Path<(String, String, String)>;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/recordings", get(list))
-        .route("/api/v1/rooms/{app}/{name}/recording", get(show_settings).put(set).delete(reset))
-        .route("/api/v1/rooms/{app}/{name}/recordings/{broadcast}", get(show).delete(erase))
-        .route("/api/v1/rooms/{app}/{name}/recordings/{broadcast}/hold", put(hold).delete(release))
-        .route("/api/v1/rooms/{app}/{name}/recordings/{broadcast}/clips", post(clip))
+pub(super) fn routes() -> Routes {
+    router!("Recordings": list, show_settings, set, reset, show, erase, hold, release, clip)
 }
 
+/// List recordings, at most 25 per page.
+#[utoipa::path(get, path = "/recordings", security(("bearer" = [Read])),
+    params(Page, ("room" = Option<format::RoomName>, Query),
+    ("after" = Option<format::RecordingCursor>, Query)), responses((status = 200, body = view::Recordings)))]
 async fn list(
     State(state): State<AdminState>,
     query: Result<Query<Page>, QueryRejection>,
@@ -56,6 +58,9 @@ async fn list(
     Ok(Json(view::Recordings { recordings, next: found.next.map(|id| id.to_string()) }))
 }
 
+/// Get a room's recording settings.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Read])),
+    responses((status = 200, body = view::RecordingSettings)))]
 async fn show_settings(
     State(state): State<AdminState>,
     Path((app, name)): RoomPath,
@@ -66,6 +71,9 @@ async fn show_settings(
     Ok(Json(view::RecordingSettings { enabled, retention_s }))
 }
 
+/// Start or stop recording a room, or set its retention.
+#[utoipa::path(put, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Rooms])),
+    request_body = view::NewRecordingSettings, responses((status = 200, body = view::RecordingSettings)))]
 async fn set(
     State(state): State<AdminState>,
     Path((app, name)): RoomPath,
@@ -84,6 +92,9 @@ async fn set(
     show_settings(State(state), Path((app, name))).await
 }
 
+/// Reset a room's recording settings to the configured defaults.
+#[utoipa::path(delete, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Rooms])),
+    responses((status = 204)))]
 async fn reset(
     State(state): State<AdminState>,
     Path((app, name)): RoomPath,
@@ -94,6 +105,9 @@ async fn reset(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Get a recording.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/recordings/{broadcast}", security(("bearer" = [Read])),
+    params(("broadcast" = format::BroadcastId, Path)), responses((status = 200, body = view::Recording)))]
 async fn show(
     State(state): State<AdminState>,
     path: RecordingPath,
@@ -104,6 +118,9 @@ async fn show(
     Ok(Json(recording_view(Summary::of(&index))))
 }
 
+/// Delete a recording and its clips.
+#[utoipa::path(delete, path = "/rooms/{app}/{name}/recordings/{broadcast}", security(("bearer" = [Rooms])),
+    params(("broadcast" = format::BroadcastId, Path)), responses((status = 204)))]
 async fn erase(State(state): State<AdminState>, path: RecordingPath) -> ApiResult<StatusCode> {
     let (id, store) = (id_of(path)?, library(&state)?.store());
     if is_live(&state, &id).await? {
@@ -112,26 +129,37 @@ async fn erase(State(state): State<AdminState>, path: RecordingPath) -> ApiResul
             "the broadcast is not over; stop its push first",
         ));
     }
-    deletion::erase(store, &id, now_ms()).await?;
+    deletion::erase(store, &id, clock::unix_ms()).await?;
     tracing::info!(recording = %id, "recording erased by the operator");
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Place a legal hold on a recording.
+#[utoipa::path(put, path = "/rooms/{app}/{name}/recordings/{broadcast}/hold", security(("bearer" = [Rooms])),
+    params(("broadcast" = format::BroadcastId, Path)), responses((status = 200, body = view::Recording)))]
 async fn hold(
     State(state): State<AdminState>,
     path: RecordingPath,
 ) -> ApiResult<Json<view::Recording>> {
     let id = id_of(Path(path.0.clone()))?;
-    deletion::set_hold(library(&state)?.store(), &id, true, now_ms()).await?;
+    deletion::set_hold(library(&state)?.store(), &id, true, clock::unix_ms()).await?;
     show(State(state), path).await
 }
 
+/// Release a legal hold.
+#[utoipa::path(delete, path = "/rooms/{app}/{name}/recordings/{broadcast}/hold",
+    security(("bearer" = [Cluster])), params(("broadcast" = format::BroadcastId, Path)),
+    responses((status = 204)))]
 async fn release(State(state): State<AdminState>, path: RecordingPath) -> ApiResult<StatusCode> {
     let id = id_of(path)?;
-    deletion::set_hold(library(&state)?.store(), &id, false, now_ms()).await?;
+    deletion::set_hold(library(&state)?.store(), &id, false, clock::unix_ms()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Create a clip of a recording, as an HLS playlist and an MP4 file.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/recordings/{broadcast}/clips", security(("bearer" = [Rooms])),
+    params(("broadcast" = format::BroadcastId, Path)), request_body = view::NewClip,
+    responses((status = 200, body = view::Clip)))]
 async fn clip(
     State(state): State<AdminState>,
     path: RecordingPath,
@@ -143,7 +171,7 @@ async fn clip(
     let clip = ClipId { broadcast: id.broadcast, start_ms, duration_ms };
     let index = library(&state)?.index(&id).await?;
     let std::ops::Range { start, end } = index.span_ms();
-    let is_recent = (end..now_ms().min(end + STORE_LAG_MS)).contains(&start_ms);
+    let is_recent = (end..clock::unix_ms().min(end + STORE_LAG_MS)).contains(&start_ms);
     match playlist::clip(&index.segments, clip) {
         Ok(_) => {}
         Err(Error::NotFound) if is_recent && is_live(&state, &id).await? => {}

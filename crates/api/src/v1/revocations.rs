@@ -3,35 +3,53 @@
 //! In: requests that the guard let through, at any node. Out: denials in the replicated state, of which every node
 //! hears by its watch: the token's sessions end, and it is rejected from then on.
 
+use auth::AdminScope::{Keys, Read};
 use axum::{
-    Extension, Json, Router,
+    Extension, Json,
     body::Bytes,
     extract::{Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
-    routing::get,
 };
+use base::clock;
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
+use utoipa::IntoParams;
 use wire::control::{Denial, DenialTarget};
 
-use super::{ApiResult, Page, control, json, limit, next_page, page, pushes, tokens::MAX_LIFETIME};
-use crate::{AdminState, audit::Subject, problem::Problem, view};
-use config::timestamp::now_ms;
+use super::{
+    ApiResult, Page, Routes, control, json, limit, next_page, page, pushes, router,
+    tokens::MAX_LIFETIME,
+};
+use crate::{
+    AdminState,
+    audit::Subject,
+    problem::Problem,
+    view::{self, format},
+};
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new().route("/api/v1/revocations", get(list).post(revoke).delete(lift))
+pub(super) fn routes() -> Routes {
+    router!("Access": list, revoke, lift)
 }
 
-/// `?token=…`, `?user=…&room=…` or `?room=…`
-#[derive(Debug, Deserialize)]
+/// Identifies a revocation.
+#[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 struct RevocationQuery {
+    /// ID (`jti`) of the revoked token.
+    #[param(min_length = 1, max_length = 256)]
     token: Option<String>,
+    /// The user whose tokens are revoked.
+    #[param(min_length = 1, max_length = 256)]
     user: Option<String>,
+    /// Affected rooms: `app/name` or `app/*`; with a user also `*`.
+    #[param(value_type = Option<format::RoomSelector>)]
     room: Option<String>,
 }
 
+/// Revoke one token, the tokens of a user, or the tokens of a room.
+#[utoipa::path(post, path = "/revocations", security(("bearer" = [Keys])), request_body = view::Revocation,
+    responses((status = 201, body = view::Revocation)))]
 async fn revoke(
     State(state): State<AdminState>,
     headers: HeaderMap,
@@ -39,7 +57,7 @@ async fn revoke(
 ) -> ApiResult<Response> {
     let new: view::Revocation = json(&headers, &body)?;
     let on = denial_target(new.token, new.user, new.room)?;
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let before_unix_s = match (&on, new.before_unix_s) {
         (DenialTarget::Token(_), Some(_)) => {
             return Err(Problem::unprocessable("before_unix_s is for users and rooms"));
@@ -60,6 +78,9 @@ async fn revoke(
     Ok((StatusCode::CREATED, Extension(subject), Json(revocation(&on, &denial))).into_response())
 }
 
+/// Lift a revocation.
+#[utoipa::path(delete, path = "/revocations", security(("bearer" = [Keys])), params(RevocationQuery),
+    responses((status = 204)))]
 async fn lift(
     State(state): State<AdminState>,
     query: Result<Query<RevocationQuery>, QueryRejection>,
@@ -71,6 +92,10 @@ async fn lift(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// List token revocations.
+#[utoipa::path(get, path = "/revocations", security(("bearer" = [Read])),
+    params(Page, ("after" = Option<String>, Query, pattern = "^[tr](?:[2-7][0-9a-e]){1,40}$")),
+    responses((status = 200, body = view::Revocations)))]
 async fn list(
     State(state): State<AdminState>,
     query: Result<Query<Page>, QueryRejection>,
@@ -82,7 +107,7 @@ async fn list(
     let after = page.after.as_deref().map(cursor).transpose()?.unwrap_or(first);
     let denylist = control(state.client.list_denials(Some(&after), limit)).await?;
     let next = next_page(&denylist, limit, |(on, _)| cursor_text(on));
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
     let revocations = active.map(|(on, denial)| revocation(on, denial)).collect();
     Ok(Json(view::Revocations { revocations, next }))

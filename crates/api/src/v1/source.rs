@@ -1,10 +1,10 @@
 //! `/api/v1/rooms/{app}/{name}/source`: the server that a room's stream is pulled from.
 
+use auth::AdminScope::{Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, State},
-    routing::get,
 };
 use http::{HeaderMap, StatusCode};
 use origin::SourceUrl;
@@ -13,16 +13,18 @@ use wire::{
     control::{MAX_SOURCES, RecordKind, Source},
 };
 
-use super::{ApiResult, control, json, room_of, tasks::Statuses};
+use super::{ApiResult, Routes, control, json, room_of, router, tasks::Statuses};
 use crate::{AdminState, problem::Problem, view};
 
 const KIND: RecordKind = RecordKind::SOURCE;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new().route("/api/v1/rooms/{app}/{name}/source", get(show).put(set).delete(remove))
+pub(super) fn routes() -> Routes {
+    router!("Publishing": show, set, remove)
 }
 
+/// Get a room's pull source.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/source", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Source)))]
 async fn show(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -34,6 +36,9 @@ async fn show(
     Ok(Json(view::Source { url, mode, status }))
 }
 
+/// Pull a room from another server over HTTP-FLV or RTMP.
+#[utoipa::path(put, path = "/rooms/{app}/{name}/source", security(("bearer" = [Rooms])),
+    request_body = view::NewSource, responses((status = 200, body = view::Source)))]
 async fn set(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -57,6 +62,9 @@ async fn set(
     Ok(Json(view::Source { url, mode: source.mode, status: view::TaskStatus::default() }))
 }
 
+/// Delete a room's pull source.
+#[utoipa::path(delete, path = "/rooms/{app}/{name}/source", security(("bearer" = [Rooms])),
+    responses((status = 204)))]
 async fn remove(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,

@@ -5,75 +5,170 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use auth::AdminScope::{Moderate, Read};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, State},
-    routing::{get, post},
 };
+use base::clock;
 use http::{HeaderMap, StatusCode};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use utoipa::ToSchema;
 use wire::RoomId;
 use wire::node_api::{ChatStats, NodeRequest, NodeResponse};
 use wire::room::model::{Mode, User};
 use wire::room::relay::{ModerationAction, ModerationTarget, Sanction};
 use wire::room::text::{self, BadText};
 
-use super::{ApiResult, json};
-use crate::{AdminState, problem::Problem};
-use config::timestamp::now_ms;
+use super::{ApiResult, Routes, json, router};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{format, schemas},
+};
 
 /// Time for a room's home to begin ordering messages.
 const HOME_READY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/rooms/{app}/{name}/moderation", post(moderate))
-        .route("/api/v1/rooms/{app}/{name}/interaction", get(interaction))
-        .route("/api/v1/rooms/{app}/{name}/members", get(members))
+pub(super) fn routes() -> Routes {
+    router!("Chat": moderate, interaction, members)
 }
 
-/// ModerationAction of a moderator.
-#[derive(Debug, Deserialize)]
+/// A moderation action.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "lowercase", deny_unknown_fields)]
 enum Moderation {
-    Delete { ids: Vec<String> },
-    Approve { ids: Vec<String> },
-    Reject { ids: Vec<String> },
-    Clear { user: String },
-    Mute { user: Option<String>, address: Option<IpAddr>, seconds: Option<u64> },
-    Ban { user: Option<String>, address: Option<IpAddr>, seconds: Option<u64> },
-    Pardon { user: Option<String>, address: Option<IpAddr> },
-    Kick { user: Option<String>, address: Option<IpAddr> },
+    /// Delete messages for all viewers.
+    #[schema(title = "DeleteMessages")]
+    Delete {
+        /// Message IDs.
+        ids: Vec<String>,
+    },
+    /// Publish messages that are held for review.
+    #[schema(title = "ApproveMessages")]
+    Approve {
+        /// Message IDs.
+        ids: Vec<String>,
+    },
+    /// Discard messages that are held for review.
+    #[schema(title = "RejectMessages")]
+    Reject {
+        /// Message IDs.
+        ids: Vec<String>,
+    },
+    /// Delete all messages of a user.
+    #[schema(title = "ClearUser")]
+    Clear {
+        /// User ID.
+        user: String,
+    },
+    /// Prevent a user or an address from sending messages.
+    #[schema(title = "Mute")]
+    Mute {
+        /// User ID.
+        #[schema(min_length = 1)]
+        user: Option<String>,
+        /// IP address.
+        #[schema(value_type = Option<String>, format = "ipv4")]
+        address: Option<IpAddr>,
+        /// Duration, in seconds; until a pardon by default.
+        #[schema(value_type = Option<format::Unsigned>)]
+        seconds: Option<u64>,
+    },
+    /// Exclude a user or an address from the chat.
+    #[schema(title = "Ban")]
+    Ban {
+        /// User ID.
+        #[schema(min_length = 1)]
+        user: Option<String>,
+        /// IP address.
+        #[schema(value_type = Option<String>, format = "ipv4")]
+        address: Option<IpAddr>,
+        /// Duration, in seconds; until a pardon by default.
+        #[schema(value_type = Option<format::Unsigned>)]
+        seconds: Option<u64>,
+    },
+    /// Lift a mute or a ban.
+    #[schema(title = "Pardon")]
+    Pardon {
+        /// User ID.
+        #[schema(min_length = 1)]
+        user: Option<String>,
+        /// IP address.
+        #[schema(value_type = Option<String>, format = "ipv4")]
+        address: Option<IpAddr>,
+    },
+    /// Close the chat connections of a user or an address.
+    #[schema(title = "Kick")]
+    Kick {
+        /// User ID.
+        #[schema(min_length = 1)]
+        user: Option<String>,
+        /// IP address.
+        #[schema(value_type = Option<String>, format = "ipv4")]
+        address: Option<IpAddr>,
+    },
+    /// Replace all chat restrictions.
+    #[schema(title = "SetMode", value_type = schemas::Mode)]
     Mode(Mode),
-    Pin { text: String, ttl: Option<u32> },
-    Set { key: String, value: String, ttl: Option<u32> },
+    /// Pin a text.
+    #[schema(title = "PinText")]
+    Pin {
+        /// The text; an empty one removes the pin.
+        text: String,
+        /// Seconds until it is removed; no limit by default.
+        #[schema(value_type = Option<format::U32>)]
+        ttl: Option<u32>,
+    },
+    /// Set a key of the room's persistent state.
+    #[schema(title = "SetState")]
+    Set {
+        /// The key; not `mode` or `pin`.
+        key: String,
+        /// The value; an empty one removes the key.
+        value: String,
+        /// Seconds until it is removed; no limit by default.
+        #[schema(value_type = Option<format::U32>)]
+        ttl: Option<u32>,
+    },
 }
 
-/// Activity of a room's members.
-#[derive(Debug, Serialize)]
+/// Chat activity of a room.
+#[derive(Debug, Serialize, ToSchema)]
 struct Interaction {
+    /// Number of connected members.
     members: u64,
+    /// Likes since the room was opened.
     likes: u64,
+    /// Likes in the last second.
     likes_per_second: u64,
+    /// Number of edges with members.
     edges: u32,
+    /// Offset of the newest message.
     offset: u64,
+    /// Active chat restrictions.
+    #[schema(value_type = schemas::Mode)]
     mode: Mode,
+    /// Number of mutes and bans.
     sanctions: u32,
 }
 
-/// The members of a room.
-#[derive(Debug, Serialize)]
+/// The chat members of a room.
+#[derive(Debug, Serialize, ToSchema)]
 struct Members {
-    /// Their number.
+    /// Number of connected members.
     members: u64,
-    /// Host and moderators first; of a large room some.
+    /// Members, with the host and moderators first. A large room returns only a subset.
+    #[schema(value_type = Vec<schemas::User>)]
     users: Vec<User>,
 }
 
+/// Moderate a room's chat.
+#[utoipa::path(post, path = "/rooms/{app}/{name}/moderation", security(("bearer" = [Moderate])),
+    request_body = Moderation, responses((status = 204)))]
 async fn moderate(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -90,6 +185,9 @@ async fn moderate(
     }
 }
 
+/// Get a room's chat activity.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/interaction", security(("bearer" = [Read])),
+    responses((status = 200, body = Interaction)))]
 async fn interaction(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -107,6 +205,9 @@ async fn interaction(
     }))
 }
 
+/// List a room's chat members.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/members", security(("bearer" = [Read])),
+    responses((status = 200, body = Members)))]
 async fn members(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -155,7 +256,8 @@ pub(super) fn unexpected(found: &NodeResponse) -> Problem {
 
 fn act(moderation: Moderation) -> ApiResult<ModerationAction> {
     let sanction = |user, address, seconds: Option<u64>, ban| {
-        let until_unix_ms = seconds.map(|s| now_ms().saturating_add(s.saturating_mul(1000)));
+        let until_unix_ms =
+            seconds.map(|s| clock::unix_ms().saturating_add(s.saturating_mul(1000)));
         Ok::<_, Problem>(ModerationAction::Sanction(Sanction {
             target: target(user, address)?,
             ban,

@@ -3,11 +3,11 @@
 //! In: requests that the guard let through, at any node. Out: a record of the room in the replicated state, which its
 //! home follows, and the status of each target as the home tells it. A stream key is taken and never shown again.
 
+use auth::AdminScope::{Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, State},
-    routing::get,
 };
 use http::{HeaderMap, StatusCode};
 use origin::{MAX_TARGETS, Target};
@@ -16,19 +16,23 @@ use wire::{
     control::{Record, RecordKind},
 };
 
-use super::{ApiResult, control, json, room_of, tasks::Statuses};
-use crate::{AdminState, problem::Problem, view};
+use super::{ApiResult, Routes, control, json, room_of, router, tasks::Statuses};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{self, format},
+};
 
 /// Longest id of a target, in characters.
 const MAX_ID_CHARS: usize = 64;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/rooms/{app}/{name}/targets", get(targets))
-        .route("/api/v1/rooms/{app}/{name}/targets/{id}", get(target).put(set).delete(remove))
+pub(super) fn routes() -> Routes {
+    router!("Restreaming": targets, target, set, remove)
 }
 
+/// List a room's restream targets with their status.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/targets", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Targets)))]
 async fn targets(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -37,6 +41,9 @@ async fn targets(
     Ok(Json(view::Targets { targets: views(&state, &room).await? }))
 }
 
+/// Get a restream target.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/targets/{id}", security(("bearer" = [Read])),
+    params(("id" = format::TargetId, Path)), responses((status = 200, body = view::Target)))]
 async fn target(
     State(state): State<AdminState>,
     Path((app, name, id)): Path<(String, String, String)>,
@@ -46,7 +53,10 @@ async fn target(
     found.map(Json).ok_or_else(|| unknown(&room, &id))
 }
 
-/// Adds a target or replaces it.
+/// Create or replace a restream target.
+#[utoipa::path(put, path = "/rooms/{app}/{name}/targets/{id}", security(("bearer" = [Rooms])),
+    params(("id" = format::TargetId, Path)), request_body = view::NewTarget,
+    responses((status = 200, body = view::Target)))]
 async fn set(
     State(state): State<AdminState>,
     Path((app, name, id)): Path<(String, String, String)>,
@@ -64,6 +74,9 @@ async fn set(
     Ok(Json(view::Target { id, url: target.shown(), status: view::TaskStatus::default() }))
 }
 
+/// Delete a restream target.
+#[utoipa::path(delete, path = "/rooms/{app}/{name}/targets/{id}", security(("bearer" = [Rooms])),
+    params(("id" = format::TargetId, Path)), responses((status = 204)))]
 async fn remove(
     State(state): State<AdminState>,
     Path((app, name, id)): Path<(String, String, String)>,

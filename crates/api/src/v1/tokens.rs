@@ -3,23 +3,23 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use auth::AdminScope::{Cluster, Keys, Read};
 use auth::{AdminClaims, AdminScope, Audience, Capability, Claims, Role, Scope, sign, sign_admin};
 use axum::{
-    Extension, Json, Router,
+    Extension, Json,
     body::Bytes,
     extract::{Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
-    routing::{get, post},
 };
+use base::clock;
 use http::{HeaderMap, StatusCode};
 use tokio::time::timeout;
 use wire::RoomId;
 use wire::room::model::MAX_PROFILE_BYTES;
 
-use super::{ApiResult, Page, control, json, limit, next_page, page};
+use super::{ApiResult, Page, Routes, control, json, limit, next_page, page, router};
 use crate::{AdminState, audit::Subject, problem::Problem, view};
 use config::Config;
-use config::timestamp::now_ms;
 
 /// Longest life of a token: a leaked one is of use until then.
 pub(super) const MAX_LIFETIME: Duration = Duration::from_secs(366 * 86_400);
@@ -30,10 +30,8 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest name of a token's holder: that of an event's column.
 const MAX_NAME_BYTES: usize = 128;
 
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/tokens", post(create))
-        .route("/api/v1/admin-tokens", get(list_admin).post(create_admin))
+pub(super) fn routes() -> Routes {
+    router!("Access": create, create_admin, list_admin)
 }
 
 /// The holder of a token.
@@ -45,6 +43,9 @@ pub(super) struct Holder {
     pub(super) profile: String,
 }
 
+/// Create a token for a publisher, viewer or chat member.
+#[utoipa::path(post, path = "/tokens", security(("bearer" = [Keys])), params(("Idempotency-Key", Header)),
+    request_body = view::NewToken, responses((status = 201, body = view::CreatedToken)))]
 async fn create(
     State(state): State<AdminState>,
     headers: HeaderMap,
@@ -79,14 +80,17 @@ pub(super) fn check_holder(user: Option<&str>, name: Option<&str>) -> ApiResult<
     Ok(())
 }
 
-/// Signs a token for a caller of the API itself.
+/// Create a scoped token for this API.
+#[utoipa::path(post, path = "/admin-tokens", security(("bearer" = [Cluster])),
+    params(("Idempotency-Key", Header)), request_body = view::NewAdminToken,
+    responses((status = 201, body = view::CreatedToken)))]
 async fn create_admin(
     State(state): State<AdminState>,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult<Response> {
     let view::NewAdminToken { name, scopes, expires_unix_s } = json(&headers, &body)?;
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let scopes = scopes.iter().map(|scope| scope.parse::<AdminScope>());
     let scopes = scopes.collect::<Result<BTreeSet<_>, _>>().map_err(Problem::bad_request)?;
     let is_name = (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
@@ -133,7 +137,10 @@ async fn list_token(state: &AdminState, claims: &AdminClaims, now_s: u64) {
     tracing::warn!(id = claims.id, error, "admin token not listed; revoke it by this id");
 }
 
-/// Tokens for callers of this API, by id.
+/// List the metadata of scoped API tokens.
+#[utoipa::path(get, path = "/admin-tokens", security(("bearer" = [Read])),
+    params(Page, ("after" = Option<String>, Query, pattern = "^[0-9a-f]{32}$")),
+    responses((status = 200, body = view::AdminTokens)))]
 async fn list_admin(
     State(state): State<AdminState>,
     query: Result<Query<Page>, QueryRejection>,
@@ -145,7 +152,7 @@ async fn list_admin(
     if page.after.as_ref().is_some_and(|after| !is_id(after)) {
         return Err(Problem::bad_request("after must be the next of an earlier page"));
     }
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     let mut claims = control(state.client.api_tokens(now_s)).await?;
     claims.retain(|claims| page.after.as_ref().is_none_or(|after| claims.id > *after));
     claims.truncate(usize::from(limit));
@@ -173,7 +180,7 @@ pub(super) fn sign_token(
     holder: Holder,
     expires_s: u64,
 ) -> ApiResult<view::CreatedToken> {
-    let now_s = now_ms() / 1000;
+    let now_s = clock::unix_s();
     if expires_s <= now_s {
         return Err(Problem::unprocessable("expires_unix_s: it is over already"));
     }

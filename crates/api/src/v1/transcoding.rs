@@ -1,25 +1,27 @@
 //! `/api/v1/rooms/{app}/{name}/transcoding`: a room's switch, and the status of each rendition.
 
+use auth::AdminScope::{Read, Rooms};
 use axum::{
-    Json, Router,
+    Json,
     body::Bytes,
     extract::{Path, State},
-    routing::get,
 };
 use http::HeaderMap;
 use origin::transcoding::Switch;
 use wire::{RoomId, control::RecordKind};
 
-use super::{ApiResult, control, json, room_of, tasks::Statuses};
+use super::{ApiResult, Routes, control, json, room_of, router, tasks::Statuses};
 use crate::{AdminState, view};
 
 const KIND: RecordKind = RecordKind::TRANSCODING;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new().route("/api/v1/rooms/{app}/{name}/transcoding", get(show).put(set))
+pub(super) fn routes() -> Routes {
+    router!("Transcoding": show, set)
 }
 
+/// Get a room's transcoding status and renditions.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/transcoding", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Transcoding)))]
 async fn show(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -29,6 +31,9 @@ async fn show(
     answer(&state, &room, Switch::from_records(&records)).await
 }
 
+/// Enable or disable transcoding for a room.
+#[utoipa::path(put, path = "/rooms/{app}/{name}/transcoding", security(("bearer" = [Rooms])),
+    request_body = view::NewTranscoding, responses((status = 200, body = view::Transcoding)))]
 async fn set(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,

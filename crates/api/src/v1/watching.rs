@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use auth::AdminScope::Read;
 use axum::{
-    Json, Router,
+    Json,
     extract::{Path, Query, State, rejection::QueryRejection},
-    routing::get,
 };
 use wire::{
     RoomId,
@@ -16,19 +16,23 @@ use wire::{
     node_api::{StreamInfo, ViewerStats},
 };
 
-use super::{ApiResult, control, events, not_active, room_of};
-use crate::{AdminState, problem::Problem, view};
+use super::{ApiResult, Routes, control, events, not_active, room_of, router};
+use crate::{
+    AdminState,
+    problem::Problem,
+    view::{self, format},
+};
 
 /// A longer time from one key frame to the next makes viewers wait when they come, and parts grow late.
 const LONG_KEY_INTERVAL_MS: u32 = 2_500;
 
-/// The routes, unguarded.
-pub(super) fn routes() -> Router<AdminState> {
-    Router::new()
-        .route("/api/v1/rooms/{app}/{name}/viewers", get(viewers))
-        .route("/api/v1/broadcasts", get(broadcasts))
+pub(super) fn routes() -> Routes {
+    router!("Analytics": viewers, broadcasts)
 }
 
+/// Get a room's viewers by protocol, region and client type.
+#[utoipa::path(get, path = "/rooms/{app}/{name}/viewers", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Viewers)))]
 async fn viewers(
     State(state): State<AdminState>,
     Path((app, name)): Path<(String, String)>,
@@ -70,6 +74,10 @@ fn viewers_view(room: &RoomId, facts: ViewerStats) -> view::Viewers {
     }
 }
 
+/// List finished broadcasts with their peak viewers and watch time.
+#[utoipa::path(get, path = "/broadcasts", security(("bearer" = [Read])),
+    params(events::EventQuery, ("room" = Option<format::RoomName>, Query), super::Page,
+    ("after" = Option<format::BroadcastCursor>, Query)), responses((status = 200, body = view::Broadcasts)))]
 async fn broadcasts(
     State(state): State<AdminState>,
     query: Result<Query<events::EventQuery>, QueryRejection>,

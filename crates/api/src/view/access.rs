@@ -1,333 +1,370 @@
 //! The JSON of access: keys, tokens, what an app hands out, revocations.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
 use wire::room::model::json_text;
 
-/// `POST /api/v1/keys`: what to make.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+use super::format;
+
+/// A request for a publish key.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewKey {
-    /// The room the key opens.
+    /// The room that the key may publish to, as `app/name`.
+    #[schema(value_type = format::RoomName)]
     pub room: String,
-    /// Times and networks in which it opens.
+    /// Restrictions.
     #[serde(flatten)]
     pub terms: KeyTerms,
 }
 
-/// Times and networks in which a key opens; left out, always and from anywhere.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Restrictions of a publish key.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyTerms {
-    /// Not before this time, in seconds since 1970.
+    /// Start of validity, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Unsigned>)]
     pub from_unix_s: Option<u64>,
-    /// Not from this time on, in seconds since 1970.
+    /// Expiry, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Unsigned>)]
     pub until_unix_s: Option<u64>,
-    /// For one push only.
+    /// Whether the key is valid for one publishing session only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub once: bool,
-    /// Only from these networks, as in `203.0.113.0/24`.
+    /// Networks that may use the key, such as `203.0.113.0/24`. By default all may.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<format::Network>, max_items = 16)]
     pub allow: Vec<String>,
 }
 
-/// `POST /api/v1/keys/{id}/rotate`: how the new key takes over.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to rotate a publish key.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rotation {
-    /// For how many seconds the old key still opens; a push that runs goes on.
+    /// Seconds for which the old key stays valid. A running session continues.
     #[serde(default)]
+    #[schema(maximum = 2592000)]
     pub overlap_s: u32,
 }
 
-/// The answer to `POST /api/v1/keys`. The only time the secret is shown.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A new publish key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedKey {
-    /// The key's public name.
+    /// Key ID.
     pub id: String,
-    /// The room it opens.
+    /// Room, as `app/name`.
     pub room: String,
-    /// The secret.
+    /// The secret. It is returned only once.
     pub key: String,
-    /// URL for a push with it.
+    /// Publish URL that includes the secret.
     pub push_url: String,
 }
 
-/// An item of `GET /api/v1/keys`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A publish key, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Key {
-    /// Its public name.
+    /// Key ID.
     pub id: String,
-    /// The room it opens.
+    /// Room, as `app/name`.
     pub room: String,
-    /// Time of its creation, in seconds since 1970.
+    /// Creation time, in Unix seconds.
     pub created_unix_s: u64,
-    /// Times and networks in which it opens.
+    /// Restrictions.
     #[serde(flatten)]
     pub terms: KeyTerms,
-    /// Whether it was for one push, which has been.
+    /// Whether a single-use key has been used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used: bool,
 }
 
-/// `GET /api/v1/keys`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of publish keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Keys {
-    /// One page, by id.
+    /// Keys, ordered by ID.
     pub keys: Vec<Key>,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-/// `POST /api/v1/tokens`: what to sign.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a room token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewToken {
-    /// `app/name`, or `app/*`.
+    /// `app/name`, or `app/*` for all rooms of an application.
+    #[schema(value_type = format::RoomOrApp)]
     pub room: String,
-    /// `guest`, `member`, `mod`, `host` or `publisher`.
+    /// Role of the holder.
+    #[schema(value_type = format::Role)]
     pub role: String,
-    /// The holder.
+    /// User ID of the holder.
     #[serde(default)]
+    #[schema(value_type = Option<format::Id>)]
     pub user: Option<String>,
-    /// The name to show.
+    /// Display name.
     #[serde(default)]
+    #[schema(max_length = 128)]
     pub name: Option<String>,
-    /// Its end, in seconds since 1970.
+    /// Expiry, in Unix seconds; at most a year from now.
+    #[schema(value_type = format::Unsigned)]
     pub expires_unix_s: u64,
-    /// The profile to show with each message: JSON, or empty.
+    /// Any JSON to attach to the user's messages.
     #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    #[schema(value_type = Value)]
     pub profile: String,
 }
 
-/// `POST /api/v1/admin-tokens`: a caller of this API, and its scopes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a scoped API token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAdminToken {
-    /// The caller's name, for the audit.
+    /// Name of the caller in audit events.
+    #[schema(value_type = format::Id)]
     pub name: String,
-    /// `read`, `rooms`, `keys`, `moderate`, `cluster`.
+    /// Scopes to grant.
+    #[schema(value_type = Vec<format::AdminScope>, min_items = 1)]
     pub scopes: Vec<String>,
-    /// Its end, in seconds since 1970.
+    /// Expiry, in Unix seconds; at most a year from now.
+    #[schema(value_type = format::Unsigned)]
     pub expires_unix_s: u64,
 }
 
-/// An item of `GET /api/v1/admin-tokens`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Metadata of a scoped API token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdminToken {
-    /// Its `jti`, by which it can be revoked.
+    /// Token ID (`jti`), used to revoke it.
     pub id: String,
-    /// The holder.
+    /// Name of the caller.
     pub name: String,
-    /// Its scopes.
+    /// Granted scopes.
     pub scopes: Vec<String>,
-    /// Time of its creation, in seconds since 1970.
+    /// Creation time, in Unix seconds.
     pub created_unix_s: u64,
-    /// Its end, in seconds since 1970.
+    /// Expiry, in Unix seconds.
     pub expires_unix_s: u64,
-    /// Whether it was revoked.
+    /// Whether the token is revoked.
     pub revoked: bool,
 }
 
-/// `GET /api/v1/admin-tokens`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of scoped API tokens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdminTokens {
-    /// One page, by id.
+    /// Tokens, ordered by ID.
     pub tokens: Vec<AdminToken>,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-/// The answer to `POST /api/v1/tokens` and `POST /api/v1/admin-tokens`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A new token.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedToken {
-    /// The token.
+    /// The signed JWT.
     pub token: String,
-    /// Its `jti`, by which it can be revoked.
+    /// Token ID (`jti`), used to revoke it.
     #[serde(default)]
+    #[schema(required)]
     pub id: String,
-    /// Its end, in seconds since 1970.
+    /// Expiry, in Unix seconds.
     pub expires_unix_s: u64,
 }
 
-/// `PUT /api/v1/rooms/{app}/{name}`: the user and the lifetime.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a room's URLs and tokens.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoomWanted {
-    /// For how many seconds the push URLs are good; a day unless said. Asks for them: without it only a
-    /// host gets any.
+    /// Lifetime of the publish URLs, in seconds; a day by default. Without this field only a host receives them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Lifetime>)]
     pub push_ttl_s: Option<u64>,
-    /// For how many seconds the token and the play URLs are good; four hours unless said.
+    /// Lifetime of the token and the playback URLs, in seconds; four hours by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Lifetime>)]
     pub ttl_s: Option<u64>,
-    /// The user of the token; without one it is a guest's.
+    /// User ID. Without it the token is a guest token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Id>)]
     pub user: Option<String>,
-    /// The name to show.
+    /// Display name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 128)]
     pub name: Option<String>,
-    /// `guest`, `member`, `mod` or `host`; a user is a member unless said.
+    /// Role; by default `member` with a user and `guest` without.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::ChatRole>)]
     pub role: Option<String>,
-    /// Whether the room shall have its home now, before the first push or member.
+    /// Whether to assign a home node now, before the first publisher or member arrives.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
-    /// The profile to show with each message: JSON, or empty.
+    /// Any JSON to attach to the user's messages.
     #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
+    #[schema(value_type = Value)]
     pub profile: String,
 }
 
-/// The answer to `PUT /api/v1/rooms/{app}/{name}`: everything an app hands out.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The publish, playback and chat URLs of a room, with credentials.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomOpened {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// Its home, if it has one.
+    /// The room's home node, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
-    /// URLs for publishing, with credentials.
+    /// Publish URL, with credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push_url: Option<String>,
-    /// The same, signed as Tencent's live service does, where that is configured.
+    /// Publish URL with a Tencent-style signature, if `auth.tx_push_key` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push_url_tx: Option<String>,
-    /// `push_url` as OBS asks for it.
+    /// `push_url` as OBS settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obs: Option<Obs>,
-    /// The page with the health of the stream, with a token that may publish.
+    /// URL of the stream health page. It contains a token that may publish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_url: Option<String>,
-    /// End of the push URLs, in seconds since 1970; absent where they have none.
+    /// Expiry of the publish URLs, in Unix seconds. Absent if they do not expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push_expires_unix_s: Option<u64>,
-    /// URLs for watching, with credentials.
+    /// Playback URLs, with credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub play: Option<Play>,
-    /// The same, signed as Tencent's live service does, where that is configured.
+    /// Playback URLs with a Tencent-style signature, if `auth.tx_play_key` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub play_tx: Option<Play>,
-    /// URL of the room's WebSocket.
+    /// WebSocket URL for chat.
     pub ws: String,
-    /// The user's token for it.
+    /// The user's token for chat and playback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The token's `jti`, by which it can be revoked.
+    /// Token ID (`jti`), used to revoke it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_id: Option<String>,
-    /// End of the token and the play URLs, in seconds since 1970; absent where they have none.
+    /// Expiry of the token and the playback URLs, in Unix seconds. Absent if they do not expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_unix_s: Option<u64>,
-    /// Whether pushes are forbidden now.
+    /// The room's publishing ban, if one is active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forbidden: Option<Forbidden>,
-    /// Missing settings, and how to set them.
+    /// Missing settings and how to set them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advice: Vec<String>,
 }
 
-/// A push URL as OBS asks for it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Stream settings for OBS.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Obs {
-    /// "Server".
+    /// Value for "Server".
     pub server: String,
-    /// "Stream key".
+    /// Value for "Stream Key".
     pub key: String,
-    /// The configuration of "Multitrack Video".
+    /// Configuration override for "Multitrack Video".
     #[serde(default)]
-    pub multitrack: serde_json::Value,
+    #[schema(required)]
+    pub multitrack: Value,
 }
 
-/// URLs for watching.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Playback URLs.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Play {
     /// HLS and low-latency HLS.
     pub hls: String,
-    /// HTTP-FLV, for `<live-player>` and similar players.
+    /// HTTP-FLV.
     pub flv: String,
     /// FLV over WebSocket.
     pub wsflv: String,
 }
 
-/// `GET /api/v1/rooms/{app}/{name}/push`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The publishing status of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Push {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// Whether pushes are forbidden now.
+    /// The active publishing ban, or null.
+    #[schema(required)]
     pub forbidden: Option<Forbidden>,
 }
 
-/// `POST /api/v1/rooms/{app}/{name}/push/forbid`: for how long. With neither time, for good.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a publishing ban. Without `seconds` or `until_unix_s` it is permanent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewForbidden {
-    /// For how many seconds.
+    /// Duration, in seconds. Excludes `until_unix_s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Positive>)]
     pub seconds: Option<u64>,
-    /// Until when, in seconds since 1970.
+    /// Expiry, in Unix seconds. Excludes `seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Unsigned>)]
     pub until_unix_s: Option<u64>,
-    /// Why, as the publisher is told.
+    /// Reason, which is sent to the publisher.
     #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schema(value_type = format::Reason)]
     pub reason: String,
 }
 
-/// Pushes to a room are forbidden.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A publishing ban.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Forbidden {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// Until when, in seconds since 1970; absent for good.
+    /// Expiry, in Unix seconds. Absent if the ban is permanent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_unix_s: Option<u64>,
-    /// Since when, in seconds since 1970.
+    /// Start, in Unix seconds.
     pub since_unix_s: u64,
-    /// Why.
+    /// Reason, if one was given.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }
 
-/// `GET /api/v1/forbidden`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of publishing bans.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AllForbidden {
-    /// One page, by room.
+    /// Bans, ordered by room.
     pub forbidden: Vec<Forbidden>,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-/// `POST /api/v1/revocations`, and an item of `GET /api/v1/revocations`: of one token by `token`, of a user's
-/// by `user` (and `room`), or of all for a room by `room` alone.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A revocation of one token (`token`), of a user's tokens (`user`, optionally `room`) or of a room's (`room`).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Revocation {
-    /// The `jti` of one token.
+    /// ID (`jti`) of the revoked token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 256)]
     pub token: Option<String>,
-    /// The user whose tokens are meant.
+    /// The user whose tokens are revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 256)]
     pub user: Option<String>,
-    /// The rooms that are meant: `app/name` or `app/*`; with a user also `*`, for all.
+    /// Affected rooms: `app/name` or `app/*`; with a user also `*`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::RoomSelector>)]
     pub room: Option<String>,
-    /// Of a user or room, tokens issued before this time are meant, in seconds since 1970; now unless said.
+    /// With a user or room: revokes tokens issued before this time, in Unix seconds; now by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Unsigned>)]
     pub before_unix_s: Option<u64>,
-    /// Time at which it may be forgotten, in seconds since 1970: when all tokens that it means have ended. In 366
-    /// days unless said.
+    /// Expiry of the revocation, in Unix seconds; in 366 days by default. It should outlast the tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Unsigned>)]
     pub until_unix_s: Option<u64>,
-    /// Why.
+    /// Reason, if one was given.
     #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schema(value_type = format::Reason)]
     pub reason: String,
 }
 
-/// `GET /api/v1/revocations`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of revocations.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Revocations {
-    /// One page: single tokens, users, rooms.
+    /// Revocations of single tokens, then of users, then of rooms.
     pub revocations: Vec<Revocation>,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }

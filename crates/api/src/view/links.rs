@@ -1,37 +1,37 @@
 //! The JSON of links between nodes.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// `GET /api/v1/cluster/links`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The links between nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Links {
-    /// The worst first, up to the limit of the request.
+    /// Links, the worst first, up to the requested limit.
     pub links: Vec<Link>,
-    /// Their number without the limit.
+    /// Number of links before the limit is applied.
     pub total: u64,
-    /// Nodes whose outgoing links are not listed, by id.
+    /// Nodes whose outgoing links are not listed, ordered by ID.
     pub missing: Vec<MissingNode>,
 }
 
-/// One direction between two nodes, as the sender measures it. Rates cover about the last 2 s; sums begin with the
-/// connection.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// One direction between two nodes, measured by the sender. Rates cover about 2 s, totals the whole connection.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Link {
-    /// The sender.
+    /// Sending node.
     pub from: String,
-    /// Its region.
+    /// Region of the sender.
     pub from_region: String,
-    /// The receiver.
+    /// Receiving node.
     pub to: String,
-    /// Its region.
+    /// Region of the receiver.
     pub to_region: String,
-    /// The smoothed round-trip time.
+    /// Smoothed round-trip time, in microseconds.
     pub rtt_us: u32,
-    /// The round-trip time without queues.
+    /// Round-trip time without queuing, in microseconds.
     pub min_rtt_us: u32,
-    /// Time for which live media waits, in the network and at the sender.
+    /// Queuing delay of live media in the network and at the sender, in microseconds.
     pub queue_delay_us: u32,
-    /// Recent share of sent bytes that was lost, in millionths.
+    /// Recent loss, in parts per million of the bytes sent.
     pub loss_ppm: u32,
     /// Bits per second sent.
     pub send_bps: u64,
@@ -39,25 +39,25 @@ pub struct Link {
     pub sent_bytes: u64,
     /// Bytes lost.
     pub lost_bytes: u64,
-    /// Subscriptions and pushes, suspended ones included.
+    /// Number of streams on the link, including suspended ones.
     pub rooms: u32,
-    /// Rooms that are not sent for lack of capacity.
+    /// Number of streams suspended for lack of bandwidth.
     pub suspended_rooms: u32,
-    /// Media that was not sent because rooms were suspended.
+    /// Media skipped during suspensions, in milliseconds.
     pub skipped_ms: u64,
 }
 
 /// A node that did not report its links.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MissingNode {
-    /// Its id.
+    /// Node ID.
     pub node: String,
-    /// The cause.
+    /// Why the report is missing.
     pub reason: MissingReason,
 }
 
 /// Reasons why a node did not report its links.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissingReason {
     /// The control plane counts it as down, so it was not asked.

@@ -1,75 +1,82 @@
 //! Recordings, their settings, and clips.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// `GET /api/v1/recordings`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+use super::format;
+
+/// A page of recordings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Recordings {
-    /// By room, and the newest of a room first.
+    /// Recordings, ordered by room and then newest first.
     pub recordings: Vec<Recording>,
-    /// The next value of `after`, if there may be more.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
 /// The recording of a broadcast.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Recording {
-    /// The room.
+    /// Room, as `app/name`.
     pub room: String,
-    /// The broadcast's generation.
+    /// Broadcast ID.
     pub broadcast: u64,
-    /// Time of its start.
+    /// Start, in Unix milliseconds.
     pub start_unix_ms: u64,
-    /// Time of its end, so far.
+    /// End of the media recorded so far, in Unix milliseconds.
     pub end_unix_ms: u64,
-    /// Playing time of its replay.
+    /// Playback duration, in milliseconds.
     pub duration_ms: u64,
-    /// Its size in the store.
+    /// Stored size, in bytes.
     pub bytes: u64,
-    /// Places where segment numbers are missing.
+    /// Number of gaps in the segment sequence.
     pub gaps: usize,
-    /// It is under legal hold.
+    /// Whether it is under legal hold.
     pub hold: bool,
-    /// Path of its replay on any edge.
+    /// Path of the VOD playlist on any edge.
     pub playlist: String,
 }
 
-/// The settings in force for a room.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The effective recording settings of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordingSettings {
-    /// It is recorded.
+    /// Whether the room is recorded.
     pub enabled: bool,
-    /// Time for which its recordings are kept; 0 is for ever.
+    /// Retention, in seconds; 0 keeps recordings indefinitely.
     pub retention_s: u64,
 }
 
-/// Body of `PUT /api/v1/rooms/{app}/{name}/recording`. An absent field stays as it is.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A change of a room's recording settings. Absent fields keep their value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecordingSettings {
-    /// Records it.
+    /// Whether to record the room.
     pub enabled: Option<bool>,
-    /// Time for which its recordings are kept; 0 is for ever.
+    /// Retention, in seconds; 0 keeps recordings indefinitely.
+    #[schema(value_type = Option<format::Unsigned>)]
     pub retention_s: Option<u64>,
 }
 
-/// Body of `POST …/recordings/{broadcast}/clips`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for a clip.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewClip {
-    /// Time of its start.
+    /// Start, in Unix milliseconds.
+    #[schema(value_type = format::Unsigned)]
     pub start_unix_ms: u64,
-    /// Its duration.
+    /// Duration, in milliseconds.
+    #[schema(value_type = format::ClipDuration)]
     pub duration_ms: u64,
 }
 
-/// A clip.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A clip of a recording.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Clip {
-    /// Its name.
+    /// Clip ID.
     pub id: String,
-    /// Path of its playlist on any edge.
+    /// Path of the HLS playlist on any edge.
     pub playlist: String,
-    /// Path of its MP4 file on any edge.
+    /// Path of the MP4 file on any edge.
     pub mp4: String,
 }

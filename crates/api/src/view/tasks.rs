@@ -1,43 +1,46 @@
 //! Tasks of a room's home, and their settings.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use wire::{control::PullMode, node_api};
 
-/// `GET /api/v1/rooms/{app}/{name}/targets`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+use super::format;
+
+/// The restream targets of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Targets {
-    /// The targets, by id.
+    /// Targets, ordered by ID.
     pub targets: Vec<Target>,
 }
 
-/// A server that a room's stream is pushed to.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A server that a room is restreamed to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Target {
-    /// Its name among the room's targets.
+    /// Target ID, unique in the room.
     pub id: String,
-    /// Its URL without the stream key, which is never shown.
+    /// URL without the stream key, which is never returned.
     pub url: String,
-    /// Its status.
+    /// Status.
     #[serde(flatten)]
     pub status: TaskStatus,
 }
 
-/// Status of a task; empty when the room's home does not answer.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Status of a task; empty while the room's home node is unreachable.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskStatus {
-    /// Its state.
+    /// Current state. Absent, like the other status fields, while the room's home node is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<TaskState>,
-    /// Why it failed last, until it is live again.
+    /// Cause of the last failure, until the task is live again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Bytes carried at the room's present home.
+    /// Bytes transferred at the room's current home node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Begin of its state.
+    /// Start of the current state, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
-    /// Failures since it was last live for a minute.
+    /// Number of failures since the task was last live for a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failures: Option<u32>,
 }
@@ -60,7 +63,7 @@ impl From<node_api::TaskStatus> for TaskStatus {
 }
 
 /// State of a task.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskState {
     /// It has nothing to do.
@@ -86,62 +89,68 @@ impl TaskState {
     }
 }
 
-/// Body of `PUT /api/v1/rooms/{app}/{name}/targets/{id}`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to restream a room.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTarget {
-    /// URL of the server, with or without the stream key.
+    /// RTMP or RTMPS URL, with or without the stream key.
+    #[schema(pattern = "^rtmps?://[a-z0-9.-]{1,60}(?::[1-9][0-9]{0,3})?/[!-~]{1,900}$")]
     pub url: String,
-    /// The stream key, where the URL does not end with it.
+    /// Stream key, unless the URL ends with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(pattern = "^[!-~]{1,900}$")]
     pub key: Option<String>,
 }
 
-/// `GET /api/v1/rooms/{app}/{name}/transcoding`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The transcoding status of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Transcoding {
-    /// The room's switch; without one its viewers decide.
+    /// The room's override; null if transcoding depends on the number of viewers.
+    #[schema(required)]
     pub enabled: Option<bool>,
-    /// The ladder at the room's home.
+    /// The renditions of the ABR ladder.
     pub renditions: Vec<Rendition>,
 }
 
-/// A rendition that a transcoder makes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A transcoded rendition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rendition {
-    /// Its name in URLs.
+    /// Name used in URLs.
     pub name: String,
-    /// Its status.
+    /// Status.
     #[serde(flatten)]
     pub status: TaskStatus,
 }
 
-/// Body of `PUT /api/v1/rooms/{app}/{name}/transcoding`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A change of a room's transcoding override.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTranscoding {
-    /// As in [`Transcoding`].
+    /// Forces transcoding on or off. Without it, transcoding depends on the number of viewers.
     pub enabled: Option<bool>,
 }
 
-/// `GET /api/v1/rooms/{app}/{name}/source`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The server that a room is pulled from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Source {
-    /// Its URL without the last part and the query, which are never shown.
+    /// URL without its last segment and query, which are never returned.
     pub url: String,
-    /// When it is pulled.
+    /// Whether the stream is pulled always or only while it has viewers.
+    #[schema(value_type = format::PullMode)]
     pub mode: PullMode,
-    /// Its status.
+    /// Status.
     #[serde(flatten)]
     pub status: TaskStatus,
 }
 
-/// Body of `PUT /api/v1/rooms/{app}/{name}/source`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to pull a room from another server.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSource {
-    /// URL of the stream.
+    /// HTTP-FLV or RTMP URL of the stream.
+    #[schema(pattern = "^(?:rtmp|http)s?://[!-~]{1,2000}$")]
     pub url: String,
-    /// When to pull it; on demand unless said.
+    /// Whether to pull always or, by default, only while the room has viewers.
+    #[schema(value_type = Option<format::PullMode>)]
     pub mode: Option<PullMode>,
 }

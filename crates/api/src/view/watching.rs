@@ -3,131 +3,133 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// Properties of a stream. Values that are measured over its last ten seconds are absent until there is enough of
-/// it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Properties of a stream. Rates cover the last ten seconds and are absent until enough media has arrived.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Stream {
-    /// Its picture.
+    /// The video track, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub video: Option<Video>,
-    /// Its sound.
+    /// The audio track, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audio: Option<Audio>,
-    /// Faults that make it play worse than it could, with their remedies.
+    /// Advice on encoder settings that degrade playback.
     pub warnings: Vec<String>,
 }
 
-/// The picture of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A video track.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Video {
-    /// As in `h264`.
+    /// Codec, such as `h264`.
     pub codec: String,
-    /// As RFC 6381 has it, as in `avc1.64001f`.
+    /// RFC 6381 codec string, such as `avc1.64001f`.
     pub profile: String,
-    /// In pixels.
+    /// Width, in pixels.
     pub width: u16,
-    /// In pixels.
+    /// Height, in pixels.
     pub height: u16,
-    /// Frames in 1000 seconds.
+    /// Frame rate, in frames per 1,000 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fps_milli: Option<u32>,
-    /// Bits per second.
+    /// Bit rate, in bits per second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bitrate_bps: Option<u64>,
-    /// The longest time from one key frame to the next.
+    /// Longest key-frame interval, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_interval_ms: Option<u32>,
 }
 
-/// The sound of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// An audio track.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Audio {
-    /// As in `aac`.
+    /// Codec, such as `aac`.
     pub codec: String,
-    /// As RFC 6381 has it, as in `mp4a.40.2`.
+    /// RFC 6381 codec string, such as `mp4a.40.2`.
     pub profile: String,
-    /// Samples per second.
+    /// Sample rate, in hertz.
     pub sample_rate: u32,
-    /// Channels.
+    /// Number of channels.
     pub channels: u8,
-    /// Bits per second.
+    /// Bit rate, in bits per second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bitrate_bps: Option<u64>,
 }
 
-/// `GET /api/v1/rooms/{app}/{name}/viewers`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The current viewers of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Viewers {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// Number of current viewers.
+    /// Number of viewers.
     pub viewers: u64,
-    /// By how they are served: `hls`, `llhls`, `flv`, `wsflv`, `rtmp`.
+    /// Viewers by protocol, such as `hls`, `llhls`, `flv`, `wsflv` or `rtmp`.
     pub by_protocol: BTreeMap<String, u64>,
-    /// By the region of their edge.
+    /// Viewers by the region of their edge.
     pub by_region: BTreeMap<String, u64>,
-    /// By kind of program: `web`, `miniprogram`, `app`, `bot`, `other`.
+    /// Viewers by client type: `web`, `miniprogram`, `app`, `bot` or `other`.
     pub by_client: BTreeMap<String, u64>,
-    /// The same in full, the largest first.
+    /// Viewers by region, protocol and client type together, the largest group first.
     pub groups: Vec<Group>,
-    /// Begin of the current broadcast, in milliseconds since 1970; at its present home.
+    /// Start of the broadcast at the current home node, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
-    /// The most viewers it has had at a time.
+    /// Peak number of concurrent viewers.
     pub peak_viewers: u64,
-    /// Minutes it has been watched, by all viewers together.
+    /// Total watch time, in minutes.
     pub watched_minutes: u64,
 }
 
-/// Viewers with the same protocol, region and kind of program.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Viewers with the same region, protocol and client type.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ViewerGroup)]
 pub struct Group {
-    /// The region of their edge.
+    /// Region of the edge.
     pub region: String,
-    /// Their protocol.
+    /// Playback protocol.
     pub protocol: String,
-    /// Their kind of program.
+    /// Client type.
     pub client: String,
-    /// Their number.
+    /// Number of viewers.
     pub viewers: u32,
 }
 
-/// `GET /api/v1/broadcasts`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A page of finished broadcasts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Broadcasts {
-    /// One page, by when they began.
+    /// Broadcasts, ordered by start time.
     pub broadcasts: Vec<Broadcast>,
-    /// Sums of the whole span.
+    /// Totals of the whole time range.
     pub totals: BroadcastTotals,
-    /// Value of `after` for the next page; absent on the last.
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-/// A broadcast that is over.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A finished broadcast.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Broadcast {
-    /// `app/name`.
+    /// Room, as `app/name`.
     pub room: String,
-    /// Distinguishes the broadcasts of a room.
+    /// Broadcast ID, unique in the room.
     pub id: u64,
-    /// Its begin, in milliseconds since 1970.
+    /// Start, in Unix milliseconds.
     pub since_unix_ms: u64,
-    /// Its end, in milliseconds since 1970.
+    /// End, in Unix milliseconds.
     pub until_unix_ms: u64,
-    /// The most viewers at a time.
+    /// Peak number of concurrent viewers.
     pub peak_viewers: u64,
-    /// Minutes watched, by all viewers together.
+    /// Total watch time, in minutes.
     pub watched_minutes: u64,
 }
 
-/// Sums of broadcasts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Totals over broadcasts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BroadcastTotals {
-    /// Their number.
+    /// Number of broadcasts.
     pub broadcasts: u64,
-    /// The most viewers that one of them had at a time.
+    /// Highest peak of concurrent viewers among them.
     pub peak_viewers: u64,
-    /// Minutes watched, by all viewers together.
+    /// Total watch time, in minutes.
     pub watched_minutes: u64,
 }
