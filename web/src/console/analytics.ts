@@ -2,7 +2,7 @@
 import { barChart } from '../page/chart';
 import { make, makeButton } from '../page/element';
 import { factList } from '../page/facts';
-import { ask } from './api';
+import { ask, type Events, type Qoe, type Stats } from './api';
 import { count, seconds } from './words';
 
 const MINUTE_MS = 60_000;
@@ -12,18 +12,8 @@ const MAX_ROWS = 10;
 const SERIES = { online: 'Online', joins: 'Joins', leaves: 'Leaves', messages: 'Messages', likes: 'Likes', gift_value: 'Gift value' } as const;
 
 type Series = keyof typeof SERIES;
-type Qoe = Readonly<Record<'starts' | 'startup_ms' | 'played_ms' | 'stalls' | 'stalled_ms' | 'latency_samples' | 'latency_ms' | 'errors', number>>;
-
-interface Stats {
-  readonly minutes: readonly Readonly<Record<Series | 'at_ms', number>>[];
-  readonly totals: { readonly watched_ms_by_protocol: Readonly<Record<string, number>>; readonly qoe: Qoe };
-  readonly locations: readonly { readonly country: string; readonly province: string; readonly joins: number }[];
-}
-
-interface Reports {
-  readonly events: readonly { readonly at_ms: number; readonly user: string; readonly detail: Readonly<Record<'reason' | 'note' | 'message' | 'author' | 'text', string | null>> }[];
-  readonly next: string | null;
-}
+/** The `detail` of a report event, which the OpenAPI document leaves open. */
+type Report = Readonly<Record<'reason' | 'note' | 'message' | 'author' | 'text', string | null>>;
 
 export class Analytics {
   private room = '';
@@ -43,7 +33,7 @@ export class Analytics {
     if (room !== this.room) this.fill([], []);
     this.room = room;
     try {
-      const [stats, reports] = await Promise.all([ask<Stats>('GET', `rooms/${room}/stats?since=1h`), ask<Reports>('GET', `reports?since=1h&room=${room}`)]);
+      const [stats, reports] = await Promise.all([ask<Stats>('GET', `rooms/${room}/stats?since=1h`), ask<Events>('GET', `reports?since=1h&room=${room}`)]);
       if (room === this.room) this.fill(stats.minutes, [...sums(stats), ...reportList(reports)]);
     } catch (error) {
       if (room === this.room) this.fill(this.minutes, [make('p', 'dim', `No statistics: ${error instanceof Error ? error.message : ''}`)]);
@@ -88,8 +78,9 @@ function experience(qoe: Qoe): [string, string][] {
   ];
 }
 
-function reportList({ events, next }: Reports): HTMLElement[] {
-  const lines = events.slice(-MAX_ROWS).reverse().map(({ at_ms: atMs, user, detail: { reason, note, message, author, text } }) => {
+function reportList({ events, next }: Events): HTMLElement[] {
+  const lines = events.slice(-MAX_ROWS).reverse().map(({ at_ms: atMs, user, detail }) => {
+    const { reason, note, message, author, text } = detail as Report;
     const line = make('div', 'report');
     const subject = message === null ? 'The room' : `${author ?? 'Message'}: ${text ?? message}`;
     line.append(make('p', 'dim', `${clock(atMs)} · ${reason} · by ${user}`), make('p', '', subject), make('p', 'dim', note ?? ''));

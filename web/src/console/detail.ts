@@ -55,7 +55,7 @@ export class Detail {
   }
 
   private facts(room: Room, seen: Viewers | null, pushedTo: readonly Target[] | null): HTMLElement[] {
-    const warnings = notes(room).map((text) => warningBox(room.warnings?.find((known) => known.text === text) ?? { code: '', text }));
+    const warnings = notes(room).map((text) => warningBox(room.warnings.find((known) => known.text === text) ?? { code: '', text }));
     const stream = streamFacts(room);
     const publisher: [string, string][] = [
       ['Health', room.health ?? '–'],

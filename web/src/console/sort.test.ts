@@ -4,9 +4,9 @@ import { expect, test } from 'vitest';
 import type { Room } from './api';
 import { SortedColumns, sorted } from './sort';
 
-const room = (name: string, more: Partial<Room>): Room => ({ room: name, home: 'o1', ingest: null, epoch: 1, ...more });
+const room = (name: string, more: Partial<Room>): Room => ({ room: name, home: 'o1', ingest: null, epoch: 1, warnings: [], ...more });
 const audio = (bitrate_bps: number): Partial<Room> => ({
-  stream: { audio: { codec: 'aac', sample_rate: 48_000, channels: 2, bitrate_bps }, warnings: [] },
+  stream: { audio: { codec: 'aac', profile: '', sample_rate: 48_000, channels: 2, bitrate_bps }, warnings: [] },
 });
 const rooms = [
   room('b', { viewers: 9 }),

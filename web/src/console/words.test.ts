@@ -4,9 +4,9 @@ import type { Node, Room } from './api';
 import { duration, forwarding, health, linkNotes, milliseconds, notes, picture, rate } from './words';
 
 const node = (id: string, state: Node['state']): Node => ({
-  id, state, roles: [], region: 'eu', rooms: 0, viewers: null, cpu_permille: null, egress_bps: null,
+  id, state, roles: [], region: 'eu', rooms: 0, viewers: null, cpu_permille: null, egress_bps: null, address: '', log: 1, render: 1,
 });
-const room = (more: Partial<Room>): Room => ({ room: 'live/a', home: 'o1', ingest: null, epoch: 1, ...more });
+const room = (more: Partial<Room>): Room => ({ room: 'live/a', home: 'o1', ingest: null, epoch: 1, warnings: [], ...more });
 
 test('figures are short', () => {
   expect([rate(2_480_000), rate(950_000_000), rate(900), rate(null)]).toEqual(['2.5 Mbit/s', '950 Mbit/s', '900 bit/s', '–']);
@@ -14,7 +14,7 @@ test('figures are short', () => {
 });
 
 test('the worst is said first', () => {
-  const say = (leader: string | null, ...nodes: Node[]): string => health({ leader, nodes, members: [], rooms: 0 }).text;
+  const say = (leader: string | null, ...nodes: Node[]): string => health({ leader, nodes }).text;
   expect(say('o1', node('o1', 'up'), node('o2', 'down'), node('o3', 'draining'))).toBe('Down: o2');
   expect(say('o1', node('o1', 'up'), node('o3', 'draining'))).toBe('Draining: o3');
   expect(say(null, node('o1', 'up'))).toContain('No leader');
@@ -33,14 +33,14 @@ test('a room says what its stream is and lacks', () => {
   const warned = room({ stream: { video, warnings: ['slow keys'] }, advice: 'more' });
   expect([picture(warned), picture(room({}))]).toEqual(['1280×720 30 fps', '–']);
   expect(notes(warned)).toEqual(['slow keys', 'more']);
-  const warnings = [{ code: 'a', text: 'more' }, { code: 'b', text: 'less' }];
+  const warnings = ['more', 'less'].map((text) => ({ code: text, text, severity: 'warning' as const }));
   expect(notes({ ...warned, warnings })).toEqual(['more', 'less', 'slow keys']);
 });
 
 test('notes on links name what the table leaves out', () => {
   expect([milliseconds(420), milliseconds(182_400)]).toEqual(['0.4 ms', '182 ms']);
   expect(linkNotes({ links: [], total: 0, missing: [] })).toBe('No links between nodes.');
-  const older = ['e1', 'e2', 'e3', 'e4'].map((id) => ({ node: id, reason: 'older_release' }));
+  const older = ['e1', 'e2', 'e3', 'e4'].map((id) => ({ node: id, reason: 'older_release' as const }));
   expect(linkNotes({ links: [], total: 2000, missing: [...older, { node: 'o2', reason: 'down' }] })).toBe(
     'The worst 0 of 2,000. No report from 4 nodes: older release. No report from o2: down.',
   );

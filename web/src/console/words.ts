@@ -75,7 +75,7 @@ export function bitrate({ stream }: Pick<Room, 'stream'>): number | undefined {
 /** What should be changed about a room's stream. */
 export function notes(room: Room): string[] {
   const advice = room.advice === undefined ? [] : [room.advice];
-  const warnings = (room.warnings ?? []).map(({ text }) => text);
+  const warnings = room.warnings.map(({ text }) => text);
   return [...new Set([...warnings, ...(room.stream?.warnings ?? []), ...advice])];
 }
 
@@ -98,7 +98,7 @@ export function forwarding({ state, reason, bytes, since_unix_ms: since }: Targe
 }
 
 /** How the cluster is, in one sentence, the worst first. */
-export function health({ leader, nodes }: Cluster): { text: string; good: boolean } {
+export function health({ leader, nodes }: Pick<Cluster, 'leader' | 'nodes'>): { text: string; good: boolean } {
   const named = (state: string): string[] => nodes.filter((node) => node.state === state).map((node) => node.id);
   const [down, draining] = [named('down'), named('draining')];
   if (leader === null) return { text: 'No leader: rooms go on, nothing can be changed', good: false };

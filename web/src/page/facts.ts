@@ -1,13 +1,7 @@
 /** Lists of facts and warnings about a room, as the console and the health page show them. */
 import './facts.css';
+import type { Warning } from '../console/api';
 import { make } from './element';
-
-export interface Warning {
-  readonly code: string;
-  readonly text: string;
-  /** Absent in answers of older nodes. */
-  readonly severity?: 'info' | 'warning' | 'error';
-}
 
 export function factList(title: string, rows: readonly (readonly [string, string])[]): HTMLElement {
   const section = make('section');
@@ -17,7 +11,7 @@ export function factList(title: string, rows: readonly (readonly [string, string
   return section;
 }
 
-export function warningBox({ code, text, severity = 'warning' }: Warning): HTMLElement {
+export function warningBox({ code, text, severity = 'warning' }: Pick<Warning, 'code' | 'text'> & Partial<Warning>): HTMLElement {
   const box = make('p', 'warning', text);
   box.dataset['severity'] = severity;
   box.prepend(make('code', '', `${severity} ${code}`));
