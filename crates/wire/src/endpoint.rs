@@ -10,7 +10,9 @@
 mod accept;
 mod batching;
 mod dispatch;
+pub mod metrics;
 mod peer;
+pub mod service;
 mod stats;
 mod transport;
 
@@ -27,23 +29,25 @@ use tokio::{
     time::{MissedTickBehavior, timeout},
 };
 
+use self::{
+    metrics::Metrics,
+    service::{Service, Services},
+    stats::PeerSet,
+};
 use crate::{
-    ClusterId, Error, NodeId,
+    ClusterId, Error, NodeId, StreamKind,
     egress::Egress,
     error::CloseCode,
     file_version::FileVersion,
     frame,
     hello::{Hello, MAX_HELLO_BYTES},
     identity::{Identity, IdentityFiles, node_of_peer},
-    metrics::Metrics,
-    service::{Service, Services, StreamKind},
     stream::{Receiver, Sender},
 };
 
 pub use dispatch::{KIND_TIMEOUT, SERVICE_END_GRACE};
 pub use peer::{OPEN_TIMEOUT, Peer};
 pub use stats::LinkStats;
-pub(crate) use stats::PeerSet;
 pub use transport::{DIALLER_KEEP_ALIVE, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
 
 /// Time limit for a dial, from the first packet to both hellos.

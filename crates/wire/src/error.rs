@@ -8,7 +8,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use quinn::{ConnectError, ConnectionError, ReadError, VarInt, WriteError};
 
-use crate::service::StreamKind;
+use crate::StreamKind;
 
 /// Reasons why a connection or a stream between nodes failed. Safe to log; cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -475,7 +475,7 @@ impl Request {
             | Self::Reports { .. }
             | Self::Erase(_)
             | Self::Log(_)
-            | Self::Order(_) => crate::room::relay::APPS_SINCE,
+            | Self::Order(_) => crate::hello::APPS_SINCE,
             _ => 1,
         }
     }

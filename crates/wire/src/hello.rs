@@ -22,6 +22,8 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
 /// * 4: suspended subscriptions, statistics of links, overloaded nodes.
 pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 4 };
+/// The first wire version with application events, named counters, history and replies.
+pub const APPS_SINCE: u16 = 3;
 
 /// Longest hello frame, in bytes. Several times what this build sends, for later fields.
 pub const MAX_HELLO_BYTES: usize = 2048;

@@ -36,23 +36,23 @@ pub mod health;
 pub mod hello;
 pub mod identity;
 pub mod links;
-pub mod metrics;
 pub mod node_api;
 pub mod replica;
 pub mod room;
-pub mod service;
 pub mod stream;
+mod stream_kind;
 pub mod transcode;
 
 pub use base::{
     ClusterId, Epoch, FeedId, Generation, IdError, MAX_RENDITION_BYTES, NodeId, Region, Rendition,
     RoomId, file_version, id, system_certificates, text_file, trace,
 };
-pub use endpoint::{Endpoint, Limits, LinkStats, Peer};
+pub use endpoint::{Endpoint, Limits, LinkStats, Peer, metrics, service};
 pub use error::Error;
 pub use hello::Hello;
 pub use identity::{Identity, IdentityFiles};
 pub use links::Links;
 pub use metrics::Metrics;
-pub use service::{Service, Stream, StreamKind};
+pub use service::{Service, Stream};
 pub use stream::{Receiver, Sender};
+pub use stream_kind::StreamKind;

@@ -12,11 +12,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    Error,
+    Error, StreamKind,
     egress::{Egress, Traffic},
     error::ResetCode,
     frame::{FrameDecoder, decode_message, encode_message, length_prefix},
-    service::StreamKind,
 };
 
 /// Time for which a write may wait for the peer before it fails. The peer reads nothing for so long only if it

@@ -20,11 +20,10 @@ use tokio::{
 
 use super::{Peer, Shared, certified_node, dispatch, read, read_hello, refuse};
 use crate::{
-    Error, NodeId,
+    Error, NodeId, StreamKind,
     egress::Egress,
     error::CloseCode,
     hello::Hello,
-    service::StreamKind,
     stream::{Receiver, Sender},
 };
 

@@ -12,12 +12,12 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::{Peer, Shared, read, stats, transport::first_stream_limits};
+use super::{
+    Peer, Shared, metrics::Metrics, read, service::Stream, transport::first_stream_limits,
+};
 use crate::{
-    Error,
+    Error, StreamKind,
     error::ResetCode,
-    metrics::Metrics,
-    service::{Stream, StreamKind},
     stream::{Receiver, Sender},
 };
 
@@ -39,7 +39,7 @@ pub(super) async fn drive(shared: Arc<Shared>, peer: Arc<Peer>) {
         let mut tasks = JoinSet::new();
         let listed = [shared.peers.add(&peer), shared.metrics.links.peers.add(&peer)];
         let background = async {
-            tokio::join!(peer.egress().run(), stats::sample(&peer, &shared.metrics));
+            tokio::join!(peer.egress().run(), shared.metrics.links.sample(&peer));
             std::future::pending().await
         };
         let ended = tokio::select! {

@@ -11,11 +11,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{DIALLER_KEEP_ALIVE, LinkStats, stats::Rates};
 use crate::{
-    Error, NodeId,
+    Error, NodeId, StreamKind,
     egress::{Egress, Flow},
     error::{CloseCode, MAX_REASON_BYTES},
     hello::Hello,
-    service::StreamKind,
     stream::{Receiver, Sender},
 };
 

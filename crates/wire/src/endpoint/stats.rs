@@ -5,16 +5,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use super::Peer;
-use crate::{Metrics, NodeId, Region};
-
-/// Interval at which rates are computed and counters are exported.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+use crate::{NodeId, Region};
 
 /// One connection, in the direction from this node to `node`. Rates cover the last two seconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,26 +53,6 @@ pub struct LinkStats {
 pub(super) struct Rates {
     pub(super) send_bps: u64,
     pub(super) loss_ppm: u32,
-}
-
-/// Keeps the rates of `peer` and the counters of its region up to date. Never returns.
-pub(super) async fn sample(peer: &Peer, metrics: &Metrics) {
-    let (mut at, mut sent, mut lost, mut skipped_ms) = (Instant::now(), 0, 0, 0);
-    loop {
-        let stats = peer.stats();
-        let since =
-            |total: u64, last: &mut u64| total.saturating_sub(std::mem::replace(last, total));
-        let sent = since(stats.sent_bytes, &mut sent);
-        let lost = since(stats.lost_bytes, &mut lost);
-        let skipped = Duration::from_millis(since(stats.skipped_ms, &mut skipped_ms));
-        metrics.links.count(&stats.region, sent, lost, skipped);
-        let passed = std::mem::replace(&mut at, Instant::now()).elapsed().max(SAMPLE_INTERVAL);
-        peer.set_rates(Rates {
-            send_bps: (sent as f64 * 8.0 / passed.as_secs_f64()) as u64,
-            loss_ppm: (lost.min(sent) as f64 * 1e6 / sent.max(1) as f64) as u32,
-        });
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
-    }
 }
 
 /// A set of live connections. Clones share it.

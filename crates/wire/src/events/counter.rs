@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chat_proto::Code;
+use chat_proto::text::{IDENTIFIER, is_identifier};
 use serde::{Deserialize, Serialize};
 
 use super::{Id, MAX_BATCH};
-use crate::room::Code;
-use crate::room::text::{IDENTIFIER, is_identifier};
 
 /// Counters of one room; a further one is refused.
 pub const MAX_COUNTERS: usize = 32;

@@ -2,10 +2,10 @@
 //!
 //! Every figure is a sum, so shares of any edges and times can be added in any order.
 
+use base::Protocol;
 use serde::{Deserialize, Serialize};
 
 use super::BoundedText;
-use crate::audience::Protocol;
 
 /// Length of a row of statistics.
 pub const MINUTE_MS: u64 = 60_000;

@@ -15,10 +15,11 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use self::compat::{APPS_SINCE, OLDER_HOME};
+pub use self::compat::OLDER_HOME;
 use super::census::Census;
 use super::model::{Code, Mode, Set};
 use crate::events::{ClientInfo, Counter, CounterRules, HistoryCursor};
+pub use crate::hello::APPS_SINCE;
 use crate::{Epoch, NodeId, RoomId};
 
 /// The longest message either way: a whole ring.

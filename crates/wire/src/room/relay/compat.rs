@@ -5,8 +5,6 @@ use bytes::Bytes;
 use super::{FromHome, MessageContent, ModerationAction, Verdict};
 use crate::room::model::{Body, Del, Item};
 
-/// The first wire version with application events, named counters, history and replies.
-pub const APPS_SINCE: u16 = 3;
 /// Cause of the refusal of a request that such a home cannot read.
 pub const OLDER_HOME: &str = "the room's home runs an older release";
 

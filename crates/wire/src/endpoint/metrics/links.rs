@@ -6,9 +6,14 @@ use std::time::Duration;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{CounterVec, GaugeVec, Opts};
+use tokio::time::Instant;
 
 use crate::Region;
-use crate::endpoint::PeerSet;
+use crate::endpoint::Peer;
+use crate::endpoint::stats::{PeerSet, Rates};
+
+/// Interval at which rates are computed and counters are exported.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Counters that connections add to, and gauges that are computed at each scrape.
 #[derive(Debug, Clone)]
@@ -34,7 +39,27 @@ impl LinkMetrics {
         Self { peers: PeerSet::default(), counters: counters.map(counter), described: gauges() }
     }
 
-    pub(crate) fn count(&self, region: &Region, sent: u64, lost: u64, skipped: Duration) {
+    /// Keeps the rates of `peer` and the counters of its region up to date. Never returns.
+    pub(crate) async fn sample(&self, peer: &Peer) {
+        let (mut at, mut sent, mut lost, mut skipped_ms) = (Instant::now(), 0, 0, 0);
+        loop {
+            let stats = peer.stats();
+            let since =
+                |total: u64, last: &mut u64| total.saturating_sub(std::mem::replace(last, total));
+            let sent = since(stats.sent_bytes, &mut sent);
+            let lost = since(stats.lost_bytes, &mut lost);
+            let skipped = Duration::from_millis(since(stats.skipped_ms, &mut skipped_ms));
+            self.count(&stats.region, sent, lost, skipped);
+            let passed = std::mem::replace(&mut at, Instant::now()).elapsed().max(SAMPLE_INTERVAL);
+            peer.set_rates(Rates {
+                send_bps: (sent as f64 * 8.0 / passed.as_secs_f64()) as u64,
+                loss_ppm: (lost.min(sent) as f64 * 1e6 / sent.max(1) as f64) as u32,
+            });
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+
+    fn count(&self, region: &Region, sent: u64, lost: u64, skipped: Duration) {
         let amounts = [sent as f64, lost as f64, skipped.as_secs_f64()];
         for (counter, amount) in self.counters.iter().zip(amounts) {
             counter.with_label_values(&[region.as_str()]).inc_by(amount);
