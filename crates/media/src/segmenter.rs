@@ -22,7 +22,6 @@ mod takeover;
 use bytes::Bytes;
 
 pub use counters::Counters;
-pub use filler::ABSENCE_MS;
 
 use crate::codec::Codec;
 use crate::codec::aac::AudioConfig;
@@ -39,6 +38,10 @@ use live::Clock;
 use live::audio::AudioState;
 use live::video::VideoState;
 use startup::{Fixed, Startup};
+
+/// Time for which a publisher is away before the stream continues without it. One that returns earlier goes on
+/// without a discontinuity.
+pub const ABSENCE_MS: u64 = 4_000;
 
 /// Milliseconds by which a key frame may end a segment before its full length.
 pub(crate) const KEY_EARLY_MS: u32 = 100;

@@ -1,20 +1,21 @@
 //! Video of NAL units, H.264 and H.265: what the two have in common.
 //!
 //! In: access units and configuration records. Out: access units in one clean form ([`unit`]) and the
-//! [`DecoderConfig`] that tracks are made of. The records themselves are read in [`super::avc`] and [`super::hevc`].
+//! [`DecoderConfig`] that tracks are made of. The records themselves are read in [`avc`] and [`hevc`].
 
+pub mod avc;
+pub mod hevc;
 #[cfg(test)]
-pub(super) mod samples;
+mod samples;
 mod unit;
 
 use bytes::Bytes;
 
-pub(super) use unit::without_start_code;
+use unit::without_start_code;
 pub use unit::{AccessUnit, Framing, nal_units};
 
-use super::{Codec, avc, hevc};
 use crate::error::Error;
-use crate::track::{Params, Track, TrackId, VIDEO_TIMESCALE};
+use crate::track::{Codec, Params, Track, TrackId, VIDEO_TIMESCALE};
 
 /// The largest configuration record accepted: it travels in a manifest entry
 /// ([`crate::manifest::MAX_ENTRY_BYTES`]). Real ones have 30 to 200 bytes.

@@ -10,10 +10,6 @@ use super::{Now, Output, Phase, Sample, Segmenter, audio_layout};
 use crate::slate::Slate;
 use crate::track::TrackId;
 
-/// Time for which a publisher is away before the stream continues without it. One that returns earlier goes on
-/// without a discontinuity.
-pub const ABSENCE_MS: u64 = 4_000;
-
 /// Substitute for a publisher.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Filler {

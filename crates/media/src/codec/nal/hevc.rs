@@ -2,7 +2,7 @@
 //!
 //! In: configuration records, or parameter sets within access units. Out: a [`DecoderConfig`] with a record that fits
 //! the sample entry `hvc1`: four-byte lengths, complete arrays, profile and level as the SPS says. The SPS is read in
-//! `sps`, access units in [`super::nal`]. Slices are never decoded.
+//! `sps`, access units in [`super`]. Slices are never decoded.
 
 mod sps;
 
@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use bytes::{BufMut, BytesMut};
 
 use self::sps::Picture;
-use super::nal::{
+use super::{
     DecoderConfig, MAX_PARAMETER_SET_BYTES, MAX_RECORD_BYTES, NalCodec, RareFormat, nal_units,
     without_start_code,
 };

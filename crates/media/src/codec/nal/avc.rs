@@ -2,13 +2,13 @@
 //!
 //! In: configuration records, or parameter sets within access units. Out: a [`DecoderConfig`] with a normalised
 //! record (four-byte lengths, no stray bytes). Records are taken apart in `record`, the sequence parameter
-//! set is read in `sps`, access units in [`super::nal`]. Slices are never decoded.
+//! set is read in `sps`, access units in [`super`]. Slices are never decoded.
 
 mod record;
 mod sps;
 
 use self::record::Record;
-use super::nal::{
+use super::{
     AccessUnit, DecoderConfig, MAX_PARAMETER_SET_BYTES, MAX_RECORD_BYTES, MAX_SIDE, NalCodec,
     RareFormat,
 };
