@@ -1,13 +1,13 @@
 //! The chat rooms of an edge: their members, and what these are sent.
 //!
 //! ```text
-//!  /ws ─▶ handshake ─▶ join ─▶ shard ── requests ─▶ room_task ─▶ home
+//!  /ws ─▶ handshake ─▶ join ─▶ shard ── requests ─▶ room task ─▶ home
 //!                                ▲                      │ ▲
 //!                                └── window of ticks ◀──┘ └── items, counters
 //! ```
 //!
-//! [`join`] admits members by their credentials ([`identity`]); a [`shard`] serves the sockets of some of them,
-//! [`http_member`] those without a WebSocket. A [`room_task`] per room keeps the link to the home ([`home_link`]) and
+//! [`join`] admits members by their credentials ([`identity`]); a [`room::shard`] serves the sockets of some of them,
+//! [`http_member`] those without a WebSocket. A [`room::task`] per room keeps the link to the home ([`home_link`]) and
 //! makes the ticks, whose rules are in [`core`] and [`sampler`]. A tick is rendered once ([`tick`]) and shared by all.
 
 mod core;
@@ -17,15 +17,12 @@ mod http_member;
 mod identity;
 mod join;
 mod load;
-mod member;
 mod message_limits;
 mod metrics;
 mod moderation;
 mod moderation_queue;
 mod room;
-mod room_task;
 mod sampler;
-mod shard;
 mod tick;
 mod upgrade;
 
@@ -57,8 +54,8 @@ pub use self::join::JoinRejected;
 use self::load::LoadLevel;
 pub use self::metrics::CloseReason;
 use self::metrics::Metrics;
-use self::room::{ChatRoom, Phase};
-use self::room_task::{RoomRequest, RoomTask};
+use self::room::task::RoomTask;
+use self::room::{ChatRoom, Phase, RoomRequest};
 pub use self::upgrade::{Upgrade, bearer};
 
 /// Rooms that one edge serves at a time; one more is answered "overloaded".

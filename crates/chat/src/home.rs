@@ -46,11 +46,11 @@ use wire::service::{Service, Serving, Stream, StreamKind};
 use wire::stream::{Receiver, Sender};
 use wire::{NodeId, RoomId};
 
-pub use self::core::RetainedState;
 pub use self::core::RoomActivity;
 use self::core::{ModerationError, Rules};
+pub use self::core::{RetainedState, StreamState};
 pub use self::emotes::EmotePattern;
-pub use self::host::{HomeRoom, Placement, RoomHost, StreamState};
+pub use self::host::{HomeRoom, Placement, RoomHost};
 use self::metrics::Metrics;
 use self::task::{EDGE_QUEUE, EdgeLink, INBOX, Input, Task};
 pub use self::word_list::{ListError, ListStatus, read_list};

@@ -17,8 +17,8 @@ use wire::room::model::{Bye, Form, Hello, read_hello};
 use wire::room::{Client, Server};
 
 use super::join::{JoinRejected, JoinRequest, Joined, join};
-use super::member::{Member, NewMember, WRONG_FORM, bounds};
 use super::metrics::CloseReason;
+use super::room::member::{Member, NewMember, WRONG_FORM, bounds};
 use super::tick::{Encoding, framed};
 use super::upgrade::Upgrade;
 use super::{ChatRooms, ClientSource};

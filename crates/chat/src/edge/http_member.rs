@@ -21,12 +21,12 @@ use wire::room::{Client, Server, User};
 use super::handshake::{RETRY_MS, farewell};
 use super::identity::Permissions;
 use super::join::{JoinRejected, JoinRequest, Joined, join};
-use super::member::is_targeted;
 use super::metrics::CloseReason;
 use super::room::Decision;
-use super::room_task::{ReplyTo, RoomRequest, refusal};
-use super::shard::reconnect_delay_ms;
-use super::{ChatRoom, ChatRooms, ClientSource, now_unix_ms};
+use super::room::member::is_targeted;
+use super::room::shard::reconnect_delay_ms;
+use super::room::{ReplyTo, RoomRequest, refusal};
+use super::{ChatRoom, ChatRooms, ClientSource};
 
 /// Time for which a message waits for its answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
@@ -160,7 +160,7 @@ impl EventStream {
         let changes = member.room.changes.subscribe();
         let leaving = member.room.shared.leaving.clone();
         let expires = member.permissions.until_s.map(|until_s| {
-            let left_ms = until_s.saturating_mul(1000).saturating_sub(now_unix_ms());
+            let left_ms = until_s.saturating_mul(1000).saturating_sub(super::now_unix_ms());
             Instant::now() + Duration::from_millis(left_ms.min(MAX_LISTENING_MS))
         });
         let welcome = Some(head.into());

@@ -5,7 +5,14 @@ use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, 
 use wire::room::{Code, Lane};
 
 use super::core::ResumeOutcome;
-use super::member::SentCounts;
+
+/// Output of members, until it is counted.
+#[derive(Debug, Default)]
+pub(crate) struct SentCounts {
+    pub(crate) frames: u64,
+    pub(crate) lean_frames: u64,
+    pub(crate) bytes: u64,
+}
 
 /// Reasons for the end of a member's connection; the label `reason`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,6 +3,10 @@
 //! In: messages of members. Out: the decision about each: rejected or answered here, or forwarded to the room's home.
 //! The state behind it is in [`Core`].
 
+pub(super) mod member;
+pub(super) mod shard;
+pub(super) mod task;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -11,19 +15,18 @@ use auth::{Claims, SessionGrant};
 use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use wire::RoomId;
 use wire::events::EventKind;
-use wire::room::model::{Emit, History, NewReport, Position, Say, Welcome};
+use wire::room::model::{Emit, History, NewReport, Position, Refused, Say, Welcome};
 use wire::room::relay::{AppEvent, MessageContent, ModerationAction};
 use wire::room::{Client, Code, Role, Server, User, text};
 
+use self::shard::{ShardMessage, Shards};
 use super::core::Core;
 use super::identity::{Known, MemberCredentials, Permissions, identify};
 use super::message_limits::{MessageLimits, MessageRejected};
-use super::room_task::{RoomRequest, explained_refusal};
-use super::shard::Shards;
 use super::tick::Window;
 use super::{ChatRooms, ClientSource, moderation};
 
@@ -34,9 +37,27 @@ const MAX_CID: usize = 64;
 /// Items on a page of history; a member that asks for more gets these.
 const MAX_HISTORY: u16 = 50;
 
+/// Requests of members to their room's task.
+pub(crate) enum RoomRequest {
+    /// To send or moderate something.
+    Forward { reply_to: ReplyTo, user: User, source: ClientSource, cid: String, action: RoomAction },
+    /// A member joined.
+    MemberJoined(User),
+    /// A member joined that may open the room, which was found closed.
+    OpenRoom,
+}
+
+/// Recipient of the answer to a request.
+pub(crate) enum ReplyTo {
+    /// A member on a shard.
+    Member { shard: mpsc::Sender<ShardMessage>, slot: usize, generation: u64 },
+    /// A request of its own.
+    Once(oneshot::Sender<Server>),
+}
+
 /// A member's request to the room's home.
 #[derive(Debug)]
-pub(super) enum RoomAction {
+pub(crate) enum RoomAction {
     /// To send something, or to read history.
     Send(MessageContent),
     /// To moderate.
@@ -327,4 +348,15 @@ impl ChatRoom {
 
 fn unauthorised(cid: String) -> Decision {
     Decision::Reject(cid, Code::Unauthorised, None)
+}
+
+/// A refusal as members read it.
+pub(super) fn refusal(cid: String, code: Code, retry_ms: Option<u32>) -> Server {
+    Server::Err(Refused { c: Some(cid), code: code.label().to_owned(), retry_ms, why: None })
+}
+
+/// A refusal with its cause.
+fn explained_refusal(cid: String, code: Code, why: &str) -> Server {
+    let (code, why) = (code.label().to_owned(), Some(why.to_owned()));
+    Server::Err(Refused { c: Some(cid), code, retry_ms: None, why })
 }

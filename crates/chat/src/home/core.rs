@@ -141,6 +141,29 @@ pub(crate) struct Rules {
     pub(crate) app_events_per_second: u32,
 }
 
+/// State of a room's stream, as members are told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StreamState {
+    /// A publisher is sending.
+    Live,
+    /// The publisher is away for a moment.
+    Gap,
+    /// There is no stream.
+    Ended,
+}
+
+impl StreamState {
+    /// The word of the chat protocol.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Live => "live",
+            Self::Gap => "gap",
+            Self::Ended => "ended",
+        }
+    }
+}
+
 /// State of a room's interaction that outlives its last member, as long as the room is open: bans stay in force,
 /// and offsets are not given out twice under one epoch.
 #[derive(Debug)]

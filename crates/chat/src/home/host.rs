@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use wire::{Epoch, NodeId, RoomId};
 
-use super::core::RetainedState;
+use super::core::{RetainedState, StreamState};
 
 /// Rooms whose home this node is, or may become.
 pub trait RoomHost: Debug + Send + Sync + 'static {
@@ -60,27 +60,4 @@ pub trait HomeRoom: Debug + Send + Sync + 'static {
 
     /// Chat state that is kept while the room has no members.
     fn retained(&self) -> &Mutex<Option<RetainedState>>;
-}
-
-/// State of a room's stream, as members are told.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StreamState {
-    /// A publisher is sending.
-    Live,
-    /// The publisher is away for a moment.
-    Gap,
-    /// There is no stream.
-    Ended,
-}
-
-impl StreamState {
-    /// The word of the chat protocol.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Live => "live",
-            Self::Gap => "gap",
-            Self::Ended => "ended",
-        }
-    }
 }

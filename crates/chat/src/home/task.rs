@@ -26,10 +26,11 @@ use wire::room::relay::{
     APPS_SINCE, EnterRoom, FromHome, MemberMessage, ModerationAction, ToHome, Verdict,
 };
 
+use super::StreamState;
 use super::core::{
     API, AuthoredMessage, Core, EdgeId, ModerationError, Now, Output, RoomActivity, Rules,
 };
-use super::host::{HomeRoom, Placement, StreamState};
+use super::host::{HomeRoom, Placement};
 use super::ledger::{Committed, Event, EventKind, Gift, LedgerError};
 use super::records::{Entry, Written};
 use super::{Sequencers, as_message};

@@ -11,23 +11,23 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use rand::Rng;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, info};
 use wire::events::EventKind;
-use wire::room::model::{Accepted, Held, HistoryPage, Refused};
+use wire::room::model::{Accepted, Held, HistoryPage};
 use wire::room::relay::{
     APPS_SINCE, EnterRoom, FromHome, MemberMessage, MessageContent, OLDER_HOME, ToHome, Verdict,
 };
 use wire::room::{Code, Item, Role, Server, User};
 
-use super::ClientSource;
-use super::home_link::{HomeLink, HomeUnavailable};
-use super::message_limits::UplinkLimit;
-use super::room::{ChatRoom, Phase, RoomAction};
 use super::shard::ShardMessage;
-use super::tick::Tick;
+use super::{ChatRoom, Phase, ReplyTo, RoomAction, RoomRequest, explained_refusal, refusal};
 use crate::backlog;
+use crate::edge::ClientSource;
+use crate::edge::home_link::{HomeLink, HomeUnavailable};
+use crate::edge::message_limits::UplinkLimit;
+use crate::edge::tick::Tick;
 
 /// Requests of members that wait for their answer; beyond, they are told `unavailable`.
 const MAX_PENDING: usize = 4096;
@@ -48,31 +48,13 @@ const MAX_PAUSE_MS: u64 = 2_000;
 /// Attempts to enter a room that is not open, before its members are told that it is gone.
 const MAX_REFUSALS: u32 = 3;
 
-/// Requests of members to their room's task.
-pub(crate) enum RoomRequest {
-    /// To send or moderate something.
-    Forward { reply_to: ReplyTo, user: User, source: ClientSource, cid: String, action: RoomAction },
-    /// A member joined.
-    MemberJoined(User),
-    /// A member joined that may open the room, which was found closed.
-    OpenRoom,
-}
-
-/// Recipient of the answer to a request.
-pub(crate) enum ReplyTo {
-    /// A member on a shard.
-    Member { shard: mpsc::Sender<ShardMessage>, slot: usize, generation: u64 },
-    /// A request of its own.
-    Once(oneshot::Sender<Server>),
-}
-
 struct PendingRequest {
     reply_to: ReplyTo,
     cid: String,
     since: Instant,
 }
 
-pub(super) struct RoomTask {
+pub(crate) struct RoomTask {
     room: Arc<ChatRoom>,
     requests: mpsc::Receiver<RoomRequest>,
     link: Option<HomeLink>,
@@ -97,7 +79,7 @@ pub(super) struct RoomTask {
 }
 
 impl RoomTask {
-    pub(super) fn new(room: Arc<ChatRoom>, requests: mpsc::Receiver<RoomRequest>) -> Self {
+    pub(crate) fn new(room: Arc<ChatRoom>, requests: mpsc::Receiver<RoomRequest>) -> Self {
         Self {
             room,
             requests,
@@ -118,7 +100,7 @@ impl RoomTask {
         }
     }
 
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut reports = interval(LIKES_EVERY);
         reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let abort = self.room.shared.abort.clone();

@@ -23,13 +23,12 @@ use wire::room::relay::ModerationTarget;
 use wire::room::{Client, Code, Role, Server, User};
 
 pub(crate) use self::output::{MemberSocket, TickSent};
-use super::ClientSource;
-use super::core::PING_MS;
-use super::identity::{Known, Permissions};
-use super::metrics::CloseReason;
-use super::room::{ChatRoom, Decision, RoomAction};
-use super::room_task::refusal;
-use super::tick::{Encoding, framed};
+use super::{ChatRoom, Decision, RoomAction, refusal};
+use crate::edge::ClientSource;
+use crate::edge::core::PING_MS;
+use crate::edge::identity::{Known, Permissions};
+use crate::edge::metrics::{CloseReason, SentCounts};
+use crate::edge::tick::{Encoding, framed};
 use transport::socket::ConnectionGuard;
 use transport::socket::Transport;
 use transport::websocket::frame::{self, Opcode};
@@ -56,7 +55,7 @@ const NOTSENT_LOWAT_BYTES: u32 = 16 << 10;
 /// Characters of the explanation of a frame that cannot be read; the rest is cut.
 const MAX_WHY: usize = 200;
 /// The answer to a frame of the kind that was not agreed upon.
-pub(super) const WRONG_FORM: &str = "JSON comes in text frames, Protobuf in binary ones";
+pub(crate) const WRONG_FORM: &str = "JSON comes in text frames, Protobuf in binary ones";
 /// Bytes read of one member in its ctx.
 const READ_PER_TURN: usize = 16 << 10;
 
@@ -96,14 +95,6 @@ pub(crate) struct ServeContext<'a> {
     pub(crate) now: Instant,
     pub(crate) scratch: &'a mut [u8],
     pub(crate) sent: &'a mut SentCounts,
-}
-
-/// Output of members, until it is counted.
-#[derive(Debug, Default)]
-pub(crate) struct SentCounts {
-    pub(crate) frames: u64,
-    pub(crate) lean_frames: u64,
-    pub(crate) bytes: u64,
 }
 
 /// A member's request to the room.
@@ -459,7 +450,7 @@ impl Member {
 }
 
 /// Whether one of `targets` is this user. An address is never the host's, which may share it.
-pub(super) fn is_targeted(targets: &[ModerationTarget], user: &User, source: ClientSource) -> bool {
+pub(crate) fn is_targeted(targets: &[ModerationTarget], user: &User, source: ClientSource) -> bool {
     targets.iter().any(|target| {
         let is_user = matches!(target, ModerationTarget::User(_));
         target.is(&user.id, source.address) && (is_user || user.r() < Role::Host)

@@ -17,10 +17,9 @@ use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
 use wire::room::relay::ModerationTarget;
 use wire::room::{Code, Server};
 
-use super::ChatRoom;
-use super::member::{Member, MemberSocket, Request, SentCounts, ServeContext, TickSent};
-use super::metrics::CloseReason;
-use super::room_task::{ReplyTo, RoomRequest};
+use super::member::{Member, MemberSocket, Request, ServeContext, TickSent};
+use super::{ChatRoom, ReplyTo, RoomRequest};
+use crate::edge::metrics::{CloseReason, SentCounts};
 
 /// Members of a room per shard before another begins, up to one per CPU.
 const MEMBERS_PER_SHARD: usize = 256;
@@ -54,18 +53,18 @@ pub(crate) enum ShardMessage {
 pub(crate) struct Shards(WorkerPool<ShardMessage>);
 
 impl Shards {
-    pub(super) fn new(cpus: usize) -> Self {
+    pub(crate) fn new(cpus: usize) -> Self {
         let (clients_per_worker, queue) = (MEMBERS_PER_SHARD, QUEUE);
         Self(WorkerPool::new(PoolSettings { max_workers: cpus, clients_per_worker, queue }))
     }
 
     /// Members of all shards.
-    pub(super) fn members(&self) -> usize {
+    pub(crate) fn members(&self) -> usize {
         self.0.clients()
     }
 
     /// Gives a member to the shard with the fewest, or to another one if all have enough.
-    pub(super) async fn add_member(
+    pub(crate) async fn add_member(
         &self,
         room: &Arc<ChatRoom>,
         member: Box<Member>,
@@ -83,7 +82,7 @@ impl Shards {
 
     /// Ends the connection of a user that has a successor, wherever it is. A shard that is too busy to be
     /// told keeps it until it is found dead.
-    pub(super) fn disconnect_replaced(&self, sid: &str, uid: &str) {
+    pub(crate) fn disconnect_replaced(&self, sid: &str, uid: &str) {
         self.0.broadcast(|| ShardMessage::Replace { sid: sid.to_owned(), uid: uid.to_owned() });
     }
 }
