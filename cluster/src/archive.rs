@@ -17,10 +17,10 @@ use wire::{ClusterId, NodeId};
 
 use crate::Error;
 use crate::command::Stamped;
-use crate::control::STORE_FILE;
 use crate::driver::bootstrap_batch;
 use crate::raft::ready::Fault;
 use crate::state::{Changes, State};
+use crate::storage::STORE_FILE;
 use crate::storage::redb::RedbDisk;
 use crate::storage::{Disk as _, Image, StorageError};
 

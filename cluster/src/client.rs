@@ -47,7 +47,6 @@ pub use subscribers::{SubscriberCounts, SubscriberGuard};
 pub use watch::{NodeTable, RoomWatch};
 
 use crate::Error;
-use crate::control::Control;
 use crate::metrics::Metrics;
 use crate::server::Core;
 use auth::revoked_key;
@@ -152,21 +151,7 @@ impl Client {
         Self::start(config, links, metrics, None)
     }
 
-    /// A client on a node that has the control role itself: asks it first, and the other control nodes when it does
-    /// not lead.
-    ///
-    /// # Errors
-    /// [`Error::NoControl`] without a control node.
-    pub fn local(
-        control: &Control,
-        config: ClientConfig,
-        links: Links,
-        metrics: Metrics,
-    ) -> Result<Self, Error> {
-        Self::start(config, links, metrics, Some(control.core()))
-    }
-
-    fn start(
+    pub(crate) fn start(
         config: ClientConfig,
         links: Links,
         metrics: Metrics,

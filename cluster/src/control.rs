@@ -24,17 +24,16 @@ use wire::{Links, NodeId, Service};
 use crate::Error;
 use crate::archive;
 use crate::client::link::request_once;
+use crate::client::{Client, ClientConfig};
 use crate::driver::{Input, PeerRequest};
 use crate::leases::Allowances;
 use crate::metrics::Metrics;
 use crate::runtime::{Call, Health, QUEUE, Runtime};
 use crate::server::{ControlService, Core};
-use crate::storage::open_private;
+use crate::storage::{STORE_FILE, open_private};
 use crate::transport::Transport;
 use crate::view::View;
 
-/// The file in the data folder that holds the member's log.
-pub(crate) const STORE_FILE: &str = "control.redb";
 /// Interval at which the first listed node asks the rest whether all are empty.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(300);
 /// Time limit for a request to another control node.
@@ -172,10 +171,6 @@ impl Control {
         let _ = tokio::time::timeout(TRANSFER_TIMEOUT, transferred).await;
     }
 
-    pub(crate) fn core(&self) -> Core {
-        self.core.clone()
-    }
-
     /// Ends the control node. A leader hands over first, so that placement goes on without an
     /// election. What it acknowledged is on disk.
     pub async fn stop(mut self) {
@@ -221,6 +216,22 @@ impl Backups {
         let restarts = || Refusal::Unavailable("the control node is restarting".to_owned());
         let (revision, state) = state.await.map_err(|_| restarts())??;
         Ok(Backup { revision, bytes: archive::encode(state) })
+    }
+}
+
+impl Client {
+    /// A client on a node that has the control role itself: asks it first, and the other control nodes when it does
+    /// not lead.
+    ///
+    /// # Errors
+    /// [`Error::NoControl`] without a control node.
+    pub fn local(
+        control: &Control,
+        config: ClientConfig,
+        links: Links,
+        metrics: Metrics,
+    ) -> Result<Self, Error> {
+        Self::start(config, links, metrics, Some(control.core.clone()))
     }
 }
 

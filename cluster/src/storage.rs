@@ -25,6 +25,9 @@ pub use private::open_private;
 use crate::injected_bugs::{Bug, is_injected};
 use crate::state::Conf;
 
+/// The file in the data folder that holds the member's log.
+pub(crate) const STORE_FILE: &str = "control.redb";
+
 /// Whose log a disk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {

@@ -205,10 +205,9 @@ fn fail_here(point: &'static str) -> Result<(), StorageError> {
 }
 
 #[cfg(test)]
-mod torn;
-
-#[cfg(test)]
 mod tests {
+    mod torn;
+
     use super::*;
 
     fn open(path: &Path, fresh: u64) -> RedbDisk {
