@@ -10,6 +10,7 @@ mod analytics;
 mod edge_role;
 mod handover;
 mod hooks;
+pub mod ledger;
 mod origin_role;
 mod players;
 mod readiness;
@@ -52,11 +53,11 @@ use self::address::Directory;
 use self::analytics::Analytics;
 use config::listeners::{certificate, in_use};
 
+use self::ledger::Ledger;
 use crate::{
     config::{Config, ControlNode, Role},
     enrol::{self, Signer},
     facts::Facts,
-    ledger::Ledger,
     load,
     node_api::NodeApi,
     telemetry::{NodeMetrics, traces::Exporter},
@@ -478,7 +479,7 @@ fn join(
 ) -> anyhow::Result<(Option<Control>, Client)> {
     let metrics = cluster::Metrics::register(&metrics.registry)?;
     let spec = spec(plan, settings, address);
-    let config = ClientConfig { spec, control: control.clone(), unix_ms: cluster::unix_ms };
+    let config = ClientConfig { spec, control: control.clone(), unix_ms: base::clock::unix_ms };
     if !plan.roles.contains(&Role::Control) {
         return Ok((None, Client::connect(config, links.clone(), metrics)?));
     }

@@ -8,7 +8,6 @@ pub mod cli;
 pub mod demo;
 pub mod dev;
 mod disk;
-pub mod ledger;
 mod load;
 mod offline;
 mod overload;
@@ -18,6 +17,7 @@ pub mod run;
 pub mod shutdown;
 
 pub use api::{self as admin, facts, node_api};
+pub use assemble::ledger;
 pub use config::{self, timestamp};
 use credentials::enrol;
 pub use telemetry::{self, version};

@@ -11,9 +11,9 @@ use recording::library::Library;
 use tokio::task::JoinSet;
 
 use super::Plan;
+use super::ledger::Ledger;
 use crate::{
     config::{Config, Role},
-    ledger::Ledger,
     telemetry::NodeMetrics,
 };
 

@@ -8,10 +8,10 @@ use origin::{
     rtmp_server::{self, Tls},
 };
 
+use super::ledger::{self, Ledger};
 use super::{Plan, RoleParts, certificate, in_use};
 use crate::{
     config::{Config, Problems, PublishPolicy, Role},
-    ledger::{self, Ledger},
     telemetry::NodeMetrics,
 };
 

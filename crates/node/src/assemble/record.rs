@@ -16,11 +16,9 @@ use recording::{
 use tokio_util::task::AbortOnDropHandle;
 use wire::events::{Cursor, EventFilter, MAX_PAGE, Record};
 
+use super::ledger::Ledger;
 use super::{Plan, RoleParts};
-use crate::{
-    config::{Config, RecordStore, Role},
-    ledger::Ledger,
-};
+use crate::config::{Config, RecordStore, Role};
 
 /// The parts that this node has.
 pub(super) struct Recording {

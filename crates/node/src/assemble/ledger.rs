@@ -27,7 +27,7 @@ use wire::events::{
 use wire::room::model::json_text;
 use wire::{Epoch, Links, NodeId, Region, RoomId, Service};
 
-use crate::assemble::Plan;
+use super::Plan;
 use crate::config::{Config, EventStore, Events};
 use crate::telemetry::NodeMetrics;
 
