@@ -5,6 +5,7 @@
 //! measure; both threads are meant to share one core.
 
 pub(crate) mod found;
+pub(crate) mod link;
 pub(crate) mod progress;
 
 use std::sync::Arc;
@@ -27,7 +28,6 @@ use crate::report::{self, Own, Report};
 use crate::rtmp_client::PUBLISH_TIMEOUT;
 use crate::scenario::{Protocol, Room, Scenario};
 use crate::stats::{Tally, Window};
-use crate::team;
 use crate::viewer::{Completed, Stage, Viewer};
 use crate::{limits, net};
 use found::{Found, FoundRow};
@@ -145,7 +145,7 @@ pub(crate) enum Cue {
     /// At once: there is no team.
     Alone,
     /// With the rest of the team.
-    Team(team::Member),
+    Team(link::Member),
 }
 
 impl Cue {

@@ -8,26 +8,23 @@
 //! They talk in JSON lines over TCP. Any client of the port is told the scenario, tokens included: it is for a
 //! trusted network.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::BufReader;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::report::{Report, Sample};
 use crate::run::found::{self, Found};
+use crate::run::link::{Line, Member, Order, Word, hear};
 use crate::run::progress::Now;
 use crate::run::{self, Cue, Show};
 use crate::scenario::{Options, Scenario};
 
-/// The longest line: histograms of a process are a few hundred kilobytes.
-const MAX_LINE_BYTES: u64 = 64 << 20;
 /// Time limit for processes to arrive, and for their next message when it is due.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Processes in a team.
@@ -37,34 +34,6 @@ const MAX_UNREAD: usize = 1024;
 
 /// Orders that wait at a member: there are three in a run.
 const MAX_ORDERS: usize = 4;
-
-/// Messages of the leader to a member.
-#[derive(Debug, Serialize, Deserialize)]
-enum Order {
-    /// Its share, and the core to run on.
-    Share { options: Box<Options>, core: Option<usize> },
-    /// All are there: viewers come now.
-    Begin,
-    /// All have measured.
-    Leave,
-}
-
-/// Messages of a member to the leader.
-#[derive(Debug, Serialize, Deserialize)]
-enum Word {
-    /// Its publishers are live.
-    Ready,
-    Now {
-        phase: String,
-        left_s: u64,
-        second: Option<u32>,
-        sample: Sample,
-    },
-    /// It has measured.
-    Measured,
-    Found(Box<Found>),
-    Failed(String),
-}
 
 /// Size of the team, and its meeting point.
 #[derive(Debug, Clone, Copy)]
@@ -170,25 +139,6 @@ fn listen(member: &TcpStream, index: u32, heard: SyncSender<(u32, Word)>) -> Res
     Ok(())
 }
 
-fn hear<T: DeserializeOwned>(reader: &mut impl BufRead) -> Result<T> {
-    let mut line = String::new();
-    reader.take(MAX_LINE_BYTES).read_line(&mut line)?;
-    ensure!(line.ends_with('\n'), "the other side has ended");
-    serde_json::from_str(&line).context("not what was expected")
-}
-
-/// A connection that things are said on.
-#[derive(Debug)]
-struct Line(TcpStream);
-
-impl Line {
-    fn say(&mut self, what: &impl Serialize) -> Result<()> {
-        let mut line = serde_json::to_vec(what)?;
-        line.push(b'\n');
-        self.0.write_all(&line).context("the other side has ended")
-    }
-}
-
 struct Leader {
     members: Vec<Line>,
     words: Receiver<(u32, Word)>,
@@ -273,40 +223,4 @@ pub(crate) fn join(leader: SocketAddr) -> Result<()> {
         Err(error) => Word::Failed(format!("{error:#}")),
     };
     Line(stream).say(&word)
-}
-
-/// A member's connection with its leader.
-#[derive(Debug)]
-pub(crate) struct Member {
-    line: Mutex<Line>,
-    orders: tokio::sync::Mutex<tokio::sync::mpsc::Receiver<Order>>,
-}
-
-impl Member {
-    /// Says that the publishers are live; waits until viewers may come.
-    pub(crate) async fn ready(&self) -> Result<()> {
-        self.say(&Word::Ready)?;
-        self.wait().await
-    }
-
-    /// Says that measuring is over; waits until publishers may leave.
-    pub(crate) async fn measured(&self) -> Result<()> {
-        self.say(&Word::Measured)?;
-        self.wait().await
-    }
-
-    /// Says how it goes.
-    pub(crate) fn tell(&self, now: Now<'_>) {
-        let Now { phase, left_s, second, sample } = now;
-        // A leader that has gone is noticed at the next order.
-        let _ = self.say(&Word::Now { phase: phase.to_owned(), left_s, second, sample });
-    }
-
-    fn say(&self, word: &Word) -> Result<()> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner).say(word)
-    }
-
-    async fn wait(&self) -> Result<()> {
-        self.orders.lock().await.recv().await.map(drop).context("the leader has gone")
-    }
 }

@@ -2,16 +2,12 @@
 //!
 //! In: the results of a run. Out: figures with names and units. The scenarios are the files in `presets/`.
 
-mod list;
-mod room;
-mod viewers;
+pub(super) mod room;
+pub(super) mod viewers;
 
 use super::Outcome;
-use super::documents::Document;
-use super::outputs::Output;
 use crate::report::Report;
 use crate::requests::Pattern;
-pub(crate) use list::CASES;
 
 /// The edge's and the home's place among the server's processes.
 pub(super) const EDGE: usize = 0;
@@ -49,6 +45,28 @@ pub(crate) enum Setting {
     Output(Output),
     /// Requests for a document of the cluster, and for the same bytes at nginx.
     Requests(Document, Pattern),
+}
+
+/// Documents that are requested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Document {
+    /// The media playlist.
+    Playlist,
+    /// The same while it lists one segment.
+    ShortPlaylist,
+    /// A part.
+    Part,
+    /// A segment.
+    Segment,
+}
+
+/// An output that is measured against a run without it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Output {
+    /// RTMP players in place of the scenario's HTTP-FLV viewers.
+    Players,
+    /// Pushes to a second cluster, which shares the core of the load generator.
+    Restream,
 }
 
 /// Servers that ours are compared with.
@@ -172,25 +190,4 @@ pub(super) fn per_cpu(report: &Report, process: usize) -> Option<f64> {
     let bytes: u64 = report.rows.iter().map(|r| r.bytes).sum();
     let cpu = report.servers.get(process)?.cpu_s;
     (cpu > 0.0).then(|| bytes as f64 / 1e6 / cpu)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::scenario::{Options, Scenario};
-
-    #[test]
-    fn every_preset_is_a_scenario() {
-        for case in CASES {
-            let mut options: Options = toml::from_str(case.preset).unwrap();
-            options.target = vec!["http://edge".into()];
-            options.rtmp = Some("rtmp://home".into());
-            let scenario = Scenario::new(options).unwrap();
-            assert!(scenario.publishers > 0 || !scenario.viewers.is_empty(), "{}", case.name);
-        }
-        let mut names: Vec<_> = CASES.iter().map(|c| c.name).collect();
-        names.sort_unstable();
-        names.dedup();
-        assert_eq!(names.len(), CASES.len());
-    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::cases::{EDGE, Promise, figure};
+use super::cases::{Document, EDGE, Promise, figure};
 use super::peers::Nginx;
 use super::servers::Cluster;
 use super::{Case, Figure, MeasureArgs, Outcome};
@@ -26,19 +26,6 @@ const WARMUP: Duration = Duration::from_millis(500);
 const MEASURE: Duration = Duration::from_secs(3);
 /// Seconds until the stream has a segment. Only a playlist needs the preset's time, to have its full length.
 const FIRST_SEGMENT_S: f64 = 3.5;
-
-/// Documents that are requested.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Document {
-    /// The media playlist.
-    Playlist,
-    /// The same while it lists one segment.
-    ShortPlaylist,
-    /// A part.
-    Part,
-    /// A segment.
-    Segment,
-}
 
 /// Asks the edge and nginx.
 pub(super) fn measure(

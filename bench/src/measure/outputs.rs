@@ -4,7 +4,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::cases::{EDGE, HOME, Scheme, figure, per_cpu};
+use super::cases::{EDGE, HOME, Output, Scheme, figure, per_cpu};
 use super::servers::Cluster;
 use super::{Case, Figure, MeasureArgs, Outcome, load};
 use crate::report::Report;
@@ -12,15 +12,6 @@ use crate::scenario::Options;
 
 /// Restream targets of the room: as many as it may have.
 const TARGETS: u32 = 16;
-
-/// An output that is measured against a run without it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Output {
-    /// RTMP players in place of the scenario's HTTP-FLV viewers.
-    Players,
-    /// [`TARGETS`] pushes to a second cluster, which shares the core of the load generator.
-    Restream,
-}
 
 /// Runs the scenario as it is, then with `output`.
 pub(super) fn measure(

@@ -9,7 +9,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::cases::{CASES, Case, Figure, Promise};
+use super::cases::{Case, Figure, Promise};
+use super::list::CASES;
 use crate::process;
 
 const HEADING: &str = "# Results\n\n\

@@ -8,10 +8,10 @@ use super::viewers::pair;
 use super::{EDGE, Figure, Peer, figure};
 use crate::report::{Report, RoomRow};
 
-pub(super) const UNIT: &str = "deliveries per CPU-s";
+pub(crate) const UNIT: &str = "deliveries per CPU-s";
 
 /// Against the bare loop, and against each server beside it.
-pub(super) fn fanout(outcome: &Outcome, loop_ratio: f64, ratio: f64) -> Option<Vec<Figure>> {
+pub(crate) fn fanout(outcome: &Outcome, loop_ratio: f64, ratio: f64) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let edge = per_cpu(report, EDGE)?;
     let both = row(report)?.deliveries_per_server_cpu_s?;
@@ -36,7 +36,7 @@ pub(super) fn fanout(outcome: &Outcome, loop_ratio: f64, ratio: f64) -> Option<V
 }
 
 /// Latency of messages.
-pub(super) fn talk(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn talk(outcome: &Outcome) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let room = row(report)?;
     let latency = report.rows.first()?.latency_ms?;
@@ -53,7 +53,7 @@ pub(super) fn talk(outcome: &Outcome) -> Option<Vec<Figure>> {
 }
 
 /// Memory of an idle member.
-pub(super) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let edge = report.servers.get(EDGE)?;
     let members = f64::from(report.rows.first()?.viewers);
@@ -66,7 +66,7 @@ pub(super) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
 }
 
 /// Time until members are back.
-pub(super) fn storm(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn storm(outcome: &Outcome) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let room = row(report)?;
     let members = f64::from(report.rows.first()?.viewers);
@@ -95,7 +95,7 @@ fn frame_bytes(report: &Report) -> Option<f64> {
     (frames > 0).then(|| report.rows[0].bytes as f64 / frames as f64)
 }
 
-pub(super) fn per_cpu(report: &Report, process: usize) -> Option<f64> {
+pub(crate) fn per_cpu(report: &Report, process: usize) -> Option<f64> {
     let cpu = report.servers.get(process)?.cpu_s;
     (cpu > 0.0).then(|| row(report).map(|room| room.deliveries as f64 / cpu))?
 }

@@ -9,7 +9,7 @@ fn first(outcome: &Outcome) -> Option<&Row> {
     outcome.report.as_ref()?.rows.first()
 }
 
-pub(super) fn pair(
+pub(crate) fn pair(
     names: [&'static str; 2],
     quantiles: Quantiles,
     promises: [Option<Promise>; 2],
@@ -20,7 +20,7 @@ pub(super) fn pair(
     ]
 }
 
-pub(super) fn latency(
+pub(crate) fn latency(
     outcome: &Outcome,
     p50: Option<Promise>,
     p99: Option<Promise>,
@@ -29,19 +29,19 @@ pub(super) fn latency(
     Some(pair(["latency p50", "latency p99"], quantiles, [p50, p99]))
 }
 
-pub(super) fn reload(outcome: &Outcome, p99: Promise) -> Option<Vec<Figure>> {
+pub(crate) fn reload(outcome: &Outcome, p99: Promise) -> Option<Vec<Figure>> {
     let quantiles = first(outcome)?.reload_ms?;
     Some(pair(["playlist p50", "playlist p99"], quantiles, [None, Some(p99)]))
 }
 
-pub(super) fn hinted(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn hinted(outcome: &Outcome) -> Option<Vec<Figure>> {
     let row = first(outcome)?;
     let mut figures = pair(["part p50", "part p99"], row.hinted_ms?, [None, Some(AtMost(200.0))]);
     figures.extend(pair(["playlist p50", "playlist p99"], row.reload_ms?, [None, None]));
     Some(figures)
 }
 
-pub(super) fn low_latency(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn low_latency(outcome: &Outcome) -> Option<Vec<Figure>> {
     let row = first(outcome)?;
     let mut figures = pair(["latency p50", "latency p99"], row.latency_ms?, [None, None]);
     figures.extend(pair(["playlist p50", "playlist p99"], row.reload_ms?, [None, None]));
@@ -55,7 +55,7 @@ pub(super) fn low_latency(outcome: &Outcome) -> Option<Vec<Figure>> {
     Some(figures)
 }
 
-pub(super) fn cold_edge(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn cold_edge(outcome: &Outcome) -> Option<Vec<Figure>> {
     let quantiles = first(outcome)?.first_byte_ms?;
     let names = ["first byte p50", "first byte p99"];
     let mut figures = pair(names, quantiles, [None, Some(AtMost(800.0))]);
@@ -63,14 +63,14 @@ pub(super) fn cold_edge(outcome: &Outcome) -> Option<Vec<Figure>> {
     Some(figures)
 }
 
-pub(super) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
     let edge = outcome.report.as_ref()?.servers.get(EDGE)?;
     let viewers = f64::from(first(outcome)?.viewers);
     let grown = (edge.rss as f64 - edge.rss_before as f64) / viewers / 1024.0;
     Some(vec![figure("memory", grown, "KiB per viewer", Some(AtMost(24.0)))])
 }
 
-pub(super) fn ingest(outcome: &Outcome, promise: Option<Promise>) -> Option<Vec<Figure>> {
+pub(crate) fn ingest(outcome: &Outcome, promise: Option<Promise>) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let each = |report: &Report, process: usize| {
         let cpu = report.servers.get(process)?.cpu_s;
@@ -89,7 +89,7 @@ pub(super) fn ingest(outcome: &Outcome, promise: Option<Promise>) -> Option<Vec<
     Some(figures)
 }
 
-pub(super) fn fanout(outcome: &Outcome, ratios: &[Promise]) -> Option<Vec<Figure>> {
+pub(crate) fn fanout(outcome: &Outcome, ratios: &[Promise]) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let unit = "MB per CPU-s";
     let edge = per_cpu(report, EDGE)?;
@@ -115,7 +115,7 @@ pub(super) fn fanout(outcome: &Outcome, ratios: &[Promise]) -> Option<Vec<Figure
     Some(figures)
 }
 
-pub(super) fn carry(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(crate) fn carry(outcome: &Outcome) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let row = first(outcome)?;
     let share = report.servers.get(EDGE)?.cpu_s / report.window.as_secs_f64();
@@ -129,7 +129,7 @@ pub(super) fn carry(outcome: &Outcome) -> Option<Vec<Figure>> {
 }
 
 /// The edge with TLS against the edge in cleartext behind nginx, by `rate` of each process.
-pub(super) fn terminated(
+pub(crate) fn terminated(
     outcome: &Outcome,
     unit: &'static str,
     rate: fn(&Report, usize) -> Option<f64>,

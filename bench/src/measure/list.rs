@@ -1,12 +1,11 @@
 //! All measurements, with their scenarios and targets.
 
-use super::super::documents::{self, Document};
-use super::super::outputs::{self, Output};
-use super::Promise::{AtLeast, AtMost};
-use super::viewers::{
+use super::cases::Promise::{AtLeast, AtMost};
+use super::cases::viewers::{
     carry, cold_edge, fanout, hinted, ingest, latency, low_latency, memory, reload, terminated,
 };
-use super::{Case, Peer, Scheme, Setting, per_cpu, room};
+use super::cases::{Case, Document, Output, Peer, Scheme, Setting, per_cpu, room};
+use super::{documents, outputs};
 use crate::requests::Pattern;
 
 /// As many runs as the command line says.
@@ -26,7 +25,7 @@ const PLAIN: Case = Case {
 
 const fn requests(scheme: Scheme, document: Document, pattern: Pattern) -> Case {
     Case {
-        preset: include_str!("../../../presets/requests.toml"),
+        preset: include_str!("../../presets/requests.toml"),
         scheme,
         setting: Setting::Requests(document, pattern),
         figures: |o| documents::requests(o, None),
@@ -39,7 +38,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "fanout-33",
         about: "HTTP-FLV to 1,000 viewers of 2 Mbit/s, chunks of 33 ms, against a bare send loop",
-        preset: include_str!("../../../presets/flv-1000.toml"),
+        preset: include_str!("../../presets/flv-1000.toml"),
         settings: &["http.flv_max_flush=33ms"],
         setting: Setting::Beside(&[Peer::SendLoop { interval_ms: 33 }]),
         figures: |o| fanout(o, &[AtLeast(0.95)]),
@@ -48,7 +47,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "fanout-350",
         about: "the same with chunks of up to 350 ms, as an edge makes them for that many; against a send loop and others",
-        preset: include_str!("../../../presets/flv-1000.toml"),
+        preset: include_str!("../../presets/flv-1000.toml"),
         setting: Setting::Beside(&[
             Peer::SendLoop { interval_ms: 350 },
             Peer::NginxRtmp { hls: false },
@@ -60,14 +59,14 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "carry-3000",
         about: "HTTP-FLV to 3,000 viewers of 2 Mbit/s, and how many one core would carry by that",
-        preset: include_str!("../../../presets/flv-3000.toml"),
+        preset: include_str!("../../presets/flv-3000.toml"),
         figures: carry,
         ..PLAIN
     },
     Case {
         name: "rtmp-1000",
         about: "CPU of the edge for each of 1,000 RTMP players of 2 Mbit/s, beside as many HTTP-FLV viewers",
-        preset: include_str!("../../../presets/flv-1000.toml"),
+        preset: include_str!("../../presets/flv-1000.toml"),
         settings: &["rtmp.play=true"],
         setting: Setting::Output(Output::Players),
         figures: outputs::players,
@@ -76,7 +75,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "restream-16",
         about: "CPU of the home for each of 16 restream targets of a room of 2 Mbit/s",
-        preset: include_str!("../../../presets/restream.toml"),
+        preset: include_str!("../../presets/restream.toml"),
         settings: &["forward.allow_private=true"],
         setting: Setting::Output(Output::Restream),
         figures: outputs::restream,
@@ -162,7 +161,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "tls-flv",
         about: "HTTP-FLV over TLS to 1,000 viewers of 2 Mbit/s, against nginx terminating TLS for the edge",
-        preset: include_str!("../../../presets/flv-1000.toml"),
+        preset: include_str!("../../presets/flv-1000.toml"),
         scheme: Scheme::Https,
         setting: Setting::Beside(&[Peer::NginxTls]),
         figures: |o| terminated(o, "MB per CPU-s", per_cpu, Some(AtLeast(1.5))),
@@ -171,7 +170,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "h2-flv",
         about: "the same over HTTP/2",
-        preset: include_str!("../../../presets/flv-1000.toml"),
+        preset: include_str!("../../presets/flv-1000.toml"),
         scheme: Scheme::Http2,
         setting: Setting::Beside(&[Peer::NginxTls]),
         figures: |o| terminated(o, "MB per CPU-s", per_cpu, None),
@@ -180,7 +179,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "tls-room",
         about: "deliveries to 1,000 members over wss, one message in a write, against nginx terminating TLS",
-        preset: include_str!("../../../presets/room-1000.toml"),
+        preset: include_str!("../../presets/room-1000.toml"),
         settings: AT_ONCE,
         scheme: Scheme::Https,
         setting: Setting::Beside(&[Peer::NginxTls]),
@@ -190,7 +189,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "ingest",
         about: "CPU of the home for each of 20 publishers of 2 Mbit/s, replicating all to one edge, against nginx-rtmp with HLS",
-        preset: include_str!("../../../presets/ingest.toml"),
+        preset: include_str!("../../presets/ingest.toml"),
         setting: Setting::Beside(&[Peer::NginxRtmp { hls: true }]),
         figures: |o| ingest(o, Some(AtMost(0.6))),
         ..PLAIN
@@ -198,7 +197,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "ingest-unwatched",
         about: "the same without viewers, so that neither server sends the streams on",
-        preset: include_str!("../../../presets/ingest-unwatched.toml"),
+        preset: include_str!("../../presets/ingest-unwatched.toml"),
         setting: Setting::Beside(&[Peer::NginxRtmp { hls: true }]),
         figures: |o| ingest(o, None),
         ..PLAIN
@@ -206,28 +205,28 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "flv-idle",
         about: "age of a frame at an HTTP-FLV viewer, pushed to the home and carried to the edge; 10 viewers",
-        preset: include_str!("../../../presets/flv-idle.toml"),
+        preset: include_str!("../../presets/flv-idle.toml"),
         figures: |o| latency(o, Some(AtMost(20.0)), Some(AtMost(60.0))),
         ..PLAIN
     },
     Case {
         name: "playlist-100",
         about: "part complete at the home to the last byte of the held playlist; 100 LL-HLS viewers waiting",
-        preset: include_str!("../../../presets/playlist-100.toml"),
+        preset: include_str!("../../presets/playlist-100.toml"),
         figures: |o| reload(o, AtMost(4.0)),
         ..PLAIN
     },
     Case {
         name: "playlist-1000",
         about: "the same with 1,000 waiting",
-        preset: include_str!("../../../presets/playlist-1000.toml"),
+        preset: include_str!("../../presets/playlist-1000.toml"),
         figures: |o| reload(o, AtMost(15.0)),
         ..PLAIN
     },
     Case {
         name: "playlist-5000",
         about: "the same with 5,000 waiting, for parts of a second so that the load generator keeps up",
-        preset: include_str!("../../../presets/playlist-5000.toml"),
+        preset: include_str!("../../presets/playlist-5000.toml"),
         settings: LONG_PARTS,
         figures: |o| reload(o, AtMost(60.0)),
         ..PLAIN
@@ -235,7 +234,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "part-5000",
         about: "part complete at the home to its last byte; 5,000 LL-HLS viewers waiting for it, 50 KB",
-        preset: include_str!("../../../presets/part-5000.toml"),
+        preset: include_str!("../../presets/part-5000.toml"),
         settings: LONG_PARTS,
         figures: hinted,
         ..PLAIN
@@ -243,14 +242,14 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "llhls-1000",
         about: "1,000 LL-HLS viewers of 2 Mbit/s with blocking reload and the hinted part asked ahead",
-        preset: include_str!("../../../presets/llhls-1000.toml"),
+        preset: include_str!("../../presets/llhls-1000.toml"),
         figures: low_latency,
         ..PLAIN
     },
     Case {
         name: "cold-edge",
         about: "2,000 HTTP-FLV viewers within one second at an edge that has nothing",
-        preset: include_str!("../../../presets/cold-edge.toml"),
+        preset: include_str!("../../presets/cold-edge.toml"),
         counts_upstreams: true,
         figures: cold_edge,
         ..PLAIN
@@ -258,7 +257,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "memory-1000",
         about: "growth of the edge's resident memory for each of 1,000 HTTP-FLV viewers",
-        preset: include_str!("../../../presets/memory-1000.toml"),
+        preset: include_str!("../../presets/memory-1000.toml"),
         max_runs: 1,
         figures: memory,
         ..PLAIN
@@ -266,7 +265,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "memory-10000",
         about: "the same with 10,000",
-        preset: include_str!("../../../presets/memory-10000.toml"),
+        preset: include_str!("../../presets/memory-10000.toml"),
         max_runs: 1,
         figures: memory,
         ..PLAIN
@@ -274,7 +273,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "room-1000",
         about: "deliveries to 1,000 members of a room, 200 bytes, one message in a write, against others",
-        preset: include_str!("../../../presets/room-1000.toml"),
+        preset: include_str!("../../presets/room-1000.toml"),
         settings: AT_ONCE,
         setting: Setting::Beside(ROOM_PEERS),
         figures: |o| room::fanout(o, 0.9, 1.3),
@@ -283,7 +282,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "room-1000-8",
         about: "the same with eight messages on their way, which may share a write; an edge collects them for 20 ms",
-        preset: include_str!("../../../presets/room-1000-8.toml"),
+        preset: include_str!("../../presets/room-1000-8.toml"),
         settings: &["room.max_tick=20ms", "room.chat_per_second=1000"],
         setting: Setting::Beside(ROOM_PEERS),
         figures: |o| room::fanout(o, 0.9, 1.2),
@@ -292,7 +291,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "room-5000",
         about: "deliveries to 5,000 members of a room, 200 bytes, one message in a write, against a send loop",
-        preset: include_str!("../../../presets/room-5000.toml"),
+        preset: include_str!("../../presets/room-5000.toml"),
         settings: AT_ONCE,
         setting: Setting::Beside(&[Peer::Repeater { by: "loop" }]),
         figures: |o| room::fanout(o, 0.9, 1.0),
@@ -301,14 +300,14 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "room-20",
         about: "20 messages a second to 1,000 members of a room, from an edge through the home and back",
-        preset: include_str!("../../../presets/room-20-per-second.toml"),
+        preset: include_str!("../../presets/room-20-per-second.toml"),
         figures: room::talk,
         ..PLAIN
     },
     Case {
         name: "room-mix",
         about: "talk, likes, gifts and returns in a room of 1,000",
-        preset: include_str!("../../../presets/room-mix.toml"),
+        preset: include_str!("../../presets/room-mix.toml"),
         settings: &["room.open_gifts=true"],
         figures: room::talk,
         ..PLAIN
@@ -316,7 +315,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "members-10000",
         about: "growth of the edge's resident memory for each of 10,000 members who say nothing",
-        preset: include_str!("../../../presets/members-idle-10000.toml"),
+        preset: include_str!("../../presets/members-idle-10000.toml"),
         max_runs: 1,
         figures: room::memory,
         ..PLAIN
@@ -324,7 +323,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "reconnect-storm",
         about: "5,000 members lose their connection at once and resume within half a second",
-        preset: include_str!("../../../presets/reconnect-storm.toml"),
+        preset: include_str!("../../presets/reconnect-storm.toml"),
         figures: room::storm,
         ..PLAIN
     },
@@ -341,3 +340,24 @@ const ROOM_PEERS: &[Peer] = &[
     Peer::Picows,
     Peer::Nchan,
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::{Options, Scenario};
+
+    #[test]
+    fn every_preset_is_a_scenario() {
+        for case in CASES {
+            let mut options: Options = toml::from_str(case.preset).unwrap();
+            options.target = vec!["http://edge".into()];
+            options.rtmp = Some("rtmp://home".into());
+            let scenario = Scenario::new(options).unwrap();
+            assert!(scenario.publishers > 0 || !scenario.viewers.is_empty(), "{}", case.name);
+        }
+        let mut names: Vec<_> = CASES.iter().map(|c| c.name).collect();
+        names.sort_unstable();
+        names.dedup();
+        assert_eq!(names.len(), CASES.len());
+    }
+}
