@@ -4,8 +4,7 @@
 
 use ring::digest::{Context, SHA256};
 
-use crate::query::Query;
-use crate::store::PRUNE_BATCH;
+use crate::query::{PRUNE_BATCH, Query};
 use crate::write_queue::{Job, events_of};
 
 const INSERT: &str = "INSERT INTO event_batches VALUES ($1, $2) ON CONFLICT DO NOTHING";

@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use base::Backoff;
+use base::clock::unix_ms;
 use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::time::{Instant, sleep};
@@ -25,8 +27,8 @@ use wire::{Epoch, Links, NodeId, RoomId};
 
 use self::stream::LedgerStream;
 use crate::metrics::Metrics;
-use crate::rows::unsigned;
-use crate::store::{RETRY_MS, Store, unix_ms};
+use crate::store::Store;
+use crate::write_queue::RETRY_MS;
 
 /// Time for which a gift or a mark is tried before the sender is told to retry.
 const LEDGER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,10 +37,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for one attempt before the request is repeated. The round trips to a distant ledger node are added to
 /// each attempt, also to the last one.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first pause between attempts; doubles up to [`MAX_PAUSE`], each drawn from half to all.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// See [`FIRST_PAUSE`].
-const MAX_PAUSE: Duration = Duration::from_millis(400);
+/// Pauses between attempts; each is drawn from its upper half.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(400));
 
 /// Finds the address of a node.
 pub type Directory = Arc<dyn Fn(&NodeId) -> Option<SocketAddr> + Send + Sync>;
@@ -310,7 +310,7 @@ impl Client {
         {}
         let erasure = Event {
             kind: EventKind::ERASURE,
-            at_unix_ms: unsigned(unix_ms()),
+            at_unix_ms: unix_ms(),
             room: None,
             user,
             client_info: ClientInfo::default(),
@@ -332,7 +332,7 @@ impl Client {
             return Err(Refusal::unavailable("no ledger node is configured", RETRY_MS));
         }
         let deadline = Instant::now() + within;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = BACKOFF;
         loop {
             let current = shared.current.load(Ordering::Relaxed);
             let left = deadline.saturating_duration_since(Instant::now());
@@ -365,6 +365,7 @@ impl Client {
                 Ordering::Relaxed,
                 Ordering::Relaxed,
             );
+            let pause = backoff.next_pause();
             if Instant::now() + pause >= deadline {
                 return Err(match last {
                     Refusal::NotHere => Refusal::unavailable(last.to_string(), RETRY_MS),
@@ -373,7 +374,6 @@ impl Client {
             }
             let jitter = rand::rng().random_range(Duration::ZERO..=pause / 2);
             sleep(pause / 2 + jitter).await;
-            pause = (pause * 2).min(MAX_PAUSE);
         }
     }
 }

@@ -13,9 +13,8 @@ use wire::events::{
 };
 use wire::room::Code;
 
-use crate::query::Query;
+use crate::query::{PRUNE_BATCH, Query};
 use crate::rows::{self, BadRow, Columns, unsigned};
-use crate::store::PRUNE_BATCH;
 
 /// Additions to one counter; a further one is refused.
 const MAX_ENTRIES: u64 = 10_000_000;

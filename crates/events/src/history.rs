@@ -8,9 +8,8 @@ use wire::RoomId;
 use wire::events::{Detail, Event, EventKind, HistoryCursor, StoredMessages};
 use wire::room::{Body, Item};
 
-use crate::query::Query;
+use crate::query::{PRUNE_BATCH, Query};
 use crate::rows::{BadRow, Columns};
-use crate::store::PRUNE_BATCH;
 
 const INSERT: &str = "INSERT INTO messages VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING";
 const DELETE: &str = "DELETE FROM messages WHERE room = $1 AND item_id = $2";

@@ -1,7 +1,6 @@
 //! Metrics of the ledger, the event store and their clients.
 
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -123,9 +122,8 @@ impl Collector for LastBackup {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let last = backup::last(&self.store).and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-        let last = last.and_then(|age| i64::try_from(age.as_secs()).ok());
-        self.gauge.set(last.unwrap_or(0));
+        let last_ms = backup::last(&self.store).map_or(0, base::clock::unix_ms_at);
+        self.gauge.set((last_ms / 1000).cast_signed());
         self.gauge.collect()
     }
 }

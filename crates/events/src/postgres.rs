@@ -16,39 +16,46 @@ mod writer;
 
 use std::time::Duration;
 
+use base::Backoff;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::{Client, Row};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::queries::Failure;
 use self::server::Connection;
 pub use self::server::Server;
+use crate::metrics::Metrics;
+use crate::retention::Retention;
 use crate::rows::Columns;
-use crate::store::Context;
+use crate::status::Status;
 use crate::write_queue::{Job, WriteQueue};
 
 /// Time limit for a transaction or a query before its connection is given up.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time for which the next query waits for the connection after a cancelled one.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The first pause before a failed connection is tried again; doubles up to [`MAX_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// See [`FIRST_PAUSE`].
-const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// Pauses between attempts to connect.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// Starts both tasks.
 pub(crate) fn start(
     server: &Server,
     write_queue: WriteQueue,
     queries: mpsc::Receiver<Job>,
-    context: Context,
+    retention: Retention,
+    metrics: &Metrics,
 ) -> Vec<JoinHandle<()>> {
-    let metrics = context.metrics.clone();
-    let writing =
-        tokio::spawn(writer::run(ManagedConnection::new(server.clone()), write_queue, context));
+    let status = Status { metrics: metrics.clone(), is_available: true };
+    let writing = tokio::spawn(writer::run(
+        ManagedConnection::new(server.clone()),
+        write_queue,
+        retention,
+        status,
+    ));
     let reading =
-        tokio::spawn(reader::run(ManagedConnection::new(server.clone()), queries, metrics));
+        tokio::spawn(reader::run(ManagedConnection::new(server.clone()), queries, metrics.clone()));
     vec![writing, reading]
 }
 
@@ -56,7 +63,7 @@ pub(crate) fn start(
 struct ManagedConnection {
     server: Server,
     state: State,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 enum State {
@@ -67,7 +74,7 @@ enum State {
 impl ManagedConnection {
     fn new(server: Server) -> Self {
         let connecting = State::Connecting(connect_after(&server, Duration::ZERO));
-        Self { server, state: connecting, pause: FIRST_PAUSE }
+        Self { server, state: connecting, backoff: BACKOFF }
     }
 
     /// The connection, if it is up.
@@ -87,12 +94,12 @@ impl ManagedConnection {
         match task.await.unwrap_or_else(|panic| Err(panic.to_string())) {
             Ok((client, driver)) => {
                 self.state = State::Up(client, driver);
-                self.pause = FIRST_PAUSE;
+                self.backoff.reset();
                 Ok(())
             }
             Err(why) => {
-                self.state = State::Connecting(connect_after(&self.server, self.pause));
-                self.pause = (self.pause * 2).min(MAX_PAUSE);
+                self.state =
+                    State::Connecting(connect_after(&self.server, self.backoff.next_pause()));
                 Err(why)
             }
         }
@@ -112,6 +119,17 @@ impl ManagedConnection {
     /// Gives the connection up and makes another.
     fn reconnect(&mut self) {
         self.state = State::Connecting(connect_after(&self.server, Duration::ZERO));
+    }
+}
+
+/// Waits for `work` up to a time limit. After a failure the connection is in an unknown state.
+async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, String> {
+    match timeout(limit, work).await {
+        Ok(result) => result.map_err(|failure| failure.to_string()),
+        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
     }
 }
 

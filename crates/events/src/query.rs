@@ -1,13 +1,20 @@
 //! Statements with their parameters, which either engine runs: logic that is written with them exists once.
 
 use rusqlite::types::ToSqlOutput;
+use wire::events::ClientInfo;
 
 use crate::rows::{BadRow, Columns, signed};
+use crate::schema::Totals;
 
-/// A connection that reads.
+/// Most rows that one statement deletes for retention.
+pub(crate) const PRUNE_BATCH: i64 = 2000;
+
+/// A connection, within a transaction or not.
 pub(crate) trait Engine {
     type Row<'a>: Columns;
     type Failure;
+    /// The sums of gifts, written for this engine's query planner.
+    const TOTALS: Totals;
 
     /// The rows of a query.
     async fn select<T>(
@@ -15,6 +22,9 @@ pub(crate) trait Engine {
         query: &Query,
         read: fn(&Self::Row<'_>) -> Result<T, BadRow>,
     ) -> Result<Vec<T>, Self::Failure>;
+
+    /// Runs statements in order, in one round trip; returns the number of rows changed.
+    async fn change(&self, queries: Vec<Query>) -> Result<u64, Self::Failure>;
 
     /// Waits for open transactions that may commit ids below those that are visible now.
     async fn wait_for_writers(&self) -> Result<(), Self::Failure>;
@@ -51,6 +61,11 @@ impl Query {
 
     pub(crate) fn unsigned(self, number: u64) -> Self {
         self.number(signed(number))
+    }
+
+    /// The columns `region, client, address`.
+    pub(crate) fn client_info(self, info: &ClientInfo) -> Self {
+        self.text(info.region.as_str()).number(info.client.0.into()).number(info.address.0.into())
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use wire::events::{Event, MAX_BATCH};
+use wire::events::{Event, MAX_BATCH, Refusal};
 
 use crate::Client;
 
@@ -68,6 +68,9 @@ impl RecorderTask {
     pub async fn finish(mut self) {
         self.stop.cancel();
         if timeout(FLUSH, &mut self.task).await.is_err() {
+            tracing::warn!(
+                "last events dropped: the event store did not take them before shutdown"
+            );
             self.task.abort();
         }
     }
@@ -79,6 +82,7 @@ async fn run(
     patience: Duration,
     stop: CancellationToken,
 ) {
+    let mut is_dropping = false;
     loop {
         let first = tokio::select! {
             biased;
@@ -97,22 +101,27 @@ async fn run(
         {
             batch.push(event);
         }
-        deliver(&client, batch, patience).await;
+        let count = batch.len();
+        let delivered = deliver(&client, batch, patience).await;
+        if let Err(refusal) = &delivered {
+            client.note_dropped("unavailable", count);
+            // Once per outage; the metric has the total.
+            if !is_dropping {
+                tracing::warn!(%refusal, count, "cannot store events; dropping them");
+            }
+        }
+        is_dropping = delivered.is_err();
     }
 }
 
-async fn deliver(client: &Client, batch: Vec<Event>, patience: Duration) {
+async fn deliver(client: &Client, batch: Vec<Event>, patience: Duration) -> Result<(), Refusal> {
     let deadline = Instant::now() + patience;
     loop {
         match client.store_events(batch.clone()).await {
-            Ok(()) => return,
             Err(refusal) if refusal.is_retryable() && Instant::now() < deadline => {
                 sleep(RETRY_PAUSE).await;
             }
-            Err(refusal) => {
-                tracing::debug!(%refusal, count = batch.len(), "events dropped");
-                return client.note_dropped("unavailable", batch.len());
-            }
+            stored => return stored,
         }
     }
 }

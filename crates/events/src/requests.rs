@@ -1,17 +1,20 @@
-//! Requests that both engines answer by the same statements.
+//! Requests other than those about single gifts, which both engines serve with the same statements.
 
-use wire::RoomId;
-use wire::events::{LogRequest, Refusal, Request, Response};
+use futures_util::future::try_join_all;
+use wire::events::{
+    BroadcastKey, Broadcasts, CounterChange, Cursor, Event, EventFilter, GiftTotal, LogRequest,
+    MAX_PAGE, REPEAT_WINDOW_MS, Refusal, Request, Response, Totals,
+};
+use wire::{NodeId, RoomId};
 
+use crate::counters::RoomCounters;
 use crate::query::{Engine, Query};
-use crate::store::unix_ms;
-use crate::{counters, erasure, history, log, rows, schema, stats};
+use crate::rows::{self, unix_ms};
+use crate::write_queue::{Job, Outcome, events_of};
+use crate::{batches, counters, erasure, history, log, schema, stats, sums};
 
-/// Answers a request that only reads.
-pub(crate) async fn read<E: Engine>(
-    engine: &E,
-    request: &Request,
-) -> Result<Result<Response, Refusal>, E::Failure> {
+/// Serves a request that only reads.
+pub(crate) async fn read<E: Engine>(engine: &E, request: &Request) -> Result<Outcome, E::Failure> {
     let unhandled = || Refusal::Invalid("request is not handled by the reader".to_owned());
     Ok(Ok(match request {
         Request::History { room, before, limit } => {
@@ -32,16 +35,14 @@ pub(crate) async fn read<E: Engine>(
             )
         }
         Request::Reports { filter, after, limit } => {
-            let (at_ms, id) = rows::start(*after, true);
-            let query = Query::new(schema::REPORTS)
-                .unsigned(filter.since_unix_ms)
-                .unsigned(filter.until_unix_ms)
-                .number(at_ms)
-                .number(id)
-                .text(filter.room.as_ref().map_or("", RoomId::as_str))
-                .number((*limit).into());
+            let query = page(schema::REPORTS, filter, rows::start(*after, true), *limit);
             Response::Records(engine.select(&query, |row| rows::event_record(row)).await?)
         }
+        Request::Export { filter, after, limit } => export(engine, filter, *after, *limit).await?,
+        Request::Broadcasts { filter, after, limit } => {
+            broadcasts(engine, filter, after.as_ref(), *limit).await?
+        }
+        Request::Totals(filter) => totals(engine, filter).await?,
         Request::Stats { filter, after, limit } => {
             Response::Stats(Box::new(stats::read(engine, filter, *after, *limit).await?))
         }
@@ -52,7 +53,120 @@ pub(crate) async fn read<E: Engine>(
     }))
 }
 
-/// The statements of a request that is answered by the number of rows they change.
+fn room_of(filter: &EventFilter) -> &str {
+    filter.room.as_ref().map_or("", RoomId::as_str)
+}
+
+/// A statement whose parameters begin with the filter's start, end and room.
+fn filtered(sql: &'static str, filter: &EventFilter) -> Query {
+    let span = Query::new(sql).unsigned(filter.since_unix_ms).unsigned(filter.until_unix_ms);
+    span.text(room_of(filter))
+}
+
+/// A page of gifts or events after a time and id.
+fn page(sql: &'static str, filter: &EventFilter, (at_ms, id): (i64, i64), limit: u16) -> Query {
+    let span = Query::new(sql).unsigned(filter.since_unix_ms).unsigned(filter.until_unix_ms);
+    span.number(at_ms).number(id).text(room_of(filter)).number(limit.into())
+}
+
+async fn export<E: Engine>(
+    engine: &E,
+    filter: &EventFilter,
+    after: Option<Cursor>,
+    limit: u16,
+) -> Result<Response, E::Failure> {
+    let gifts = page(schema::EXPORT_GIFTS, filter, rows::start(after, false), limit);
+    let events = page(schema::EXPORT_EVENTS, filter, rows::start(after, true), limit);
+    let mut found = engine.select(&gifts, |row| rows::gift(row).map(rows::gift_record)).await?;
+    found.extend(engine.select(&events, |row| rows::event_record(row)).await?);
+    Ok(Response::Records(rows::page(found, limit)))
+}
+
+async fn broadcasts<E: Engine>(
+    engine: &E,
+    filter: &EventFilter,
+    after: Option<&BroadcastKey>,
+    limit: u16,
+) -> Result<Response, E::Failure> {
+    let sums = filtered(schema::BROADCAST_TOTALS, filter);
+    let sums = engine.select(&sums, |row| {
+        Ok([rows::number(row, 0)?, rows::number(row, 1)?, rows::number(row, 2)?])
+    });
+    let [count, peak, watched_s] = sums.await?.pop().unwrap_or_default();
+    let (at_ms, room, generation) = rows::broadcast_start(after);
+    let page = filtered(schema::BROADCASTS, filter).number(at_ms).text(room).number(generation);
+    let page = engine.select(&page.number(limit.into()), |row| rows::broadcast(row)).await?;
+    Ok(Response::Broadcasts(Box::new(Broadcasts { page, count, peak, watched_s })))
+}
+
+async fn totals<E: Engine>(engine: &E, filter: &EventFilter) -> Result<Response, E::Failure> {
+    let all = engine.select(&filtered(E::TOTALS.all, filter), |row| sums::read(row)).await?;
+    let (rows, count, value) =
+        all.first().map_or((0, 0, 0), |&GiftTotal { rows, count, value, .. }| (rows, count, value));
+    let by_gift = filtered(E::TOTALS.by_gift, filter).number(MAX_PAGE.into());
+    let by_gift = engine.select(&by_gift, |row| sums::read(row)).await?;
+    let unsequenced = number(engine, filtered(schema::COUNT_UNSEQUENCED, filter)).await?;
+    let duplicates =
+        number(engine, filtered(schema::DUPLICATES, filter).unsigned(REPEAT_WINDOW_MS)).await?;
+    Ok(Response::Totals(Box::new(Totals { rows, count, value, unsequenced, duplicates, by_gift })))
+}
+
+async fn number<E: Engine>(engine: &E, query: Query) -> Result<u64, E::Failure> {
+    Ok(engine.select(&query, |row| rows::number(row, 0)).await?.pop().unwrap_or(0))
+}
+
+/// Stores the batches that are not repetitions, and returns their events. Needs a transaction.
+pub(crate) async fn store_events<'a, E: Engine>(
+    engine: &E,
+    jobs: &'a [Job],
+) -> Result<Vec<&'a Event>, E::Failure> {
+    let mut stored = Vec::new();
+    for job in jobs {
+        if engine.change(vec![batches::claim(job)]).await? > 0 {
+            engine.change(insertions(&job.from, events_of(job))).await?;
+            stored.extend(events_of(job));
+        }
+    }
+    Ok(stored)
+}
+
+fn insertions(from: &NodeId, events: &[Event]) -> Vec<Query> {
+    let inserts = events.iter().map(|event| {
+        Query::new(schema::INSERT_EVENT)
+            .unsigned(event.at_unix_ms)
+            .number(event.kind.0.into())
+            .text(event.room.as_ref().map_or("", RoomId::as_str))
+            .text(event.user.as_str())
+            .client_info(&event.client_info)
+            .text(event.detail.as_str())
+            .text(from.as_str())
+    });
+    let shares = events.iter().filter_map(rows::broadcast_share).map(|(room, columns)| {
+        let insert = Query::new(schema::INSERT_BROADCAST).text(room.as_str());
+        columns.into_iter().fold(insert, Query::number)
+    });
+    inserts.chain(events.iter().flat_map(history::changes)).chain(shares).collect()
+}
+
+/// Changes the counters of a room. Needs a transaction that excludes other changes to them.
+pub(crate) async fn change_counters<E: Engine>(
+    engine: &E,
+    room: &RoomId,
+    change: &CounterChange,
+    now_ms: i64,
+) -> Result<Response, E::Failure> {
+    let stored =
+        engine.select(&counters::select(room, now_ms), |row| counters::counter(row)).await?;
+    let room = RoomCounters::new(room, stored);
+    let lookups = room.lookups(change);
+    let known = lookups.iter().map(|query| engine.select(query, |row| counters::entry(row)));
+    let known = try_join_all(known).await?;
+    let (writes, results) = room.apply(change, known.into_iter().flatten().collect(), now_ms);
+    engine.change(writes).await?;
+    Ok(Response::Counters(results))
+}
+
+/// The statements of a request whose response is the number of rows they change.
 pub(crate) fn changes(request: &Request) -> Option<Vec<Query>> {
     match request {
         Request::Erase(user) => Some(erasure::portion(user)),

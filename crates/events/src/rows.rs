@@ -140,6 +140,11 @@ pub(crate) fn number(row: &impl Columns, at: usize) -> Result<u64, BadRow> {
     row.number(at).map(unsigned).map_err(|error| format!("column {at}: {error}"))
 }
 
+/// Reads a column of numbers that may be NULL.
+pub(crate) fn optional(row: &impl Columns, at: usize) -> Result<Option<i64>, BadRow> {
+    row.optional(at).map_err(|error| format!("column {at}: {error}"))
+}
+
 /// Reads a column of JSON.
 pub(crate) fn json<T: serde::de::DeserializeOwned>(
     row: &impl Columns,
@@ -152,6 +157,11 @@ pub(crate) fn json<T: serde::de::DeserializeOwned>(
 /// epochs do not come near.
 pub(crate) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// The current time as the stores hold it.
+pub(crate) fn unix_ms() -> i64 {
+    signed(base::clock::unix_ms())
 }
 
 /// A number of the stores: never negative as we write them.

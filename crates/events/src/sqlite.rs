@@ -18,10 +18,13 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use self::queries::Failure;
 use crate::Error;
+use crate::metrics::Metrics;
+use crate::retention::Retention;
 use crate::rows::Columns;
 use crate::schema::{self, Dialect};
-use crate::store::Context;
+use crate::status::Status;
 use crate::write_queue::{Job, WriteQueue};
 
 /// Time for which a transaction waits for another process that has the file locked: a backup, a shell.
@@ -42,7 +45,8 @@ pub(crate) fn start(
     path: &Path,
     write_queue: WriteQueue,
     queries: mpsc::Receiver<Job>,
-    context: Context,
+    retention: Retention,
+    metrics: &Metrics,
 ) -> Result<Vec<JoinHandle<()>>, Error> {
     let file = |why: String| Error::File { path: path.to_owned(), why };
     if path.is_dir() {
@@ -53,7 +57,7 @@ pub(crate) fn start(
     }
     let connection = match open(path) {
         Ok(connection) => {
-            context.metrics.up.set(1);
+            metrics.up.set(1);
             Some(connection)
         }
         Err(OpenError::Newer(version)) => {
@@ -73,10 +77,13 @@ pub(crate) fn start(
     let (mut written, read) = (file(), file());
     written.connection = connection;
     let runtime = Handle::current();
-    let metrics = context.metrics.clone();
+    let status = Status { metrics: metrics.clone(), is_available: written.connection.is_some() };
+    let metrics = metrics.clone();
     let writing = {
         let runtime = runtime.clone();
-        tokio::task::spawn_blocking(move || writer::run(&runtime, written, write_queue, &context))
+        tokio::task::spawn_blocking(move || {
+            writer::run(&runtime, written, write_queue, retention, status);
+        })
     };
     let reading =
         tokio::task::spawn_blocking(move || reader::run(&runtime, read, queries, &metrics));
@@ -110,7 +117,8 @@ impl File {
 
     /// Closes the file after a failure. A lock held by another process is none of the file's, nor is an
     /// interrupted query.
-    fn note_failure(&mut self, error: &rusqlite::Error) {
+    fn note_failure(&mut self, failure: &Failure) {
+        let Failure::Sqlite(error) = failure else { return };
         let passing =
             [ErrorCode::DatabaseBusy, ErrorCode::DatabaseLocked, ErrorCode::OperationInterrupted];
         if !error.sqlite_error_code().is_some_and(|code| passing.contains(&code)) {

@@ -12,9 +12,8 @@ use wire::events::{
     RoomCounts, RoomStats, StatsShare,
 };
 
-use crate::query::{Engine, Query};
+use crate::query::{Engine, PRUNE_BATCH, Query};
 use crate::rows::{self, BadRow, Columns};
-use crate::store::PRUNE_BATCH;
 
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// A figure of a minute stops here, so that the sum of 17 years fits a column.

@@ -6,36 +6,24 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::NodeId;
-use wire::events::{Gift, GiftRow, LogRequest, REPEAT_WINDOW_MS, Refusal, Request, Response};
+use wire::events::{LogRequest, Refusal, Request, Response};
 
 use crate::metrics::Metrics;
-use crate::query::Query;
-use crate::rows::{StoredGift, unsigned};
-use crate::write_queue::{Batch, Job, WriteSender, events_of, queues};
-use crate::{Error, Server, batches, counters, history, postgres, sqlite, stats};
+use crate::retention::Retention;
+use crate::write_queue::{Job, RETRY_MS, WriteSender, queues};
+use crate::{Error, Server, postgres, sqlite};
 
 /// Queries that wait for the reader; a further one is refused as unavailable.
 const QUERIES: usize = 256;
 /// Time for which an answer of the engine is waited for.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Milliseconds after which a refused request may be repeated.
-pub(crate) const RETRY_MS: u32 = 1000;
-/// Interval at which the writer looks for events that are past their retention.
-pub(crate) const PRUNE_EVERY: Duration = Duration::from_secs(600);
-/// Most events forgotten in one transaction.
-pub(crate) const PRUNE_BATCH: i64 = 2000;
-/// Time for which the epoch of a room's last take-over is remembered. A home that has heard nothing for longer is
-/// none.
-const FENCE_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
-/// Time for which a batch of events is recognised: longer than any is retried.
-const BATCH_LIFE: Duration = Duration::from_secs(6 * 3600);
 
 /// A store. Clones are the same; the last one dropped closes it.
 #[derive(Clone)]
@@ -56,13 +44,6 @@ struct Queues {
     queries: mpsc::Sender<Job>,
 }
 
-/// Settings of an engine.
-pub(crate) struct Context {
-    pub(crate) metrics: Metrics,
-    /// Time for which events are kept; zero is for ever. Gifts are.
-    pub(crate) retention: Duration,
-}
-
 impl Store {
     /// Keeps everything in the SQLite file at `path`, which is made if it is not there. Needs a Tokio
     /// runtime around it.
@@ -75,8 +56,7 @@ impl Store {
         metrics.show_backups(path)?;
         let (write_sender, write_queue) = queues();
         let (queries, inbox) = mpsc::channel(QUERIES);
-        let context = Context { metrics: metrics.clone(), retention };
-        let engine = sqlite::start(path, write_queue, inbox, context)?;
+        let engine = sqlite::start(path, write_queue, inbox, Retention::new(retention), &metrics)?;
         Ok(Self::new(write_sender, queries, metrics, engine))
     }
 
@@ -88,8 +68,8 @@ impl Store {
         metrics.show_store()?;
         let (write_sender, write_queue) = queues();
         let (queries, inbox) = mpsc::channel(QUERIES);
-        let context = Context { metrics: metrics.clone(), retention };
-        let engine = postgres::start(&server, write_queue, inbox, context);
+        let engine =
+            postgres::start(&server, write_queue, inbox, Retention::new(retention), &metrics);
         Ok(Self::new(write_sender, queries, metrics, engine))
     }
 
@@ -171,66 +151,4 @@ impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Store").finish_non_exhaustive()
     }
-}
-
-impl Context {
-    /// Events from before this time are forgotten.
-    pub(crate) fn events_since_ms(&self) -> Option<i64> {
-        (!self.retention.is_zero()).then(|| unix_ms_before(self.retention))
-    }
-
-    /// Statements that delete a portion of old history, statistics and batches, and of ended counters.
-    pub(crate) fn room_prunes(&self) -> impl Iterator<Item = Query> + use<> {
-        // Not at once: a counter has not ended yet for a node whose clock is behind.
-        let counters = counters::prune(unix_ms_before(PRUNE_EVERY));
-        let since_ms = self.events_since_ms();
-        counters
-            .into_iter()
-            .chain([batches::prune(unix_ms_before(BATCH_LIFE))])
-            .chain(since_ms.map(history::prune))
-            .chain(since_ms.into_iter().flat_map(stats::prune))
-    }
-
-    /// Fences from before this time are forgotten.
-    pub(crate) fn fences_since_ms() -> i64 {
-        unix_ms_before(FENCE_LIFE)
-    }
-
-    /// Counts what a transaction has written.
-    pub(crate) fn note_commit(&self, batch: &Batch) {
-        self.metrics.up.set(1);
-        if !batch.ledger.is_empty() {
-            self.metrics.batch.observe(batch.ledger.len() as f64);
-        }
-        for event in batch.events.iter().flat_map(events_of) {
-            self.metrics.stored.with_label_values(&[event.kind.name()]).inc();
-        }
-    }
-}
-
-/// Whether a gift of the same key is the same gift: it is younger than the window, or the clock has
-/// gone back since.
-pub(crate) fn is_repeat_of(found: &StoredGift, now_ms: i64) -> bool {
-    unsigned(now_ms) < found.row.at_unix_ms.saturating_add(REPEAT_WINDOW_MS)
-}
-
-/// The answer to a gift that was not there before.
-pub(crate) fn new_gift(id: i64, gift: &Gift, now_ms: i64) -> Response {
-    let row = GiftRow {
-        id: unsigned(id),
-        at_unix_ms: unsigned(now_ms),
-        gift: gift.clone(),
-        position: None,
-    };
-    Response::Gift { row: Box::new(row), is_repeat: false }
-}
-
-/// Milliseconds since the Unix epoch.
-pub(crate) fn unix_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
-}
-
-fn unix_ms_before(filter: Duration) -> i64 {
-    unix_ms().saturating_sub(i64::try_from(filter.as_millis()).unwrap_or(i64::MAX))
 }

@@ -6,6 +6,7 @@
 //! counts them.
 
 use std::collections::VecDeque;
+use std::iter::repeat;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -21,13 +22,18 @@ pub(crate) const EVENTS_QUEUE: usize = 64;
 const MAX_LEDGER: usize = 1024;
 /// Most events of one transaction: some ten milliseconds of writing.
 const MAX_EVENTS: usize = 1024;
+/// Milliseconds after which a refused request may be repeated.
+pub(crate) const RETRY_MS: u32 = 1000;
+
+/// The result of a request.
+pub(crate) type Outcome = Result<Response, Refusal>;
 
 /// A request and the receiver of its answer.
 pub(crate) struct Job {
     /// The node that asks.
     pub(crate) from: NodeId,
     pub(crate) request: Request,
-    pub(crate) reply: oneshot::Sender<Result<Response, Refusal>>,
+    pub(crate) reply: oneshot::Sender<Outcome>,
 }
 
 /// The sending side.
@@ -59,11 +65,20 @@ impl Batch {
         self.ledger.is_empty() && self.events.is_empty()
     }
 
-    /// Answers all with the same refusal.
-    pub(crate) fn refuse(self, refusal: &Refusal) {
-        for job in self.ledger.into_iter().chain(self.events) {
+    /// Responds after the commit, with one outcome for each ledger request.
+    pub(crate) fn respond(self, ledger: Vec<Outcome>) {
+        self.send(ledger.into_iter().chain(repeat(Ok(Response::Done))));
+    }
+
+    /// Refuses all requests because the store is unavailable.
+    pub(crate) fn refuse(self, why: &str) {
+        self.send(repeat(Err(Refusal::unavailable(why, RETRY_MS))));
+    }
+
+    fn send(self, outcomes: impl Iterator<Item = Outcome>) {
+        for (job, outcome) in self.ledger.into_iter().chain(self.events).zip(outcomes) {
             // The receiver may have stopped waiting.
-            let _ = job.reply.send(Err(refusal.clone()));
+            let _ = job.reply.send(outcome);
         }
     }
 }

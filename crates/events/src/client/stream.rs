@@ -66,7 +66,7 @@ impl LedgerStream {
     pub(super) async fn request(&self, request: Request) -> Option<Result<Response, Refusal>> {
         if request.since() > self.version {
             let why = "the ledger node runs an older release";
-            return Some(Err(Refusal::unavailable(why, crate::store::RETRY_MS)));
+            return Some(Err(Refusal::unavailable(why, crate::write_queue::RETRY_MS)));
         }
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (reply, response) = oneshot::channel();

@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
 use tokio_postgres::{Client, Error, Transaction};
 
-use super::statement::{self, Value};
-use super::{ManagedConnection, STATEMENT_TIMEOUT, chain};
-use crate::query::Query;
+use super::queries::Failure;
+use super::{ManagedConnection, STATEMENT_TIMEOUT, statement, within};
+use crate::query::{Engine as _, Query};
 use crate::schema;
-use crate::sums::{Backlog, PORTION, Stored};
+use crate::sums::{self, Backlog};
 
 /// The advisory lock under which gifts are added up: `tide` and a number.
 const SUMS_LOCK: i64 = 0x7469_6465_0000_0002;
@@ -23,12 +22,12 @@ pub(super) async fn add(
     transaction: &Transaction<'_>,
     stored: Vec<i64>,
     stats: Vec<Query>,
-) -> Result<(), Error> {
+) -> Result<(), Failure> {
     if stored.is_empty() && stats.is_empty() {
         return Ok(());
     }
     lock(transaction).await?;
-    super::queries::execute(transaction, stats).await?;
+    transaction.client().change(stats).await?;
     if !stored.is_empty() {
         statement::execute(transaction, schema::SUM_IDS, &[&stored]).await?;
         statement::execute(transaction, schema::WIDEN_IDS, &[&stored]).await?;
@@ -43,10 +42,7 @@ pub(super) async fn advance(
 ) -> Option<Duration> {
     let client =
         connection.client().filter(|_| backlog.wait().is_some_and(|wait| wait.is_zero()))?;
-    let summed = match timeout(STATEMENT_TIMEOUT, sum_portion(client)).await {
-        Ok(summed) => summed.map_err(|error| chain(&error)),
-        Err(_) => Err(format!("no answer within {} s", STATEMENT_TIMEOUT.as_secs())),
-    };
+    let summed = within(STATEMENT_TIMEOUT, sum_portion(client)).await;
     if summed.is_err() {
         connection.reconnect();
     }
@@ -55,23 +51,12 @@ pub(super) async fn advance(
 }
 
 /// Returns how many gifts are left.
-async fn sum_portion(client: &mut Client) -> Result<u64, Error> {
+async fn sum_portion(client: &mut Client) -> Result<u64, Failure> {
     let transaction = client.transaction().await?;
     lock(&transaction).await?;
-    let row = statement::row(&transaction, schema::READ_BACKLOG, &[]).await?;
-    let backlog = Stored { summed: row.get(0), last: row.get(1) };
-    let Some(block) = row.get::<_, Option<i64>>(2) else { return Ok(0) };
-    let [start, end] = backlog.of_block(block);
-    let values: [&dyn Value; 3] = [&start, &end, &PORTION];
-    let end = statement::row(&transaction, schema::BACKLOG_PORTION, &values).await?.get(0);
-    if let Some(end) = end {
-        statement::execute(&transaction, schema::SUM_RANGE, &[&start, &end]).await?;
-        statement::execute(&transaction, schema::WRITE_BACKLOG, &[&end]).await?;
-    } else {
-        statement::execute(&transaction, schema::COMPLETE_BLOCK, &[&block]).await?;
-    }
+    let left = sums::add_portion(transaction.client()).await?;
     transaction.commit().await?;
-    Ok(backlog.left(end))
+    Ok(left)
 }
 
 async fn lock(transaction: &Transaction<'_>) -> Result<(), Error> {

@@ -54,15 +54,6 @@ pub(super) async fn rows(
     client.query_typed(sql, &typed(values)).await
 }
 
-/// The only row.
-pub(super) async fn row(
-    client: &impl GenericClient,
-    sql: &str,
-    values: &[&dyn Value],
-) -> Result<Row, Error> {
-    client.query_typed_one(sql, &typed(values)).await
-}
-
 /// The only row, or none.
 pub(super) async fn row_or_none(
     client: &impl GenericClient,

@@ -15,6 +15,7 @@ use wire::identity::authority::Authority;
 use wire::{Endpoint, Epoch, Hello, Limits, Links, NodeId, Region, Service};
 
 use crate::contract::{commit, event, gift, metrics, room};
+use crate::retention::{capture_warnings, warnings};
 
 struct Cluster {
     authority: Authority,
@@ -157,4 +158,23 @@ async fn dropped_events_are_counted() {
     drop(recorder);
     sending.finish().await;
     drop(store);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_events_are_logged_once_per_outage() {
+    capture_warnings();
+    let registry = Registry::new();
+    let (_endpoint, client) = Cluster::new().client(&registry);
+    let (recorder, sending) = Recorder::with_limits(client, 8, Duration::ZERO);
+    let metrics = || prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
+    for dropped in 1..=2 {
+        recorder.emit(event(EventKind::JOIN, dropped));
+        while !metrics().contains(&format!(r#"dropped_total{{reason="unavailable"}} {dropped}"#)) {
+            tokio::time::advance(Duration::from_millis(100)).await;
+        }
+    }
+    assert_eq!(warnings("cannot store events", "o1 is not in the cluster"), 1);
+    recorder.emit(event(EventKind::JOIN, 3));
+    sending.finish().await;
+    assert!(warnings("last events dropped", "shutdown") > 0);
 }

@@ -8,6 +8,8 @@ mod contract;
 mod deployments;
 mod kill;
 mod postgres;
+mod retention;
 mod rooms;
+mod round_trips;
 mod sqlite;
 mod sums;

@@ -1,0 +1,113 @@
+//! Round trips to PostgreSQL per batch, counted by a proxy. They set the latency of gifts with a distant server.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use futures_util::future::join_all;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
+use wire::Epoch;
+use wire::events::{EventKind, Position, PositionUpdate, Request};
+
+use crate::contract::{event, gift, node, room};
+use crate::postgres::{host, open, server};
+
+const SOCKET: &str = ".s.PGSQL.5432";
+
+/// Reads what the client sends until it waits for a response. It runs on this thread, so yielding lets it finish.
+async fn read_flight(client: &mut UnixStream) -> io::Result<Vec<u8>> {
+    let mut flight = vec![client.read_u8().await?];
+    let mut idle_turns = 0;
+    while idle_turns < 50 {
+        tokio::task::yield_now().await;
+        idle_turns =
+            if matches!(client.try_read_buf(&mut flight), Ok(1..)) { 0 } else { idle_turns + 1 };
+    }
+    Ok(flight)
+}
+
+/// Number of Sync and Query messages: the server ends its response to each with ReadyForQuery.
+fn requests_in(mut flight: &[u8]) -> usize {
+    let mut requests = 0;
+    while let [kind, a, b, c, d, ..] = *flight {
+        requests += usize::from(matches!(kind, b'S' | b'Q'));
+        flight = &flight[1 + u32::from_be_bytes([a, b, c, d]) as usize..];
+    }
+    requests
+}
+
+async fn relay(mut client: UnixStream, server: PathBuf, trips: Arc<AtomicUsize>) -> io::Result<()> {
+    let mut server = UnixStream::connect(server).await?;
+    loop {
+        let flight = read_flight(&mut client).await?;
+        server.write_all(&flight).await?;
+        // The startup message has no type, and its length begins with 0.
+        let mut pending = if flight[0] == 0 { 1 } else { requests_in(&flight) };
+        let mut responses = Vec::new();
+        while pending > 0 {
+            let (kind, length) = (server.read_u8().await?, server.read_u32().await?);
+            responses.push(kind);
+            responses.extend(length.to_be_bytes());
+            (&mut server).take(u64::from(length) - 4).read_to_end(&mut responses).await?;
+            pending -= usize::from(kind == b'Z');
+        }
+        trips.fetch_add(1, Relaxed);
+        client.write_all(&responses).await?;
+    }
+}
+
+#[tokio::test]
+async fn round_trips_do_not_grow_with_the_batch() {
+    let Some(postgres) = server().await else { return };
+    postgres.store().await.close().await;
+    let (dir, trips) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let listener = UnixListener::bind(dir.path().join(SOCKET)).unwrap();
+    let (socket, counter) = (postgres.dir.path().join(SOCKET), Arc::clone(&trips));
+    let _proxy = AbortOnDropHandle::new(tokio::spawn(async move {
+        let mut relays = JoinSet::new();
+        while let Ok((client, _)) = listener.accept().await {
+            relays.spawn(relay(client, socket.clone(), Arc::clone(&counter)));
+        }
+    }));
+    let url = format!("postgres://tide@{}/postgres?sslmode=disable", host(dir.path()));
+    let (store, from) = (open(&url, None).await, node());
+    // The least of several batches, because a ping or a deletion may fall into one.
+    let count = async |batch: &dyn Fn(u64) -> Vec<Request>| {
+        let mut least = usize::MAX;
+        for round in 0..3 {
+            trips.store(0, Relaxed);
+            let requests = batch(round).into_iter().map(|request| store.handle(&from, request));
+            assert!(join_all(requests).await.iter().all(Result::is_ok));
+            least = least.min(trips.load(Relaxed));
+        }
+        least
+    };
+    let commit = |room: u64, id: u64| Request::Commit(gift(&format!("r{room}"), &format!("c{id}")));
+    let position = |id| PositionUpdate { id, position: Position { epoch: Epoch(5), offset: id } };
+    let events = |round| (0..60).map(|at| event(EventKind::CHAT, round * 60 + at)).collect();
+    let take_over = Request::TakeOver { room: room("r0"), epoch: Epoch(5), after: 0, limit: 9 };
+    let counted = [
+        ("one gift", count(&|round| vec![commit(0, round)]).await),
+        ("60 gifts", count(&|round| (1..=60).map(|room| commit(room, round)).collect()).await),
+        ("repeat", count(&|round| vec![commit(0, round)]).await),
+        (
+            "positions",
+            count(&|_| vec![Request::SetPositions((1..=60).map(position).collect())]).await,
+        ),
+        ("take-over", count(&|_| vec![take_over.clone()]).await),
+        ("60 events", count(&|round| vec![Request::StoreEvents(events(round))]).await),
+    ];
+    let expected = [
+        ("one gift", 10),
+        ("60 gifts", 10),
+        ("repeat", 7),
+        ("positions", 4),
+        ("take-over", 9),
+        ("60 events", 7),
+    ];
+    assert_eq!(counted, expected);
+}
