@@ -53,7 +53,6 @@ pub use error::Error;
 pub use leases::{HEARTBEAT_EVERY, LEASE};
 pub use metrics::Metrics;
 pub use raft::ready::Fault;
-pub use relays::DEFAULT_HUB_EDGES;
 pub use runtime::Health;
 pub use storage::{StorageError, open_private};
 pub use wire::control::{

@@ -24,8 +24,6 @@ use crate::state::State;
 
 /// Most assignments proposed at a time; further ones wait for the next check.
 const MAX_IN_PROGRESS: usize = 256;
-/// Number of edges of a region that receive a room before it gets a relay there, unless configured.
-pub const DEFAULT_HUB_EDGES: u32 = 4;
 
 /// Times that govern when relays are assigned and removed.
 #[derive(Debug, Clone, Copy)]
@@ -71,8 +69,9 @@ pub(crate) struct RelayScheduler {
 }
 
 impl Default for RelayScheduler {
+    /// Assigns no relays, until the configured number of edges is set.
     fn default() -> Self {
-        Self::new(DEFAULT_HUB_EDGES)
+        Self::new(0)
     }
 }
 

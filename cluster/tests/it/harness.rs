@@ -132,7 +132,7 @@ impl Site {
             node: id.clone(),
             data: self.data(id.as_str()),
             control: control.to_vec(),
-            hub_edges: cluster::DEFAULT_HUB_EDGES,
+            hub_edges: 4,
         };
         let control = Control::start(control_config, links.clone(), metrics.clone()).unwrap();
         let service: std::sync::Arc<dyn Service> = control.service();

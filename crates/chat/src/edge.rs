@@ -101,9 +101,9 @@ pub struct RoomPace {
 }
 
 impl Default for RoomPace {
+    /// No limits: the size of the room alone decides.
     fn default() -> Self {
-        // Longer than a room of any size collects.
-        Self { max_tick: Duration::from_secs(1), chat_per_second: None }
+        Self { max_tick: Duration::MAX, chat_per_second: None }
     }
 }
 

@@ -21,3 +21,6 @@ pub use assemble::ledger;
 pub use config::{self, timestamp};
 use credentials::enrol;
 pub use telemetry::{self, version};
+
+#[cfg(test)]
+mod tests;

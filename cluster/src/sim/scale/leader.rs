@@ -16,6 +16,8 @@ use crate::state::State;
 
 /// Length of a step.
 const TICK: Duration = Driver::<SimDisk>::TICK;
+/// Edges of a simulated region from which it gets a relay.
+pub(super) const HUB_EDGES: u32 = 4;
 /// Address of every simulated node.
 const ADDR: ([u8; 4], u16) = ([10, 1, 0, 1], 7400);
 
@@ -58,7 +60,8 @@ impl Leader {
         let me = node("c", 1);
         Driver::bootstrap(disk.clone(), ClusterId::from_bits(1), &[(me.clone(), ADDR.into())])
             .expect("an empty disk takes a cluster");
-        let driver = Driver::start(me, disk.clone(), 1).expect("a founded disk starts");
+        let mut driver = Driver::start(me, disk.clone(), 1).expect("a founded disk starts");
+        driver.set_relay_edges(HUB_EDGES);
         let unix_ms = (CLOCK_START_UNIX_S + 1_000_000) * 1000;
         let now = Now { mono: Duration::from_secs(1), unix_ms };
         let mut leader = Self { driver, disk, now, next_token: 0, clock, work: Work::default() };

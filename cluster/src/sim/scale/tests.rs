@@ -1,7 +1,7 @@
 //! The same fleet, small: what has to hold at any size. `make scale` prints what it is at a large one.
 
 use super::*;
-use crate::relays::DEFAULT_HUB_EDGES;
+use crate::sim::scale::leader::HUB_EDGES;
 
 const SIZE: Size =
     Size { regions: 2, origins: 4, edges: 20, rooms: 500, viewers: 20_000, strays_permille: 0 };
@@ -17,7 +17,7 @@ fn fleet(strays_permille: u32) -> Fleet {
 fn home_sends_one_copy_to_a_relay() {
     let mut fleet = fleet(1000);
     let copies = fleet.copies();
-    assert!(copies.most < DEFAULT_HUB_EDGES as usize, "{copies:?}");
+    assert!(copies.most < HUB_EDGES as usize, "{copies:?}");
     let (homes, relays): (usize, usize) = (copies.origins.iter().sum(), copies.relays.iter().sum());
     assert!(homes * 2 < copies.direct, "{copies:?}");
     assert!(homes + relays >= copies.direct, "everybody receives it from someone: {copies:?}");
