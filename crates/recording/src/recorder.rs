@@ -85,7 +85,11 @@ impl Recorder {
     /// Ends the captures and uploads until `deadline`. The rest stays in the spool for the next start.
     pub async fn stop(self, deadline: Instant) {
         self.stop.cancel();
-        let _ = timeout_at(deadline, self.task).await;
+        if timeout_at(deadline, self.task).await.is_err() {
+            tracing::warn!(
+                "recording uploads timed out; the rest stays in the spool until the next start"
+            );
+        }
     }
 }
 
