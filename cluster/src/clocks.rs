@@ -7,7 +7,6 @@
 //! No safety rests on a clock. Tokens, keys, signed URLs and certificates do end by it.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use wire::NodeId;
 
@@ -20,13 +19,6 @@ const IN_SYNC_BELOW_MS: u64 = 2_000;
 /// Comparisons in a row that must agree. When another node's clock jumps, all nodes have told their new
 /// offsets by the second.
 const CONFIRMATIONS: u8 = 3;
-
-/// The wall clock, in milliseconds since 1970.
-#[must_use]
-pub fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// Distances of the nodes' clocks ahead of the leader's. Rows are bounded by the node table: only its nodes are
 /// entered.

@@ -42,11 +42,12 @@ mod view;
 mod watches;
 
 pub use archive::{EPOCH_JUMP, RestoredCluster, recover, restore};
+pub use base::clock::unix_ms;
 pub use client::{
     Client, ClientConfig, ConditionTable, LoadCell, NewKey, NodeTable, Registration, RoomWatch,
     Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
-pub use clocks::{MAX_CLOCK_OFFSET_MS, unix_ms};
+pub use clocks::MAX_CLOCK_OFFSET_MS;
 pub use control::{Backup, Backups, Control, ControlConfig};
 pub use driver::Leadership;
 pub use error::Error;

@@ -17,11 +17,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use base::Backoff;
+use base::clock::unix_ms;
 use tokio::sync::{mpsc, oneshot, watch};
 use wire::control::{Disk as DiskContent, Refusal, Request, Response};
 use wire::{ClusterId, NodeId};
 
-use crate::clocks::unix_ms;
 use crate::driver::{Driver, Input, Leadership, Now, PeerRequest, Stats, Token};
 use crate::metrics::Metrics;
 use crate::raft::ready::Fault;
@@ -37,11 +38,8 @@ pub(crate) const QUEUE: usize = 16_384;
 pub(crate) const MAX_BATCH: usize = 2048;
 /// The reason why a control node on an empty disk answers nothing.
 const NO_CLUSTER: &str = "the control node is in no cluster yet";
-/// Time for which a member waits after a fault before it starts again; doubles with each fault within
-/// [`FAULT_WINDOW`], up to [`MAX_RESTART_AFTER`].
-const RESTART_AFTER: Duration = Duration::from_millis(50);
-/// See [`RESTART_AFTER`].
-const MAX_RESTART_AFTER: Duration = Duration::from_secs(2);
+/// Pauses before a member starts again, by the number of earlier faults within [`FAULT_WINDOW`].
+const RESTART: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Time for which a fault counts.
 const FAULT_WINDOW: Duration = Duration::from_secs(60);
 /// So many panics within [`FAULT_WINDOW`] and the member is given up.
@@ -125,8 +123,7 @@ impl Runtime {
             faults.push_back((Instant::now(), is_panic));
             faults.retain(|(at, _)| at.elapsed() < FAULT_WINDOW);
             let failed = faults.iter().filter(|(_, is_panic)| *is_panic).count() >= MAX_PANICS;
-            let doublings = faults.len().min(16) as u32;
-            let pause = (RESTART_AFTER * (1 << doublings) / 2).min(MAX_RESTART_AFTER);
+            let pause = RESTART.pause_after(faults.len().saturating_sub(1) as u32);
             tracing::error!(%fault, failed, "control plane of this node failed");
             self.health.send_modify(|health| {
                 health.fault = Some(fault.clone());

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base::Backoff;
 use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
@@ -29,10 +30,8 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a hand-over of leadership, which is answered when it is done or given up: 3 s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
-/// The first pause between attempts; doubles up to [`MAX_PAUSE`], with jitter.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// See [`FIRST_PAUSE`].
-const MAX_PAUSE: Duration = Duration::from_millis(400);
+/// Pauses between attempts, before jitter.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(400));
 /// Hints followed without a pause, before it is taken that the control nodes do not agree.
 const MAX_HINTS: u32 = 3;
 /// Idle streams kept for one control node; further ones are finished.
@@ -92,7 +91,7 @@ impl ControlLink {
     /// Asks until there is an answer or a refusal that no one else would make better.
     pub(crate) async fn request(&self, request: Request, to: Recipient) -> Result<Response, Error> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let (mut pause, mut hints) = (FIRST_PAUSE, 0);
+        let (mut backoff, mut hints) = (BACKOFF, 0);
         loop {
             let target = self.target(to);
             let outcome = timeout_at(deadline, self.attempt(&target, request.clone())).await;
@@ -128,11 +127,11 @@ impl ControlLink {
             };
             self.metrics.attempts_failed.inc();
             tracing::debug!(node = %target.0, why = %last, "retrying a control request");
+            let pause = backoff.next_pause();
             if Instant::now() + pause >= deadline {
                 return Err(Error::TimedOut { after: REQUEST_TIMEOUT, last });
             }
             sleep(jittered(pause)).await;
-            pause = (pause * 2).min(MAX_PAUSE);
         }
     }
 

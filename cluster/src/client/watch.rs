@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
@@ -22,10 +23,8 @@ use super::link::{Recipient, Target, jittered};
 use super::{Client, Shared};
 use crate::view::Watcher;
 
-/// The first pause after a lost watch; doubles up to [`MAX_PAUSE`], with jitter.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// See [`FIRST_PAUSE`].
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Pauses after a lost watch, before jitter.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// A watch that says nothing for this long is dead: it says how far it has come twice a second.
 const SILENCE: Duration = Duration::from_secs(2);
 /// A watch that is behind what the leader had applied this long ago is at a control node that the
@@ -222,7 +221,7 @@ pub(super) fn watch_room(client: &Client, room: &RoomId) -> RoomWatch {
 
 /// Keeps a watch for as long as the client lives.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = BACKOFF;
     loop {
         let target = shared.link.target(Recipient::Any);
         let mut session = Session::new(&shared);
@@ -231,13 +230,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
             None => session.follow_remote(&target).await,
         };
         if session.has_synced {
-            pause = FIRST_PAUSE;
+            backoff.reset();
         }
         tracing::debug!(node = %target.0, error = %ended, "watch lost");
         shared.link.note_table(&shared.nodes.borrow());
         shared.link.note_failure(&target, String::new());
-        sleep(jittered(pause)).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        sleep(jittered(backoff.next_pause())).await;
     }
 }
 

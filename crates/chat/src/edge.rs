@@ -30,7 +30,7 @@ use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use auth::Access;
 use auth::limits::{ConcurrencyLimits, Limits, LogLimit, Operation};
@@ -305,7 +305,7 @@ impl ChatRooms {
     }
 
     fn now_unix_ms(&self) -> u64 {
-        now_unix_ms()
+        base::clock::unix_ms()
     }
 
     /// Whether members should join at another edge. Where there is none, they may stay.
@@ -343,11 +343,4 @@ impl ChatRooms {
     fn client_info(&self, ClientSource { address, client }: ClientSource) -> ClientInfo {
         ClientInfo { region: self.region.clone(), client, address: AddressClass::of(address) }
     }
-}
-
-/// The wall clock, in milliseconds since 1970.
-fn now_unix_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX))
 }

@@ -5,8 +5,10 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use base::Backoff;
+use base::clock::unix_ms;
 use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio::task::JoinSet;
 use wire::NodeId;
@@ -22,9 +24,8 @@ const BATCH_ROWS: u64 = 50_000;
 const LEASE: Duration = Duration::from_secs(600);
 /// The same for a batch of erasures, which reads a whole export.
 const ERASURE_LEASE: Duration = Duration::from_secs(24 * 3600);
-/// First pause after a failure; doubles up to [`MAX_PAUSE`], or the job's interval.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const MAX_PAUSE: Duration = Duration::from_secs(3600);
+/// Pauses after failures; never longer than the job's interval.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 
 /// A copy of events.
 pub enum Sink {
@@ -123,20 +124,19 @@ impl Job {
     async fn run(self, interval: Duration) {
         let (name, interval_ms) =
             (self.sink.cursor_name(self.task), (interval.as_millis() as u64).max(1));
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = BACKOFF;
         loop {
             let result = self.catch_up(&name).await;
             self.failing.set(result.is_err().into());
             let mut wait = Duration::from_millis(interval_ms - unix_ms() % interval_ms);
             if let Err(error) = result {
                 // The first failure is mostly that of a store which is still connecting.
-                if pause > FIRST_PAUSE {
+                if backoff != BACKOFF {
                     tracing::warn!(job = name, %error, "export failed; retrying");
                 }
-                wait = wait.min(pause);
-                pause = MAX_PAUSE.min(pause * 2);
+                wait = wait.min(backoff.next_pause());
             } else {
-                pause = FIRST_PAUSE;
+                backoff.reset();
             }
             tokio::time::sleep(wait).await;
         }
@@ -214,8 +214,4 @@ impl Job {
         }
         Ok(count)
     }
-}
-
-fn unix_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

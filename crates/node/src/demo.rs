@@ -9,6 +9,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use base::Backoff;
 use bytes::Bytes;
 use media::flv::TagKind;
 use rand::Rng as _;
@@ -29,9 +30,8 @@ pub const LOOP_MS: u64 = 16_000;
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The encoder's name for itself.
 const ENCODER: &str = concat!("tidewater-testcard/", env!("CARGO_PKG_VERSION"));
-/// First wait before connecting again; doubles up to [`MAX_BACKOFF`].
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Pauses before connecting again, before jitter.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 
 const CARD: &[u8] = include_bytes!("../assets/testcard.flv");
 
@@ -110,20 +110,19 @@ impl TestCard {
 
 /// Pushes the card to `target` until `stop`, whatever happens to the connection.
 pub async fn run(card: TestCard, target: Target, stop: CancellationToken) {
-    let mut backoff = MIN_BACKOFF;
+    let mut backoff = BACKOFF;
     loop {
         let mut published = false;
         let Err(error) = push(&card, &target, &stop, &mut published).await else { return };
         if published {
-            backoff = MIN_BACKOFF;
+            backoff.reset();
         }
-        let wait = backoff.mul_f64(rand::rng().random_range(0.5..1.0));
+        let wait = backoff.next_pause().mul_f64(rand::rng().random_range(0.5..1.0));
         tracing::warn!(room = %target.room, error = format!("{error:#}"), ?wait, "test card interrupted");
         tokio::select! {
             () = stop.cancelled() => return,
             () = sleep(wait) => {}
         }
-        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 

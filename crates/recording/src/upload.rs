@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::Backoff;
 use futures_util::future::join_all;
 
 use crate::index::Index;
@@ -13,19 +14,20 @@ use crate::{Result, pack};
 
 /// Uploads under way at once; further batches wait.
 const MAX_UPLOADS: usize = 16;
-/// Interval at which the spool is checked; after a failure it doubles up to [`MAX_BACK_OFF`].
+/// Interval at which the spool is checked.
 const INTERVAL: Duration = Duration::from_millis(250);
-const MAX_BACK_OFF: Duration = Duration::from_secs(4);
+/// Pauses after failed rounds.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
 /// Packs after which the index is saved: a reader fetches at most so many headers.
 const INDEX_EVERY: u64 = 30;
 
 /// Uploads until it is dropped.
 pub(crate) async fn run(spool: &Spool, store: &Store) {
-    let mut pause = INTERVAL;
+    let mut backoff = BACKOFF;
     loop {
         // Keeps the gauge current; an append reports the error.
         let _ = spool.available().await;
-        let was_failing = pause > INTERVAL;
+        let was_failing = backoff != BACKOFF;
         let uploaded = upload_due(spool, store).await;
         match &uploaded {
             Ok(()) if was_failing => tracing::info!("recording uploads resumed"),
@@ -34,7 +36,10 @@ pub(crate) async fn run(spool: &Spool, store: &Store) {
             }
             _ => {}
         }
-        pause = if uploaded.is_ok() { INTERVAL } else { MAX_BACK_OFF.min(pause * 2) };
+        if uploaded.is_ok() {
+            backoff.reset();
+        }
+        let pause = if uploaded.is_ok() { INTERVAL } else { backoff.next_pause() };
         tokio::time::sleep(pause).await;
     }
 }

@@ -160,7 +160,7 @@ impl EventStream {
         let changes = member.room.changes.subscribe();
         let leaving = member.room.shared.leaving.clone();
         let expires = member.permissions.until_s.map(|until_s| {
-            let left_ms = until_s.saturating_mul(1000).saturating_sub(super::now_unix_ms());
+            let left_ms = until_s.saturating_mul(1000).saturating_sub(base::clock::unix_ms());
             Instant::now() + Duration::from_millis(left_ms.min(MAX_LISTENING_MS))
         });
         let welcome = Some(head.into());

@@ -9,7 +9,7 @@ mod storage;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -495,9 +495,7 @@ fn encode(message: &FromHome) -> Bytes {
 
 /// The time of an input.
 pub(super) fn now(started: Instant) -> Now {
-    let unix_ms = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX));
+    let unix_ms = base::clock::unix_ms();
     Now { ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX), unix_ms }
 }
 

@@ -155,8 +155,7 @@ fn opens(key: &view::Key) -> String {
 }
 
 fn age(created_unix_s: u64) -> String {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    match now.unwrap_or_default().as_secs().saturating_sub(created_unix_s) {
+    match base::clock::unix_s().saturating_sub(created_unix_s) {
         s if s < 120 => format!("{s}s"),
         s if s < 2 * 3600 => format!("{}m", s / 60),
         s if s < 2 * 86_400 => format!("{}h", s / 3600),

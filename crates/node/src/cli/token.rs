@@ -1,6 +1,6 @@
 //! `tidewater token …`
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -248,7 +248,7 @@ fn create(command: Command, sources: Sources) -> anyhow::Result<()> {
         return Ok(());
     };
     let profile = profile.map(|json| json.to_string()).unwrap_or_default();
-    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now_s = base::clock::unix_s();
     let role =
         role.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned());
     let body = NewToken {

@@ -15,11 +15,11 @@ const FIRST_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Sweeps until it is dropped.
 pub(super) async fn run(shared: &Shared) {
-    let (started, started_ms) = (Instant::now(), cluster::unix_ms());
+    let (started, started_ms) = (Instant::now(), base::clock::unix_ms());
     sleep(shared.sweep_interval.min(FIRST_WAIT)).await;
     loop {
         // A clock that jumps ahead must not expire anything.
-        let now_ms = cluster::unix_ms().min(started_ms + started.elapsed().as_millis() as u64);
+        let now_ms = base::clock::unix_ms().min(started_ms + started.elapsed().as_millis() as u64);
         let swept =
             if shared.rank("sweep") == Some(0) { sweep(shared, now_ms).await } else { Ok(0) };
         if let Some(bytes) = report(shared, "", swept) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::Backoff;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use rand::Rng;
@@ -41,10 +42,8 @@ const LIKES_EVERY: Duration = Duration::from_millis(250);
 const PRESENT_EVERY_MS: u64 = 2_000;
 /// Time for which a room without members keeps its link.
 const IDLE_MS: u64 = 30_000;
-/// The first pause after a failed try; doubles up to [`MAX_PAUSE_MS`], drawn from half to all.
-const FIRST_PAUSE_MS: u64 = 100;
-/// See [`FIRST_PAUSE_MS`].
-const MAX_PAUSE_MS: u64 = 2_000;
+/// Pauses between attempts to reach the home; each is drawn from its upper half.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Attempts to enter a room that is not open, before its members are told that it is gone.
 const MAX_REFUSALS: u32 = 3;
 
@@ -61,7 +60,7 @@ pub(crate) struct RoomTask {
     entering: Option<BoxFuture<'static, Result<HomeLink, HomeUnavailable>>>,
     /// Time of the next search for the home.
     retry_at: Option<Instant>,
-    pause_ms: u64,
+    backoff: Backoff,
     refusals: u32,
     /// The home has accepted this edge; the counters that follow the history have not come yet.
     has_entered: bool,
@@ -86,7 +85,7 @@ impl RoomTask {
             link: None,
             entering: None,
             retry_at: Some(Instant::now()),
-            pause_ms: FIRST_PAUSE_MS,
+            backoff: BACKOFF,
             refusals: 0,
             has_entered: false,
             pending: HashMap::new(),
@@ -168,23 +167,22 @@ impl RoomTask {
                 if self.refusals >= MAX_REFUSALS {
                     self.room.phase.send_replace(Phase::NotOpen);
                 }
-                let first = self.refusals == 1;
-                self.retry_after(if first { 0 } else { self.pause_ms });
+                self.retry((self.refusals == 1).then_some(Duration::ZERO));
             }
-            Err(_) => self.retry_after(self.pause_ms),
+            Err(_) => self.retry(None),
         }
     }
 
-    fn retry_after(&mut self, pause_ms: u64) {
-        let jittered = pause_ms / 2 + rand::rng().random_range(0..=pause_ms / 2);
-        self.retry_at = Some(Instant::now() + Duration::from_millis(jittered));
-        self.pause_ms = (self.pause_ms * 2).min(MAX_PAUSE_MS);
+    /// Counts a failure and schedules the next attempt, after `pause` if given.
+    fn retry(&mut self, pause: Option<Duration>) {
+        let pause = pause.unwrap_or(self.backoff.next_pause());
+        self.retry_at = Some(Instant::now() + rand::rng().random_range(pause / 2..=pause));
     }
 
     async fn disconnected(&mut self) {
         debug!(room = %self.room.id, "link to home lost");
         self.link = None;
-        self.retry_after(FIRST_PAUSE_MS);
+        self.retry(Some(BACKOFF.pause_after(0)));
         // Their answers cannot come any more.
         self.fail_pending(Duration::ZERO).await;
     }
@@ -223,7 +221,7 @@ impl RoomTask {
                 // The home's history comes between the two: members that joined before it would be told that there
                 // is none.
                 if is_whole && std::mem::take(&mut self.has_entered) {
-                    self.pause_ms = FIRST_PAUSE_MS;
+                    self.backoff.reset();
                     self.refusals = 0;
                     if !matches!(*self.room.phase.borrow(), Phase::Connected) {
                         info!(room = %self.room.id, "chat room connected to its home");
@@ -407,17 +405,6 @@ impl RoomTask {
         let leaving = self.room.shared.drain.is_cancelled() && self.room.is_empty();
         leaving || self.empty_since_ms.is_some_and(|since| now_ms >= since + IDLE_MS)
     }
-}
-
-/// A refusal as members read it.
-pub(super) fn refusal(cid: String, code: Code, retry_ms: Option<u32>) -> Server {
-    Server::Err(Refused { c: Some(cid), code: code.label().to_owned(), retry_ms, why: None })
-}
-
-/// A refusal with its cause.
-pub(super) fn explained_refusal(cid: String, code: Code, why: &str) -> Server {
-    let (code, why) = (code.label().to_owned(), Some(why.to_owned()));
-    Server::Err(Refused { c: Some(cid), code, retry_ms: None, why })
 }
 
 async fn reply(reply_to: ReplyTo, answer: Server) {
