@@ -1,5 +1,6 @@
 //! The repository: its rules, documents and deployment files.
 
+mod cycles;
 mod dashboards;
 mod deployment;
 mod documents;
