@@ -13,7 +13,12 @@ pub(crate) struct Erasures(pub(crate) BTreeMap<String, i64>);
 
 impl Erasures {
     pub(crate) fn of(events: Vec<Row>) -> Self {
-        Self(events.into_iter().map(|event| (event.user, event.at_ms)).collect())
+        let mut latest = BTreeMap::new();
+        // The log is in the order of storage, which need not be that of the nodes' clocks.
+        for Row { user, at_ms, .. } in events {
+            latest.entry(user).and_modify(|known| *known = at_ms.max(*known)).or_insert(at_ms);
+        }
+        Self(latest)
     }
 
     pub(crate) fn covers(&self, user: &str, at_ms: i64) -> bool {
