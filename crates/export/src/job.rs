@@ -215,3 +215,6 @@ impl Job {
         Ok(count)
     }
 }
+
+#[cfg(test)]
+mod tests;
