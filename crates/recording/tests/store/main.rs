@@ -3,6 +3,7 @@
 mod crashes;
 mod formats;
 mod reading;
+mod recovery;
 mod retention;
 
 use std::path::{Path, PathBuf};
