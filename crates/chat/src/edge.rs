@@ -1,13 +1,13 @@
 //! The chat rooms of an edge: their members, and what these are sent.
 //!
 //! ```text
-//!  /ws ─▶ handshake ─▶ join ─▶ shard ── requests ─▶ room_task ─▶ home
+//!  /ws ─▶ handshake ─▶ join ─▶ shard ── requests ─▶ room task ─▶ home
 //!                                ▲                      │ ▲
 //!                                └── window of ticks ◀──┘ └── items, counters
 //! ```
 //!
-//! [`join`] admits members by their credentials ([`identity`]); a [`shard`] serves the sockets of some of them,
-//! [`http_member`] those without a WebSocket. A [`room_task`] per room keeps the link to the home ([`home_link`]) and
+//! [`join`] admits members by their credentials ([`identity`]); a [`room::shard`] serves the sockets of some of them,
+//! [`http_member`] those without a WebSocket. A [`room::task`] per room keeps the link to the home ([`home_link`]) and
 //! makes the ticks, whose rules are in [`core`] and [`sampler`]. A tick is rendered once ([`tick`]) and shared by all.
 
 mod core;
@@ -17,15 +17,12 @@ mod http_member;
 mod identity;
 mod join;
 mod load;
-mod member;
 mod message_limits;
 mod metrics;
 mod moderation;
 mod moderation_queue;
 mod room;
-mod room_task;
 mod sampler;
-mod shard;
 mod tick;
 mod upgrade;
 
@@ -33,7 +30,7 @@ use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use auth::Access;
 use auth::limits::{ConcurrencyLimits, Limits, LogLimit, Operation};
@@ -57,8 +54,8 @@ pub use self::join::JoinRejected;
 use self::load::LoadLevel;
 pub use self::metrics::CloseReason;
 use self::metrics::Metrics;
-use self::room::{ChatRoom, Phase};
-use self::room_task::{RoomRequest, RoomTask};
+use self::room::task::RoomTask;
+use self::room::{ChatRoom, Phase, RoomRequest};
 pub use self::upgrade::{Upgrade, bearer};
 
 /// Rooms that one edge serves at a time; one more is answered "overloaded".
@@ -104,9 +101,9 @@ pub struct RoomPace {
 }
 
 impl Default for RoomPace {
+    /// No limits: the size of the room alone decides.
     fn default() -> Self {
-        // Longer than a room of any size collects.
-        Self { max_tick: Duration::from_secs(1), chat_per_second: None }
+        Self { max_tick: Duration::MAX, chat_per_second: None }
     }
 }
 
@@ -308,7 +305,7 @@ impl ChatRooms {
     }
 
     fn now_unix_ms(&self) -> u64 {
-        now_unix_ms()
+        base::clock::unix_ms()
     }
 
     /// Whether members should join at another edge. Where there is none, they may stay.
@@ -346,11 +343,4 @@ impl ChatRooms {
     fn client_info(&self, ClientSource { address, client }: ClientSource) -> ClientInfo {
         ClientInfo { region: self.region.clone(), client, address: AddressClass::of(address) }
     }
-}
-
-/// The wall clock, in milliseconds since 1970.
-fn now_unix_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX))
 }
