@@ -15,12 +15,12 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use cluster::Client;
-use hooks::Outbound;
 use rtmp::url::{StreamUrl, UrlError};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
+use transport::outbound::Outbound;
 use wire::control::{Record, RecordKind, RecordValue};
 
 pub(crate) use self::metrics::Metrics;

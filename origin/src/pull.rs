@@ -10,7 +10,6 @@ mod url;
 use std::time::Duration;
 
 use cluster::Client;
-use hooks::Outbound;
 use media::flv::TagKind;
 use media::flv::reader::Tag;
 use parking_lot::Mutex;
@@ -18,6 +17,7 @@ use prometheus::{IntCounter, Registry};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span};
+use transport::outbound::Outbound;
 use wire::RoomId;
 use wire::contribute::Admission;
 use wire::control::{PullMode, RecordKind, Source};

@@ -47,8 +47,9 @@ impl RoomTasks {
         links: &wire::Links,
         registry: &prometheus::Registry,
     ) -> prometheus::Result<Arc<Self>> {
-        let outbound =
-            || hooks::Outbound::new(config.forward_to_private, config.forward_ca.clone());
+        let outbound = || {
+            transport::outbound::Outbound::new(config.forward_to_private, config.forward_ca.clone())
+        };
         let forward_metrics = forward::Metrics::register(registry)?;
         Ok(Arc::new(Self {
             client: client.clone(),

@@ -297,8 +297,8 @@ impl Auth {
 
     /// The client that fetches the keys of a token issuer.
     #[must_use]
-    pub fn jwks_documents(&self) -> hooks::Documents {
-        hooks::Documents {
+    pub fn jwks_documents(&self) -> transport::documents::Documents {
+        transport::documents::Documents {
             allow_private: self.jwks_allow_private,
             ca: self.jwks_ca.clone(),
             timeout: JWKS_TIMEOUT,

@@ -141,7 +141,7 @@ impl Rules<'_> {
         let is_address = uri.host().is_some_and(|host| {
             host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok()
         });
-        if let Err(error) = hooks::Target::parse(endpoint) {
+        if let Err(error) = transport::http_client::Target::parse(endpoint) {
             self.report("record.s3.endpoint", format!("cannot be used: {error}"));
         } else if is_address && !record.s3_path_style {
             self.report("record.s3.endpoint", "is an IP address, which needs record.s3.path_style");
@@ -245,7 +245,9 @@ impl Rules<'_> {
     }
 
     fn hooks(&mut self) {
-        if let Some(Err(error)) = self.config.hooks.url.as_deref().map(hooks::Target::parse) {
+        if let Some(Err(error)) =
+            self.config.hooks.url.as_deref().map(transport::http_client::Target::parse)
+        {
             self.report("hooks.url", format!("cannot be used: {error}"));
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hooks::Documents;
+use transport::documents::Documents;
 
 use crate::{Secret, Traces};
 
@@ -36,7 +36,7 @@ impl Collector {
     }
 
     /// Checks URL and certificates.
-    pub(crate) fn check(&self) -> Result<(), hooks::Error> {
+    pub(crate) fn check(&self) -> Result<(), transport::outbound::Error> {
         self.client.check(&self.url)
     }
 
@@ -44,7 +44,7 @@ impl Collector {
     ///
     /// # Errors
     /// The collector is unreachable or refuses it.
-    pub async fn send(&self, body: Bytes) -> Result<(), hooks::Error> {
+    pub async fn send(&self, body: Bytes) -> Result<(), transport::outbound::Error> {
         let authorization = self.authorization.as_ref().map(|secret| secret.reveal().trim());
         self.client.post(&self.url, authorization, body).await.map(drop)
     }

@@ -12,10 +12,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, anyhow, ensure};
 use auth::{Access, Trust};
 use bytes::Bytes;
-use hooks::Documents;
 use prometheus::{Gauge, IntCounterVec, IntGauge, Opts, Registry};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
+use transport::documents::Documents;
 use wire::file_version::FileVersion;
 
 /// File of a URL's last good set, in the node's data folder. There is no secret in it.

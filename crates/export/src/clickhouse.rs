@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use events::erasure::KEPT;
-use hooks::Documents;
+use transport::documents::Documents;
 use wire::events::ERASED_USER;
 
 use crate::erasure::Erasures;

@@ -27,7 +27,7 @@ pub enum Error {
     Store(#[from] recording::Error),
     /// ClickHouse cannot be reached.
     #[error(transparent)]
-    Http(#[from] hooks::Error),
+    Http(#[from] transport::outbound::Error),
     /// ClickHouse refuses a statement.
     #[error("ClickHouse answered {0}: {1}")]
     ClickHouse(u16, String),

@@ -7,8 +7,9 @@
 
 use serde::Deserialize;
 
+use crate::Decision;
 use crate::body::{Format, MAX_TEXT_BYTES};
-use crate::{Decision, Error};
+use crate::error::Failure;
 
 #[derive(Deserialize)]
 struct TidewaterResponse {
@@ -28,29 +29,29 @@ struct Srs {
 /// Reads an answer.
 ///
 /// # Errors
-/// [`Error::Status`] and [`Error::Response`] for one that says neither yes nor no.
-pub(crate) fn read(format: Format, status: u16, body: &[u8]) -> Result<Decision, Error> {
-    let text = std::str::from_utf8(body).map_err(|_| Error::Response("it is not text"))?.trim();
+/// [`Failure::Status`] and [`Failure::Response`] for one that says neither yes nor no.
+pub(crate) fn read(format: Format, status: u16, body: &[u8]) -> Result<Decision, Failure> {
+    let text = std::str::from_utf8(body).map_err(|_| Failure::Response("it is not text"))?.trim();
     if status == 403 {
         let reason =
             serde_json::from_str::<TidewaterResponse>(text).map(|response| response.reason);
         return Ok(deny(&reason.unwrap_or_default()));
     }
     if !(200..300).contains(&status) {
-        return Err(Error::Status(status));
+        return Err(Failure::Status(status));
     }
     match format {
         Format::Tidewater if text.is_empty() => Ok(Decision::Allow),
         Format::Tidewater => match serde_json::from_str::<TidewaterResponse>(text) {
             Ok(TidewaterResponse { allow: true, .. }) => Ok(Decision::Allow),
             Ok(TidewaterResponse { reason, .. }) => Ok(deny(&reason)),
-            Err(_) => Err(Error::Response("expected a JSON object with allow and reason")),
+            Err(_) => Err(Failure::Response("expected a JSON object with allow and reason")),
         },
         Format::Srs => match (text.parse::<i64>(), serde_json::from_str::<Srs>(text)) {
             (Ok(0), _) | (_, Ok(Srs { code: 0, .. })) => Ok(Decision::Allow),
             (_, Ok(Srs { msg, .. })) => Ok(deny(&msg)),
             (Ok(_), _) => Ok(deny("")),
-            _ => Err(Error::Response("expected a code or a JSON object with code")),
+            _ => Err(Failure::Response("expected a code or a JSON object with code")),
         },
     }
 }

@@ -12,7 +12,8 @@ use rand::Rng as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::{Error, Notification, Shared};
+use crate::error::Failure;
+use crate::{Notification, Shared};
 
 /// Time after which an event is given up.
 const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
@@ -96,7 +97,7 @@ impl Delivery {
             };
             metrics.delivered(kind, "failed");
             self.note_failure(notification, &error);
-            responses += u32::from(matches!(error, Error::Status(_)) && !is_away(&error));
+            responses += u32::from(matches!(error, Failure::Status(_)) && !is_away(&error));
             let next = match notification.since.elapsed() {
                 age if age >= MAX_AGE => Next::GiveUp,
                 _ => next(&error, responses, retry_after),
@@ -121,15 +122,15 @@ impl Delivery {
         }
     }
 
-    async fn send(&self, notification: &Notification) -> Result<(), (Error, Option<Duration>)> {
+    async fn send(&self, notification: &Notification) -> Result<(), (Failure, Option<Duration>)> {
         let sent = tokio::select! {
             sent = timeout(self.shared.config.timeout, self.shared.send(notification)) => sent,
-            () = passed(self.end.clone()) => Ok(Err(Error::TimedOut)),
+            () = passed(self.end.clone()) => Ok(Err(Failure::TimedOut)),
         };
-        let response = sent.unwrap_or(Err(Error::TimedOut)).map_err(|error| (error, None))?;
+        let response = sent.unwrap_or(Err(Failure::TimedOut)).map_err(|error| (error, None))?;
         match response.status {
             200..=299 => Ok(()),
-            status => Err((Error::Status(status), response.retry_after)),
+            status => Err((Failure::Status(status), response.retry_after)),
         }
     }
 
@@ -141,7 +142,7 @@ impl Delivery {
     }
 
     /// Logs the first failure of an outage as a warning.
-    fn note_failure(&mut self, notification: &Notification, error: &Error) {
+    fn note_failure(&mut self, notification: &Notification, error: &Failure) {
         let event = notification.event.kind.name();
         if self.is_available {
             tracing::warn!(event, %error, "webhook notification failed; retrying");
@@ -162,18 +163,18 @@ async fn passed(mut end: Deadline) {
 }
 
 /// Whether the status says that the back-end, or what stands behind its balancer, is away for now.
-fn is_away(error: &Error) -> bool {
-    matches!(error, Error::Status(408 | 425 | 429 | 502..=504))
+fn is_away(error: &Failure) -> bool {
+    matches!(error, Failure::Status(408 | 425 | 429 | 502..=504))
 }
 
-fn next(error: &Error, responses: u32, retry_after: Option<Duration>) -> Next {
+fn next(error: &Failure, responses: u32, retry_after: Option<Duration>) -> Next {
     match error {
         error if is_away(error) => {
             Next::Retry(retry_after.unwrap_or_default().min(MAX_RETRY_AFTER))
         }
         // Refused for good.
-        Error::Status(300..=499) => Next::GiveUp,
-        Error::Status(_) if responses >= MAX_ERROR_RESPONSES => Next::GiveUp,
+        Failure::Status(300..=499) => Next::GiveUp,
+        Failure::Status(_) if responses >= MAX_ERROR_RESPONSES => Next::GiveUp,
         _ => Next::Retry(Duration::ZERO),
     }
 }
@@ -185,12 +186,15 @@ mod tests {
     #[test]
     fn retry_after_is_limited_to_an_hour() {
         let wait =
-            |status, seconds| next(&Error::Status(status), 0, Some(Duration::from_secs(seconds)));
+            |status, seconds| next(&Failure::Status(status), 0, Some(Duration::from_secs(seconds)));
         assert_eq!(wait(429, 120), Next::Retry(Duration::from_secs(120)));
         assert_eq!(wait(503, 1 << 40), Next::Retry(MAX_RETRY_AFTER));
         assert_eq!(wait(500, 120), Next::Retry(Duration::ZERO));
         assert_eq!(wait(404, 120), Next::GiveUp);
-        assert_eq!(next(&Error::Status(500), MAX_ERROR_RESPONSES, None), Next::GiveUp);
-        assert_eq!(next(&Error::TimedOut, MAX_ERROR_RESPONSES, None), Next::Retry(Duration::ZERO));
+        assert_eq!(next(&Failure::Status(500), MAX_ERROR_RESPONSES, None), Next::GiveUp);
+        assert_eq!(
+            next(&Failure::TimedOut, MAX_ERROR_RESPONSES, None),
+            Next::Retry(Duration::ZERO)
+        );
     }
 }

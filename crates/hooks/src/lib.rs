@@ -1,27 +1,18 @@
 //! Webhooks: an application's back-end is asked before something is allowed, and told what happened.
 //!
 //! In: [`Event`]s of the roles. Out: signed POST requests to one URL ([`wire`](body), [`sign`]), over a client that
-//! goes to no private address unless it may ([`public_address`]) and follows no redirect ([`client`]).
+//! goes to no private address unless it may and follows no redirect.
 //! [`Hooks::decide`] waits for the answer, for a bounded time, and falls back on what the configuration says;
 //! [`Hooks::notify`] never waits: a bounded queue and one task deliver in order, with retries ([`delivery`]);
 //! [`Hooks::finish`] sends what is left.
 //!
-//! [`Documents`] reads documents of other parties, such as an issuer's keys, under the same rules; [`Outbound`] connects
-//! to servers that users name.
-//!
 //! Does not know rooms, tokens or RTMP: events are text that the roles fill in.
 
 mod body;
-mod client;
-mod connect;
-mod connection;
 mod decision;
 mod delivery;
-mod documents;
 mod error;
 mod metrics;
-mod outbound;
-mod public_address;
 mod review;
 mod sign;
 
@@ -35,20 +26,18 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use transport::http_client::{Client, Response};
 
 pub use body::{Format, MAX_TEXT_BYTES};
-pub use client::Target;
-pub use connection::MAX_RESPONSE_BYTES;
-pub use documents::Documents;
-pub use error::Error;
 pub use metrics::Metrics;
-pub use outbound::{Connected, Outbound};
-pub use public_address::is_public;
 pub use review::Review;
 pub use sign::{SIGNATURE_HEADER, signature};
+pub use transport::documents::Documents;
+pub use transport::http_client::{MAX_RESPONSE_BYTES, Target};
+pub use transport::outbound::{Connected, Error, Outbound, is_public};
 
-use client::Client;
 use decision::read;
+use error::Failure;
 
 /// Notifications that wait to be delivered; a further one is dropped and counted.
 pub const QUEUE: usize = 16_384;
@@ -297,11 +286,11 @@ impl Hooks {
         let event = &notification.event;
         let response = async {
             // Never closed; were it, nothing could be asked.
-            let _turn = decisions.acquire().await.map_err(|_| Error::TimedOut)?;
+            let _turn = decisions.acquire().await.map_err(|_| Failure::TimedOut)?;
             let response = self.shared.send(&notification).await?;
             read(config.format, response.status, &response.body)
         };
-        let decided = timeout(config.timeout, response).await.unwrap_or(Err(Error::TimedOut));
+        let decided = timeout(config.timeout, response).await.unwrap_or(Err(Failure::TimedOut));
         match decided {
             Ok(decision) => {
                 let outcome = if decision == Decision::Allow { "allowed" } else { "denied" };
@@ -362,17 +351,15 @@ impl std::fmt::Debug for Hooks {
 
 impl Shared {
     /// Sends one event, signed for now.
-    async fn send(&self, notification: &Notification) -> Result<connection::Response, Error> {
+    async fn send(&self, notification: &Notification) -> Result<Response, Failure> {
         let Config { format, node, secret, backup_secret, .. } = &self.config;
         let body = body::write(*format, notification, node);
         let secrets = [secret.as_slice(), backup_secret.as_slice()];
         let signed = sign::header(&secrets, now_s(), &body);
-        let headers = client::Headers {
-            event: notification.event.kind.name(),
-            id: &notification.id,
-            signature: signed.as_deref(),
-        };
-        let response = self.client.post(headers, body).await?;
+        let event = notification.event.kind.name();
+        let mut headers = vec![("tidewater-event", event), ("tidewater-id", &notification.id)];
+        headers.extend(signed.as_deref().map(|value| (SIGNATURE_HEADER, value)));
+        let response = self.client.post(&headers, body).await?;
         match response.status {
             401 => Err(unauthorized(response.date)),
             _ => Ok(response),
@@ -381,13 +368,13 @@ impl Shared {
 }
 
 /// The reason why a back-end refuses a signature: the answer's `Date` shows a clock that is off.
-fn unauthorized(date: Option<SystemTime>) -> Error {
+fn unauthorized(date: Option<SystemTime>) -> Failure {
     let now = SystemTime::now();
     let skew =
         date.map(|date| date.duration_since(now).unwrap_or_else(|earlier| earlier.duration()));
     match skew {
-        Some(skew) if skew >= MAX_CLOCK_SKEW => Error::Clock(skew.as_secs()),
-        _ => Error::Secret,
+        Some(skew) if skew >= MAX_CLOCK_SKEW => Failure::Clock(skew.as_secs()),
+        _ => Failure::Secret,
     }
 }
 

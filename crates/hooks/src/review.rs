@@ -8,7 +8,8 @@ use tokio::time::timeout;
 
 use crate::body::Format;
 use crate::decision::read;
-use crate::{Decision, Error, Event, Hooks, Notification};
+use crate::error::Failure;
+use crate::{Decision, Event, Hooks, Notification};
 
 /// Verdict on a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -39,12 +40,12 @@ impl Hooks {
         let event = &notification.event;
         let response = async {
             // Never closed; were it, nothing could be asked.
-            let _turn = shared.decisions.acquire().await.map_err(|_| Error::TimedOut)?;
+            let _turn = shared.decisions.acquire().await.map_err(|_| Failure::TimedOut)?;
             let response = shared.send(&notification).await?;
             interpret(shared.config.format, response.status, &response.body)
         };
         let interpret = timeout(shared.config.review_timeout, response).await;
-        let (interpret, outcome) = match interpret.unwrap_or(Err(Error::TimedOut)) {
+        let (interpret, outcome) = match interpret.unwrap_or(Err(Failure::TimedOut)) {
             Ok(Review::Allow) => (Review::Allow, "allowed"),
             Ok(Review::Deny) => (Review::Deny, "denied"),
             Ok(Review::Hold) => (Review::Hold, "held"),
@@ -59,7 +60,7 @@ impl Hooks {
     }
 }
 
-fn interpret(format: Format, status: u16, body: &[u8]) -> Result<Review, Error> {
+fn interpret(format: Format, status: u16, body: &[u8]) -> Result<Review, Failure> {
     let is_hold = (200..300).contains(&status)
         && serde_json::from_slice::<HoldResponse>(body).is_ok_and(|response| response.hold);
     if is_hold {

@@ -238,8 +238,8 @@ async fn refused_signature_names_clock_or_secret() {
     let (url, _told) = backend(vec![SECRET, CLOCK, SECRET]).await;
     let (hooks, _registry) = start(Config { fail_open: true, ..hooks(&url) });
     let notification = Notification::new(Event::new(Kind::Publish, "live", "c"));
-    assert!(matches!(hooks.shared.send(&notification).await, Err(Error::Secret)));
-    assert!(matches!(hooks.shared.send(&notification).await, Err(Error::Clock(300..))));
+    assert!(matches!(hooks.shared.send(&notification).await, Err(Failure::Secret)));
+    assert!(matches!(hooks.shared.send(&notification).await, Err(Failure::Clock(300..))));
     assert_eq!(hooks.decide(notification.event).await, Decision::Allow, "a failure, not a no");
 }
 

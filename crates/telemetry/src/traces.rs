@@ -116,7 +116,7 @@ impl Task {
         }
     }
 
-    async fn send(&self, body: Bytes) -> Result<(), hooks::Error> {
+    async fn send(&self, body: Bytes) -> Result<(), transport::outbound::Error> {
         for pause_s in RETRY_PAUSES_S {
             match self.collector.send(body.clone()).await {
                 Err(error) if is_retryable(&error) => {
@@ -135,9 +135,9 @@ impl Task {
 }
 
 /// OTLP/HTTP forbids a retry after any other status.
-fn is_retryable(error: &hooks::Error) -> bool {
+fn is_retryable(error: &transport::outbound::Error) -> bool {
     match error {
-        hooks::Error::Status(status) => matches!(status, 429 | 502..=504),
+        transport::outbound::Error::Status(status) => matches!(status, 429 | 502..=504),
         _ => true,
     }
 }

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hooks::Connected;
 use media::feed::{Cursor, Feed, Read, Start};
 use media::manifest::Status;
 use rtmp::client_session::{ClientEvent, ClientSession, Purpose};
@@ -15,6 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, spli
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
+use transport::outbound::Connected;
 
 use super::mux::{Broken, Mux};
 use super::{Forwarder, Target};
@@ -52,7 +52,7 @@ pub(super) struct Task {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error("{0}")]
-    Connect(#[from] hooks::Error),
+    Connect(#[from] transport::outbound::Error),
     #[error("no connection within {} s", CONNECT_TIMEOUT.as_secs())]
     ConnectTimeout,
     #[error("{0}")]
@@ -81,8 +81,8 @@ impl Failure {
     /// A closed set, for metrics.
     fn reason(&self) -> &'static str {
         match self {
-            Self::Connect(hooks::Error::Private(_)) => "private",
-            Self::Connect(hooks::Error::Resolve(_)) => "resolve",
+            Self::Connect(transport::outbound::Error::Private(_)) => "private",
+            Self::Connect(transport::outbound::Error::Resolve(_)) => "resolve",
             Self::Connect(_) | Self::ConnectTimeout | Self::Url(_) => "connect",
             Self::StartTimeout | Self::Stalled => "timeout",
             Self::Refused(_) | Self::ClosedEarly => "refused",

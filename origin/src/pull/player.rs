@@ -6,7 +6,6 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use hooks::{Connected, Outbound};
 use http::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Empty};
@@ -16,6 +15,7 @@ use media::flv::reader::{Reader, Tag};
 use rtmp::client_session::{ClientEvent, ClientSession, Purpose};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio_util::task::AbortOnDropHandle;
+use transport::outbound::{Connected, Outbound};
 
 use super::url::{SourceUrl, authority, redirected};
 
@@ -31,7 +31,7 @@ pub(super) enum Failure {
     #[error("the URL cannot be used: {0}")]
     Url(String),
     #[error(transparent)]
-    Connect(#[from] hooks::Error),
+    Connect(#[from] transport::outbound::Error),
     #[error("the server sends no stream for {} s; check that the stream is live there", super::TIMEOUT.as_secs())]
     Silent(#[from] tokio::time::error::Elapsed),
     #[error("the server answers {0}; check the source's path and credentials")]

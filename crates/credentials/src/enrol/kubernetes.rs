@@ -7,8 +7,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use hooks::Documents;
 use serde::Deserialize;
+use transport::documents::Documents;
 
 use config::Config;
 

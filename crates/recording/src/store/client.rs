@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hooks::Outbound;
 use http::Uri;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -18,6 +17,7 @@ use object_store::client::{
 };
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
+use transport::outbound::Outbound;
 
 /// Idle connections kept; further ones are closed.
 const MAX_IDLE: usize = 32;

@@ -1,20 +1,26 @@
-//! Connections to servers that users name, under the rules of all that this crate asks.
+//! Outbound connections to servers that operators and users name.
 //!
 //! In: a host and a port. Out: a connected stream, with or without TLS. The name is resolved for every connection, and
-//! the address that is connected to is the one that was judged. Time limits are the caller's.
+//! the address that is connected to is the one that was checked. Time limits are the caller's.
+
+mod connect;
+mod error;
+mod public_address;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
-use rustls_pki_types::ServerName;
+use base::{system_certificates, text_file};
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::client::connector;
-use crate::public_address::is_public;
-use crate::{Error, connect};
+pub use self::error::Error;
+pub use self::public_address::is_public;
 
 /// A connected stream.
 pub trait Connected: AsyncRead + AsyncWrite + Unpin + Send {
@@ -109,6 +115,32 @@ fn permitted(
         Some(address) if open.is_empty() => Err(Error::Private(address.ip())),
         _ => Ok(open),
     }
+}
+
+/// Trusts the certificates in this file; without one those of the system.
+pub(crate) fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
+    let Some(path) = ca.map(Path::to_owned).or_else(system_certificates::find) else {
+        let why = "there are none; install ca-certificates, or name a file in SSL_CERT_FILE or the \
+                   configuration";
+        let path = system_certificates::FILES[0].to_owned();
+        return Err(Error::Certificates { path, why: why.to_owned() });
+    };
+    let wrong = |why: String| Error::Certificates { path: path.display().to_string(), why };
+    let mut roots = RootCertStore::empty();
+    let pem = text_file::pem(std::fs::read(&path).map_err(|error| wrong(error.to_string()))?);
+    let found = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
+    let found = found.map_err(|error| wrong(error.to_string()))?;
+    let (added, _) = roots.add_parsable_certificates(found);
+    if added == 0 {
+        return Err(wrong("it contains no certificate".to_owned()));
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| wrong(error.to_string()))?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(TlsConnector::from(Arc::new(config)))
 }
 
 #[cfg(test)]

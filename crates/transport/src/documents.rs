@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use crate::Error;
-use crate::client::{Client, Target};
+use crate::http_client::{Client, Target};
+use crate::outbound::Error;
 
 /// Reads documents. Keeps nothing between two of them.
 #[derive(Debug, Clone)]
@@ -126,7 +126,7 @@ mod tests {
             "HTTP/1.1 302 Found\r\nlocation: http://127.0.0.1/\r\ncontent-length: 0\r\n\r\n";
         let moved = documents(true).read(&server(moved.to_owned()).await).await;
         assert!(matches!(moved, Err(Error::Status(302))), "{moved:?}");
-        let long = "x".repeat(crate::MAX_RESPONSE_BYTES + 1);
+        let long = "x".repeat(crate::http_client::MAX_RESPONSE_BYTES + 1);
         let long = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{long}", long.len());
         let long = documents(true).read(&server(long).await).await;
         assert!(matches!(long, Err(Error::Body(_))), "{long:?}");

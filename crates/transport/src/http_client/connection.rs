@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::Error;
+use crate::outbound::Error;
 
 /// Longest answer that is read: a decision is a line; a set of keys is some kilobytes.
 pub const MAX_RESPONSE_BYTES: usize = 256 * 1024;
@@ -30,13 +30,15 @@ const READY_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Status, body and the headers that matter of an answer.
 #[derive(Debug)]
-pub(crate) struct Response {
-    pub(crate) status: u16,
-    pub(crate) body: Bytes,
+pub struct Response {
+    /// The status code.
+    pub status: u16,
+    /// The body.
+    pub body: Bytes,
     /// The server's clock.
-    pub(crate) date: Option<SystemTime>,
+    pub date: Option<SystemTime>,
     /// Time until the next request.
-    pub(crate) retry_after: Option<Duration>,
+    pub retry_after: Option<Duration>,
 }
 
 /// One connection. Dropped, it is closed.

@@ -1,6 +1,6 @@
 //! Asks one URL over HTTP/1.1, with or without TLS.
 //!
-//! In: bodies. Out: status and body of the answer, at most [`crate::MAX_RESPONSE_BYTES`] of it. The name is resolved
+//! In: bodies. Out: status and body of the answer, at most [`MAX_RESPONSE_BYTES`] of it. The name is resolved
 //! for every connection and the address that is connected to is the one that was judged, so a name that
 //! changes its address in between leads nowhere else. Redirects are not followed: they are answers like any
 //! other. Time-outs are the callers'.
@@ -8,20 +8,19 @@
 //! Events that are sent over TLS share connections ([`Idle`]), because a handshake costs more than an event.
 //! Without TLS each has its own: a connection is cheap there, and simple servers take one at a time.
 
-use std::path::Path;
-use std::sync::Arc;
+mod connection;
 
-use base::{system_certificates, text_file};
+use std::path::Path;
+
 use bytes::Bytes;
 use http::{Request, header};
 use http_body_util::Full;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
-use crate::connection::{Connection, Idle, Response};
-use crate::{Error, SIGNATURE_HEADER, outbound};
+use self::connection::{Connection, Idle};
+pub use self::connection::{MAX_RESPONSE_BYTES, Response};
+use crate::outbound::{self, Error, connector};
 
 /// A URL taken apart.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,16 +72,8 @@ impl Target {
     }
 }
 
-/// Headers of a request about its event.
-pub(crate) struct Headers<'a> {
-    pub(crate) event: &'a str,
-    /// The same each time the event is sent.
-    pub(crate) id: &'a str,
-    pub(crate) signature: Option<&'a str>,
-}
-
 /// Asks one target.
-pub(crate) struct Client {
+pub struct Client {
     target: Target,
     allow_private: bool,
     tls: Option<TlsConnector>,
@@ -90,26 +81,17 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(
-        target: Target,
-        allow_private: bool,
-        ca: Option<&Path>,
-    ) -> Result<Self, Error> {
+    /// A client for `target`.
+    pub fn new(target: Target, allow_private: bool, ca: Option<&Path>) -> Result<Self, Error> {
         let tls = target.is_tls.then(|| connector(ca)).transpose()?;
         Ok(Self { target, allow_private, tls, idle: Idle::default() })
     }
 
     /// POSTs a JSON body.
-    pub(crate) async fn post(
-        &self,
-        Headers { event, id, signature }: Headers<'_>,
-        body: Vec<u8>,
-    ) -> Result<Response, Error> {
-        let mut request = self.request("POST").header("tidewater-event", event);
-        request = request.header("tidewater-id", id);
-        request = request.header(header::CONTENT_TYPE, "application/json");
-        if let Some(signature) = signature {
-            request = request.header(SIGNATURE_HEADER, signature);
+    pub async fn post(&self, headers: &[(&str, &str)], body: Vec<u8>) -> Result<Response, Error> {
+        let mut request = self.request("POST").header(header::CONTENT_TYPE, "application/json");
+        for (name, value) in headers {
+            request = request.header(*name, *value);
         }
         if self.tls.is_none() {
             request = request.header(header::CONNECTION, "close");
@@ -183,32 +165,6 @@ impl Client {
 
 fn finish(request: http::request::Builder, body: Bytes) -> Result<Request<Full<Bytes>>, Error> {
     request.body(Full::new(body)).map_err(|_| Error::Url("the URL is not valid for a request"))
-}
-
-/// Trusts the certificates in this file; without one those of the system.
-pub(crate) fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
-    let Some(path) = ca.map(Path::to_owned).or_else(system_certificates::find) else {
-        let why = "there are none; install ca-certificates, or name a file in SSL_CERT_FILE or the \
-                   configuration";
-        let path = system_certificates::FILES[0].to_owned();
-        return Err(Error::Certificates { path, why: why.to_owned() });
-    };
-    let wrong = |why: String| Error::Certificates { path: path.display().to_string(), why };
-    let mut roots = RootCertStore::empty();
-    let pem = text_file::pem(std::fs::read(&path).map_err(|error| wrong(error.to_string()))?);
-    let found = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
-    let found = found.map_err(|error| wrong(error.to_string()))?;
-    let (added, _) = roots.add_parsable_certificates(found);
-    if added == 0 {
-        return Err(wrong("it contains no certificate".to_owned()));
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| wrong(error.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
 }
 
 #[cfg(test)]
