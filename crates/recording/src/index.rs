@@ -9,10 +9,9 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use wire::RoomId;
 
-use crate::error::optional;
 use crate::names::{Object, PackName, RecordingId, number};
 use crate::pack::{self, Entry, Segment};
-use crate::store::{PARALLEL_REQUESTS, Stat, Store};
+use crate::store::{PARALLEL_REQUESTS, Stat, Store, optional};
 use crate::{Error, Result};
 
 /// Packs in an index, three days of a broadcast; older ones stay in the store and are not listed.

@@ -10,7 +10,6 @@
 pub mod cache;
 pub mod chat;
 pub mod deletion;
-mod error;
 pub mod index;
 pub mod library;
 mod metrics;
@@ -21,9 +20,8 @@ pub mod playlist;
 pub mod recorder;
 pub mod settings;
 pub mod spool;
-pub mod store;
 pub mod thumbnail;
 pub mod upload;
 
-pub use error::{Error, Result};
 pub use metrics::Metrics;
+pub use store::{self, Error, Result};

@@ -18,12 +18,11 @@ use self::budget::Budget;
 pub use self::catalog::{MAX_PAGE, Page, Summary};
 use crate::cache::{Cache, Keep};
 use crate::chat::{self, Events, Message};
-use crate::error::optional;
 use crate::index::{self, Index, Listing};
 use crate::names::{ClipId, Object, RecordingId, init_hash, init_name};
 use crate::pack::{self, Digest, Segment};
 use crate::settings::Policy;
-use crate::store::{PARALLEL_REQUESTS, Store};
+use crate::store::{PARALLEL_REQUESTS, Store, optional};
 use crate::{Error, Result, mp4, playlist};
 
 /// Size of each cache but that of MP4 files.

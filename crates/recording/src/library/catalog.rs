@@ -4,10 +4,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use wire::RoomId;
 
 use super::Library;
-use crate::error::optional;
 use crate::index::{self, Index};
 use crate::names::RecordingId;
-use crate::store::PARALLEL_REQUESTS;
+use crate::store::{PARALLEL_REQUESTS, optional};
 use crate::{Result, playlist};
 
 /// Recordings on a page; each costs requests to the store.

@@ -1,10 +1,11 @@
 //! The store: a folder or an S3 bucket, with a time limit on every operation.
 //!
-//! In: keys as [`crate::names`] lays them out. All lie below a folder of their own, so the place can be shared with
+//! In: keys, which the callers choose. All lie below a folder of their own, so the place can be shared with
 //! other data. S3 always has an endpoint and keys: the library's defaults, AWS and the metadata service of a cloud,
 //! cannot be reached from here.
 
 mod client;
+mod error;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -19,8 +20,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, Ret
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::optional;
-use crate::{Error, Result};
+pub use self::error::{Error, Result, optional};
 
 /// The folder of all objects, with the version of their layout.
 const ROOT: &str = "tidewater-v1";
@@ -29,7 +29,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit of a write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Requests that one task has under way at once.
-pub(crate) const PARALLEL_REQUESTS: usize = 8;
+pub const PARALLEL_REQUESTS: usize = 8;
 
 /// Address and credentials of a bucket.
 pub struct Bucket {
@@ -72,7 +72,7 @@ pub struct Disk {
 
 impl Disk {
     /// Bytes that may still be written.
-    pub(crate) async fn available(&self) -> Result<u64> {
+    pub async fn available(&self) -> Result<u64> {
         let folder = self.folder.clone();
         let disk = blocking(move || Ok(rustix::fs::statvfs(&folder)?)).await?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.min_free))
@@ -82,9 +82,10 @@ impl Disk {
 /// Size and age of an object.
 #[derive(Debug, Clone, Copy)]
 pub struct Stat {
-    pub(crate) size: u64,
-    /// By the store's clock.
-    pub(crate) modified_ms: u64,
+    /// Size in bytes.
+    pub size: u64,
+    /// Time of the last write, by the store's clock.
+    pub modified_ms: u64,
 }
 
 impl Stat {
@@ -166,7 +167,7 @@ impl Store {
     }
 
     /// Writes media whose key follows from its content, unless it is there. Returns the bytes written.
-    pub(crate) async fn put_once(&self, key: &str, pieces: Vec<Bytes>) -> Result<u64> {
+    pub async fn put_once(&self, key: &str, pieces: Vec<Bytes>) -> Result<u64> {
         let size = pieces.iter().map(|piece| piece.len() as u64).sum();
         if self.stat(key).await?.is_some_and(|stat| stat.size == size) {
             return Ok(0);
@@ -175,7 +176,8 @@ impl Store {
         self.put(key, pieces).await.map(|()| size)
     }
 
-    pub(crate) async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<()> {
+    /// Writes an object as JSON.
+    pub async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<()> {
         self.put(key, vec![serde_json::to_vec(value).map_err(Error::unavailable)?.into()]).await
     }
 
@@ -188,14 +190,16 @@ impl Store {
             .await
     }
 
-    pub(crate) async fn get_json<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+    /// Reads a JSON object; none if it does not exist.
+    pub async fn get_json<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
         let parse = |bytes: Bytes| {
             serde_json::from_slice(&bytes).map_err(|_| Error::Damaged("JSON object"))
         };
         optional(self.get(key).await)?.map(parse).transpose()
     }
 
-    pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+    /// Reads a range of an object; a short read is an error.
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         let len = range.end - range.start;
         if len == 0 {
             return Ok(Bytes::new());
@@ -207,7 +211,8 @@ impl Store {
         }
     }
 
-    pub(crate) async fn stat(&self, key: &str) -> Result<Option<Stat>> {
+    /// Size and age of an object; none if it does not exist.
+    pub async fn stat(&self, key: &str) -> Result<Option<Stat>> {
         let meta = optional(limited(READ_TIMEOUT, self.objects.head(&self.path(key))).await)?;
         Ok(meta.as_ref().map(Stat::of))
     }
@@ -281,7 +286,7 @@ async fn limited<T>(
 }
 
 /// Runs file operations apart from the threads that serve viewers.
-pub(crate) async fn blocking<T: Send + 'static>(
+pub async fn blocking<T: Send + 'static>(
     operation: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
     Ok(tokio::task::spawn_blocking(operation).await.map_err(Error::unavailable)??)

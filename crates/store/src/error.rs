@@ -1,6 +1,6 @@
-//! Errors of this crate. They are cloned: many requests may wait for one read.
+//! Errors of the store and of operations on its contents. They are cloned: many requests may wait for one read.
 
-/// The result of an operation of this crate.
+/// The result of an operation on the store.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Reasons why an operation failed.
@@ -28,7 +28,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// A failure of something that this crate depends on.
+    /// A failure of something that an operation depends on.
     pub fn unavailable(cause: impl std::fmt::Display) -> Self {
         Self::Unavailable(cause.to_string())
     }
@@ -50,7 +50,7 @@ impl From<std::io::Error> for Error {
 }
 
 /// Turns [`Error::NotFound`] into none.
-pub(crate) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
+pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(Error::NotFound) => Ok(None),
         other => other.map(Some),
