@@ -1,22 +1,29 @@
 //! The rule of [`events::erasure`], for exported rows. Pure.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 
 use events::erasure::KEPT;
 use wire::events::{ERASED_USER, EventKind};
 
 use crate::row::Row;
 
+/// Applies erasures to the chat of replays, whose format this crate does not know.
+pub type EraseReplays =
+    Box<dyn Fn(Erasures) -> Pin<Box<dyn Future<Output = store::Result<()>> + Send>> + Send + Sync>;
+
 /// Erased users, each with the time of its last erasure: what it does afterwards is kept.
 #[derive(Debug, Default)]
-pub(crate) struct Erasures(pub(crate) BTreeMap<String, i64>);
+pub struct Erasures(pub(crate) BTreeMap<String, i64>);
 
 impl Erasures {
     pub(crate) fn of(events: Vec<Row>) -> Self {
         Self(events.into_iter().map(|event| (event.user, event.at_ms)).collect())
     }
 
-    pub(crate) fn covers(&self, user: &str, at_ms: i64) -> bool {
+    /// Whether what `user` did at `at_ms` is erased.
+    #[must_use]
+    pub fn covers(&self, user: &str, at_ms: i64) -> bool {
         self.0.get(user).is_some_and(|erased_ms| at_ms <= *erased_ms)
     }
 

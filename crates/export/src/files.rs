@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use recording::store::Store;
+use store::Store;
 use time::OffsetDateTime;
 use tokio::task::spawn_blocking;
 

@@ -32,8 +32,8 @@ pub enum Sink {
     Parquet(ParquetFiles),
     /// A table of ClickHouse.
     ClickHouse(ClickHouse),
-    /// The chat of replays in this store, which recorders write.
-    Replays(recording::store::Store),
+    /// The chat of replays, which recorders write.
+    Replays(crate::EraseReplays),
 }
 
 /// The jobs of a node that keeps the event store. Dropping it ends them.
@@ -204,13 +204,7 @@ impl Job {
             (Task::Write, Sink::Replays(_)) => {}
             (Task::Erase, Sink::Parquet(files)) => files.erase(Erasures::of(rows)).await?,
             (Task::Erase, Sink::ClickHouse(table)) => table.erase(&Erasures::of(rows)).await?,
-            (Task::Erase, Sink::Replays(store)) => {
-                let erasures = Erasures::of(rows);
-                recording::chat::erase(store, |message| {
-                    erasures.covers(&message.user, message.at_ms.cast_signed())
-                })
-                .await?;
-            }
+            (Task::Erase, Sink::Replays(erase)) => erase(Erasures::of(rows)).await?,
         }
         Ok(count)
     }

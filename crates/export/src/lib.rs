@@ -12,6 +12,7 @@ mod parquet;
 mod row;
 
 pub use self::clickhouse::ClickHouse;
+pub use self::erasure::{EraseReplays, Erasures};
 pub use self::files::ParquetFiles;
 pub use self::job::{Exporter, Sink};
 
@@ -24,7 +25,7 @@ pub enum Error {
     Events(#[from] wire::events::Refusal),
     /// The store of recordings cannot be used.
     #[error(transparent)]
-    Store(#[from] recording::Error),
+    Store(#[from] store::Error),
     /// ClickHouse cannot be reached.
     #[error(transparent)]
     Http(#[from] transport::outbound::Error),

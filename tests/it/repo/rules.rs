@@ -135,7 +135,7 @@ const BORDERS: [(&str, &[&str]); 9] = [
     ("hooks", &["media", "rtmp", "wire", "auth", "cluster"]),
     ("chat", &["media", "rtmp"]),
     ("overload", &["media"]),
-    ("export", &["media", "cluster"]),
+    ("export", &["media", "cluster", "hooks", "recording"]),
 ];
 
 #[test]

@@ -7,7 +7,7 @@ use audience::{Locator, Tracker};
 use events::{Recorder, RecorderTask};
 use export::{Exporter, ParquetFiles, Sink};
 use prometheus::Registry;
-use recording::library::Library;
+use recording::{chat::Message, library::Library, store::Store};
 use tokio::task::JoinSet;
 
 use super::Plan;
@@ -84,7 +84,7 @@ fn exporter(
     let (export, mut exporter) = (&config.export, Exporter::new(store, plan.id.clone(), registry)?);
     let erase_every = *export.erasure_interval;
     if let Some(store) = library.map(Library::store) {
-        exporter.add(Sink::Replays(store.clone()), None, erase_every);
+        exporter.add(replays(store.clone()), None, erase_every);
         if export.parquet {
             exporter.add(
                 Sink::Parquet(ParquetFiles::new(store)),
@@ -97,4 +97,13 @@ fn exporter(
         exporter.add(Sink::ClickHouse(table), Some(*export.clickhouse_interval), erase_every);
     }
     Ok(exporter)
+}
+
+fn replays(store: Store) -> Sink {
+    Sink::Replays(Box::new(move |erasures| {
+        let store = store.clone();
+        let is_erased =
+            move |message: &Message| erasures.covers(&message.user, message.at_ms.cast_signed());
+        Box::pin(async move { recording::chat::erase(&store, is_erased).await })
+    }))
 }
