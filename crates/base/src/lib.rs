@@ -2,10 +2,11 @@
 //!
 //! | Modules | Subject |
 //! | --- | --- |
-//! | [`id`], [`FeedId`], [`Protocol`], [`Network`] | values that are valid by construction |
+//! | [`id`], [`FeedId`], [`Protocol`], [`Network`], [`authority`] | values that are valid by construction |
 //! | [`text`], [`text_file`], [`file_version`], [`system_certificates`] | text, and files that operators edit |
 //! | [`clock`], [`Backoff`], [`trace`] | Unix time; pauses between attempts; spans, and the trace ids that nodes agree on |
 
+pub mod authority;
 mod backoff;
 pub mod clock;
 mod feed_id;

@@ -9,6 +9,7 @@ use auth::MIN_SECRET_BYTES;
 use events::order::MIN_KEY_BYTES;
 
 use media::manifest::MAX_RENDITIONS;
+use transport::http_url::HttpUrl;
 
 use super::{Config, EventStore, Problem, RecordStore, Role, Secret};
 use crate::Collector;
@@ -29,7 +30,6 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.listeners();
     rules.hls();
     rules.auth();
-    rules.hooks();
     rules.traces();
     rules.events();
     rules.export();
@@ -137,12 +137,13 @@ impl Rules<'_> {
             }
         }
         let Some(endpoint) = &record.s3_endpoint else { return };
-        let uri = endpoint.parse::<http::Uri>().unwrap_or_default();
-        let is_address = uri.host().is_some_and(|host| {
+        let is_address = endpoint.uri().unwrap_or_default().host().is_some_and(|host| {
             host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok()
         });
-        if let Err(error) = transport::http_client::Target::parse(endpoint) {
+        if let Err(error) = endpoint.uri() {
             self.report("record.s3.endpoint", format!("cannot be used: {error}"));
+        } else if !endpoint.after_path().is_empty() {
+            self.report("record.s3.endpoint", "must not have a query or a fragment");
         } else if is_address && !record.s3_path_style {
             self.report("record.s3.endpoint", "is an IP address, which needs record.s3.path_style");
         }
@@ -164,14 +165,16 @@ impl Rules<'_> {
     }
 
     fn urls(&mut self) {
-        let (http, public) = (&self.config.http, &self.config.public);
-        for (key, url) in [("http.advertise", &http.advertise), ("public.http", &public.http)] {
-            if url.as_deref().is_some_and(|url| after_scheme(url).is_none()) {
-                self.report(key, "must start with http:// or https://");
+        let Config { cluster, hooks, http, .. } = self.config;
+        for (key, url) in
+            [("hooks.url", &hooks.url), ("cluster.kubernetes.api", &cluster.kubernetes_api)]
+        {
+            if let Some(Err(error)) = url.as_ref().map(|url| url.uri()) {
+                self.report(key, format!("cannot be used: {error}"));
             }
         }
         for origin in http.origins.iter() {
-            if !after_scheme(origin).is_some_and(|host| !host.is_empty() && !host.contains('/')) {
+            if !HttpUrl::parse(origin).is_ok_and(|url| url.origin().eq_ignore_ascii_case(origin)) {
                 let what = format!("has {origin:?}; an origin is as in https://example.org:8443");
                 self.report("http.origins", what);
             }
@@ -244,14 +247,6 @@ impl Rules<'_> {
         }
     }
 
-    fn hooks(&mut self) {
-        if let Some(Err(error)) =
-            self.config.hooks.url.as_deref().map(transport::http_client::Target::parse)
-        {
-            self.report("hooks.url", format!("cannot be used: {error}"));
-        }
-    }
-
     fn traces(&mut self) {
         if let Some(Err(error)) = Collector::of(&self.config.traces).as_ref().map(Collector::check)
         {
@@ -288,8 +283,4 @@ impl Rules<'_> {
     fn report(&mut self, key: &str, what: impl Display) {
         self.problems.push(self.config.problem(key, what));
     }
-}
-
-fn after_scheme(url: &str) -> Option<&str> {
-    url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))
 }

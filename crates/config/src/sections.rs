@@ -18,7 +18,7 @@ use super::{
     record::{App, AppRetention, RecordMode, RecordStore},
     schema::{Entry, Key, Section, key_name, sections},
     types::{
-        ByteSize, DurationMs, HostPort, List, Listen, Number, OptionalListen, Secret, Setting,
+        ByteSize, DurationMs, HostPort, List, Listen, Number, OptionalListen, Secret, Setting, Url,
     },
 };
 
@@ -70,7 +70,7 @@ sections! {
         /// `cluster.ca_key`. See [Kubernetes](../deploy/README.md#edges-that-come-and-go).
         kubernetes_account as "kubernetes.account": Option<String> = "",
         /// URL of the API of Kubernetes, which confirms tokens of these pods.
-        kubernetes_api as "kubernetes.api": Option<String> = "https://kubernetes.default.svc",
+        kubernetes_api as "kubernetes.api": Option<Url> = "https://kubernetes.default.svc",
         /// Folder with this node's credentials for that API: `token` and `ca.crt`.
         kubernetes_credentials as "kubernetes.credentials": PathBuf = "/var/run/secrets/kubernetes.io/serviceaccount",
         /// Number of edges in a region from which a room is sent to the region once, and from there to its edges; 0
@@ -116,7 +116,7 @@ sections! {
         /// Private key of `http.tls.cert`.
         tls_key as "tls.key": Option<PathBuf> = "",
         /// Base URL at which viewers reach this edge, as in `https://e1.example.org`.
-        advertise: Option<String> = "",
+        advertise: Option<Url> = "",
         /// Maximum of viewer connections; further ones wait.
         max_connections: Number<1, 10_000_000> = "100000",
         /// Maximum of viewer connections from one address, except loopback; further ones are answered 429.
@@ -145,7 +145,7 @@ sections! {
     public: Public {
         /// Base URL of the edges, as in `https://live.example.org`: a load balancer, a CDN or one edge. Default:
         /// `http.advertise`, else the host of the API call.
-        http: Option<String> = "" [reload],
+        http: Option<Url> = "" [reload],
     }
 
     /// Metrics, health and the API, for operators. Callers on the same machine need no token unless `require_token` is
@@ -252,7 +252,7 @@ sections! {
         /// File with the JWK set of a token issuer; read again when it changes.
         jwks: Option<PathBuf> = "",
         /// URL of that set instead, or of the issuer's `/.well-known/openid-configuration`.
-        jwks_url: Option<String> = "",
+        jwks_url: Option<Url> = "",
         /// Interval at which it is fetched again; a token with an unknown key triggers a fetch in between.
         jwks_refresh: DurationMs<{ 10 * SECOND }, DAY> = "10m",
         /// CA certificates for the issuer. Default: those of the system.
@@ -311,7 +311,7 @@ sections! {
     /// `on_play` and `on_stop`.
     hooks: Hooks {
         /// URL of the back-end; without it there are no webhooks.
-        url: Option<String> = "",
+        url: Option<Url> = "",
         /// Secret that signs every request; better set in the environment, as `TIDEWATER_HOOKS__SECRET`.
         secret: Option<Secret> = "",
         /// Second secret that signs requests too, while secrets are changed.
@@ -386,7 +386,7 @@ sections! {
         /// Space that recording leaves free on the disks of `node.data` and of a `file` store.
         min_free: ByteSize<{ 1 << 20 }> = "1GiB",
         /// URL of the S3 service without the bucket, as in `https://s3.eu-west-1.amazonaws.com`; required for S3.
-        s3_endpoint as "s3.endpoint": Option<String> = "",
+        s3_endpoint as "s3.endpoint": Option<Url> = "",
         /// Region of the bucket.
         s3_region as "s3.region": String = "us-east-1",
         /// Puts the bucket into the path instead of the host name, as self-hosted services often need.
@@ -440,7 +440,7 @@ sections! {
         /// Interval at which files are written.
         parquet_interval as "parquet.interval": DurationMs<SECOND, DAY> = "1h",
         /// URL of the HTTP interface of ClickHouse, as in `http://clickhouse:8123`.
-        clickhouse_url as "clickhouse.url": Option<String> = "",
+        clickhouse_url as "clickhouse.url": Option<Url> = "",
         /// `table` or `database.table`; made if it is not there. Another name starts the export from the beginning.
         clickhouse_table as "clickhouse.table": String = "tidewater",
         /// User of ClickHouse.
@@ -458,7 +458,7 @@ sections! {
     /// Export of [traces](traces.md) to an OpenTelemetry collector.
     traces: Traces {
         /// URL of a receiver of OTLP over HTTP, as in `http://collector:4318`; without it nothing is traced.
-        endpoint: Option<String> = "",
+        endpoint: Option<Url> = "",
         /// Value of the `Authorization` header, as in `Bearer …`; better set in the environment, as
         /// `TIDEWATER_TRACES__AUTHORIZATION`.
         authorization: Option<Secret> = "",

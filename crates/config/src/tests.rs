@@ -188,6 +188,53 @@ fn values_take_every_documented_form() {
 }
 
 #[test]
+fn invalid_urls_are_reported_by_key_without_their_text() {
+    let s3 = [
+        ("record.store", "s3://bucket"),
+        ("record.s3.endpoint", "http://s3"),
+        ("record.s3.access_key", "a"),
+        ("record.s3.secret_key", "s"),
+    ];
+    let sources =
+        |key, url| Sources { set: set(&[&s3[..], &[(key, url)]].concat()), ..Sources::default() };
+    let url_keys =
+        Vec::from_iter(keys().filter(|key| (key.accepts)() == "URL").map(|key| key.name));
+    assert_eq!(url_keys.len(), 8, "{url_keys:?}");
+    for key in url_keys {
+        let mut invalid = vec![
+            "http://h:80800/t0ken",
+            "https://h:43l8?t0ken",
+            "http://h:0",
+            "https://",
+            "h/t0ken",
+        ];
+        if !["public.http", "http.advertise"].contains(&key) {
+            invalid.extend(["http://user:t0ken@h", "http://h/a t0ken"]);
+        }
+        if key == "record.s3.endpoint" {
+            invalid.push("http://h?t0ken");
+        }
+        for url in invalid {
+            let found = problems(&sources(key, url));
+            assert_eq!(found.len(), 1, "{key}={url}: {found:?}");
+            assert!(found[0].starts_with(&format!("--set {key}: {key} ")), "{found:?}");
+            assert!(!found[0].contains("t0ken"), "{found:?}");
+        }
+    }
+    let origins = problems(&sources("http.origins", "https://a:80800, https://b/, https://c:8443"));
+    assert_eq!(origins.len(), 2, "{origins:?}");
+}
+
+#[test]
+fn public_urls_stay_as_written() {
+    for url in ["https://Live.example:443/", "https://bücher.example/a/../b", "http://u:p@[::1]"] {
+        let sources =
+            Sources { set: set(&[("public.http", &format!(" {url}\n"))]), ..Sources::default() };
+        assert_eq!(Config::load(&sources).unwrap().public.http.unwrap().to_string(), url);
+    }
+}
+
+#[test]
 fn syntax_errors_have_line() {
     let (_dir, sources) = file("[hls]\npart = \"200ms\n");
     assert!(problems(&sources)[0].contains("t.toml:2: "), "{:?}", problems(&sources));

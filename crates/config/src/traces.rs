@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use transport::documents::Documents;
+use transport::http_url::HttpUrl;
 
 use crate::{Secret, Traces};
 
@@ -14,7 +15,7 @@ const PATH: &str = "/v1/traces";
 
 /// The receiver of spans.
 pub struct Collector {
-    url: String,
+    url: HttpUrl,
     authorization: Option<Secret>,
     client: Documents,
 }
@@ -51,9 +52,9 @@ impl Collector {
 }
 
 /// Takes an endpoint with or without the path of the service: vendors print both.
-fn service_url(endpoint: &str) -> String {
-    let base = endpoint.trim().trim_end_matches('/');
-    format!("{}{PATH}", base.strip_suffix(PATH).unwrap_or(base))
+fn service_url(endpoint: &HttpUrl) -> HttpUrl {
+    let has_path = endpoint.path().trim_end_matches('/').ends_with(PATH);
+    endpoint.with_path_suffix(if has_path { "" } else { PATH })
 }
 
 #[cfg(test)]
@@ -63,7 +64,12 @@ mod tests {
     #[test]
     fn endpoints_are_taken_as_vendors_print_them() {
         for endpoint in ["http://c/otlp", " http://c/otlp/ ", "http://c/otlp/v1/traces/"] {
-            assert_eq!(service_url(endpoint), "http://c/otlp/v1/traces");
+            assert_eq!(
+                &*service_url(&HttpUrl::parse(endpoint).unwrap()),
+                "http://c/otlp/v1/traces"
+            );
         }
+        let with_query = HttpUrl::parse("http://c:4318?key=1").unwrap();
+        assert_eq!(&*service_url(&with_query), "http://c:4318/v1/traces?key=1");
     }
 }

@@ -15,6 +15,7 @@ use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, Error as _, Unexpected, Visitor},
 };
+use transport::http_url::HttpUrl;
 
 /// Type of a setting.
 pub trait Setting: DeserializeOwned {
@@ -53,6 +54,7 @@ plain_settings! {
     wire::Region: "text",
     HostPort: "host:port",
     Option<HostPort>: "host:port",
+    Option<Url>: "URL",
     Listen: "address:port",
     OptionalListen: "address:port or `off`",
 }
@@ -274,6 +276,21 @@ impl TryFrom<String> for HostPort {
 impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
+    }
+}
+
+/// An `http:` or `https:` URL.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Url(HttpUrl);
+
+transparent!(Url => HttpUrl);
+
+impl TryFrom<String> for Url {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        HttpUrl::parse(&text).map(Self).map_err(|error| format!("cannot be used: {error}"))
     }
 }
 

@@ -7,10 +7,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use auth::{Access, Trust};
+use base::Backoff;
 use bytes::Bytes;
 use prometheus::{Gauge, IntCounterVec, IntGauge, Opts, Registry};
 use tokio::time::sleep;
@@ -78,8 +79,7 @@ impl Metrics {
 
     fn had(&self) {
         self.looks.with_label_values(&["had"]).inc();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.had_s.set(now.as_secs_f64());
+        self.had_s.set(base::clock::unix_ms() as f64 / 1000.0);
         self.up.set(1);
     }
 
@@ -160,7 +160,7 @@ impl Issuer {
     async fn run(self) {
         let renewal = self.access.keyring.renewal();
         let mut last = Bytes::new();
-        let mut retry = RETRY;
+        let mut backoff = Backoff::new(RETRY, self.refresh);
         loop {
             let pause = match self.look().await {
                 Ok((json, keys)) => {
@@ -170,16 +170,14 @@ impl Issuer {
                         self.keep(&json).await;
                         last = json;
                     }
-                    retry = RETRY;
+                    backoff.reset();
                     self.refresh
                 }
                 Err(error) => {
                     self.metrics.failed();
                     let error = format!("{error:#}");
                     tracing::warn!(url = self.url, error, "the issuer's keys are unchanged");
-                    let pause = retry.min(self.refresh);
-                    retry = retry.saturating_mul(2);
-                    pause
+                    backoff.next_pause()
                 }
             };
             renewal.looked();

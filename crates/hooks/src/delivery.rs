@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Backoff;
 use rand::Rng as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -82,7 +83,7 @@ impl Delivery {
     async fn deliver(&mut self, notification: &Notification) {
         let metrics = self.shared.metrics.clone();
         let kind = notification.event.kind;
-        let (mut pause, mut responses) = (FIRST_PAUSE, 0);
+        let (mut backoff, mut responses) = (Backoff::new(FIRST_PAUSE, MAX_PAUSE), 0);
         loop {
             if self.deadline().is_some_and(|deadline| deadline <= Instant::now()) {
                 self.unsent += 1;
@@ -107,9 +108,9 @@ impl Delivery {
                 tracing::warn!(event = kind.name(), id = %notification.id, %error, "webhook notification dropped");
                 return;
             };
+            let pause = backoff.next_pause();
             let jitter = rand::rng().random_range(Duration::ZERO..=pause / 2);
             self.wait(least.max(pause / 2 + jitter)).await;
-            pause = (pause * 2).min(MAX_PAUSE);
         }
     }
 

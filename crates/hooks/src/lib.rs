@@ -9,6 +9,7 @@
 //! Does not know rooms, tokens or RTMP: events are text that the roles fill in.
 
 mod body;
+mod client;
 mod decision;
 mod delivery;
 mod error;
@@ -20,22 +21,24 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
+use base::clock::unix_s;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use transport::http_client::{Client, Response};
 
 pub use body::{Format, MAX_TEXT_BYTES};
 pub use metrics::Metrics;
 pub use review::Review;
 pub use sign::{SIGNATURE_HEADER, signature};
 pub use transport::documents::Documents;
-pub use transport::http_client::{MAX_RESPONSE_BYTES, Target};
+pub use transport::http_client::MAX_RESPONSE_BYTES;
+pub use transport::http_url::HttpUrl as Target;
 pub use transport::outbound::{Connected, Error, Outbound, is_public};
 
+use client::{Client, Response};
 use decision::read;
 use error::Failure;
 
@@ -241,7 +244,7 @@ struct Notification {
 impl Notification {
     fn new(event: Event) -> Self {
         let id = format!("{:032x}", rand::random::<u128>());
-        Self { event, id, at_s: now_s(), since: Instant::now() }
+        Self { event, id, at_s: unix_s(), since: Instant::now() }
     }
 }
 
@@ -258,8 +261,8 @@ impl Hooks {
     /// # Errors
     /// When the URL or the certificates cannot be used.
     pub fn start(config: Config, metrics: Metrics) -> Result<Self, Error> {
-        let target = Target::parse(&config.url)?;
-        let client = Client::new(target, config.allow_private, config.ca.as_deref())?;
+        let outbound = Outbound::new(config.allow_private, config.ca.clone());
+        let client = Client::new(&Target::parse(&config.url)?, outbound)?;
         let decisions = Semaphore::new(MAX_DECISIONS);
         let shared = Arc::new(Shared { config, client, metrics, decisions });
         let (queue, inbox) = mpsc::channel(QUEUE);
@@ -355,7 +358,7 @@ impl Shared {
         let Config { format, node, secret, backup_secret, .. } = &self.config;
         let body = body::write(*format, notification, node);
         let secrets = [secret.as_slice(), backup_secret.as_slice()];
-        let signed = sign::header(&secrets, now_s(), &body);
+        let signed = sign::header(&secrets, unix_s(), &body);
         let event = notification.event.kind.name();
         let mut headers = vec![("tidewater-event", event), ("tidewater-id", &notification.id)];
         headers.extend(signed.as_deref().map(|value| (SIGNATURE_HEADER, value)));
@@ -376,10 +379,6 @@ fn unauthorized(date: Option<SystemTime>) -> Failure {
         Some(skew) if skew >= MAX_CLOCK_SKEW => Failure::Clock(skew.as_secs()),
         _ => Failure::Secret,
     }
-}
-
-fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 #[cfg(test)]

@@ -83,6 +83,7 @@ async fn back_end_decides_on_signed_requests() {
         lines.into_iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
     };
     assert_eq!(header("tidewater-event").as_deref(), Some("on_publish"));
+    assert_eq!(header("connection").as_deref(), Some("close"));
     let signed = header(SIGNATURE_HEADER).unwrap();
     let at_s = signed[2..].split(',').next().unwrap().parse().unwrap();
     assert_eq!(signed, signature(b"secret", at_s, body.as_bytes()));

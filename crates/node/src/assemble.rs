@@ -546,7 +546,7 @@ fn report_load(
 fn spec(plan: &Plan, config: &Config, address: SocketAddr) -> NodeSpec {
     let versions = Versions::of_this_build();
     let viewer_urls = match &config.http.advertise {
-        Some(url) if plan.roles.contains(&Role::Edge) => vec![url.clone()],
+        Some(url) if plan.roles.contains(&Role::Edge) => vec![url.to_string()],
         _ => Vec::new(),
     };
     let recorder =

@@ -72,7 +72,7 @@ impl StreamUrl {
         if authority.contains('@') {
             return Err(UrlError::User);
         }
-        let (host, port) = split_port(authority).ok_or(UrlError::Host)?;
+        let (host, port) = base::authority::split(authority).ok_or(UrlError::Host)?;
         let port = port.unwrap_or(if is_tls { TLS_PORT } else { PORT });
         let path = path.trim_start_matches('/');
         let (app, name) = match key {
@@ -133,26 +133,6 @@ impl fmt::Debug for StreamUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "StreamUrl({:?})", self.shown())
     }
-}
-
-/// Host and port of an authority; IPv6 addresses stand in brackets.
-fn split_port(authority: &str) -> Option<(&str, Option<u16>)> {
-    let (host, port) = match authority.strip_prefix('[') {
-        Some(rest) => {
-            let (host, port) = rest.split_once(']')?;
-            host.parse::<std::net::Ipv6Addr>().ok()?;
-            (host, port.strip_prefix(':').or_else(|| port.is_empty().then_some("")))
-        }
-        None => match authority.split_once(':') {
-            Some((host, port)) => (host, Some(port)),
-            None => (authority, Some("")),
-        },
-    };
-    let port = match port? {
-        "" => None,
-        port => Some(port.parse().ok().filter(|port| *port > 0)?),
-    };
-    (!host.is_empty()).then_some((host, port))
 }
 
 #[cfg(test)]

@@ -9,12 +9,7 @@ mod otlp;
 pub mod traces;
 pub mod version;
 
-use std::{
-    collections::BTreeMap,
-    io::IsTerminal,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, io::IsTerminal, sync::Arc};
 
 use parking_lot::Mutex;
 use prometheus::{
@@ -164,8 +159,7 @@ impl Metrics {
 
     /// Notes that a backup of the control plane has been handed out now.
     pub fn note_backup(&self) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.backup.set(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
+        self.backup.set(i64::try_from(base::clock::unix_s()).unwrap_or(i64::MAX));
     }
 
     /// The registry of the process, for what is neither a node's nor a role's.

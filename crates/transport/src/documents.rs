@@ -1,49 +1,52 @@
-//! Reads JSON documents of another party: the keys of an issuer of tokens, the review of a token by Kubernetes.
+//! Single requests to services that the operator names: a token issuer, Kubernetes, ClickHouse, a trace collector.
 //!
-//! In: a URL, maybe a question. Out: its document, under the rules of all that this crate asks: no private address unless it may, no
-//! redirect, bounded in length and time. The document decides about admission, so without TLS it is read only where
-//! private addresses are allowed: on this machine or in a network of one's own.
+//! In: a URL, maybe a body. Out: the response, bounded in size and time. It may decide about admission, so plain HTTP
+//! is permitted only together with private addresses.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{Request, header, request};
 use tokio::time::timeout;
 
-use crate::http_client::{Client, Target};
-use crate::outbound::Error;
+use crate::http_client::{HttpClient, MAX_RESPONSE_BYTES, USER_AGENT};
+use crate::http_url::HttpUrl;
+use crate::outbound::{Error, Outbound};
 
-/// Reads documents. Keeps nothing between two of them.
+/// Sends each request on a connection of its own, and reads the certificates for it anew.
 #[derive(Debug, Clone)]
 pub struct Documents {
-    /// Whether private addresses may be asked, and anything without TLS.
+    /// Permits private addresses and plain HTTP.
     pub allow_private: bool,
-    /// The certificates that sign the other side's; without them those of the system.
+    /// CA certificates of the server; none for those of the system.
     pub ca: Option<PathBuf>,
-    /// Time limit for one.
+    /// Time limit of a request.
     pub timeout: Duration,
 }
 
 impl Documents {
-    /// Says what is wrong with a URL before it is needed.
+    /// Checks a URL and the certificates without a request.
     ///
     /// # Errors
     /// [`Error::Url`] or [`Error::Certificates`].
     pub fn check(&self, url: &str) -> Result<(), Error> {
-        self.client(url).map(|_| ())
+        self.prepare(url).map(drop)
     }
 
-    /// Reads the document at `url`.
+    /// GETs the document at `url`.
     ///
     /// # Errors
     /// [`Error`]; any status but 200 is one.
     pub async fn read(&self, url: &str) -> Result<Bytes, Error> {
-        let client = self.client(url)?;
-        let response = timeout(self.timeout, client.get()).await.map_err(|_| Error::TimedOut)??;
-        if response.status == 200 { Ok(response.body) } else { Err(Error::Status(response.status)) }
+        let (client, request) = self.prepare(url)?;
+        match self.send(client, request, Bytes::new()).await? {
+            (200, document) => Ok(document),
+            (status, _) => Err(Error::Status(status)),
+        }
     }
 
-    /// Posts `question` to `url`, with `authorization` as that header, and reads the document that answers it.
+    /// POSTs `body` to `url`, with `authorization` as that header.
     ///
     /// # Errors
     /// [`Error`]; any status but 2xx is one.
@@ -51,36 +54,56 @@ impl Documents {
         &self,
         url: &str,
         authorization: Option<&str>,
-        question: Bytes,
+        body: Bytes,
     ) -> Result<Bytes, Error> {
-        match self.exchange(url, authorization, question).await? {
+        match self.exchange(url, authorization, body).await? {
             (200..=299, document) => Ok(document),
             (status, _) => Err(Error::Status(status)),
         }
     }
 
-    /// As [`Self::post`], with status and body of any answer.
+    /// As [`Self::post`], with status and body of any response.
     ///
     /// # Errors
-    /// [`Error`], if there is no answer.
+    /// [`Error`], if there is no response.
     pub async fn exchange(
         &self,
         url: &str,
         authorization: Option<&str>,
-        question: Bytes,
+        body: Bytes,
     ) -> Result<(u16, Bytes), Error> {
-        let client = self.client(url)?;
-        let response = timeout(self.timeout, client.ask(authorization, question));
-        let response = response.await.map_err(|_| Error::TimedOut)??;
-        Ok((response.status, response.body))
+        let (client, request) = self.prepare(url)?;
+        let mut request = request.method("POST").header(header::CONTENT_TYPE, "application/json");
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        self.send(client, request, body).await
     }
 
-    fn client(&self, url: &str) -> Result<Client, Error> {
-        let target = Target::parse(url)?;
-        if !target.is_tls() && !self.allow_private {
+    fn prepare(&self, url: &str) -> Result<(HttpClient, request::Builder), Error> {
+        let url = HttpUrl::parse(url)?;
+        let request = Request::get(url.uri()?)
+            .header(header::USER_AGENT, USER_AGENT)
+            .header(header::ACCEPT, "application/json")
+            .header(header::CONNECTION, "close");
+        let outbound = Outbound::new(self.allow_private, self.ca.clone());
+        if url.is_tls() {
+            outbound.check_certificates()?;
+        } else if !self.allow_private {
             return Err(Error::Url("it must be https://, or private addresses be allowed"));
         }
-        Client::new(target, self.allow_private, self.ca.as_deref())
+        Ok((HttpClient::new(outbound, None), request))
+    }
+
+    async fn send(
+        &self,
+        client: HttpClient,
+        request: request::Builder,
+        body: Bytes,
+    ) -> Result<(u16, Bytes), Error> {
+        let response = client.fetch(request.body(body.into())?, MAX_RESPONSE_BYTES);
+        let response = timeout(self.timeout, response).await.map_err(|_| Error::TimedOut)??;
+        Ok((response.status().as_u16(), response.into_body()))
     }
 }
 
@@ -126,7 +149,7 @@ mod tests {
             "HTTP/1.1 302 Found\r\nlocation: http://127.0.0.1/\r\ncontent-length: 0\r\n\r\n";
         let moved = documents(true).read(&server(moved.to_owned()).await).await;
         assert!(matches!(moved, Err(Error::Status(302))), "{moved:?}");
-        let long = "x".repeat(crate::http_client::MAX_RESPONSE_BYTES + 1);
+        let long = "x".repeat(MAX_RESPONSE_BYTES + 1);
         let long = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{long}", long.len());
         let long = documents(true).read(&server(long).await).await;
         assert!(matches!(long, Err(Error::Body(_))), "{long:?}");

@@ -1,191 +1,237 @@
-//! Asks one URL over HTTP/1.1, with or without TLS.
+//! The HTTP/1.1 client: hyper-util's client and pool over [`Outbound`] connections.
 //!
-//! In: bodies. Out: status and body of the answer, at most [`MAX_RESPONSE_BYTES`] of it. The name is resolved
-//! for every connection and the address that is connected to is the one that was judged, so a name that
-//! changes its address in between leads nowhere else. Redirects are not followed: they are answers like any
-//! other. Time-outs are the callers'.
-//!
-//! Events that are sent over TLS share connections ([`Idle`]), because a handshake costs more than an event.
-//! Without TLS each has its own: a connection is cheap there, and simple servers take one at a time.
+//! In: requests with absolute URLs. Out: responses, streamed or bounded in size. Every connection passes the address
+//! check of [`Outbound`]. Redirects are returned, not followed. Time limits are the caller's.
 
-mod connection;
-
-use std::path::Path;
+use std::error::Error as _;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{Request, header};
-use http_body_util::Full;
-use rustls_pki_types::ServerName;
-use tokio_rustls::TlsConnector;
+use futures_util::future::BoxFuture;
+use http::{Extensions, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Body, Incoming};
+use hyper::rt::{Executor, Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::{self, connect};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use tokio_util::task::AbortOnDropHandle;
 
-use self::connection::{Connection, Idle};
-pub use self::connection::{MAX_RESPONSE_BYTES, Response};
-use crate::outbound::{self, Error, connector};
+use crate::outbound::{Connected, Error, Outbound};
 
-/// A URL taken apart.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
-    host: String,
-    port: u16,
-    path: String,
-    is_tls: bool,
+/// `User-Agent` of webhooks and documents.
+pub const USER_AGENT: &str = concat!("tidewater/", env!("CARGO_PKG_VERSION"));
+/// Size limit of webhook responses and documents: a decision is a line, a JWK set some kilobytes.
+pub const MAX_RESPONSE_BYTES: usize = 256 * 1024;
+/// Idle connections kept; further ones are closed.
+const MAX_IDLE: usize = 32;
+/// Age at which a pool is replaced, so that requests follow changes in DNS.
+const MAX_AGE: Duration = Duration::from_secs(300);
+
+/// Sends requests with bodies of type `B`.
+#[derive(Debug)]
+pub struct HttpClient<B = Full<Bytes>> {
+    outbound: Outbound,
+    /// None opens a connection for each request.
+    idle_timeout: Option<Duration>,
+    pool: Mutex<Option<Arc<Pool<B>>>>,
 }
 
-impl Target {
-    /// Reads an `http:` or `https:` URL.
+/// The connection of a response; among its extensions.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer {
+    /// Address of the server.
+    pub address: SocketAddr,
+    connected: Instant,
+}
+
+impl<B> HttpClient<B>
+where
+    B: Body<Data = Bytes> + Clone + Send + Unpin + 'static,
+    B::Error: std::error::Error + Send + Sync,
+{
+    /// A client that reuses connections which were idle for up to `idle_timeout`. Without it, each request has a
+    /// connection of its own.
+    #[must_use]
+    pub fn new(outbound: Outbound, idle_timeout: Option<Duration>) -> Self {
+        Self { outbound, idle_timeout, pool: Mutex::default() }
+    }
+
+    /// Sends a request. Keep the whole response while reading its body: its extensions keep the connection open.
+    ///
+    /// A request that fails on a reused connection is repeated once on a new one, so a server may receive it twice.
     ///
     /// # Errors
-    /// [`Error::Url`] says what is wrong.
-    pub fn parse(url: &str) -> Result<Self, Error> {
-        let wrong = Error::Url("the URL must be http:// or https://, with a host");
-        let Ok(uri) = url.parse::<http::Uri>() else { return Err(wrong) };
-        let is_tls = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err(wrong),
-        };
-        let Some(authority) = uri.authority() else { return Err(wrong) };
-        if authority.as_str().contains('@') {
-            return Err(Error::Url("the URL must not hold a user and password"));
-        }
-        let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
-        if host.is_empty() {
-            return Err(wrong);
-        }
-        let port = authority.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let path = uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).to_owned();
-        Ok(Self { host, port, path, is_tls })
-    }
-
-    /// Whether it is asked over TLS.
-    pub(crate) fn is_tls(&self) -> bool {
-        self.is_tls
-    }
-
-    fn authority(&self) -> String {
-        let host =
-            if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
-        match (self.port, self.is_tls) {
-            (443, true) | (80, false) => host,
-            (port, _) => format!("{host}:{port}"),
-        }
-    }
-}
-
-/// Asks one target.
-pub struct Client {
-    target: Target,
-    allow_private: bool,
-    tls: Option<TlsConnector>,
-    idle: Idle,
-}
-
-impl Client {
-    /// A client for `target`.
-    pub fn new(target: Target, allow_private: bool, ca: Option<&Path>) -> Result<Self, Error> {
-        let tls = target.is_tls.then(|| connector(ca)).transpose()?;
-        Ok(Self { target, allow_private, tls, idle: Idle::default() })
-    }
-
-    /// POSTs a JSON body.
-    pub async fn post(&self, headers: &[(&str, &str)], body: Vec<u8>) -> Result<Response, Error> {
-        let mut request = self.request("POST").header(header::CONTENT_TYPE, "application/json");
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        if self.tls.is_none() {
-            request = request.header(header::CONNECTION, "close");
-        }
-        let request = finish(request, body.into())?;
-        if let Some(mut connection) = self.idle.take().await {
-            match connection.send(request.clone()).await {
-                // Closed by the server meanwhile. If it did read the event, the id shows that the next one is the same.
-                Err(Error::Http(_)) => {}
-                response => return self.recycle(connection, response),
+    /// Those of [`Outbound::connect`], and [`Error::Http`].
+    pub async fn send(&self, request: Request<B>) -> Result<Response<Incoming>, Error> {
+        let started = Instant::now();
+        // hyper-util repeats a request only if none of it was written.
+        let result = match self.pool().send(request.clone()).await {
+            Err(error) if peer(&error).is_some_and(|peer| peer.connected < started) => {
+                // The other idle connections have waited even longer.
+                self.pool.lock().take();
+                self.pool().send(request).await
             }
-        }
-        let mut connection = self.open().await?;
-        let response = connection.send(request).await;
-        self.recycle(connection, response)
+            result => result,
+        };
+        result.map_err(|error| {
+            let cause = error.source().unwrap_or(&error);
+            cause.downcast_ref().cloned().unwrap_or_else(|| Error::Http(cause.to_string()))
+        })
     }
 
-    /// GETs a document.
-    pub(crate) async fn get(&self) -> Result<Response, Error> {
-        let request = self.request("GET").header(header::ACCEPT, "application/json");
-        let request = finish(request.header(header::CONNECTION, "close"), Bytes::new())?;
-        self.open().await?.send(request).await
-    }
-
-    /// POSTs a question of JSON, with the value of `Authorization` if there is one.
-    pub(crate) async fn ask(
+    /// Sends a request and reads the response.
+    ///
+    /// # Errors
+    /// Those of [`Self::send`]; [`Error::Body`] if the body is truncated or longer than `max_bytes`.
+    pub async fn fetch(
         &self,
-        authorization: Option<&str>,
-        question: Bytes,
-    ) -> Result<Response, Error> {
-        let request = self.request("POST").header(header::ACCEPT, "application/json");
-        let mut request = request.header(header::CONTENT_TYPE, "application/json");
-        if let Some(authorization) = authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
+        request: Request<B>,
+        max_bytes: usize,
+    ) -> Result<Response<Bytes>, Error> {
+        let (mut head, body) = self.send(request).await?.into_parts();
+        let body = Limited::new(body, max_bytes).collect().await;
+        head.extensions.remove::<Arc<Pool<B>>>();
+        let body = body.map_err(|error| Error::Body(error.to_string()))?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    fn pool(&self) -> Arc<Pool<B>> {
+        let mut kept = self.pool.lock();
+        if let Some(pool) = kept.as_ref().filter(|pool| pool.created.elapsed() < MAX_AGE) {
+            return Arc::clone(pool);
         }
-        let request = finish(request.header(header::CONNECTION, "close"), question)?;
-        self.open().await?.send(request).await
-    }
-
-    fn request(&self, method: &str) -> http::request::Builder {
-        Request::builder()
-            .method(method)
-            .uri(&self.target.path)
-            .header(header::HOST, self.target.authority())
-            .header(header::USER_AGENT, concat!("tidewater/", env!("CARGO_PKG_VERSION")))
-    }
-
-    /// Keeps the connection for the next event if it can take one.
-    fn recycle(
-        &self,
-        connection: Connection,
-        response: Result<Response, Error>,
-    ) -> Result<Response, Error> {
-        if self.tls.is_some() && response.is_ok() {
-            self.idle.put(connection);
-        }
-        response
-    }
-
-    async fn open(&self) -> Result<Connection, Error> {
-        let Target { host, port, .. } = &self.target;
-        let socket = outbound::open(host, *port, self.allow_private).await?;
-        let Some(tls) = &self.tls else { return Connection::open(socket).await };
-        // Requests go out in small pieces, and each would wait for the last one's acknowledgement.
-        socket.set_nodelay(true).map_err(Error::Connect)?;
-        let name = ServerName::try_from(self.target.host.clone())
-            .map_err(|_| Error::Url("the host of the URL is not valid for TLS"))?;
-        Connection::open(tls.connect(name, socket).await.map_err(Error::Connect)?).await
+        let tasks = Arc::default();
+        let client = legacy::Client::builder(Spawner(Arc::downgrade(&tasks)))
+            .pool_max_idle_per_host(self.idle_timeout.map_or(0, |_| MAX_IDLE))
+            .pool_idle_timeout(self.idle_timeout)
+            .pool_timer(TokioTimer::new())
+            .build(Connector(self.outbound.clone()));
+        let pool = Arc::new(Pool { client, created: tokio::time::Instant::now(), _tasks: tasks });
+        *kept = self.idle_timeout.map(|_| Arc::clone(&pool));
+        pool
     }
 }
 
-fn finish(request: http::request::Builder, body: Bytes) -> Result<Request<Full<Bytes>>, Error> {
-    request.body(Full::new(body)).map_err(|_| Error::Url("the URL is not valid for a request"))
+/// Connections and their tasks. Dropping it closes them, including those that a stalled server keeps from finishing.
+#[derive(Debug)]
+struct Pool<B> {
+    client: legacy::Client<Connector, B>,
+    created: tokio::time::Instant,
+    _tasks: Arc<Tasks>,
+}
+
+type Tasks = Mutex<Vec<AbortOnDropHandle<()>>>;
+
+impl<B> Pool<B>
+where
+    B: Body<Data = Bytes> + Send + Unpin + 'static,
+    B::Error: std::error::Error + Send + Sync,
+{
+    async fn send(
+        self: Arc<Self>,
+        request: Request<B>,
+    ) -> Result<Response<Incoming>, legacy::Error> {
+        let mut response = self.client.request(request).await?;
+        response.extensions_mut().insert(self);
+        Ok(response)
+    }
+}
+
+fn peer(error: &legacy::Error) -> Option<Peer> {
+    let mut extras = Extensions::new();
+    error.connect_info()?.get_extras(&mut extras);
+    extras.remove()
+}
+
+#[derive(Clone)]
+struct Spawner(Weak<Tasks>);
+
+impl Executor<BoxFuture<'static, ()>> for Spawner {
+    fn execute(&self, task: BoxFuture<'static, ()>) {
+        let Some(tasks) = self.0.upgrade() else { return };
+        let task = AbortOnDropHandle::new(tokio::spawn(task));
+        let mut tasks = tasks.lock();
+        tasks.retain(|task| !task.is_finished());
+        tasks.push(task);
+    }
+}
+
+#[derive(Clone)]
+struct Connector(Outbound);
+
+impl tower_service::Service<Uri> for Connector {
+    type Response = Stream;
+    type Error = Error;
+    type Future = BoxFuture<'static, Result<Stream, Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let outbound = self.0.clone();
+        Box::pin(async move {
+            let is_tls = uri.scheme_str() == Some("https");
+            let (host, port) = uri
+                .authority()
+                .and_then(|authority| base::authority::split(authority.as_str()))
+                .ok_or(Error::Url("the URL has no valid host and port"))?;
+            let port = port.unwrap_or(if is_tls { 443 } else { 80 });
+            let stream = outbound.connect(host, port, is_tls).await?;
+            let peer = Peer { address: stream.server_addr()?, connected: Instant::now() };
+            Ok(Stream(TokioIo::new(stream), peer))
+        })
+    }
+}
+
+struct Stream(TokioIo<Box<dyn Connected>>, Peer);
+
+impl connect::Connection for Stream {
+    fn connected(&self) -> connect::Connected {
+        connect::Connected::new().extra(self.1)
+    }
+}
+
+type IoPoll<T = ()> = Poll<io::Result<T>>;
+
+impl Read for Stream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: ReadBufCursor<'_>) -> IoPoll {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl Write for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> IoPoll<usize> {
+        Pin::new(&mut self.0).poll_write(cx, buf)
+    }
+
+    // Without vectored writes hyper copies each body into one buffer.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> IoPoll<usize> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn urls_are_parsed() {
-        let target = Target::parse("https://app.example/hooks?a=1").unwrap();
-        let Target { host, port, path, is_tls } = &target;
-        assert_eq!(
-            (host.as_str(), *port, path.as_str(), *is_tls),
-            ("app.example", 443, "/hooks?a=1", true)
-        );
-        assert_eq!(target.authority(), "app.example");
-        let target = Target::parse("http://[::1]:9000").unwrap();
-        assert_eq!((target.host.as_str(), target.port, target.path.as_str()), ("::1", 9000, "/"));
-        assert_eq!(target.authority(), "[::1]:9000");
-        for foul in ["", "app.example", "ftp://a", "http://", "https://user:secret@app.example/"] {
-            let error = Target::parse(foul).unwrap_err().to_string();
-            assert!(!error.contains("secret"), "{error}");
-        }
-    }
-}
+mod tests;

@@ -10,6 +10,7 @@
 pub mod certificate;
 pub mod documents;
 pub mod http_client;
+pub mod http_url;
 pub mod outbound;
 pub mod proxy_header;
 pub mod signal;

@@ -43,11 +43,12 @@ impl Connected for tokio_rustls::client::TlsStream<TcpStream> {
     }
 }
 
-/// Opens connections.
+/// Opens connections. Clones share the certificates.
+#[derive(Clone)]
 pub struct Outbound {
     allow_private: bool,
     ca: Option<PathBuf>,
-    tls: OnceLock<TlsConnector>,
+    tls: Arc<OnceLock<TlsConnector>>,
 }
 
 impl std::fmt::Debug for Outbound {
@@ -63,7 +64,7 @@ impl Outbound {
     /// of the system.
     #[must_use]
     pub fn new(allow_private: bool, ca: Option<PathBuf>) -> Self {
-        Self { allow_private, ca, tls: OnceLock::new() }
+        Self { allow_private, ca, tls: Arc::default() }
     }
 
     /// Connects to a server, with TLS if `is_tls`.
@@ -78,14 +79,22 @@ impl Outbound {
         is_tls: bool,
     ) -> Result<Box<dyn Connected>, Error> {
         let socket = open(host, port, self.allow_private).await?;
-        socket.set_nodelay(true).map_err(Error::Connect)?;
+        socket.set_nodelay(true)?;
         if !is_tls {
             return Ok(Box::new(socket));
         }
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| Error::Url("the host of the URL is not valid for TLS"))?;
-        let stream = self.tls()?.connect(name, socket).await.map_err(Error::Connect)?;
+        let stream = self.tls()?.connect(name, socket).await?;
         Ok(Box::new(stream))
+    }
+
+    /// Reads the certificates now instead of at the first TLS connection.
+    ///
+    /// # Errors
+    /// [`Error::Certificates`].
+    pub fn check_certificates(&self) -> Result<(), Error> {
+        self.tls().map(drop)
     }
 
     /// Reads the certificates when they are first needed.
@@ -98,10 +107,12 @@ impl Outbound {
 }
 
 /// Resolves a name and connects to the first permitted address that answers.
-pub(crate) async fn open(host: &str, port: u16, allow_private: bool) -> Result<TcpStream, Error> {
-    let found = tokio::net::lookup_host((host, port)).await.map_err(Error::Resolve)?;
+async fn open(host: &str, port: u16, allow_private: bool) -> Result<TcpStream, Error> {
+    let found = tokio::net::lookup_host((host, port))
+        .await
+        .map_err(|error| Error::Resolve(error.into()))?;
     let open = permitted(found, allow_private)?;
-    connect::first(open, TcpStream::connect).await.map_err(Error::Connect)
+    Ok(connect::first(open, TcpStream::connect).await?)
 }
 
 /// The addresses behind a name that may be connected to. Without any, the error names one that may not.
@@ -118,7 +129,7 @@ fn permitted(
 }
 
 /// Trusts the certificates in this file; without one those of the system.
-pub(crate) fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
+fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
     let Some(path) = ca.map(Path::to_owned).or_else(system_certificates::find) else {
         let why = "there are none; install ca-certificates, or name a file in SSL_CERT_FILE or the \
                    configuration";

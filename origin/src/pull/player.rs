@@ -1,23 +1,22 @@
 //! Plays a stream of another server, over HTTP-FLV or RTMP.
 //!
-//! In: a URL. Out: FLV tags. Every address is judged by [`Outbound`], those of redirects too. Time limits are the
+//! In: a URL. Out: FLV tags. Every address is checked by [`Outbound`], those of redirects too. Time limits are the
 //! caller's.
 
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
-use http::{Request, StatusCode, Uri};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use media::flv::reader::{Reader, Tag};
 use rtmp::client_session::{ClientEvent, ClientSession, Purpose};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio_util::task::AbortOnDropHandle;
+use transport::http_client::{HttpClient, Peer};
 use transport::outbound::{Connected, Outbound};
 
-use super::url::{SourceUrl, authority, redirected};
+use super::url::{SourceUrl, redirected};
 
 /// Redirects that are followed; after a further one the pull fails.
 const MAX_REDIRECTS: usize = 5;
@@ -61,7 +60,7 @@ pub(super) struct Player {
 }
 
 enum Protocol {
-    Http { body: Incoming, tags: Reader, _connection: AbortOnDropHandle<hyper::Result<()>> },
+    Http { response: Response<Incoming>, tags: Reader },
     Rtmp { stream: BufReader<Box<dyn Connected>>, session: Box<ClientSession> },
 }
 
@@ -72,8 +71,8 @@ impl Player {
         agent: &str,
     ) -> Result<Self, Failure> {
         for _ in 0..=MAX_REDIRECTS {
-            let uri = match url {
-                SourceUrl::Http(uri) => uri,
+            let http = match url {
+                SourceUrl::Http(url) => url,
                 SourceUrl::Rtmp(url) => {
                     let stream = outbound.connect(&url.host, url.port, url.is_tls).await?;
                     let server = stream.server_addr()?;
@@ -83,52 +82,41 @@ impl Player {
                     return Ok(Self { server, protocol: Protocol::Rtmp { stream, session } });
                 }
             };
-            let (head, player) = Self::get(outbound, &uri, agent).await?;
-            match head.headers.get(LOCATION).and_then(|location| location.to_str().ok()) {
-                Some(location) if head.status.is_redirection() => {
-                    url = redirected(&uri, location).map_err(Failure::Url)?;
+            let uri = http.uri()?;
+            let request = Request::get(&uri)
+                // As written, with a default port too: CDNs sign it.
+                .header(HOST, uri.authority().map_or("", |authority| authority.as_str()))
+                .header(USER_AGENT, agent)
+                .header(ACCEPT, "*/*")
+                .body(Empty::<Bytes>::new())
+                .map_err(|error| Failure::Url(error.to_string()))?;
+            let response = HttpClient::new(outbound.clone(), None).send(request).await?;
+            match response.headers().get(LOCATION).and_then(|location| location.to_str().ok()) {
+                Some(location) if response.status().is_redirection() => {
+                    url = redirected(&http, location).map_err(Failure::Url)?;
                 }
-                _ if head.status.is_success() => return Ok(player),
-                _ => return Err(Failure::Status(head.status)),
+                _ if response.status().is_success() => {
+                    let peer = response.extensions().get::<Peer>().expect("the client sets it");
+                    let server = peer.address;
+                    return Ok(Self {
+                        server,
+                        protocol: Protocol::Http { response, tags: Reader::new() },
+                    });
+                }
+                _ => return Err(Failure::Status(response.status())),
             }
         }
         Err(Failure::Redirects)
     }
 
-    async fn get(
-        outbound: &Outbound,
-        uri: &Uri,
-        agent: &str,
-    ) -> Result<(http::response::Parts, Self), Failure> {
-        let is_tls = uri.scheme_str() == Some("https");
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let stream = outbound.connect(host, port, is_tls).await?;
-        let server = stream.server_addr()?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-        let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
-            .header(HOST, authority(uri))
-            .header(USER_AGENT, agent)
-            .header(ACCEPT, "*/*")
-            .body(Empty::<Bytes>::new())
-            .map_err(|error| Failure::Url(error.to_string()))?;
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        Ok((
-            head,
-            Self { server, protocol: Protocol::Http { body, tags: Reader::new(), _connection } },
-        ))
-    }
-
     /// The next tag. Not cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Tag, Failure> {
         match &mut self.protocol {
-            Protocol::Http { body, tags, .. } => loop {
+            Protocol::Http { response, tags } => loop {
                 if let Some(tag) = tags.next_tag()? {
                     return Ok(tag);
                 }
-                if let Some(bytes) = body.frame().await.ok_or(Failure::Closed)??.data_ref() {
+                if let Some(bytes) = response.frame().await.ok_or(Failure::Closed)??.data_ref() {
                     tags.push(bytes);
                 }
             },

@@ -1,13 +1,14 @@
 //! URLs of streams on other servers: HTTP-FLV or RTMP, with or without TLS. Pure.
 
-use http::Uri;
 use rtmp::url::{MAX_URL_BYTES, StreamUrl};
+use transport::http_url::HttpUrl;
+use url::Url;
 
 /// The address of a stream to pull. Its last part and its query may be secrets, so it has no debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SourceUrl {
     /// HTTP-FLV.
-    Http(Uri),
+    Http(HttpUrl),
     /// RTMP.
     Rtmp(StreamUrl),
 }
@@ -32,54 +33,49 @@ impl SourceUrl {
     #[must_use]
     pub fn shown(&self) -> String {
         match self {
-            Self::Http(uri) => format!("{}{}", server(uri), folder(uri)),
+            Self::Http(url) => format!("{}{}", url.origin(), folder(url)),
             Self::Rtmp(url) => url.shown(),
         }
     }
 }
 
 /// The URL to which a response to `from` redirects (RFC 9110, 10.2.2).
-pub(super) fn redirected(from: &Uri, location: &str) -> Result<SourceUrl, String> {
-    let has_scheme =
-        location.split_once("://").is_some_and(|(scheme, _)| !scheme.contains(['/', '?']));
-    SourceUrl::parse(&match location {
-        _ if has_scheme => location.to_owned(),
-        _ if location.starts_with("//") => {
-            format!("{}:{location}", from.scheme_str().unwrap_or_default())
+///
+/// Only a relative path is resolved by [`Url`], which would re-encode signed paths and queries.
+pub(super) fn redirected(from: &HttpUrl, location: &str) -> Result<SourceUrl, String> {
+    let (path, query) = location.split_at(location.find(['?', '#']).unwrap_or(location.len()));
+    SourceUrl::parse(&match path {
+        _ if path.starts_with("//") => {
+            format!("{}:{location}", if from.is_tls() { "https" } else { "http" })
         }
-        _ if location.starts_with('/') => format!("{}{location}", server(from)),
-        _ => format!("{}{}/{location}", server(from), folder(from)),
+        _ if path.starts_with('/') => format!("{}{location}", from.origin()),
+        _ if path.contains("://") => location.to_owned(),
+        "" => format!("{}{}{query}", from.origin(), from.path()),
+        _ => {
+            let resolved = Url::parse(&format!("any://host{}/{path}", folder(from)));
+            format!(
+                "{}{}{query}",
+                from.origin(),
+                resolved.map_err(|error| error.to_string())?.path()
+            )
+        }
     })
 }
 
-fn http(url: &str) -> Result<Uri, String> {
+fn http(url: &str) -> Result<HttpUrl, String> {
     if url.len() > MAX_URL_BYTES {
         return Err(format!("it has over {MAX_URL_BYTES} bytes"));
     }
-    let uri: Uri = url.parse().map_err(|error| format!("it is no URL: {error}"))?;
-    let (authority, host) = (authority(&uri), uri.host().unwrap_or_default());
-    let fault = if authority.contains('@') {
-        "a user and password in the URL are not supported"
-    } else if host.is_empty() || authority != host && uri.port_u16().is_none_or(|port| port == 0) {
-        "it needs a host, and a port from 1 to 65535 if any"
-    } else if uri.path().to_ascii_lowercase().ends_with(".m3u8") {
-        "HLS cannot be pulled; use the server's HTTP-FLV or RTMP address"
-    } else {
-        return Ok(uri);
-    };
-    Err(fault.to_owned())
+    let url = HttpUrl::parse(url).map_err(|error| error.to_string())?;
+    if url.uri().map_err(|error| error.to_string())?.path().to_ascii_lowercase().ends_with(".m3u8")
+    {
+        return Err("HLS cannot be pulled; use the server's HTTP-FLV or RTMP address".to_owned());
+    }
+    Ok(url)
 }
 
-pub(super) fn authority(uri: &Uri) -> &str {
-    uri.authority().map_or("", |authority| authority.as_str())
-}
-
-fn server(uri: &Uri) -> String {
-    format!("{}://{}", uri.scheme_str().unwrap_or_default(), authority(uri))
-}
-
-fn folder(uri: &Uri) -> &str {
-    uri.path().rsplit_once('/').map_or("", |(folder, _)| folder)
+fn folder(url: &HttpUrl) -> &str {
+    url.path().rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
 #[cfg(test)]
@@ -91,6 +87,8 @@ mod tests {
         for (url, shown) in [
             (" HTTPS://cdn.example/live/key.flv?sign=a/b\n", "https://cdn.example/live"),
             ("http://[::1]:8080/key.flv", "http://[::1]:8080"),
+            ("http://CDN.example:80/a/../b/key.flv#x/y", "http://CDN.example:80/a/../b"),
+            ("http://host?sign=a/b", "http://host"),
             ("rtmp://host/live/key?sign=1", "rtmp://host/live"),
         ] {
             assert_eq!(SourceUrl::parse(url).unwrap().shown(), shown);
@@ -104,7 +102,7 @@ mod tests {
             ("http://host/a.M3U8?x", "HLS"),
             ("http://a:b@host/a.flv", "password"),
             ("http://host:99999/a.flv", "port"),
-            ("http://host/a b.flv", "no URL"),
+            ("http://host/a b.flv", "space"),
         ] {
             assert!(SourceUrl::parse(url).is_err_and(|why| why.contains(words)), "{url}");
         }
@@ -112,12 +110,16 @@ mod tests {
 
     #[test]
     fn redirects_may_be_relative() {
-        let from = Uri::from_static("https://a:1/live/x.flv?q");
+        let from = HttpUrl::parse("https://a:1/live/x.flv?q").unwrap();
         for (location, url) in [
             ("http://b/y.flv", "http://b/y.flv"),
             ("//b/y.flv", "https://b/y.flv"),
             ("/y.flv?u=http://c", "https://a:1/y.flv?u=http://c"),
             ("y.flv", "https://a:1/live/y.flv"),
+            ("../vod/y.flv?sign='a'/../b", "https://a:1/vod/y.flv?sign='a'/../b"),
+            ("?sign=1", "https://a:1/live/x.flv?sign=1"),
+            ("/a/../{y}.flv", "https://a:1/a/../{y}.flv"),
+            ("rtmp://b/live/y", "rtmp://b/live/y"),
         ] {
             assert!(redirected(&from, location) == SourceUrl::parse(url), "{location}");
         }

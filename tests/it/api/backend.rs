@@ -29,7 +29,7 @@ pub(crate) async fn command(ready: &Ready, args: &[&str]) -> Result<(Option<i32>
 async fn publish_hooks_ask_before_each_push() -> Result<()> {
     let (backend, mut told) = backend().await?;
     let data = tempfile::tempdir()?;
-    let url = format!("hooks.url=http://{backend}/hooks");
+    let url = format!("hooks.url=http://{backend}?k=1");
     let settings = [url.as_str(), "hooks.allow_private=true", "hooks.secret=between us"];
     let args: Vec<&str> = settings.iter().flat_map(|setting| ["--set", setting]).collect();
     let (node, ready) = Tidewater::dev(data.path(), &args).await?;
@@ -39,6 +39,7 @@ async fn publish_hooks_ask_before_each_push() -> Result<()> {
     ensure!(refused.0.contains("Denied"), "{refused}");
     node.log().says(&["not tonight"]).await?;
     let (head, asked) = told.recv().await.context("nothing was asked")?;
+    ensure!(head.starts_with("POST /?k=1 HTTP/1.1\r\n"), "{head}");
     ensure!(head.contains("tidewater-signature: t="), "{head}");
     ensure!(asked["event"] == "on_publish" && asked["room"] == "live/no", "{asked}");
 

@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use transport::documents::Documents;
 
-use config::Config;
+use config::{Config, types::Url};
 
 /// Audience for which pods ask for their token: one for another service is refused.
 const AUDIENCE: &str = "tidewater";
@@ -23,7 +23,7 @@ pub struct Pods {
     /// Service account of the edges, as `namespace/name`.
     account: String,
     /// URL of the API.
-    api: String,
+    api: Url,
     /// Folder with this node's own token and the CA of the API.
     credentials: PathBuf,
 }
@@ -77,7 +77,7 @@ impl Pods {
         let own = tokio::fs::read_to_string(&own)
             .await
             .with_context(|| format!("cannot read {}", own.display()))?;
-        let url = format!("{}/apis/authentication.k8s.io/v1/tokenreviews", self.api);
+        let url = self.api.with_path_suffix("/apis/authentication.k8s.io/v1/tokenreviews");
         let question = serde_json::json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
@@ -114,7 +114,7 @@ mod tests {
     fn pod(status: Value) -> anyhow::Result<String> {
         let pods = Pods {
             account: "live/edge".to_owned(),
-            api: String::new(),
+            api: "https://api".to_owned().try_into().unwrap(),
             credentials: PathBuf::new(),
         };
         pods.pod(serde_json::from_value(json!({ "status": status })).unwrap())

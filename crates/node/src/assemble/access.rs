@@ -35,7 +35,7 @@ pub(super) fn access(
     let source = match (&auth.jwks, &auth.jwks_url) {
         (Some(file), _) => Source::File(file.clone()),
         (None, Some(url)) => Source::Url {
-            url: url.clone(),
+            url: url.to_string(),
             documents: auth.jwks_documents(),
             refresh: *auth.jwks_refresh,
             kept: data.join(issuer::KEPT),

@@ -24,7 +24,7 @@ pub(super) fn start(
         secret.as_ref().map(|secret| secret.reveal().as_bytes().to_vec()).unwrap_or_default()
     };
     let hooks = ::hooks::Config {
-        url: url.clone(),
+        url: url.to_string(),
         secret: bytes(&settings.secret),
         backup_secret: bytes(&settings.backup_secret),
         kinds: settings.kinds(),

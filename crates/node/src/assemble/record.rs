@@ -47,7 +47,11 @@ pub(super) fn library(config: &Config, ledger: &Ledger) -> anyhow::Result<Option
             Store::folder(Disk { folder, min_free: *record.min_free as u64 })
         }
         RecordStore::S3 { bucket, prefix } => Store::bucket(Bucket {
-            endpoint: record.s3_endpoint.clone().context("record.s3.endpoint is missing")?,
+            endpoint: record
+                .s3_endpoint
+                .as_ref()
+                .context("record.s3.endpoint is missing")?
+                .to_string(),
             name: bucket.clone(),
             prefix: prefix.clone(),
             region: record.s3_region.clone(),

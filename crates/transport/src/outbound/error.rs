@@ -1,7 +1,10 @@
 //! Errors of connections and requests to other servers.
 
+use std::io;
+use std::sync::Arc;
+
 /// Reasons why a connection or a request failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The URL cannot be requested.
@@ -17,16 +20,16 @@ pub enum Error {
     },
     /// The name has no address.
     #[error("the name cannot be resolved: {0}")]
-    Resolve(std::io::Error),
+    Resolve(Arc<io::Error>),
     /// It is on this machine or in a private network, which is not permitted.
     #[error("the address {0} is private; set allow_private to permit it")]
     Private(std::net::IpAddr),
     /// No connection.
     #[error("no connection: {0}")]
-    Connect(std::io::Error),
+    Connect(Arc<io::Error>),
     /// The connection broke, or what came is no HTTP.
     #[error("the request failed: {0}")]
-    Http(#[from] hyper::Error),
+    Http(String),
     /// It took too long.
     #[error("no response in time")]
     TimedOut,
@@ -36,4 +39,16 @@ pub enum Error {
     /// The status is not the expected one.
     #[error("the response has status {0}")]
     Status(u16),
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        Self::Connect(error.into())
+    }
+}
+
+impl From<http::Error> for Error {
+    fn from(error: http::Error) -> Self {
+        Self::Http(error.to_string())
+    }
 }
