@@ -1,6 +1,7 @@
 //! The HTTP API, webhooks, metrics and traces.
 
 pub(crate) mod backend;
+mod cli_tls;
 mod examples;
 mod metrics;
 mod openapi;

@@ -1,17 +1,21 @@
-//! Asks a node's admin listener.
+//! The command line's client of a node's API.
 //!
-//! In: a path and, maybe, a body. Out: the JSON of the answer, or an error that says in one line what
-//! was wrong and what to do. One request a connection; everything under [`TIMEOUT`].
+//! In: a path and an optional body. Out: the JSON of the response, or a one-line error with a remedy. Each request has
+//! its own connection and a time limit.
 
-use std::{io::ErrorKind, time::Duration};
+use std::{io::ErrorKind, path::PathBuf, sync::Once, time::Duration};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http::{Method, Request, Response, StatusCode, header};
+use rustls::CertificateError;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
+use transport::{
+    http_client::HttpClient,
+    http_url::HttpUrl,
+    outbound::{Error, Outbound},
+};
 
 use super::Ask;
 use crate::{
@@ -19,36 +23,46 @@ use crate::{
     config::{Config, Secret, Sources},
 };
 
-/// Time limit for an answer.
+/// Time limit for a response.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
-/// The largest answer read, in bytes: a page of rooms is some 100 KiB.
-const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// The largest response, in bytes: a page of rooms is some 100 KiB.
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Time limit for a backup, and its largest size.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_BACKUP_BYTES: usize = wire::control::MAX_SNAPSHOT_BYTES;
 
-/// A node's admin listener.
+/// A node's `admin.listen` or `api.listen`.
 pub(super) struct Client {
-    /// `host:port`.
-    address: String,
+    url: HttpUrl,
     token: Option<Secret>,
+    http: HttpClient,
+    runtime: Runtime,
 }
 
 impl Client {
-    /// The node that the configuration names.
+    /// The node that the arguments, the environment or the configuration name, in this order.
     ///
     /// # Errors
-    /// Everything wrong with the configuration.
+    /// An invalid URL or configuration.
     pub(super) fn new(ask: &Ask, sources: Sources) -> anyhow::Result<Self> {
-        let config = Config::load(&Sources { file: ask.config.clone(), ..sources })?;
-        let address = config.admin.listen.to_string();
-        // A node that listens everywhere is asked here.
-        let address = match address.rsplit_once(':') {
-            Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
-            Some(("[::]", port)) => format!("[::1]:{port}"),
-            _ => address,
+        let variable = |name: &str| {
+            let found = sources.env.iter().find(|(key, value)| key == name && !value.is_empty());
+            found.map(|(_, value)| value.clone())
         };
-        Ok(Self { address, token: config.admin.token })
+        let has_listen = sources.set.iter().any(|(key, _)| key == "admin.listen");
+        let url = ask.api_url.clone().or(variable("TIDEWATER_API_URL").filter(|_| !has_listen));
+        let ca = ask.api_ca.clone().or(variable("TIDEWATER_API_CA").map(PathBuf::from));
+        let admin = Config::load(&Sources { file: ask.config.clone(), ..sources })?.admin;
+        let url = match (url, admin.listen.rsplit_once(':')) {
+            (Some(url), _) => base_url(&url).context("--api-url or TIDEWATER_API_URL")?,
+            // A node that listens on all addresses is reached on loopback.
+            (_, Some(("0.0.0.0", port))) => base_url(&format!("http://127.0.0.1:{port}"))?,
+            (_, Some(("[::]", port))) => base_url(&format!("http://[::1]:{port}"))?,
+            _ => base_url(&format!("http://{}", admin.listen)).context("admin.listen")?,
+        };
+        let http = HttpClient::new(Outbound::new(true, ca), None);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        Ok(Self { url, token: admin.token, http, runtime })
     }
 
     /// `GET path`.
@@ -101,14 +115,9 @@ impl Client {
         self.send(Method::DELETE, path, Vec::new()).map(drop)
     }
 
-    /// Waits between two looks.
-    ///
-    /// # Errors
-    /// As [`Client::get`].
-    pub(super) fn pause(time: Duration) -> anyhow::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        runtime.block_on(async { tokio::time::sleep(time).await });
-        Ok(())
+    /// Waits between two polls.
+    pub(super) fn pause(&self, time: Duration) {
+        self.runtime.block_on(async { tokio::time::sleep(time).await });
     }
 
     /// A backup, and the log index it is of.
@@ -117,15 +126,19 @@ impl Client {
     /// As [`Client::get`].
     pub(super) fn backup(&self) -> anyhow::Result<(u64, Vec<u8>)> {
         let path = "/api/v1/cluster/backup";
-        let (headers, body) =
+        let response =
             self.send_within(Method::GET, path, Vec::new(), BACKUP_TIMEOUT, MAX_BACKUP_BYTES)?;
-        let revision = headers.get(REVISION_HEADER).and_then(|value| value.to_str().ok());
+        let revision =
+            response.headers().get(REVISION_HEADER).and_then(|value| value.to_str().ok());
         let revision = revision.and_then(|text| text.parse().ok());
-        Ok((revision.context("the node does not say what the backup is of")?, body))
+        Ok((
+            revision.context("the node does not say what the backup is of")?,
+            response.into_body().into(),
+        ))
     }
 
-    fn send(&self, method: Method, path: &str, body: Vec<u8>) -> anyhow::Result<Vec<u8>> {
-        Ok(self.send_within(method, path, body, TIMEOUT, MAX_ANSWER_BYTES)?.1)
+    fn send(&self, method: Method, path: &str, body: Vec<u8>) -> anyhow::Result<Bytes> {
+        Ok(self.send_within(method, path, body, TIMEOUT, MAX_RESPONSE_BYTES)?.into_body())
     }
 
     fn send_within(
@@ -135,51 +148,34 @@ impl Client {
         body: Vec<u8>,
         limit: Duration,
         max_bytes: usize,
-    ) -> anyhow::Result<(HeaderMap, Vec<u8>)> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let late = || format!("no answer from {} within {} s", self.address, limit.as_secs());
-        runtime.block_on(async {
-            tokio::time::timeout(limit, self.exchange(method, path, body, max_bytes))
-                .await
-                .with_context(late)?
-        })
-    }
-
-    async fn exchange(
-        &self,
-        method: Method,
-        path: &str,
-        body: Vec<u8>,
-        most: usize,
-    ) -> anyhow::Result<(HeaderMap, Vec<u8>)> {
-        let address = &self.address;
-        let socket = match TcpStream::connect(address).await {
-            Ok(socket) => socket,
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => bail!(
-                "no node answers at {address}; start one, or name another with --set admin.listen=HOST:PORT"
-            ),
-            Err(error) => bail!("cannot reach {address}: {error}"),
-        };
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-        // Ends with the sender, or with the runtime a moment later.
-        tokio::spawn(connection);
+    ) -> anyhow::Result<Response<Bytes>> {
+        static WARNING: Once = Once::new();
+        let address = self.address();
         let mut request = Request::builder()
             .method(method)
-            .uri(path)
-            .header(header::HOST, address)
+            .uri(&*self.url.with_path_suffix(path))
             .header(header::CONTENT_TYPE, "application/json");
         if let Some(token) = &self.token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.reveal()));
         }
-        let response = sender.send_request(request.body(Full::new(Bytes::from(body)))?).await?;
-        let (status, headers) = (response.status(), response.headers().clone());
-        let body = Limited::new(response.into_body(), most).collect().await;
-        let body = body.map_err(|e| anyhow::anyhow!("{address} broke off: {e}"))?.to_bytes();
+        let request = request.body(body.into())?;
+        let response = async {
+            if self.token.is_some() && is_exposed(&self.url).await {
+                let remedy = "use --api-url https://HOST:PORT with the node's api.listen";
+                WARNING.call_once(|| {
+                    eprintln!("warning: the token is sent to {address} unencrypted; {remedy}")
+                });
+            }
+            self.http.fetch(request, max_bytes).await.map_err(|error| self.explain(&error))
+        };
+        let response = self.runtime.block_on(async { tokio::time::timeout(limit, response).await });
+        let response = response
+            .with_context(|| format!("no answer from {address} within {} s", limit.as_secs()))??;
+        let status = response.status();
         if status.is_success() {
-            return Ok((headers, body.into()));
+            return Ok(response);
         }
-        match serde_json::from_slice::<Problem>(&body) {
+        match serde_json::from_slice::<Problem>(response.body()) {
             Ok(problem) if status == StatusCode::UNAUTHORIZED => {
                 bail!(
                     "{address} refuses: {} (set it as TIDEWATER_ADMIN__TOKEN here)",
@@ -188,6 +184,77 @@ impl Client {
             }
             Ok(problem) => bail!("{}", problem.detail),
             Err(_) => bail!("{address} answered {status}; is it a Tidewater admin listener?"),
+        }
+    }
+
+    fn address(&self) -> &str {
+        self.url.origin().trim_start_matches("http://")
+    }
+
+    fn explain(&self, error: &Error) -> anyhow::Error {
+        let address = self.address();
+        match error {
+            Error::Connect(cause) => match cause.get_ref().and_then(|cause| cause.downcast_ref()) {
+                Some(rustls::Error::InvalidCertificate(
+                    why @ CertificateError::NotValidForNameContext { .. },
+                )) => {
+                    anyhow!("the certificate of {address} is for another name: {why}")
+                }
+                Some(rustls::Error::InvalidCertificate(why)) => {
+                    anyhow!(
+                        "the certificate of {address} is not trusted ({why}); name its CA with --api-ca FILE"
+                    )
+                }
+                Some(rustls::Error::InvalidMessage(_)) => {
+                    anyhow!("{address} does not use TLS; use the port of api.listen, or http://")
+                }
+                _ if cause.kind() == ErrorKind::ConnectionRefused => anyhow!(
+                    "no node answers at {address}; start one, or name another with --set admin.listen=HOST:PORT or --api-url URL"
+                ),
+                _ => anyhow!("cannot reach {address}: {cause}"),
+            },
+            Error::Http(cause) if !self.url.is_tls() => {
+                anyhow!(
+                    "no HTTP response from {address} ({cause}); if it uses TLS, give --api-url https://{address}"
+                )
+            }
+            _ => anyhow!("{address}: {error}"),
+        }
+    }
+}
+
+fn base_url(text: &str) -> anyhow::Result<HttpUrl> {
+    let url = HttpUrl::parse(text)?;
+    ensure!(url.uri()?.query().is_none(), "the URL must not have a query");
+    Ok(url)
+}
+
+/// Whether requests to `url` may leave this machine unencrypted.
+async fn is_exposed(url: &HttpUrl) -> bool {
+    let Some((host, _)) = url.origin().strip_prefix("http://").and_then(base::authority::split)
+    else {
+        return false;
+    };
+    let mut addresses = tokio::net::lookup_host((host, 0)).await.into_iter().flatten();
+    addresses.any(|address| !address.ip().to_canonical().is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn plain_http_beyond_loopback_is_exposed() {
+        for (url, expected) in [
+            ("http://10.0.0.1:8081", true),
+            ("http://[2001:db8::1]:8081", true),
+            ("https://10.0.0.1:8443", false),
+            ("http://127.0.0.2:8081", false),
+            ("http://[::1]:8081", false),
+            ("http://[::ffff:127.0.0.1]:8081", false),
+            ("http://localhost:8081", false),
+        ] {
+            assert_eq!(is_exposed(&base_url(url).unwrap()).await, expected, "{url}");
         }
     }
 }

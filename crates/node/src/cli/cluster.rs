@@ -220,13 +220,13 @@ fn drained(client: &Client, node: &NodeId, timeout: Duration, ask: &Ask) -> anyh
             eprintln!("{} rooms to go", row.rooms);
             last = Some(row.rooms);
         }
-        Client::pause(LOOK_EVERY)?;
+        client.pause(LOOK_EVERY);
     }
 }
 
 /// Prints that a node has no rooms left, and how many publishers and viewers are still connected to it.
 fn report_drained(client: &Client, node: &NodeId, viewers: u32, ask: &Ask) -> anyhow::Result<()> {
-    Client::pause(HANDOFF_TIME)?;
+    client.pause(HANDOFF_TIME);
     let publishers = publishers(client, node)?;
     let json = serde_json::json!({
         "node": node, "state": "draining", "rooms": 0, "viewers": viewers, "publishers": publishers
