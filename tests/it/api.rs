@@ -5,5 +5,6 @@ mod cli_tls;
 mod examples;
 mod metrics;
 mod openapi;
+mod times;
 mod traces;
 mod watching;

@@ -133,7 +133,10 @@ fn query(
 ) -> anyhow::Result<String> {
     let now = now_ms();
     let time = |name: &str, text: &str| {
-        timestamp::parse(text, now).map_err(|why| anyhow::anyhow!("--{name} {text}: {why}"))
+        let unix_ms =
+            timestamp::parse(text, now).map_err(|why| anyhow::anyhow!("--{name} {text}: {why}"))?;
+        // The API rejects such an early time as a number, and no record is that old.
+        anyhow::Ok(if unix_ms < timestamp::MIN_UNIX_MS { 0 } else { unix_ms })
     };
     let until = until.map_or(Ok(now), |text| time("until", text))?;
     let since = since.map_or(Ok(0), |text| time("since", text))?;
