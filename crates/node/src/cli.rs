@@ -122,7 +122,7 @@ struct Ask {
     /// Configuration file to take admin.listen and the token from
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// URL of the API instead of admin.listen, as in `https://HOST:PORT` [env: TIDEWATER_API_URL]
+    /// HTTP or HTTPS URL of the API, instead of admin.listen [env: TIDEWATER_API_URL]
     #[arg(long, value_name = "URL")]
     api_url: Option<String>,
     /// CA certificates for an https URL instead of the system's [env: TIDEWATER_API_CA]
