@@ -163,7 +163,7 @@ impl Client {
             if self.token.is_some() && is_exposed(&self.url).await {
                 let remedy = "use --api-url https://HOST:PORT with the node's api.listen";
                 WARNING.call_once(|| {
-                    eprintln!("warning: the token is sent to {address} unencrypted; {remedy}")
+                    eprintln!("warning: the token is sent to {address} unencrypted; {remedy}");
                 });
             }
             self.http.fetch(request, max_bytes).await.map_err(|error| self.explain(&error))
