@@ -14,6 +14,7 @@ use config::Config;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::debug;
+use transport::outbound::Outbound;
 use wire::control::{Record, RecordKind};
 
 use self::restream::Forwarder;
@@ -40,8 +41,7 @@ impl RoomTasks {
         links: &wire::Links,
         registry: &prometheus::Registry,
     ) -> prometheus::Result<Arc<Self>> {
-        let outbound =
-            || hooks::Outbound::new(config.forward.allow_private, config.forward.ca.clone());
+        let outbound = || Outbound::new(config.forward.allow_private, config.forward.ca.clone());
         let forward_metrics = restream::Metrics::register(registry)?;
         Ok(Arc::new(Self {
             client: client.clone(),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hooks::Documents;
+use transport::documents::Documents;
+use transport::http_url::HttpUrl;
 
 use crate::{Secret, Traces};
 
@@ -14,7 +15,7 @@ const PATH: &str = "/v1/traces";
 
 /// The receiver of spans.
 pub struct Collector {
-    url: String,
+    url: HttpUrl,
     authorization: Option<Secret>,
     client: Documents,
 }
@@ -36,7 +37,7 @@ impl Collector {
     }
 
     /// Checks URL and certificates.
-    pub(crate) fn check(&self) -> Result<(), hooks::Error> {
+    pub(crate) fn check(&self) -> Result<(), transport::outbound::Error> {
         self.client.check(&self.url)
     }
 
@@ -44,16 +45,16 @@ impl Collector {
     ///
     /// # Errors
     /// The collector is unreachable or refuses it.
-    pub async fn send(&self, body: Bytes) -> Result<(), hooks::Error> {
+    pub async fn send(&self, body: Bytes) -> Result<(), transport::outbound::Error> {
         let authorization = self.authorization.as_ref().map(|secret| secret.reveal().trim());
         self.client.post(&self.url, authorization, body).await.map(drop)
     }
 }
 
 /// Takes an endpoint with or without the path of the service: vendors print both.
-fn service_url(endpoint: &str) -> String {
-    let base = endpoint.trim().trim_end_matches('/');
-    format!("{}{PATH}", base.strip_suffix(PATH).unwrap_or(base))
+fn service_url(endpoint: &HttpUrl) -> HttpUrl {
+    let has_path = endpoint.path().trim_end_matches('/').ends_with(PATH);
+    endpoint.with_path_suffix(if has_path { "" } else { PATH })
 }
 
 #[cfg(test)]
@@ -63,7 +64,12 @@ mod tests {
     #[test]
     fn endpoints_are_taken_as_vendors_print_them() {
         for endpoint in ["http://c/otlp", " http://c/otlp/ ", "http://c/otlp/v1/traces/"] {
-            assert_eq!(service_url(endpoint), "http://c/otlp/v1/traces");
+            assert_eq!(
+                &*service_url(&HttpUrl::parse(endpoint).unwrap()),
+                "http://c/otlp/v1/traces"
+            );
         }
+        let with_query = HttpUrl::parse("http://c:4318?key=1").unwrap();
+        assert_eq!(&*service_url(&with_query), "http://c:4318/v1/traces?key=1");
     }
 }

@@ -1,214 +1,73 @@
-//! Asks one URL over HTTP/1.1, with or without TLS.
+//! POSTs events to the back-end's URL. Time limits are the caller's.
 //!
-//! In: bodies. Out: status and body of the answer, at most [`crate::MAX_RESPONSE_BYTES`] of it. The name is resolved
-//! for every connection and the address that is connected to is the one that was judged, so a name that
-//! changes its address in between leads nowhere else. Redirects are not followed: they are answers like any
-//! other. Time-outs are the callers'.
-//!
-//! Events that are sent over TLS share connections ([`Idle`]), because a handshake costs more than an event.
-//! Without TLS each has its own: a connection is cheap there, and simple servers take one at a time.
+//! Requests over TLS share connections, because a handshake costs more than an event. Without TLS each has its own: a
+//! connection is cheap there, and simple servers accept one at a time.
 
-use std::path::Path;
-use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use base::{system_certificates, text_file};
 use bytes::Bytes;
-use http::{Request, header};
-use http_body_util::Full;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, ServerName};
-use tokio_rustls::TlsConnector;
+use http::{Request, Uri, header};
+use transport::http_client::{HttpClient, MAX_RESPONSE_BYTES, USER_AGENT};
+use transport::http_url::HttpUrl;
+use transport::outbound::{Error, Outbound};
 
-use crate::connection::{Connection, Idle, Response};
-use crate::{Error, SIGNATURE_HEADER, outbound};
+/// Longest idle time of a connection that is reused: shorter than that of load balancers.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A URL taken apart.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
-    host: String,
-    port: u16,
-    path: String,
+pub(crate) struct Client {
+    http: HttpClient,
+    uri: Uri,
     is_tls: bool,
 }
 
-impl Target {
-    /// Reads an `http:` or `https:` URL.
-    ///
-    /// # Errors
-    /// [`Error::Url`] says what is wrong.
-    pub fn parse(url: &str) -> Result<Self, Error> {
-        let wrong = Error::Url("the URL must be http:// or https://, with a host");
-        let Ok(uri) = url.parse::<http::Uri>() else { return Err(wrong) };
-        let is_tls = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err(wrong),
-        };
-        let Some(authority) = uri.authority() else { return Err(wrong) };
-        if authority.as_str().contains('@') {
-            return Err(Error::Url("the URL must not hold a user and password"));
-        }
-        let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
-        if host.is_empty() {
-            return Err(wrong);
-        }
-        let port = authority.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let path = uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).to_owned();
-        Ok(Self { host, port, path, is_tls })
-    }
-
-    /// Whether it is asked over TLS.
-    pub(crate) fn is_tls(&self) -> bool {
-        self.is_tls
-    }
-
-    fn authority(&self) -> String {
-        let host =
-            if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
-        match (self.port, self.is_tls) {
-            (443, true) | (80, false) => host,
-            (port, _) => format!("{host}:{port}"),
-        }
-    }
-}
-
-/// Headers of a request about its event.
-pub(crate) struct Headers<'a> {
-    pub(crate) event: &'a str,
-    /// The same each time the event is sent.
-    pub(crate) id: &'a str,
-    pub(crate) signature: Option<&'a str>,
-}
-
-/// Asks one target.
-pub(crate) struct Client {
-    target: Target,
-    allow_private: bool,
-    tls: Option<TlsConnector>,
-    idle: Idle,
+#[derive(Debug)]
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    pub(crate) body: Bytes,
+    /// The server's clock.
+    pub(crate) date: Option<SystemTime>,
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl Client {
-    pub(crate) fn new(
-        target: Target,
-        allow_private: bool,
-        ca: Option<&Path>,
-    ) -> Result<Self, Error> {
-        let tls = target.is_tls.then(|| connector(ca)).transpose()?;
-        Ok(Self { target, allow_private, tls, idle: Idle::default() })
+    pub(crate) fn new(url: &HttpUrl, outbound: Outbound) -> Result<Self, Error> {
+        let (uri, is_tls) = (url.uri()?, url.is_tls());
+        if is_tls {
+            outbound.check_certificates()?;
+        }
+        Ok(Self { http: HttpClient::new(outbound, is_tls.then_some(IDLE_TIMEOUT)), uri, is_tls })
     }
 
-    /// POSTs a JSON body.
     pub(crate) async fn post(
         &self,
-        Headers { event, id, signature }: Headers<'_>,
-        body: Vec<u8>,
+        headers: &[(&str, &str)],
+        json: Vec<u8>,
     ) -> Result<Response, Error> {
-        let mut request = self.request("POST").header("tidewater-event", event);
-        request = request.header("tidewater-id", id);
-        request = request.header(header::CONTENT_TYPE, "application/json");
-        if let Some(signature) = signature {
-            request = request.header(SIGNATURE_HEADER, signature);
+        let mut request = Request::post(&self.uri)
+            .header(header::USER_AGENT, USER_AGENT)
+            .header(header::CONTENT_TYPE, "application/json");
+        for (name, value) in headers {
+            request = request.header(*name, *value);
         }
-        if self.tls.is_none() {
+        if !self.is_tls {
             request = request.header(header::CONNECTION, "close");
         }
-        let request = finish(request, body.into())?;
-        if let Some(mut connection) = self.idle.take().await {
-            match connection.send(request.clone()).await {
-                // Closed by the server meanwhile. If it did read the event, the id shows that the next one is the same.
-                Err(Error::Http(_)) => {}
-                response => return self.recycle(connection, response),
-            }
-        }
-        let mut connection = self.open().await?;
-        let response = connection.send(request).await;
-        self.recycle(connection, response)
-    }
-
-    /// GETs a document.
-    pub(crate) async fn get(&self) -> Result<Response, Error> {
-        let request = self.request("GET").header(header::ACCEPT, "application/json");
-        let request = finish(request.header(header::CONNECTION, "close"), Bytes::new())?;
-        self.open().await?.send(request).await
-    }
-
-    /// POSTs a question of JSON, with the value of `Authorization` if there is one.
-    pub(crate) async fn ask(
-        &self,
-        authorization: Option<&str>,
-        question: Bytes,
-    ) -> Result<Response, Error> {
-        let request = self.request("POST").header(header::ACCEPT, "application/json");
-        let mut request = request.header(header::CONTENT_TYPE, "application/json");
-        if let Some(authorization) = authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
-        }
-        let request = finish(request.header(header::CONNECTION, "close"), question)?;
-        self.open().await?.send(request).await
-    }
-
-    fn request(&self, method: &str) -> http::request::Builder {
-        Request::builder()
-            .method(method)
-            .uri(&self.target.path)
-            .header(header::HOST, self.target.authority())
-            .header(header::USER_AGENT, concat!("tidewater/", env!("CARGO_PKG_VERSION")))
-    }
-
-    /// Keeps the connection for the next event if it can take one.
-    fn recycle(
-        &self,
-        connection: Connection,
-        response: Result<Response, Error>,
-    ) -> Result<Response, Error> {
-        if self.tls.is_some() && response.is_ok() {
-            self.idle.put(connection);
-        }
-        response
-    }
-
-    async fn open(&self) -> Result<Connection, Error> {
-        let Target { host, port, .. } = &self.target;
-        let socket = outbound::open(host, *port, self.allow_private).await?;
-        let Some(tls) = &self.tls else { return Connection::open(socket).await };
-        // Requests go out in small pieces, and each would wait for the last one's acknowledgement.
-        socket.set_nodelay(true).map_err(Error::Connect)?;
-        let name = ServerName::try_from(self.target.host.clone())
-            .map_err(|_| Error::Url("the host of the URL is not valid for TLS"))?;
-        Connection::open(tls.connect(name, socket).await.map_err(Error::Connect)?).await
+        let response = self.http.fetch(request.body(json.into())?, MAX_RESPONSE_BYTES).await?;
+        let (head, body) = response.into_parts();
+        let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
+        let date = text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok());
+        let retry_after = text(header::RETRY_AFTER).and_then(|text| pause(text, date));
+        Ok(Response { status: head.status.as_u16(), body, date, retry_after })
     }
 }
 
-fn finish(request: http::request::Builder, body: Bytes) -> Result<Request<Full<Bytes>>, Error> {
-    request.body(Full::new(body)).map_err(|_| Error::Url("the URL is not valid for a request"))
-}
-
-/// Trusts the certificates in this file; without one those of the system.
-pub(crate) fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
-    let Some(path) = ca.map(Path::to_owned).or_else(system_certificates::find) else {
-        let why = "there are none; install ca-certificates, or name a file in SSL_CERT_FILE or the \
-                   configuration";
-        let path = system_certificates::FILES[0].to_owned();
-        return Err(Error::Certificates { path, why: why.to_owned() });
-    };
-    let wrong = |why: String| Error::Certificates { path: path.display().to_string(), why };
-    let mut roots = RootCertStore::empty();
-    let pem = text_file::pem(std::fs::read(&path).map_err(|error| wrong(error.to_string()))?);
-    let found = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
-    let found = found.map_err(|error| wrong(error.to_string()))?;
-    let (added, _) = roots.add_parsable_certificates(found);
-    if added == 0 {
-        return Err(wrong("it contains no certificate".to_owned()));
+/// A `Retry-After`: seconds, or a time by the server's clock.
+fn pause(text: &str, date: Option<SystemTime>) -> Option<Duration> {
+    if let Ok(seconds) = text.trim().parse() {
+        return Some(Duration::from_secs(seconds));
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| wrong(error.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
+    let until = httpdate::parse_http_date(text).ok()?;
+    until.duration_since(date.unwrap_or_else(SystemTime::now)).ok()
 }
 
 #[cfg(test)]
@@ -216,20 +75,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_parsed() {
-        let target = Target::parse("https://app.example/hooks?a=1").unwrap();
-        let Target { host, port, path, is_tls } = &target;
-        assert_eq!(
-            (host.as_str(), *port, path.as_str(), *is_tls),
-            ("app.example", 443, "/hooks?a=1", true)
-        );
-        assert_eq!(target.authority(), "app.example");
-        let target = Target::parse("http://[::1]:9000").unwrap();
-        assert_eq!((target.host.as_str(), target.port, target.path.as_str()), ("::1", 9000, "/"));
-        assert_eq!(target.authority(), "[::1]:9000");
-        for foul in ["", "app.example", "ftp://a", "http://", "https://user:secret@app.example/"] {
-            let error = Target::parse(foul).unwrap_err().to_string();
-            assert!(!error.contains("secret"), "{error}");
-        }
+    fn retry_after_is_seconds_or_a_date() {
+        let date = httpdate::parse_http_date("Sun, 06 Nov 1994 08:49:37 GMT").ok();
+        assert_eq!(pause("120", date), Some(Duration::from_secs(120)));
+        assert_eq!(pause("Sun, 06 Nov 1994 08:50:37 GMT", date), Some(Duration::from_secs(60)));
+        assert_eq!(pause("soon", date), None);
     }
 }

@@ -83,6 +83,7 @@ async fn back_end_decides_on_signed_requests() {
         lines.into_iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
     };
     assert_eq!(header("tidewater-event").as_deref(), Some("on_publish"));
+    assert_eq!(header("connection").as_deref(), Some("close"));
     let signed = header(SIGNATURE_HEADER).unwrap();
     let at_s = signed[2..].split(',').next().unwrap().parse().unwrap();
     assert_eq!(signed, signature(b"secret", at_s, body.as_bytes()));
@@ -238,8 +239,8 @@ async fn refused_signature_names_clock_or_secret() {
     let (url, _told) = backend(vec![SECRET, CLOCK, SECRET]).await;
     let (hooks, _registry) = start(Config { fail_open: true, ..hooks(&url) });
     let notification = Notification::new(Event::new(Kind::Publish, "live", "c"));
-    assert!(matches!(hooks.shared.send(&notification).await, Err(Error::Secret)));
-    assert!(matches!(hooks.shared.send(&notification).await, Err(Error::Clock(300..))));
+    assert!(matches!(hooks.shared.send(&notification).await, Err(Failure::Secret)));
+    assert!(matches!(hooks.shared.send(&notification).await, Err(Failure::Clock(300..))));
     assert_eq!(hooks.decide(notification.event).await, Decision::Allow, "a failure, not a no");
 }
 

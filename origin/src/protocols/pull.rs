@@ -9,11 +9,11 @@ mod url;
 use std::time::Duration;
 
 use cluster::Client;
-use hooks::Outbound;
 use media::flv::{self, TagKind};
 use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span};
+use transport::outbound::Outbound;
 use wire::RoomId;
 use wire::contribute::Admission;
 use wire::control::{PullMode, RecordKind, Source};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use parquet::file::reader::SerializedFileReader;
-use recording::store::{Disk, Store};
+use store::{Disk, Store};
 use wire::events::{
     ClientInfo, Detail, ERASED_USER, Event, EventKind, Gift, Id, Name, Request, Response,
 };

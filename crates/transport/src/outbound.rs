@@ -1,20 +1,26 @@
-//! Connections to servers that users name, under the rules of all that this crate asks.
+//! Outbound connections to servers that operators and users name.
 //!
 //! In: a host and a port. Out: a connected stream, with or without TLS. The name is resolved for every connection, and
-//! the address that is connected to is the one that was judged. Time limits are the caller's.
+//! the address that is connected to is the one that was checked. Time limits are the caller's.
+
+mod connect;
+mod error;
+mod public_address;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
-use rustls_pki_types::ServerName;
+use base::{system_certificates, text_file};
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::client::connector;
-use crate::public_address::is_public;
-use crate::{Error, connect};
+pub use self::error::Error;
+pub use self::public_address::is_public;
 
 /// A connected stream.
 pub trait Connected: AsyncRead + AsyncWrite + Unpin + Send {
@@ -37,11 +43,12 @@ impl Connected for tokio_rustls::client::TlsStream<TcpStream> {
     }
 }
 
-/// Opens connections.
+/// Opens connections. Clones share the certificates.
+#[derive(Clone)]
 pub struct Outbound {
     allow_private: bool,
     ca: Option<PathBuf>,
-    tls: OnceLock<TlsConnector>,
+    tls: Arc<OnceLock<TlsConnector>>,
 }
 
 impl std::fmt::Debug for Outbound {
@@ -57,7 +64,7 @@ impl Outbound {
     /// of the system.
     #[must_use]
     pub fn new(allow_private: bool, ca: Option<PathBuf>) -> Self {
-        Self { allow_private, ca, tls: OnceLock::new() }
+        Self { allow_private, ca, tls: Arc::default() }
     }
 
     /// Connects to a server, with TLS if `is_tls`.
@@ -72,14 +79,22 @@ impl Outbound {
         is_tls: bool,
     ) -> Result<Box<dyn Connected>, Error> {
         let socket = open(host, port, self.allow_private).await?;
-        socket.set_nodelay(true).map_err(Error::Connect)?;
+        socket.set_nodelay(true)?;
         if !is_tls {
             return Ok(Box::new(socket));
         }
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| Error::Url("the host of the URL is not valid for TLS"))?;
-        let stream = self.tls()?.connect(name, socket).await.map_err(Error::Connect)?;
+        let stream = self.tls()?.connect(name, socket).await?;
         Ok(Box::new(stream))
+    }
+
+    /// Reads the certificates now instead of at the first TLS connection.
+    ///
+    /// # Errors
+    /// [`Error::Certificates`].
+    pub fn check_certificates(&self) -> Result<(), Error> {
+        self.tls().map(drop)
     }
 
     /// Reads the certificates when they are first needed.
@@ -92,10 +107,12 @@ impl Outbound {
 }
 
 /// Resolves a name and connects to the first permitted address that answers.
-pub(crate) async fn open(host: &str, port: u16, allow_private: bool) -> Result<TcpStream, Error> {
-    let found = tokio::net::lookup_host((host, port)).await.map_err(Error::Resolve)?;
+async fn open(host: &str, port: u16, allow_private: bool) -> Result<TcpStream, Error> {
+    let found = tokio::net::lookup_host((host, port))
+        .await
+        .map_err(|error| Error::Resolve(error.into()))?;
     let open = permitted(found, allow_private)?;
-    connect::first(open, TcpStream::connect).await.map_err(Error::Connect)
+    Ok(connect::first(open, TcpStream::connect).await?)
 }
 
 /// The addresses behind a name that may be connected to. Without any, the error names one that may not.
@@ -109,6 +126,32 @@ fn permitted(
         Some(address) if open.is_empty() => Err(Error::Private(address.ip())),
         _ => Ok(open),
     }
+}
+
+/// Trusts the certificates in this file; without one those of the system.
+fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
+    let Some(path) = ca.map(Path::to_owned).or_else(system_certificates::find) else {
+        let why = "there are none; install ca-certificates, or name a file in SSL_CERT_FILE or the \
+                   configuration";
+        let path = system_certificates::FILES[0].to_owned();
+        return Err(Error::Certificates { path, why: why.to_owned() });
+    };
+    let wrong = |why: String| Error::Certificates { path: path.display().to_string(), why };
+    let mut roots = RootCertStore::empty();
+    let pem = text_file::pem(std::fs::read(&path).map_err(|error| wrong(error.to_string()))?);
+    let found = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
+    let found = found.map_err(|error| wrong(error.to_string()))?;
+    let (added, _) = roots.add_parsable_certificates(found);
+    if added == 0 {
+        return Err(wrong("it contains no certificate".to_owned()));
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| wrong(error.to_string()))?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(TlsConnector::from(Arc::new(config)))
 }
 
 #[cfg(test)]
