@@ -13,8 +13,8 @@ use crate::types::duration;
 const FORM: &str = "write it as 2026-11-22T18:00:00Z, 2026-11-22, 24h (ago), or milliseconds since \
                     1970";
 
-/// Earliest time that a number other than 0 may name (July 1979). Smaller ones are Unix seconds, or dates without
-/// separators up to `202611221800`.
+/// Earliest time that a number may name (July 1979). Smaller ones are Unix seconds, years, or dates without separators
+/// up to `202611221800`; those below 1,000 stand for "since ever".
 pub const MIN_UNIX_MS: u64 = 300_000_000_000;
 
 /// Reads RFC 3339, a day (its start in UTC), a duration before `now_ms`, or milliseconds since the Unix epoch.
@@ -26,7 +26,7 @@ pub fn parse(text: &str, now_ms: u64) -> Result<u64, String> {
         return Ok(now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
     }
     match text.parse() {
-        Ok(1..MIN_UNIX_MS) => return Err(format!("as milliseconds it is before 1980; {FORM}")),
+        Ok(1_000..MIN_UNIX_MS) => return Err(format!("as milliseconds it is before 1980; {FORM}")),
         Ok(unix_ms) => return Ok(unix_ms),
         Err(_) => {}
     }
@@ -38,31 +38,15 @@ pub fn parse(text: &str, now_ms: u64) -> Result<u64, String> {
     unix_ms.ok_or_else(|| FORM.to_owned())
 }
 
-/// Checks the field `name`, which takes Unix seconds, for a date without separators or a duration.
-///
-/// # Errors
-/// The field, its value and the accepted form.
-pub fn check_unix_s(name: &str, unix_s: Option<u64>) -> Result<(), String> {
-    match unix_s.filter(|unix_s| (1..MIN_UNIX_MS / 1000).contains(unix_s)) {
-        Some(unix_s) => Err(format!("{name}: {unix_s} is before 1980; give seconds since 1970")),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn numbers_in_another_unit_are_rejected() {
-        for text in ["1", "2026", "20991231", "1795370400", "202611221800"] {
+        for text in ["2026", "20991231", "1795370400", "202611221800"] {
             let error = parse(text, 1_795_370_400_000).unwrap_err();
             assert!(error.contains("before 1980") && error.ends_with(FORM), "{text}: {error}");
-        }
-        let error = check_unix_s("from_unix_s", Some(20_991_231)).unwrap_err();
-        assert!(error.starts_with("from_unix_s: 20991231 is before 1980"), "{error}");
-        for valid in [None, Some(0), Some(1_795_370_400)] {
-            assert_eq!(check_unix_s("from_unix_s", valid), Ok(()));
         }
     }
 
@@ -72,6 +56,7 @@ mod tests {
         for (text, expected) in [
             ("1795350000123", 1_795_350_000_123),
             ("0", 0),
+            ("1", 1),
             ("946684800000", 946_684_800_000),
             ("9223372036854775807", i64::MAX as u64),
             ("24h", now - 86_400_000),

@@ -1,7 +1,6 @@
 //! Arguments and parameters that take a time.
 
 use anyhow::{Result, ensure};
-use serde_json::json;
 use testkit::http;
 use testkit::process::Tidewater;
 
@@ -19,14 +18,9 @@ async fn numbers_that_would_mean_1970_are_rejected() -> Result<()> {
             ensure!(response.status == 400 && response.text().contains(value), "{response:?}");
         }
     }
-    for value in ["0", "1970-01-02", "946684800000"] {
+    for value in ["0", "1", "1970-01-02", "946684800000"] {
         let (code, _, error) = command(&ready, &["events", "export", "--since", value]).await?;
         ensure!(code == Some(0), "{value}: {error}");
-    }
-    for (path, field) in [("keys", "from_unix_s"), ("revocations", "before_unix_s")] {
-        let body = json!({"room": "live/c", field: 20_991_231});
-        let response = http::post(ready.admin, &format!("/api/v1/{path}"), &body).await?;
-        ensure!(response.status == 422 && response.text().contains(field), "{response:?}");
     }
     node.kill().await
 }

@@ -121,9 +121,6 @@ async fn created(
 }
 
 fn terms(new: &view::KeyTerms) -> ApiResult<KeyTerms> {
-    for (name, unix_s) in [("from_unix_s", new.from_unix_s), ("until_unix_s", new.until_unix_s)] {
-        config::timestamp::check_unix_s(name, unix_s).map_err(Problem::unprocessable)?;
-    }
     let networks = new.allow.iter().map(|text| text.parse::<Network>());
     let networks = networks.collect::<Result<Vec<_>, _>>();
     let terms = KeyTerms {

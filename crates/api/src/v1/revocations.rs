@@ -58,8 +58,6 @@ async fn revoke(
     let new: view::Revocation = json(&headers, &body)?;
     let on = denial_target(new.token, new.user, new.room)?;
     let now_s = clock::unix_s();
-    config::timestamp::check_unix_s("before_unix_s", new.before_unix_s)
-        .map_err(Problem::unprocessable)?;
     let before_unix_s = match (&on, new.before_unix_s) {
         (DenialTarget::Token(_), Some(_)) => {
             return Err(Problem::unprocessable("before_unix_s is for users and rooms"));
