@@ -12,4 +12,5 @@ mod room;
 mod tracker;
 
 pub use location::Locator;
+pub use room::SILENCE;
 pub use tracker::{Config, Connection, Tracker, Viewer};

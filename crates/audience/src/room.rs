@@ -1,15 +1,17 @@
 //! Sessions and sums of one room at one edge. Pure; times are monotonic.
 //!
-//! A session of FLV or RTMP is a connection. One of HLS lasts from the first poll of a playlist to the last, and
+//! A session is a connection, except for HLS: there it lasts from the first poll of a playlist to the last, and
 //! counts from the second: a single poll is a probe. The watch time of the sums is exactly that of the sessions.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use base::Protocol;
 use wire::events::{ClientInfo, Id, Location, RoomCounts, StatsShare};
 
-/// Time without a poll after which a session of HLS is over: twice the longest target duration, and a bit.
-const SILENCE_MS: u64 = 25_000;
+/// Time without a playlist request after which a viewer has left: a little over twice the longest target duration.
+pub const SILENCE: Duration = Duration::from_secs(25);
+const SILENCE_MS: u64 = SILENCE.as_millis() as u64;
 /// Locations that fit the detail of one event.
 const LOCATIONS_PER_SHARE: usize = 12;
 
@@ -108,6 +110,7 @@ impl Room {
         let Sums { mut counts, locations } = std::mem::take(&mut self.sums);
         let mut locations = locations.into_iter();
         let next = || StatsShare {
+            protocols: counts.rows().collect(),
             counts: std::mem::take(&mut counts),
             locations: locations.by_ref().take(LOCATIONS_PER_SHARE).collect(),
         };
@@ -197,6 +200,7 @@ mod tests {
             room.connect((0, id), Session { location, ..session(Protocol::FLV, 0) });
         }
         room.sums.counts.values_mut().for_each(|value| *value = u64::MAX);
+        room.sums.counts.rows_ms.fill(u64::MAX);
         let shares = room.take_shares(0);
         assert_eq!(shares.iter().flat_map(|share| &share.locations).count(), 100);
         assert!(

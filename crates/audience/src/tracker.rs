@@ -5,10 +5,10 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use base::Protocol;
-use base::{Region, RoomId};
+use base::clock::unix_ms;
+use base::{Protocol, Region, RoomId};
 use dashmap::DashMap;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -91,7 +91,7 @@ impl Tracker {
         }))
     }
 
-    /// Begins the session of a viewer of FLV or RTMP, with the key that its polls would have.
+    /// Begins the session of a viewer with a connection, under the key that its polls would have.
     #[must_use]
     pub fn connect(self: &Arc<Self>, room: &RoomId, key: u64, viewer: Viewer<'_>) -> Connection {
         let (id, session) =
@@ -259,8 +259,4 @@ impl Drop for Connection {
             self.tracker.emit_view(&self.room, session);
         }
     }
-}
-
-fn unix_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

@@ -2,27 +2,36 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Protocol of a viewer. Append-only.
+/// Protocol of a viewer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Protocol(pub u8);
 
-#[expect(missing_docs, reason = "the names say what it is")]
-impl Protocol {
-    pub const HLS: Self = Self(0);
-    pub const LLHLS: Self = Self(1);
-    pub const FLV: Self = Self(2);
-    pub const WSFLV: Self = Self(3);
-    pub const RTMP: Self = Self(4);
+macro_rules! protocols {
+    ($($constant:ident = $number:literal $name:literal,)*) => {
+        impl Protocol {
+            $(#[doc = concat!("The protocol `", $name, "`.")] pub const $constant: Self = Self($number);)*
 
-    /// All that this build knows, in the order of their numbers.
-    pub const ALL: [Self; 5] = [Self::HLS, Self::LLHLS, Self::FLV, Self::WSFLV, Self::RTMP];
+            /// All that this build knows, in the order of their numbers.
+            pub const ALL: [Self; [$($number),*].len()] = [$(Self::$constant),*];
 
-    const NAMES: [&'static str; 5] = ["hls", "llhls", "flv", "wsflv", "rtmp"];
+            /// The name in metrics, events, webhooks and the API; `other` for one that this build does not know.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self.0 {
+                    $($number => $name,)*
+                    _ => "other",
+                }
+            }
+        }
+    };
+}
 
-    /// Its name; `other` for one this build does not know.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        Self::NAMES.get(usize::from(self.0)).copied().unwrap_or("other")
-    }
+// Append only, with consecutive numbers: they are stored and sent to other nodes.
+protocols! {
+    HLS = 0 "hls",
+    LLHLS = 1 "llhls",
+    FLV = 2 "flv",
+    WSFLV = 3 "wsflv",
+    RTMP = 4 "rtmp",
 }

@@ -278,7 +278,9 @@ impl Client {
         after: Option<u64>,
         limit: u16,
     ) -> Result<RoomStats, Refusal> {
-        match self.request(Request::Stats { filter, after, limit }, QUERY_TIMEOUT).await? {
+        match self.request(Request::StatsByProtocol { filter, after, limit }, QUERY_TIMEOUT).await?
+        {
+            Response::StatsByProtocol(stats, rows) => Ok(stats.with_rows(&rows)),
             Response::Stats(stats) => Ok(*stats),
             _ => Err(unexpected()),
         }

@@ -45,6 +45,11 @@ pub(crate) async fn read<E: Engine>(
         Request::Stats { filter, after, limit } => {
             Response::Stats(Box::new(stats::read(engine, filter, *after, *limit).await?))
         }
+        Request::StatsByProtocol { filter, after, limit } => {
+            let stats = stats::read(engine, filter, *after, *limit).await?;
+            let rows = stats::watch_time(engine, filter, &stats).await?;
+            Response::StatsByProtocol(Box::new(stats), rows)
+        }
         Request::Log(request) => {
             return Ok(log::read(engine, request).await?.ok_or_else(unhandled));
         }

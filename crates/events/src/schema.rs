@@ -195,6 +195,19 @@ CREATE INDEX messages_user ON messages (user_id, room);
 ",
 ];
 
+/// Tables that released builds can ignore. They are created whenever the store is opened and leave the version as it
+/// is, so that a rollback stays possible. The unique key is the index for retention: unlike `CREATE INDEX IF NOT
+/// EXISTS`, it takes no lock in PostgreSQL once the table exists.
+pub(crate) const ADDITIONS: &str = "
+CREATE TABLE IF NOT EXISTS room_watch_time (
+    room TEXT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    protocol BIGINT NOT NULL,
+    ms BIGINT NOT NULL,
+    PRIMARY KEY (room, at_ms, protocol),
+    UNIQUE (at_ms, room, protocol)
+)";
+
 /// SQL that differs between the engines.
 pub(crate) struct Dialect {
     /// Type of a column that numbers its rows.

@@ -155,6 +155,7 @@ fn open(path: &Path) -> Result<Connection, OpenError> {
     connection.pragma_update(None, "journal_size_limit", WAL_LIMIT_BYTES)?;
     connection.set_prepared_statement_cache_capacity(32);
     migrate(&mut connection)?;
+    connection.execute_batch(schema::ADDITIONS)?;
     Ok(connection)
 }
 

@@ -2,14 +2,18 @@
 //!
 //! In: the gifts and events of a transaction. Out: statements that add them up in the same transaction, and the sums
 //! of a span.
+//!
+//! The watch time of the five protocols of released builds is in columns of `room_minutes`, where those builds read and
+//! write it. That of any other protocol is in rows of `room_watch_time`. No figure is in both.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use wire::RoomId;
+use wire::audience::Protocol;
 use wire::events::{
     BoundedText, Event, EventFilter, EventKind, Location, MAX_PAGE, MINUTE_MS, Response,
-    RoomCounts, RoomStats, StatsShare,
+    RoomCounts, RoomStats, StatsShare, WatchTime,
 };
 
 use crate::query::{Engine, Query};
@@ -46,7 +50,17 @@ ON CONFLICT (room, at_ms, country, province) DO UPDATE SET joins = l.joins + exc
 const LOCATIONS: &str = "
 SELECT country, province, CAST(SUM(joins) AS BIGINT) FROM room_locations
 WHERE room = $1 AND at_ms >= $2 AND at_ms < $3 GROUP BY 1, 2 ORDER BY 3 DESC, 1, 2 LIMIT $4";
-const PRUNE: [&str; 2] = [
+const ADD_WATCH_TIME: &str = "
+INSERT INTO room_watch_time AS w VALUES ($1, $2, $3, $4) ON CONFLICT (room, at_ms, protocol)
+DO UPDATE SET ms = CASE WHEN w.ms + excluded.ms < $5 THEN w.ms + excluded.ms ELSE $5 END";
+/// The totals of a span, then the rows of the minutes from $4 to $5.
+const WATCH_TIME: &str = "
+SELECT CAST(NULL AS BIGINT), protocol, CAST(SUM(ms) AS BIGINT) FROM room_watch_time
+WHERE room = $1 AND at_ms >= $2 AND at_ms < $3 GROUP BY protocol
+UNION ALL SELECT at_ms, protocol, ms FROM room_watch_time WHERE room = $1 AND at_ms BETWEEN $4 AND $5";
+const PRUNE: [&str; 3] = [
+    "DELETE FROM room_watch_time WHERE (room, at_ms) IN
+        (SELECT room, at_ms FROM room_watch_time WHERE at_ms < $1 LIMIT $2)",
     "DELETE FROM room_minutes WHERE (room, at_ms) IN
         (SELECT room, at_ms FROM room_minutes WHERE at_ms < $1 LIMIT $2)",
     "DELETE FROM room_locations WHERE (room, at_ms) IN
@@ -83,9 +97,10 @@ pub(crate) fn changes<'a>(
         if event.kind == EventKind::CHAT {
             add(room, at_ms, RoomCounts { messages: 1, ..RoomCounts::default() });
         } else if event.kind == EventKind::STATS
-            && let Ok(StatsShare { counts, locations }) =
+            && let Ok(StatsShare { mut counts, locations, protocols }) =
                 serde_json::from_str(event.detail.as_str())
         {
+            protocols.into_iter().for_each(|(protocol, ms)| counts.watch(protocol, ms));
             add(room, at_ms, counts);
             queries.extend(locations.iter().map(|(Location { country, province }, joins)| {
                 let hour =
@@ -94,10 +109,16 @@ pub(crate) fn changes<'a>(
             }));
         }
     }
-    queries.extend(minutes.into_iter().map(|((room, at_ms), counts)| {
-        let minute = Query::new(&ADD).text(room.as_str()).unsigned(at_ms);
-        counts.values().map(|value| value.min(MAX_COUNT)).fold(minute, Query::unsigned)
-    }));
+    for ((room, at_ms), counts) in minutes {
+        let minute = |sql| Query::new(sql).text(room.as_str()).unsigned(at_ms);
+        let values = counts.values().map(|value| value.min(MAX_COUNT));
+        queries.push(values.fold(minute(&ADD), Query::unsigned));
+        // After the minute, whose row lock orders concurrent writers: this table has a second unique key.
+        queries.extend(counts.rows().map(|(protocol, ms)| {
+            let values = [protocol.0.into(), ms.min(MAX_COUNT), MAX_COUNT];
+            values.into_iter().fold(minute(ADD_WATCH_TIME), Query::unsigned)
+        }));
+    }
     queries
 }
 
@@ -127,6 +148,24 @@ pub(crate) async fn read<E: Engine>(
     })
 }
 
+/// Reads the rows of watch time for `stats`, which were read with `filter`.
+pub(crate) async fn watch_time<E: Engine>(
+    engine: &E,
+    filter: &EventFilter,
+    stats: &RoomStats,
+) -> Result<Vec<WatchTime>, E::Failure> {
+    let page = [stats.minutes.first(), stats.minutes.last()].map(|end| end.map_or(0, |end| end.0));
+    let times = [filter.since_unix_ms, filter.until_unix_ms].into_iter().chain(page);
+    let query = Query::new(WATCH_TIME).text(filter.room.as_ref().map_or("", RoomId::as_str));
+    engine.select(&times.fold(query, Query::unsigned), |row| watch_row(row)).await
+}
+
+fn watch_row(row: &impl Columns) -> Result<WatchTime, BadRow> {
+    let at_ms = row.optional(0).map_err(|error| error.to_string())?.map(i64::cast_unsigned);
+    let protocol = u8::try_from(rows::number(row, 1)?).map_or(Protocol(u8::MAX), Protocol);
+    Ok(WatchTime { at_ms, protocol, ms: rows::number(row, 2)? })
+}
+
 fn counts(row: &impl Columns) -> Result<RoomCounts, BadRow> {
     let mut counts = RoomCounts::default();
     for (at, value) in counts.values_mut().enumerate() {
@@ -142,6 +181,6 @@ fn location(row: &impl Columns) -> Result<(Location, u64), BadRow> {
 }
 
 /// Deletes a portion of the rows from before a time.
-pub(crate) fn prune(since_ms: i64) -> [Query; 2] {
+pub(crate) fn prune(since_ms: i64) -> [Query; 3] {
     PRUNE.map(|sql| Query::new(sql).number(since_ms).number(PRUNE_BATCH))
 }

@@ -132,6 +132,7 @@ impl Store {
             Request::Log(LogRequest::Save { .. }) => queues.write_sender.ledger,
             Request::Export { .. }
             | Request::Stats { .. }
+            | Request::StatsByProtocol { .. }
             | Request::Reports { .. }
             | Request::Log(_)
             | Request::Totals(_)

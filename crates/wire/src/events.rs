@@ -28,7 +28,7 @@ pub use self::counter::{
 pub use self::history::{HistoryCursor, StoredMessages};
 pub use self::kind::{AddressClass, ClientKind, EventKind};
 pub use self::log::{LogOffset, LogRequest};
-pub use self::stats::{Location, MINUTE_MS, RoomCounts, RoomStats, StatsShare};
+pub use self::stats::{Location, MINUTE_MS, RoomCounts, RoomStats, StatsShare, WatchTime};
 pub use self::text::{BoundedText, TextError};
 use crate::{Epoch, NodeId, Region, RoomId};
 
@@ -381,6 +381,15 @@ pub enum Request {
     Erase(Id),
     /// Reads the store as a log.
     Log(LogRequest),
+    /// As [`Self::Stats`], with the watch time of all protocols: [`Response::StatsByProtocol`].
+    StatsByProtocol {
+        /// The room and the span.
+        filter: EventFilter,
+        /// Minutes after the one that starts then; none from the beginning.
+        after: Option<u64>,
+        /// Maximum number of minutes.
+        limit: u16,
+    },
 }
 
 /// Answers.
@@ -418,6 +427,8 @@ pub enum Response {
     Offset(LogOffset),
     /// The state of a reader of the log.
     State(Detail),
+    /// Statistics, and the rows for [`RoomStats::with_rows`].
+    StatsByProtocol(Box<RoomStats>, Vec<WatchTime>),
 }
 
 /// Reasons why there is no answer.
@@ -476,7 +487,20 @@ impl Request {
             | Self::Erase(_)
             | Self::Log(_)
             | Self::Order(_) => crate::room::relay::APPS_SINCE,
+            Self::StatsByProtocol { .. } => stats::PROTOCOL_ROWS_SINCE,
             _ => 1,
+        }
+    }
+
+    /// The request in a form that a node with this wire version can read, if there is one.
+    #[must_use]
+    pub fn for_version(self, version: u16) -> Option<Self> {
+        match self {
+            _ if self.since() <= version => Some(self),
+            Self::StatsByProtocol { filter, after, limit } => {
+                Self::Stats { filter, after, limit }.for_version(version)
+            }
+            _ => None,
         }
     }
 
@@ -503,6 +527,7 @@ impl Request {
             | Self::CounterEntries { limit, .. }
             | Self::History { limit, .. }
             | Self::Stats { limit, .. }
+            | Self::StatsByProtocol { limit, .. }
             | Self::Reports { limit, .. }
             | Self::Broadcasts { limit, .. }
                 if !(1..=MAX_PAGE).contains(limit) =>

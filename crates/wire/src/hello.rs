@@ -21,7 +21,7 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 2: audiences by kind, what rooms are made of, the standing of pushes.
 /// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
 /// * 4: suspended subscriptions, statistics of links, overloaded nodes.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 4 };
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 5 };
 
 /// Longest hello frame, in bytes. Several times what this build sends, for later fields.
 pub const MAX_HELLO_BYTES: usize = 2048;

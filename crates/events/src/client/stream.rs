@@ -64,10 +64,10 @@ impl LedgerStream {
     /// Sends a request and waits for its response; `None` if the stream ends first. Dropping the future forgets the
     /// request.
     pub(super) async fn request(&self, request: Request) -> Option<Result<Response, Refusal>> {
-        if request.since() > self.version {
+        let Some(request) = request.for_version(self.version) else {
             let why = "the ledger node runs an older release";
             return Some(Err(Refusal::unavailable(why, crate::store::RETRY_MS)));
-        }
+        };
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (reply, response) = oneshot::channel();
         self.pending.requests.lock().insert(id, reply);

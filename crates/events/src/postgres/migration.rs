@@ -49,6 +49,9 @@ async fn migrate(client: &mut Client) -> Result<i64, Error> {
         statement::execute(&transaction, schema::WRITE_VERSION, &[&version]).await?;
         tracing::info!(version, took = ?started.elapsed(), "event store migrated");
     }
+    if found <= schema::VERSION {
+        transaction.batch_execute(schema::ADDITIONS).await?;
+    }
     transaction.commit().await?;
     Ok(found)
 }

@@ -56,7 +56,7 @@ async fn check(store: &Store) {
 }
 
 /// Asks until the store is connected.
-async fn ask(store: &Store, request: Request) -> Response {
+pub(crate) async fn ask(store: &Store, request: Request) -> Response {
     for _ in 0..200 {
         if let Ok(response) = store.handle(&node(), request.clone()).await {
             return response;

@@ -20,18 +20,19 @@ struct Cluster {
     authority: Authority,
     /// Current address of the ledger node.
     ledger_node: Arc<Mutex<Option<SocketAddr>>>,
+    wire: VersionRange,
 }
 
 impl Cluster {
     fn new() -> Self {
         let authority = Authority::create(SystemTime::now()).unwrap();
-        Self { authority, ledger_node: Arc::default() }
+        Self { authority, ledger_node: Arc::default(), wire: WIRE_VERSIONS }
     }
 
     fn endpoint(&self, id: &str, services: Vec<Arc<dyn Service>>) -> Endpoint {
         let node = NodeId::new(id).unwrap();
         let hello = Hello {
-            wire: WIRE_VERSIONS,
+            wire: self.wire,
             node: node.clone(),
             roles: Roles::ORIGIN,
             region: Region::default(),
@@ -157,4 +158,17 @@ async fn dropped_events_are_counted() {
     drop(recorder);
     sending.finish().await;
     drop(store);
+}
+
+#[tokio::test]
+async fn statistics_suit_the_version_of_the_ledger_node() {
+    for (newest, watched_ms) in [(4, 500), (WIRE_VERSIONS.newest, 570)] {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = Cluster { wire: VersionRange { newest, ..WIRE_VERSIONS }, ..Cluster::new() };
+        let (_ledger_node, store) = cluster.ledger_node(&dir.path().join("events.db"));
+        let (_endpoint, client) = cluster.client(&Registry::new());
+        crate::watch_time::watch(&store, 0).await;
+        let stats = client.stats(EventFilter { room: Some(room("e")), ..all() }, None, 9).await;
+        assert_eq!(stats.unwrap().totals.watched_ms(), watched_ms, "version {newest}");
+    }
 }

@@ -11,3 +11,4 @@ mod postgres;
 mod rooms;
 mod sqlite;
 mod sums;
+mod watch_time;

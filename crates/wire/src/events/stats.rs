@@ -9,6 +9,13 @@ use crate::audience::Protocol;
 
 /// Length of a row of statistics.
 pub const MINUTE_MS: u64 = 60_000;
+/// The first wire version with [`super::Request::StatsByProtocol`].
+pub(super) const PROTOCOL_ROWS_SINCE: u16 = 5;
+/// Protocols whose watch time has a field, and a column in the store, because released builds read it there.
+const FIELD_PROTOCOLS: u8 = 5;
+/// The protocols with this number or a higher one share one sum.
+const LAST_PROTOCOL: u8 = 15;
+const _: () = assert!(Protocol::ALL.len() <= LAST_PROTOCOL as usize);
 
 macro_rules! room_counts {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -17,6 +24,9 @@ macro_rules! room_counts {
         #[serde(default)]
         pub struct RoomCounts {
             $($(#[$doc])* pub $name: u64,)*
+            /// Watch time over the protocols without a field. It is serialized separately: see [`Self::rows`].
+            #[serde(skip)]
+            pub rows_ms: [u64; (LAST_PROTOCOL - FIELD_PROTOCOLS + 1) as usize],
         }
 
         impl RoomCounts {
@@ -83,27 +93,36 @@ impl RoomCounts {
         for (sum, value) in self.values_mut().zip(other.values()) {
             *sum = sum.saturating_add(value);
         }
+        other.rows().for_each(|(protocol, ms)| self.watch(protocol, ms));
     }
 
     /// Adds watch time.
     pub fn watch(&mut self, protocol: Protocol, ms: u64) {
-        let Self { hls_ms, llhls_ms, flv_ms, wsflv_ms, rtmp_ms, .. } = self;
-        if let Some(sum) =
-            [hls_ms, llhls_ms, flv_ms, wsflv_ms, rtmp_ms].get_mut(usize::from(protocol.0))
-        {
-            **sum += ms;
-        }
+        let sum = match protocol {
+            Protocol::HLS => &mut self.hls_ms,
+            Protocol::LLHLS => &mut self.llhls_ms,
+            Protocol::FLV => &mut self.flv_ms,
+            Protocol::WSFLV => &mut self.wsflv_ms,
+            Protocol::RTMP => &mut self.rtmp_ms,
+            Protocol(later) => {
+                &mut self.rows_ms[usize::from(later.min(LAST_PROTOCOL) - FIELD_PROTOCOLS)]
+            }
+        };
+        *sum = sum.saturating_add(ms);
     }
 
-    /// Watch time of each protocol.
+    /// Watch time of the protocols without a field, where it is not zero.
+    pub fn rows(self) -> impl Iterator<Item = (Protocol, u64)> {
+        (FIELD_PROTOCOLS..).map(Protocol).zip(self.rows_ms).filter(|(_, ms)| *ms > 0)
+    }
+
+    /// Watch time of each protocol that this build knows, then that of all others in one sum unless it is zero.
     pub fn by_protocol(self) -> impl Iterator<Item = (Protocol, u64)> {
-        Protocol::ALL.into_iter().zip([
-            self.hls_ms,
-            self.llhls_ms,
-            self.flv_ms,
-            self.wsflv_ms,
-            self.rtmp_ms,
-        ])
+        let fields = [self.hls_ms, self.llhls_ms, self.flv_ms, self.wsflv_ms, self.rtmp_ms];
+        let all = fields.into_iter().chain(self.rows_ms);
+        let unknown_ms = all.clone().skip(Protocol::ALL.len()).fold(0, u64::saturating_add);
+        let unknown = (unknown_ms > 0).then_some((Protocol(LAST_PROTOCOL), unknown_ms));
+        Protocol::ALL.into_iter().zip(all).chain(unknown)
     }
 
     /// Watch time of all protocols.
@@ -131,6 +150,20 @@ pub struct StatsShare {
     /// Joins by location.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locations: Vec<(Location, u64)>,
+    /// The [`RoomCounts::rows`] of the sums.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub protocols: Vec<(Protocol, u64)>,
+}
+
+/// Watch time over a protocol that has no field in [`RoomCounts`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchTime {
+    /// Start of the minute; none for the total of the span.
+    pub at_ms: Option<u64>,
+    /// The protocol.
+    pub protocol: Protocol,
+    /// The watch time.
+    pub ms: u64,
 }
 
 /// Statistics of a room in a span.
@@ -142,4 +175,42 @@ pub struct RoomStats {
     pub totals: RoomCounts,
     /// Joins by location in the hours that the span touches, most first; at most [`super::MAX_PAGE`].
     pub locations: Vec<(Location, u64)>,
+}
+
+impl RoomStats {
+    /// Adds `rows` to their minutes and to the totals.
+    #[must_use]
+    pub fn with_rows(mut self, rows: &[WatchTime]) -> Self {
+        for &WatchTime { at_ms, protocol, ms } in rows {
+            match at_ms.map(|at_ms| self.minutes.binary_search_by_key(&at_ms, |minute| minute.0)) {
+                None => self.totals.watch(protocol, ms),
+                Some(Ok(index)) => self.minutes[index].1.watch(protocol, ms),
+                Some(Err(_)) => {}
+            }
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_protocol_loses_its_watch_time() {
+        let (mut share, mut sum) = (RoomCounts::default(), RoomCounts::default());
+        (0..=u8::MAX).for_each(|number| share.watch(Protocol(number), 1));
+        sum.add(share);
+        assert_eq!(sum.watched_ms(), 256);
+        let named = Vec::from_iter(sum.by_protocol().map(|(protocol, ms)| (protocol.name(), ms)));
+        let known = Protocol::ALL.map(|protocol| (protocol.name(), 1));
+        assert_eq!(named, [&known[..], &[("other", 256 - known.len() as u64)]].concat());
+    }
+
+    #[test]
+    fn counts_keep_their_released_encoding() {
+        let mut counts = RoomCounts { joins: 1, errors: 2, ..RoomCounts::default() };
+        counts.watch(Protocol(9), 3);
+        assert_eq!(postcard::to_allocvec(&counts).unwrap(), [&[1][..], &[0; 17], &[2]].concat());
+    }
 }
