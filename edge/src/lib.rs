@@ -9,17 +9,16 @@
 
 pub mod assets;
 mod config;
-mod dated;
 mod drain;
 mod error;
-pub mod flv;
 mod gzip;
 mod http;
 mod metrics;
-mod playback_hooks;
+mod protocols;
+mod query;
 pub mod room;
-mod rtmp_players;
-mod seats;
+mod server;
+mod session;
 mod shedder;
 pub mod upstream;
 
@@ -40,19 +39,20 @@ pub use config::{Config, PushTarget, Timeouts};
 pub use drain::Drain;
 pub use error::Error;
 pub use http::client_info::Proxies;
-pub use rtmp_players::{AdmittedPlayer, RtmpPlayers};
+pub use protocols::flv;
+pub use protocols::rtmp::{AdmittedPlayer, RtmpPlayers};
 pub use shedder::Shedder;
 pub use transport::certificate::TlsFiles;
 
-use crate::flv::FlvContext;
 use crate::http::App;
-use crate::http::ending::Ending;
-use crate::http::listener::{Listener, Turned};
 use crate::metrics::{Metrics, Protocol};
-use crate::playback_hooks::PlaybackHooks;
+use crate::protocols::flv::FlvContext;
 use crate::room::Source;
 use crate::room::registry::Rooms;
-use crate::seats::Seats;
+use crate::server::ending::Ending;
+use crate::server::listener::{Listener, Turned};
+use crate::session::seats::Seats;
+use crate::session::webhooks::PlaybackHooks;
 
 /// The metric that says until when the viewers' certificate is valid.
 const CERTIFICATE_EXPIRY: &str = "tidewater_edge_certificate_expiry_timestamp_seconds";
@@ -125,12 +125,12 @@ impl Edge {
         let load = |files| Certificate::load(files, &[b"h2", b"http/1.1"]);
         let certificate = config.tls.clone().map(load).transpose()?.map(Arc::new);
         let listen = |source| Error::Listen { address: config.listen, source };
-        let tcp = http::listener::bind(config.listen).map_err(listen)?;
+        let tcp = server::listener::bind(config.listen).map_err(listen)?;
         let address = tcp.local_addr().map_err(listen)?;
         let metrics = Arc::new(Metrics::new(registry, refused)?);
         let ending = Ending::new(config.max_connections);
         let tasks = TaskTracker::new();
-        let recorded = http::recorded::Recorded::new(&config, &source);
+        let recorded = protocols::hls::recorded::Recorded::new(&config, &source);
         let rooms = Rooms::new(source, &config, Arc::clone(&metrics), ending.drain.clone());
         let shedder = Shedder { rooms, seats: Seats::new(config.admission.clone()) };
         let flv = flv_context(&config, &metrics, &ending, &tasks);

@@ -11,8 +11,6 @@
 
 mod audience;
 pub(crate) mod registry;
-mod rendering;
-pub(crate) mod sendfile;
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -37,12 +35,12 @@ use wire::events::ClientKind;
 use wire::node_api::RoomReport;
 use wire::{FeedId, NodeId, Region, RoomId};
 
-use crate::flv::FlvBroadcast;
-use crate::http::direct::blocked::BlockedRequests;
 use crate::metrics::Protocol;
+use crate::protocols::flv::FlvBroadcast;
+pub(crate) use crate::protocols::hls::rendering::{Coding, Playlists, Rendering, target_s};
+use crate::protocols::hls::sendfile::SendfileCache;
+use crate::server::direct::blocked::BlockedRequests;
 use audience::Audience;
-pub(crate) use rendering::{Coding, Playlists, Rendering, target_s};
-use sendfile::SendfileCache;
 
 /// Fetches of lost segments that one room runs at once. Over it a request is still held, and the next
 /// one that comes after a fetch has ended starts another.
@@ -284,7 +282,7 @@ impl Room {
 
     /// The tracks of its feed that it shows.
     pub(crate) fn tracks(&self) -> Tracks {
-        rendering::playlist_of(&self.id).tracks
+        crate::protocols::hls::rendering::playlist_of(&self.id).tracks
     }
 
     pub(crate) fn feed(&self) -> &Feed {

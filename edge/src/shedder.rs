@@ -6,7 +6,7 @@ use std::time::Duration;
 use wire::RoomId;
 
 use crate::room::registry::Rooms;
-use crate::seats::Seats;
+use crate::session::seats::Seats;
 
 /// Counts and drops an edge's rooms and viewers. Cheap to clone.
 #[derive(Clone)]

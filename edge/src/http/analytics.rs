@@ -11,13 +11,16 @@ use wire::events::ClientKind;
 use super::body::Body;
 use super::client_info::client_kind;
 use super::reply::{self, NO_STORE, Reply};
-use super::{App, Asset, Caller, Query, Route, authorize, hls, recorded, request_body};
+use super::{App, Caller, Query, authorize, request_body};
 use crate::metrics::Refusal;
-use crate::playback_hooks::Viewer;
+use crate::protocols::hls::recorded;
+use crate::protocols::hls::{self, Asset};
 use crate::room::RoomState;
+use crate::server::Route;
+use crate::session::webhooks::Viewer;
 
 /// Takes the report of a player that may watch the room.
-pub(super) async fn report(
+pub(crate) async fn report(
     app: &App,
     caller: &Caller<'_>,
     room: &RoomId,
@@ -73,7 +76,7 @@ pub(crate) fn connect(
 }
 
 /// Notes a request that was served, if it is for the playlist of a running stream.
-pub(super) fn note_poll(app: &App, caller: &Caller<'_>, route: &Route<'_>, user: Option<&str>) {
+pub(crate) fn note_poll(app: &App, caller: &Caller<'_>, route: &Route<'_>, user: Option<&str>) {
     let room = match route {
         Route::Hls(feed, Asset::Playlist) => &feed.room,
         Route::Recorded(room, recorded::Resource::Dvr) => room,

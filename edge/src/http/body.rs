@@ -70,7 +70,7 @@ impl Body {
     }
 
     /// The content and its length, which counts as sent; none if it is endless.
-    pub(super) fn into_content(self) -> Option<(VecDeque<Bytes>, usize)> {
+    pub(crate) fn into_content(self) -> Option<(VecDeque<Bytes>, usize)> {
         let (list, len) = match self.kind {
             Kind::Empty => (VecDeque::new(), 0),
             Kind::List(list, len) => (list, len),
@@ -84,7 +84,7 @@ impl Body {
     }
 
     /// Keeps `in_flight` until the body is sent or given up.
-    pub(super) fn holding(mut self, mut in_flight: InFlight) -> Self {
+    pub(crate) fn holding(mut self, mut in_flight: InFlight) -> Self {
         if matches!(self.kind, Kind::List(..)) {
             in_flight.sends_a_body();
         }

@@ -22,10 +22,10 @@ use wire::room::{Client, Server};
 use super::body::Body;
 use super::chat_socket::OVERLOADED_RETRY;
 use super::client_info::client_kind;
-use super::query::Query;
 use super::reply::{self, NO_STORE, Reply};
 use super::{App, Caller};
 use crate::metrics::Refusal;
+use crate::query::Query;
 
 /// Seconds after which a client with too many connections may retry.
 const TOO_MANY_RETRY_S: u32 = 5;

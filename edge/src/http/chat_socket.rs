@@ -16,7 +16,7 @@ use super::{App, Caller};
 use crate::metrics::Refusal;
 
 /// Time after which members may retry at a busy node.
-pub(super) const OVERLOADED_RETRY: Duration = Duration::from_secs(10);
+pub(crate) const OVERLOADED_RETRY: Duration = Duration::from_secs(10);
 
 /// Answers `/ws`. Does not return when it succeeds.
 pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {

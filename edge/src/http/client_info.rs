@@ -32,7 +32,7 @@ impl Proxies {
     }
 
     /// The viewer's address: the nearest one that is no proxy's. Where a proxy names none, its own.
-    pub(super) fn viewer(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+    pub(crate) fn viewer(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         if self.0.is_empty() || !self.contain(peer) {
             return peer;
         }
@@ -54,7 +54,7 @@ impl Proxies {
 impl Proxies {
     /// The URL, without a slash at its end, under which the sender of a request reaches this edge: as the
     /// proxy was called, if the connection comes from one. `X-Forwarded-Prefix` names a path in front of ours.
-    pub(super) fn base_url(&self, peer: IpAddr, headers: &HeaderMap, is_tls: bool) -> String {
+    pub(crate) fn base_url(&self, peer: IpAddr, headers: &HeaderMap, is_tls: bool) -> String {
         let said = |name: &str| {
             let value = headers.get(name).filter(|_| self.contain(peer))?.to_str().ok()?;
             value.split(',').next().map(str::trim)
@@ -135,7 +135,7 @@ pub(crate) fn client_kind(headers: &HeaderMap) -> ClientKind {
 }
 
 /// The same by the user agent itself.
-pub(super) fn agent_kind(agent: &[u8]) -> ClientKind {
+pub(crate) fn agent_kind(agent: &[u8]) -> ClientKind {
     let words = agent.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let place = |word: &[u8]| {
         let says = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());

@@ -38,7 +38,7 @@ enum Cause {
 ///
 /// # Errors
 /// The refusal.
-pub(super) async fn admit(app: &App, feed: &FeedId, viewer: u64) -> Result<Ticket, Reply> {
+pub(crate) async fn admit(app: &App, feed: &FeedId, viewer: u64) -> Result<Ticket, Reply> {
     if let Some(room) = app.rooms.view_open(feed).filter(|room| room.feed().is_starved()) {
         return Err(starved(app, &room, viewer));
     }
@@ -49,7 +49,7 @@ pub(super) async fn admit(app: &App, feed: &FeedId, viewer: u64) -> Result<Ticke
 ///
 /// # Errors
 /// The refusal.
-pub(super) async fn unless_starved<T>(
+pub(crate) async fn unless_starved<T>(
     app: &App,
     room: &Room,
     viewer: u64,
@@ -63,7 +63,7 @@ pub(super) async fn unless_starved<T>(
     Err(starved(app, room, viewer))
 }
 
-pub(super) fn overloaded(app: &App, why: Overloaded) -> Reply {
+pub(crate) fn overloaded(app: &App, why: Overloaded) -> Reply {
     app.refuse(Refusal::Overloaded);
     refusal(Cause::Overloaded(why), &format!("{why}; use another edge or try again later"))
 }
@@ -86,7 +86,7 @@ fn refusal(cause: Cause, detail: &str) -> Reply {
 }
 
 /// A redirect to a healthy edge in place of a refusal of this module; any other `reply` as it is.
-pub(super) async fn elsewhere(
+pub(crate) async fn elsewhere(
     app: &App,
     caller: &Caller<'_>,
     path: &str,

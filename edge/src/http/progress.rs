@@ -18,7 +18,7 @@ use crate::config::Timeouts;
 
 /// Times of a connection's progress, in milliseconds since accept plus one; zero is "not".
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     accepted: Instant,
     requests: AtomicU32,
     served: AtomicBool,
@@ -31,7 +31,7 @@ pub(super) struct Progress {
 }
 
 /// The clock's verdict on a connection.
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     /// Look again after this time.
     Fine(Duration),
     /// No request for too long: end it politely.
@@ -41,7 +41,7 @@ pub(super) enum Verdict {
 }
 
 impl Progress {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             accepted: Instant::now(),
             requests: AtomicU32::new(0),
@@ -59,7 +59,7 @@ impl Progress {
     }
 
     /// Bytes came.
-    pub(super) fn read(&self) {
+    pub(crate) fn read(&self) {
         if self.requests.load(Ordering::Relaxed) == 0
             && self.head_since.load(Ordering::Relaxed) == 0
         {
@@ -68,7 +68,7 @@ impl Progress {
     }
 
     /// A write was tried.
-    pub(super) fn write(&self, blocked: bool) {
+    pub(crate) fn write(&self, blocked: bool) {
         self.flushed.store(false, Ordering::Relaxed);
         if !blocked {
             self.blocked_since.store(0, Ordering::Relaxed);
@@ -78,13 +78,13 @@ impl Progress {
     }
 
     /// Everything was written.
-    pub(super) fn flushed(&self) {
+    pub(crate) fn flushed(&self) {
         self.flushed.store(true, Ordering::Relaxed);
         self.blocked_since.store(0, Ordering::Relaxed);
     }
 
     /// Whether hyper has nothing left to write.
-    pub(super) fn is_flushed(&self) -> bool {
+    pub(crate) fn is_flushed(&self) -> bool {
         self.flushed.load(Ordering::Relaxed)
     }
 
@@ -95,7 +95,7 @@ impl Progress {
     }
 
     /// A request came and was answered in one go.
-    pub(super) fn answered(&self) {
+    pub(crate) fn answered(&self) {
         self.served.store(true, Ordering::Relaxed);
         self.head_since.store(0, Ordering::Relaxed);
         self.idle_since.store(self.now(), Ordering::Relaxed);
@@ -119,17 +119,17 @@ impl Progress {
     }
 
     /// Whether no request is in progress.
-    pub(super) fn is_between_requests(&self) -> bool {
+    pub(crate) fn is_between_requests(&self) -> bool {
         self.requests.load(Ordering::Relaxed) == 0
     }
 
-    pub(super) fn has_served(&self) -> bool {
+    pub(crate) fn has_served(&self) -> bool {
         self.served.load(Ordering::Relaxed)
     }
 
     /// The verdict by `limits` now. `heads` tells whether bytes without a request are a request head: not so in
     /// HTTP/2.
-    pub(super) fn verdict(&self, limits: Timeouts, heads: bool) -> Verdict {
+    pub(crate) fn verdict(&self, limits: Timeouts, heads: bool) -> Verdict {
         let now = self.now();
         let mut next = limits.head.min(limits.write);
         let mut over = |since: u64, limit: Duration| {
@@ -174,13 +174,13 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
-    pub(super) fn begin(conn: &Arc<Conn>) -> Self {
+    pub(crate) fn begin(conn: &Arc<Conn>) -> Self {
         conn.progress().begin();
         Self { conn: Arc::clone(conn), body_since: None }
     }
 
     /// The response is on its way, and has an end.
-    pub(super) fn sends_a_body(&mut self) {
+    pub(crate) fn sends_a_body(&mut self) {
         self.body_since = Some(self.conn.progress().begin_body());
     }
 }

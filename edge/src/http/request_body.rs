@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The whole body; none if it is longer, late or broken.
-pub(super) async fn read(body: Option<Incoming>, max_bytes: usize) -> Option<Bytes> {
+pub(crate) async fn read(body: Option<Incoming>, max_bytes: usize) -> Option<Bytes> {
     let whole = tokio::time::timeout(TIMEOUT, Limited::new(body?, max_bytes).collect()).await;
     Some(whole.ok()?.ok()?.to_bytes())
 }

@@ -16,10 +16,10 @@ use serde::Serialize;
 use wire::{Region, RoomId};
 
 use super::body::Body;
-use super::query::Query;
 use super::reply::{self, NO_STORE, Reply};
 use super::{App, Caller};
 use crate::metrics::Refusal;
+use crate::query::Query;
 use crate::room::Offer;
 
 /// Marks a redirected viewer, which is not redirected again: two edges may know different loads.
@@ -42,7 +42,7 @@ struct Place<'a> {
 }
 
 /// Answers `/route/{app}/{name}`.
-pub(super) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
+pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     let account = app.limits.any_address(caller.peer.ip());
     if let Some(reply) = app.charge(Operation::RouteLookup, &[account]) {
         return reply;
@@ -82,7 +82,7 @@ pub(super) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
 }
 
 /// Sends a viewer that starts here to a better edge, if redirects are on and there is one.
-pub(super) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId) -> Option<Reply> {
+pub(crate) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId) -> Option<Reply> {
     let query = Query::new(caller.query);
     if !app.redirect || query.get(VIA).is_some() {
         return None;
@@ -97,13 +97,13 @@ pub(super) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId
 }
 
 /// The edges that have redirected the request with this query.
-pub(super) fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
+pub(crate) fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
     let pairs = query.unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
     pairs.filter_map(|(name, edge)| (name == VIA).then_some(edge))
 }
 
 /// A redirect by the edge `own` to the same path and query below `url`.
-pub(super) fn redirect_to(
+pub(crate) fn redirect_to(
     status: StatusCode,
     url: &str,
     path: &str,

@@ -16,7 +16,7 @@ use super::{App, Caller, Query};
 use crate::metrics::Refusal;
 use crate::room::OpenError;
 
-pub(super) async fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
+pub(crate) async fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     if let Some(reply) = app.charge(Operation::RouteLookup, &[app.limits.address(caller.peer.ip())])
     {
         return reply;

@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 use wire::node_api::RoomReport;
 use wire::{FeedId, NodeId, Region, RoomId};
 
-use super::rendering::playlist_of;
 use super::{Offer, OpenError, Room, RoomState, RoomSummary, Source, Viewing};
 use crate::metrics::{Metrics, Protocol};
+use crate::protocols::hls::rendering::playlist_of;
 
 /// Time limit for the source to open a room: as long as a viewer is held.
 pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -17,9 +17,9 @@ use prometheus::IntCounter;
 use tokio::time::Instant;
 use wire::FeedId;
 
-use crate::dated::Dated;
+use super::dated::Dated;
+use super::ready::Ready;
 use crate::gzip::gzip;
-use crate::http::direct::ready::Ready;
 
 /// Content coding of a playlist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(crate) struct Init {
 }
 
 impl Playlists {
-    pub(super) fn new(feed: FeedId) -> Self {
+    pub(crate) fn new(feed: FeedId) -> Self {
         Self { feed, newest: Mutex::new(None), inits: Mutex::new(Vec::new()) }
     }
 

@@ -9,11 +9,11 @@ use media::feed::{Feed, Lookup, Part};
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, SegmentMeta, Status};
 use media::playlist::reload::{self, ADVANCE_SEGMENT_LIMIT};
 
-use crate::room::sendfile::FileName;
+use super::sendfile::FileName;
 
 /// State of a requested file.
 #[derive(Debug, Clone)]
-pub(in crate::http) enum File {
+pub(crate) enum File {
     /// Its parts, in order.
     Ready(Vec<Arc<Part>>),
     /// It is not here.
@@ -22,7 +22,7 @@ pub(in crate::http) enum File {
 
 /// Reasons why a file is absent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::http) enum Absent {
+pub(crate) enum Absent {
     /// Its bytes are to come: this segment's.
     Pending(Msn),
     /// It is the next part, as hinted.
@@ -34,7 +34,7 @@ pub(in crate::http) enum Absent {
 }
 
 /// Looks for a file in `feed`.
-pub(in crate::http) fn file(feed: &Feed, name: FileName) -> File {
+pub(crate) fn file(feed: &Feed, name: FileName) -> File {
     // Older than the look at the bytes: what is published in between is ahead of it, never gone.
     let manifest = feed.manifest();
     let absent = match name {

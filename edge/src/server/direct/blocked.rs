@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::socket::Transport;
 
-use super::super::App;
-use super::super::connection::Conn;
-use super::super::progress::InFlight;
 use super::fast_path::{Document, Requested};
-use super::ready::Ready;
+use crate::http::App;
+use crate::http::connection::Conn;
+use crate::http::progress::InFlight;
+use crate::protocols::hls::ready::Ready;
 use crate::room::{Viewing, target_s};
 
 /// Waiters of a room per task before another task begins, up to one per CPU.

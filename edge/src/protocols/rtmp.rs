@@ -22,13 +22,13 @@ use tokio::time::Instant;
 use transport::socket::{ConnectionGuard, Socket, Transport};
 use wire::events::ClientKind;
 
-use crate::flv::{self, Cursor, Framing, Outlet, Player, ViewerGuard};
-use crate::http::flv::enter;
 use crate::http::reply::{self, Reply};
 use crate::http::{App, Query, analytics, authorize, note_failure, overflow};
 use crate::metrics::{Protocol, Refusal as Counted, RequestKind};
-use crate::playback_hooks::Viewer;
-use crate::seats::Seat;
+use crate::protocols::flv::http::enter;
+use crate::protocols::flv::{self, Cursor, Framing, Outlet, Player, ViewerGuard};
+use crate::session::seats::Seat;
+use crate::session::webhooks::Viewer;
 
 /// Time after which a player may try again on an edge that has all its viewers.
 const FULL_RETRY: Duration = Duration::from_secs(5);

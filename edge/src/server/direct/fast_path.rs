@@ -1,7 +1,7 @@
 //! Fast path for the requests of a crowd, answered from what is ready: media playlists, parts and segments.
 //!
 //! In: a plain GET, and the room as it is. Out: an answer shared with other requests, a place among the requests
-//! that wait for the same document, or neither: then the handlers of all requests ([`super::super::hls`]) answer,
+//! that wait for the same document, or neither: then the handlers of all requests ([`crate::protocols::hls`]) answer,
 //! which know every way in which something can be missing. They define the rules; this is only the short way.
 
 use std::net::IpAddr;
@@ -16,20 +16,22 @@ use media::playlist::reload::{self, Decision, ReloadQuery};
 use tokio::time::Instant;
 use transport::socket::Transport;
 
-use super::super::body::Body;
-use super::super::client_info::agent_kind;
-use super::super::connection::Conn;
-use super::super::hls::lookup::{self, Absent, File};
-use super::super::hls::{self, Asset, playlist};
-use super::super::reply::{self, IMMUTABLE};
-use super::super::{App, Route, guard, range};
 use super::blocked::{self, PendingResponse};
 use super::head::{FullRequest, PlainGet};
-use super::ready::Ready;
-use crate::dated::second;
+use crate::http::body::Body;
+use crate::http::client_info::agent_kind;
+use crate::http::connection::Conn;
+use crate::http::reply::{self, IMMUTABLE};
+use crate::http::{App, range};
 use crate::metrics::{Protocol, RequestKind, Resource};
-use crate::room::sendfile::FileName;
+use crate::protocols::hls::dated::second;
+use crate::protocols::hls::lookup::{self, Absent, File};
+use crate::protocols::hls::ready::Ready;
+use crate::protocols::hls::sendfile::FileName;
+use crate::protocols::hls::{self, Asset, playlist};
 use crate::room::{Coding, Room, RoomState};
+use crate::server::Route;
+use crate::session::credentials;
 
 /// Answers of the fast path.
 pub(super) enum FastPath {
@@ -135,7 +137,7 @@ fn is_admitted(app: &App, conn: &Conn, room: &wire::RoomId, request: &PlainGet<'
     };
     let request = whole.request();
     let from = app.proxies.viewer(conn.peer().ip(), request.headers);
-    guard::judge(&app.access, room, request.query, request.headers, from).is_ok()
+    credentials::judge(&app.access, room, request.query, request.headers, from).is_ok()
 }
 
 impl Requested {

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use tokio::io::Interest;
 use transport::socket::Transport;
 
-use super::super::reply::Reply;
-use super::JOINED_BYTES;
-use super::head;
-use crate::room::sendfile::{CachedFile, FileName, SendfileCache};
+use super::sendfile::{CachedFile, FileName, SendfileCache};
+use crate::http::reply::Reply;
+use crate::server::direct::JOINED_BYTES;
+use crate::server::direct::head;
 
 /// Buffers in one `writev`, the head among them.
 const MAX_SLICES: usize = 32;
@@ -117,9 +117,9 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::super::super::body;
-    use super::super::super::reply::{self, IMMUTABLE};
     use super::*;
+    use crate::http::body;
+    use crate::http::reply::{self, IMMUTABLE};
 
     /// Sends `ready` from every position on and compares what comes.
     async fn holds(ready: &Ready, ends_with: &[u8]) {

@@ -9,9 +9,9 @@ use http::header::{CONTENT_ENCODING, VARY};
 use media::manifest::{Manifest, Status};
 use media::playlist::{Form, query};
 
-use super::super::body::Body;
-use super::super::reply::{self, ONE_SECOND, PRIVATE, Reply};
 use crate::gzip::gzip_once;
+use crate::http::body::Body;
+use crate::http::reply::{self, ONE_SECOND, PRIVATE, Reply};
 use crate::metrics::Metrics;
 use crate::room::{Coding, Rendering};
 
@@ -22,19 +22,19 @@ const FIRST_SEGMENTS: usize = 3;
 
 /// Whether this is the player of iOS, macOS and tvOS, which is reported to give up on a first playlist with
 /// a single segment.
-pub(in crate::http) fn is_apple_player(agent: Option<&[u8]>) -> bool {
+pub(crate) fn is_apple_player(agent: Option<&[u8]>) -> bool {
     agent.is_some_and(|agent| agent.starts_with(b"AppleCoreMedia/"))
 }
 
 /// Whether a playlist has the segments that a player should find at first (RFC 8216bis, 6.2.2), or never
 /// will have.
-pub(in crate::http) fn is_long_enough(manifest: &Manifest) -> bool {
+pub(crate) fn is_long_enough(manifest: &Manifest) -> bool {
     let complete = manifest.segments().iter().filter(|segment| segment.duration.is_some());
     manifest.status() != Status::Live || complete.take(FIRST_SEGMENTS).count() == FIRST_SEGMENTS
 }
 
 /// The answer to a request for a media playlist: the same for all viewers.
-pub(in crate::http) fn shared(
+pub(crate) fn shared(
     rendering: &Rendering,
     form: Form,
     coding: Coding,
@@ -57,7 +57,7 @@ pub(super) fn personal(
 }
 
 /// The same for the text of any media playlist.
-pub(in crate::http) fn with_credentials(text: &[u8], coding: Coding, query: &str) -> Reply {
+pub(crate) fn with_credentials(text: &[u8], coding: Coding, query: &str) -> Reply {
     let text = query::with_query(&String::from_utf8_lossy(text), query);
     let text = match coding {
         Coding::Identity => text.into(),
@@ -72,7 +72,7 @@ pub(super) fn reply(text: Bytes, cache: HeaderValue) -> Reply {
 }
 
 /// A playlist whose text is in this coding.
-pub(in crate::http) fn coded(text: Bytes, coding: Coding, cache: HeaderValue) -> Reply {
+pub(crate) fn coded(text: Bytes, coding: Coding, cache: HeaderValue) -> Reply {
     let mut reply = reply(text, cache);
     let headers = reply.headers_mut();
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));

@@ -11,9 +11,9 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use transport::signal::Signal;
 
-use super::connection::Conn;
-use super::progress::Verdict;
 use crate::config::Timeouts;
+use crate::http::connection::Conn;
+use crate::http::progress::Verdict;
 use crate::metrics::Refusal;
 
 /// Conditions under which connections end.

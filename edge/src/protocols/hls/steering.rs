@@ -17,15 +17,15 @@ use media::playlist::{Playlist, query};
 use serde::Serialize;
 use wire::{NodeId, Rendition, RoomId};
 
-use super::body::Body;
-use super::query::Query;
-use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller};
+use crate::http::body::Body;
+use crate::http::reply::{self, NO_STORE, Reply};
+use crate::http::{App, Caller};
 use crate::metrics::Refusal;
+use crate::query::Query;
 use crate::room::Offer;
 
 /// Name of the steering manifest below a room.
-pub(super) const FILE: &str = "steering.json";
+pub(crate) const FILE: &str = "steering.json";
 /// The pathway of the URL that a player was given.
 const ENTRY: &str = "entry";
 /// Prefix of the pathway of an edge, before its node id.
@@ -45,12 +45,12 @@ const ENTRY_NODE: &str = "_entry";
 const MAX_VARIANTS: usize = MAX_RENDITIONS + 2;
 
 /// Whether all edges that serve this stream know steering: it is as old as renditions.
-pub(super) fn is_supported(manifest: &Manifest) -> bool {
+pub(crate) fn is_supported(manifest: &Manifest) -> bool {
     manifest.header().render_version >= RENDITIONS_SINCE
 }
 
 /// Adds the steering tags to the multivariant playlist of `room` that was requested with `query`.
-pub(super) fn announce(playlist: &[u8], room: &RoomId, query: Option<&str>) -> Bytes {
+pub(crate) fn announce(playlist: &[u8], room: &RoomId, query: Option<&str>) -> Bytes {
     const TAG: &str = "#EXT-X-STREAM-INF:";
     let playlist = String::from_utf8_lossy(playlist);
     let mut blocks = playlist.split(TAG);
@@ -69,7 +69,7 @@ pub(super) fn announce(playlist: &[u8], room: &RoomId, query: Option<&str>) -> B
 }
 
 /// Answers a viewer that may watch `room` with its steering manifest.
-pub(super) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
+pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     let Some(own) = app.node.as_deref().filter(|_| app.steering) else {
         return reply::not_found("content steering is off on this edge (route.steering)");
     };

@@ -10,8 +10,7 @@
 
 pub(crate) mod blocked;
 mod fast_path;
-mod head;
-pub(crate) mod ready;
+pub(crate) mod head;
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -25,20 +24,23 @@ use futures_util::FutureExt;
 use http::header::CONNECTION;
 use transport::socket::Transport;
 
-use super::connection::{Conn, MAX_HEAD_BYTES};
+use super::connection::MAX_HEAD_BYTES;
 use super::ending::{End, Ending, Ends};
-use super::progress::InFlight;
-use super::reply::Reply;
-use super::{App, hls, respond};
+use super::respond;
+use crate::http::App;
+use crate::http::connection::Conn;
+use crate::http::progress::InFlight;
+use crate::http::reply::Reply;
+use crate::protocols::hls;
+use crate::protocols::hls::ready::Ready;
 use blocked::{BlockEnd, PendingResponse};
 use fast_path::FastPath;
 use head::{FullRequest, Parsed};
-use ready::Ready;
 
 /// Size of one read: requests are shorter.
 const READ_BYTES: usize = 2048;
 /// Bodies up to this go out in one buffer with their heads: cheaper than naming two to the kernel.
-const JOINED_BYTES: usize = 8 * 1024;
+pub(crate) const JOINED_BYTES: usize = 8 * 1024;
 
 /// Reasons why the direct path ends.
 pub(super) enum Left {

@@ -11,6 +11,7 @@ pub(crate) mod body;
 mod chunk;
 mod chunker;
 mod cursor;
+pub(crate) mod http;
 mod outlet;
 mod player;
 mod ring;
@@ -36,8 +37,8 @@ use wire::events::ClientKind;
 
 use crate::config::Timeouts;
 use crate::metrics::{Close, Metrics, Protocol};
-use crate::playback_hooks::StopNotifier;
 use crate::room::{Room, Viewing};
+use crate::session::webhooks::StopNotifier;
 pub(crate) use chunk::Framing;
 use chunker::{Broken, Chunker};
 pub(crate) use cursor::Cursor;

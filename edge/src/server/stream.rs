@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::connection::Conn;
+use crate::http::connection::Conn;
 
 /// A stream whose progress is noted in its connection.
 #[derive(Debug)]

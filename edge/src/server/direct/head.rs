@@ -9,7 +9,8 @@ use bytes::{Bytes, BytesMut};
 use http::header::{CONNECTION, CONTENT_LENGTH, DATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, response};
 
-use super::super::{RequestHead, accept};
+use crate::http::accept;
+use crate::server::RequestHead;
 
 /// Headers of a request; more are hyper's to refuse.
 const MAX_HEADERS: usize = 64;
@@ -146,7 +147,7 @@ fn is_about_the_connection(name: &str) -> bool {
 
 /// The head of an answer with a body of `length` bytes; `last` when the connection ends with it. There is
 /// room behind it for a short body.
-pub(super) fn render(parts: &response::Parts, length: usize, last: bool) -> BytesMut {
+pub(crate) fn render(parts: &response::Parts, length: usize, last: bool) -> BytesMut {
     let room = if length <= super::JOINED_BYTES { length } else { 0 };
     let mut head = BytesMut::with_capacity(HEAD_BYTES + room);
     head.extend_from_slice(b"HTTP/1.1 ");

@@ -12,7 +12,7 @@ use http::HeaderMap;
 use http::header::COOKIE;
 use wire::RoomId;
 
-use super::query::Query;
+use crate::query::Query;
 
 /// The cookie's name.
 const COOKIE_NAME: &str = "watch_token";
@@ -21,7 +21,7 @@ const COOKIE_NAME: &str = "watch_token";
 ///
 /// # Errors
 /// [`AuthError`].
-pub(super) async fn admit(
+pub(crate) async fn admit(
     access: &Access,
     room: &RoomId,
     query: Option<&str>,
@@ -39,7 +39,7 @@ pub(super) async fn admit(
 ///
 /// # Errors
 /// [`AuthError`].
-pub(super) fn judge(
+pub(crate) fn judge(
     access: &Access,
     room: &RoomId,
     query: Option<&str>,

@@ -19,17 +19,17 @@ use tokio::time::Instant;
 use wire::events::ClientKind;
 use wire::{FeedId, Rendition, RoomId};
 
-use super::body::Body;
-use super::client_info::client_kind;
-use super::hls::{self, FIRST_HOLD, open};
-use super::query::Query;
-use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller, analytics, overflow};
-use crate::flv::{self, Cursor, Framing, Outlet, ViewerGuard, body};
+use crate::http::body::Body;
+use crate::http::client_info::client_kind;
+use crate::http::reply::{self, NO_STORE, Reply};
+use crate::http::{App, Caller, analytics, overflow};
 use crate::metrics::{Close, Protocol, Refusal};
-use crate::playback_hooks::Viewer;
+use crate::protocols::flv::{self, Cursor, Framing, Outlet, ViewerGuard, body};
+use crate::protocols::hls::{self, FIRST_HOLD, open};
+use crate::query::Query;
 use crate::room::{Missed, Room};
-use crate::seats::Seat;
+use crate::session::seats::Seat;
+use crate::session::webhooks::Viewer;
 use transport::socket::Socket;
 use transport::websocket;
 

@@ -5,8 +5,14 @@
 //! to answer. A room's first request may be the one that opens it, and a viewer may have the request's
 //! URL from another edge that is ahead of this one: both are held, not refused.
 
-pub(super) mod lookup;
-pub(super) mod playlist;
+pub(crate) mod dated;
+pub(crate) mod lookup;
+pub(crate) mod playlist;
+pub(crate) mod ready;
+pub(crate) mod recorded;
+pub(crate) mod rendering;
+pub(crate) mod sendfile;
+pub(crate) mod steering;
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -27,13 +33,13 @@ use wire::FeedId;
 
 use lookup::{Absent, File};
 
-use super::body::Body;
-use super::client_info::client_kind;
-use super::reply::{self, IMMUTABLE, ONE_SECOND, PRIVATE, Reply};
-use super::{App, Caller, accept, overflow, range, steering};
+use crate::http::body::Body;
+use crate::http::client_info::client_kind;
+use crate::http::reply::{self, IMMUTABLE, ONE_SECOND, PRIVATE, Reply};
+use crate::http::{App, Caller, accept, overflow, range};
 use crate::metrics::{Protocol, Refusal, RequestKind, Resource};
-use crate::room::sendfile::FileName;
 use crate::room::{Coding, Missed, OpenError, Room, Viewing, target_s};
+use sendfile::FileName;
 
 /// Time for which the first requests of a known room wait for its first playlist.
 pub(crate) const FIRST_HOLD: Duration = Duration::from_secs(10);
@@ -72,7 +78,7 @@ impl Asset {
     }
 
     /// The same as failures are counted.
-    pub(super) fn request_kind(&self) -> RequestKind {
+    pub(crate) fn request_kind(&self) -> RequestKind {
         match self {
             Self::Multivariant | Self::Playlist => RequestKind::Playlist,
             Self::Init(_) | Self::Segment(..) => RequestKind::Segment,
@@ -472,24 +478,24 @@ impl Request<'_> {
     }
 }
 
-pub(super) fn agent<'a>(caller: &Caller<'a>) -> Option<&'a [u8]> {
+pub(crate) fn agent<'a>(caller: &Caller<'a>) -> Option<&'a [u8]> {
     caller.headers.get(USER_AGENT).map(HeaderValue::as_bytes)
 }
 
 /// The answer to a request that has waited its longest for a stream that stands still.
-pub(super) fn nothing_new(app: &App, longest: Duration) -> Reply {
+pub(crate) fn nothing_new(app: &App, longest: Duration) -> Reply {
     app.refuse(Refusal::Unavailable);
     let detail = format!("nothing new came in {} s, three target durations", longest.as_secs());
     reply::unavailable(Duration::from_secs(1), &detail)
 }
 
 /// Key that distinguishes viewers, hashed: the token, else address and user agent.
-pub(super) fn viewer(address: IpAddr, query: Option<&str>, agent: Option<&[u8]>) -> u64 {
+pub(crate) fn viewer(address: IpAddr, query: Option<&str>, agent: Option<&[u8]>) -> u64 {
     use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
     // With a random key for each process, clients cannot choose colliding keys.
     static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     let mut hasher = KEY.build_hasher();
-    match super::query::Query::new(query).get("token") {
+    match crate::query::Query::new(query).get("token") {
         Some(token) => token.hash(&mut hasher),
         None => (address, agent).hash(&mut hasher),
     }

@@ -20,14 +20,14 @@ use recording::{Error, Result, playlist, thumbnail};
 use serde_json::{Value, json};
 use wire::{FeedId, RoomId};
 
-use super::body::Body;
-use super::client_info::client_kind;
-use super::hls::{self, Asset};
-use super::reply::{self, NO_STORE, ONE_SECOND, PRIVATE, Reply};
-use super::{App, Caller, Query, accept, range};
 use crate::config::Config;
 use crate::gzip::gzip_once;
+use crate::http::body::Body;
+use crate::http::client_info::client_kind;
+use crate::http::reply::{self, NO_STORE, ONE_SECOND, PRIVATE, Reply};
+use crate::http::{App, Caller, Query, accept, range};
 use crate::metrics::{Protocol, Refusal};
+use crate::protocols::hls::{self, Asset};
 use crate::room::{Coding, Source};
 
 /// Size of the cache of playlists.
@@ -45,7 +45,7 @@ const ONE_HOUR: HeaderValue = HeaderValue::from_static("public, max-age=3600");
 
 /// A resource below `/{app}/{name}/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Resource {
+pub(crate) enum Resource {
     /// `cover.jpg`
     Thumbnail,
     /// `recording.json`
@@ -66,7 +66,7 @@ pub(super) enum Resource {
 
 impl Resource {
     /// Reads the one or two parts of a path after the room.
-    pub(super) fn parse(first: &str, second: Option<&str>) -> Option<Self> {
+    pub(crate) fn parse(first: &str, second: Option<&str>) -> Option<Self> {
         match (first, second.map(|file| file.split_once('.').unwrap_or_default())) {
             ("cover.jpg", None) => Some(Self::Thumbnail),
             ("recording.json", None) => Some(Self::Status),
@@ -114,7 +114,7 @@ impl Recorded {
 }
 
 /// Answers a request for a resource of `room`.
-pub(super) async fn answer(
+pub(crate) async fn answer(
     app: &App,
     caller: &Caller<'_>,
     room: &RoomId,
@@ -140,7 +140,7 @@ pub(super) async fn answer(
 }
 
 /// Answers a request for HLS from the live feed; for a segment that is not there, from the store.
-pub(super) async fn live_or_stored(
+pub(crate) async fn live_or_stored(
     app: &App,
     caller: &Caller<'_>,
     feed: &FeedId,

@@ -29,10 +29,11 @@ use transport::proxy_header;
 use transport::socket::{ConnectionGuard, Transport};
 use wire::control::Network;
 
-use super::App;
-use super::connection::{Conn, Protocols, serve_http1, serve_http2};
+use super::connection::{Protocols, serve_http1, serve_http2};
 use super::direct::{self, Left};
 use super::ending::Ending;
+use crate::http::App;
+use crate::http::connection::Conn;
 use crate::metrics::Refusal;
 pub(crate) use turned::Turned;
 

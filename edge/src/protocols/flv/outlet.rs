@@ -16,7 +16,7 @@ use super::cursor::{Before, Cursor, Step};
 use super::player::Player;
 use super::ring::Ring;
 use crate::metrics::{Close, Metrics};
-use crate::seats::Seat;
+use crate::session::seats::Seat;
 use transport::websocket::frame::{self, Opcode, Reader, Status};
 
 /// Buffers in one `writev`.

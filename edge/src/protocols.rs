@@ -1,0 +1,5 @@
+//! Playback protocols. Each admits its viewers through [`crate::session`] and keeps what they share in the room.
+
+pub mod flv;
+pub(crate) mod hls;
+pub(crate) mod rtmp;

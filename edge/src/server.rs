@@ -1,0 +1,422 @@
+//! The viewer port: its connections, and every route in one table.
+//!
+//! In: requests from [`connection`]s that [`listener`] accepted. Out: the responses of [`crate::http`] and
+//! [`crate::protocols`]. A path is parsed into a [`Route`] here and nowhere else; a new route is a variant, a line in
+//! [`Route::parse`] and one in [`respond`].
+//!
+//! GET, HEAD and OPTIONS only, except for chat and player reports: the bodies of other requests are not read.
+
+mod connection;
+pub(crate) mod direct;
+pub(crate) mod ending;
+pub(crate) mod listener;
+mod stream;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use auth::SessionGrant;
+use http::header::CONNECTION;
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http_body::Body as _;
+use hyper::body::Incoming;
+use media::manifest::{Epoch, Msn, PartNumber};
+use wire::{FeedId, Rendition, RoomId};
+
+use crate::http::connection::Conn;
+use crate::http::reply::{self, Reply};
+use crate::http::{
+    App, Caller, analytics, authorize, chat_events, chat_socket, note_failure, overflow, pages,
+    route, stream_health,
+};
+use crate::metrics::{Refusal, RequestKind};
+use crate::protocols::flv;
+use crate::protocols::hls::{Asset, recorded, steering};
+use crate::query::canonical;
+
+/// A request, read by hyper or by the direct path.
+struct RequestHead<'a> {
+    method: &'a Method,
+    path: &'a str,
+    query: Option<&'a str>,
+    headers: &'a HeaderMap,
+    has_body: bool,
+    body: Option<Incoming>,
+}
+
+/// The resource of a path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Route<'a> {
+    /// `/`
+    RoomList,
+    /// `/watch/{app}/{name}`
+    Watch,
+    /// `/watch/{app}/{name}/`
+    WatchFolder(RoomId),
+    /// `/assets/{path}`
+    File(&'a str),
+    /// `/healthz`
+    Healthz,
+    /// `/readyz`
+    Readyz,
+    /// HLS of a room, or of a rendition.
+    Hls(FeedId, Asset),
+    /// `/{app}/{name}/steering.json`
+    Steering(RoomId),
+    /// `/{app}/{name}.flv`
+    Flv(RoomId),
+    /// DVR, replays, clips and the thumbnail of a room.
+    Recorded(RoomId, recorded::Resource),
+    /// `/{app}/{name}/replay`
+    ReplayPage,
+    /// `/{app}/{name}/health`
+    HealthPage,
+    /// `/{app}/{name}/health.json`
+    Health(RoomId),
+    /// `POST /qoe/{app}/{name}`
+    Qoe(RoomId),
+    /// `/ws`
+    Talk,
+    /// `/sse/{app}/{name}`
+    Events(RoomId),
+    /// `/route/{app}/{name}`
+    Where(RoomId),
+    /// Nothing, and why not.
+    None(String),
+}
+
+impl<'a> Route<'a> {
+    /// The route of a request, unless the path does not allow its method. `qoe` is not a reserved app, so only the
+    /// method tells a report from a file of a room.
+    fn find(method: &Method, path: &'a str) -> Option<Self> {
+        let qoe = path.strip_prefix("/qoe/").and_then(|room| room.split_once('/'));
+        match (method, qoe) {
+            (&Method::GET | &Method::HEAD, _) => Some(Self::parse(path)),
+            (&Method::POST, Some((app, name))) => Some(room(app, name, Self::Qoe)),
+            (&Method::POST, None) => {
+                Some(Self::parse(path)).filter(|route| matches!(route, Self::Events(_)))
+            }
+            _ => None,
+        }
+    }
+
+    fn parse(path: &'a str) -> Self {
+        let mut parts = path.strip_prefix('/').unwrap_or(path).splitn(5, '/');
+        let fields = [parts.next(), parts.next(), parts.next(), parts.next(), parts.next()];
+        match fields {
+            [Some(""), None, ..] => Self::RoomList,
+            [Some("healthz"), None, ..] => Self::Healthz,
+            [Some("readyz"), None, ..] => Self::Readyz,
+            [Some("ws"), None, ..] => Self::Talk,
+            [Some("assets"), ..] => Self::File(path.strip_prefix("/assets/").unwrap_or_default()),
+            [Some("watch"), Some(app), Some(name), None, None] => room(app, name, |_| Self::Watch),
+            [Some("watch"), Some(app), Some(name), Some(""), None] => {
+                room(app, name, Self::WatchFolder)
+            }
+            [Some("sse"), Some(app), Some(name), None, None] => room(app, name, Self::Events),
+            [Some("route"), Some(app), Some(name), None | Some(""), None] => {
+                room(app, name, Self::Where)
+            }
+            [Some(app), Some(file), None, ..] => {
+                if let Some(name) = file.strip_suffix(".m3u8") {
+                    room(app, name, |room| Self::Hls(room.into(), Asset::Multivariant))
+                } else if let Some(name) = file.strip_suffix(".flv") {
+                    room(app, name, Self::Flv)
+                } else {
+                    Self::nothing()
+                }
+            }
+            [Some(app), Some(name), Some(steering::FILE), None, _] => {
+                room(app, name, Self::Steering)
+            }
+            [Some(app), Some(name), Some("replay"), None, _] => {
+                room(app, name, |_| Self::ReplayPage)
+            }
+            [Some(app), Some(name), Some("health"), None, _] => {
+                room(app, name, |_| Self::HealthPage)
+            }
+            [Some(app), Some(name), Some("health.json"), None, _] => room(app, name, Self::Health),
+            [Some(app), Some(name), Some(first), second, None]
+                if let Some(resource) = recorded::Resource::parse(first, second) =>
+            {
+                room(app, name, |room| Self::Recorded(room, resource))
+            }
+            [Some(app), Some(name), Some(file), None, _] => match file.strip_suffix(".m3u8") {
+                Some(list) => Self::hls(app, name, list, Asset::Playlist),
+                None => Self::nothing(),
+            },
+            [Some(app), Some(name), Some(list), Some(file), None] => match media_file(file) {
+                Some(asset) => Self::hls(app, name, list, asset),
+                None => Self::nothing(),
+            },
+            _ => Self::nothing(),
+        }
+    }
+
+    /// A file of the playlist with this name.
+    fn hls(app: &str, name: &str, list: &str, asset: Asset) -> Self {
+        let rendition = match list {
+            "main" => None,
+            _ if let Some(rendition) = Rendition::new(list) => Some(rendition),
+            _ => return Self::nothing(),
+        };
+        room(app, name, |room| Self::Hls(FeedId { room, rendition }, asset))
+    }
+
+    fn nothing() -> Self {
+        Self::None("not found".into())
+    }
+
+    /// The kind of request, as failures are counted.
+    fn request_kind(&self) -> RequestKind {
+        match self {
+            Self::Hls(_, asset) => asset.request_kind(),
+            Self::Steering(_) => RequestKind::Playlist,
+            Self::Flv(_) => RequestKind::Flv,
+            Self::Recorded(..) | Self::ReplayPage => RequestKind::Page,
+            Self::HealthPage | Self::Health(_) | Self::Qoe(_) => RequestKind::Page,
+            Self::Talk | Self::Events(_) => RequestKind::Chat,
+            Self::Healthz | Self::Readyz => RequestKind::Health,
+            Self::RoomList | Self::Watch | Self::WatchFolder(_) | Self::File(_) => {
+                RequestKind::Page
+            }
+            Self::Where(_) | Self::None(_) => RequestKind::Page,
+        }
+    }
+}
+
+fn room<'a>(app: &str, name: &str, route: impl FnOnce(RoomId) -> Route<'a>) -> Route<'a> {
+    match RoomId::new(app, name) {
+        Ok(room) => route(room),
+        Err(error) => Route::None(error.to_string()),
+    }
+}
+
+/// Reads the name of a file under `main/`. A number has one spelling.
+fn media_file(file: &str) -> Option<Asset> {
+    if file.starts_with("init-") && file.ends_with(".mp4") {
+        return Some(Asset::Init(file.to_owned()));
+    }
+    let stem = file.strip_suffix(".m4s")?;
+    let kind = stem.chars().next()?;
+    let (first, second) = stem.strip_prefix(kind)?.split_once('-')?;
+    let (first, second) = (canonical(first)?, canonical(second)?);
+    match kind {
+        's' => Some(Asset::Segment(Msn(first), Epoch(second))),
+        'p' => Some(Asset::Part(Epoch(first), PartNumber(second))),
+        _ => None,
+    }
+}
+
+/// Answers a request that hyper has read.
+pub(crate) async fn answer(app: &App, conn: &Arc<Conn>, request: Request<Incoming>) -> Reply {
+    let (head, body) = request.into_parts();
+    let request = RequestHead {
+        method: &head.method,
+        path: head.uri.path(),
+        query: head.uri.query(),
+        headers: &head.headers,
+        has_body: !body.is_end_stream(),
+        body: Some(body),
+    };
+    respond(app, conn, request).await
+}
+
+/// Answers a request, read by hyper or by the direct path.
+async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply {
+    let method = request.method;
+    if method == Method::OPTIONS {
+        return reply::options(request.headers);
+    }
+    let Some(route) = Route::find(method, request.path) else {
+        app.refuse(Refusal::Method);
+        return finish(method, reply::method_not_allowed(method));
+    };
+    let peer = conn.peer();
+    let caller = Caller {
+        peer: SocketAddr::new(app.proxies.viewer(peer.ip(), request.headers), peer.port()),
+        method,
+        headers: request.headers,
+        query: request.query,
+        conn,
+        has_body: request.has_body,
+    };
+    let (viewer, path, kind) = (caller.peer, request.path, route.request_kind());
+    let reply = match route {
+        Route::Hls(FeedId { ref room, .. }, _)
+        | Route::Steering(ref room)
+        | Route::Flv(ref room)
+        | Route::Recorded(ref room, _) => {
+            match authorize(app, room, caller.query, caller.headers, viewer.ip()).await {
+                Ok(claims) => {
+                    let lasts = matches!(route, Route::Flv(_)) || app.playback.is_on();
+                    let user = claims.as_ref().and_then(|claims| claims.user.clone());
+                    let claims = claims.filter(|_| lasts);
+                    let grant = |claims| SessionGrant::new(&app.access, claims, room.clone());
+                    let reply = media(app, &caller, path, &route, claims.map(grant)).await;
+                    if reply.status().is_success() {
+                        analytics::note_poll(app, &caller, &route, user.as_deref());
+                    }
+                    overflow::elsewhere(app, &caller, path, room, reply).await
+                }
+                Err(reply) => reply,
+            }
+        }
+        Route::Where(room) => route::answer(app, &caller, &room),
+        Route::Events(room) if method == Method::POST => {
+            chat_events::post(app, &caller, &room, request.body).await
+        }
+        Route::Events(room) => chat_events::listen(app, &caller, &room).await,
+        Route::Talk => chat_socket::answer(app, &caller).await,
+        Route::RoomList => pages::room_list(app, &caller).await,
+        Route::Watch => pages::watch(),
+        Route::ReplayPage => pages::replay(),
+        Route::HealthPage => pages::health(),
+        Route::Health(room) => Box::pin(stream_health::answer(app, &caller, &room)).await,
+        Route::Qoe(room) => Box::pin(analytics::report(app, &caller, &room, request.body)).await,
+        Route::WatchFolder(room) => pages::without_slash(&room, caller.query),
+        Route::File(path) => pages::file(path, caller.headers),
+        Route::Healthz => pages::healthz(),
+        Route::Readyz => pages::readyz(app),
+        Route::None(why) => reply::not_found(&why),
+    };
+    note_failure(app, viewer, path, kind, &reply);
+    let mut reply = finish(method, reply);
+    let stays = reply.status() == StatusCode::SWITCHING_PROTOCOLS;
+    if !stays && *app.draining.borrow() {
+        // A viewer that reconnects is sent to an edge anew.
+        if conn.is_http1() {
+            reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        } else {
+            conn.dismiss();
+        }
+    }
+    reply
+}
+
+/// A better edge for a viewer that starts here, if there is one: with the multivariant playlist, or FLV, which has
+/// no asset.
+fn sent_on(
+    app: &App,
+    caller: &Caller<'_>,
+    path: &str,
+    room: &RoomId,
+    asset: Option<&Asset>,
+) -> Option<Reply> {
+    let begins = asset.is_none_or(|asset| *asset == Asset::Multivariant);
+    begins.then(|| route::redirect(app, caller, path, room)).flatten()
+}
+
+/// Answers a request for a room's stream by a viewer that may watch it.
+async fn media(
+    app: &App,
+    caller: &Caller<'_>,
+    path: &str,
+    route: &Route<'_>,
+    grant: Option<SessionGrant>,
+) -> Reply {
+    match route {
+        Route::Hls(feed, asset) => match sent_on(app, caller, path, &feed.room, Some(asset)) {
+            Some(reply) => reply,
+            None => recorded::live_or_stored(app, caller, feed, asset, grant.as_ref()).await,
+        },
+        Route::Steering(room) => steering::answer(app, caller, room),
+        Route::Flv(room) => match sent_on(app, caller, path, room, None) {
+            Some(reply) => reply,
+            None => flv::http::answer(app, caller, room, grant).await,
+        },
+        Route::Recorded(room, resource) => {
+            Box::pin(recorded::answer(app, caller, room, *resource, grant.as_ref())).await
+        }
+        _ => reply::not_found("not found"),
+    }
+}
+
+fn finish(method: &Method, reply: Reply) -> Reply {
+    if method == Method::HEAD { reply::without_body(reply) } else { reply }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn demo() -> RoomId {
+        RoomId::parse("live/demo").unwrap()
+    }
+
+    #[test]
+    fn every_url_of_a_room_is_routed() {
+        let hls = |asset| Route::Hls(demo().into(), asset);
+        let low = |asset| Route::Hls(FeedId::of(demo(), Rendition::new("480p").unwrap()), asset);
+        for (path, route) in [
+            ("/", Route::RoomList),
+            ("/healthz", Route::Healthz),
+            ("/readyz", Route::Readyz),
+            ("/ws", Route::Talk),
+            ("/sse/live/demo", Route::Events(demo())),
+            ("/assets/a/b.js", Route::File("a/b.js")),
+            ("/route/live/demo", Route::Where(demo())),
+            ("/watch/live/demo", Route::Watch),
+            ("/watch/live/demo/", Route::WatchFolder(demo())),
+            ("/live/demo.m3u8", hls(Asset::Multivariant)),
+            ("/live/demo/main.m3u8", hls(Asset::Playlist)),
+            ("/live/demo/main/init-0a.mp4", hls(Asset::Init("init-0a.mp4".into()))),
+            ("/live/demo/main/s7-3.m4s", hls(Asset::Segment(Msn(7), Epoch(3)))),
+            ("/live/demo/main/p3-70.m4s", hls(Asset::Part(Epoch(3), PartNumber(70)))),
+            ("/live/demo/480p.m3u8", low(Asset::Playlist)),
+            ("/live/demo/480p/s7-3.m4s", low(Asset::Segment(Msn(7), Epoch(3)))),
+            ("/live/demo.flv", Route::Flv(demo())),
+        ] {
+            assert_eq!(Route::parse(path), route, "{path}");
+        }
+    }
+
+    #[test]
+    fn everything_else_is_nothing() {
+        for path in [
+            "",
+            "//",
+            "/live",
+            "/live/",
+            "/live/demo",
+            "/live/.m3u8",
+            "/live/demo.m3u8/",
+            "/live/demo.m3u8/main.m3u8",
+            "/live/demo/480P.m3u8",
+            "/live/demo/.m3u8",
+            "/live/demo/-/s7-3.m4s",
+            "/live/demo/main/",
+            "/live/demo/main/x7-3.m4s",
+            "/live/demo/main/s7.m4s",
+            "/live/demo/main/s07-3.m4s",
+            "/live/demo/main/s+7-3.m4s",
+            "/live/demo/main/s7-3.mp4",
+            "/live/demo/main/é7-3.m4s",
+            "/live/demo/main/s7-3.m4s/x",
+            "/live/demo/main/p1-99999999999999999999999.m4s",
+            "/watch/demo",
+            "/watch/live/demo/x",
+            "/healthz/x",
+            "/api/demo.m3u8",
+            "/ws/",
+            "/route/live",
+            "/live/de%6do.m3u8",
+        ] {
+            let route = Route::parse(path);
+            let nothing = matches!(route, Route::None(_)) || path.is_empty();
+            assert!(nothing, "{path}: {route:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_path_is_something_or_nothing(path in "(/(live|main|watch|[a-zé%.-]{0,6}|[sp][0-9]{0,25}-[0-9]{0,25}\\.m4s)){0,7}") {
+            let route = Route::parse(&path);
+            if let Route::Hls(FeedId { room, .. }, _) | Route::Flv(room) = route {
+                prop_assert!(path.contains(room.app()) && path.contains(room.name()));
+            }
+        }
+    }
+}
