@@ -1,25 +1,26 @@
-//! Settings of an edge, with their defaults.
+//! Settings of an edge.
 //!
-//! In: the node's configuration. Out: limits and switches for the listener, the router and the rooms. Limits that
-//! need no tuning are named constants where they are enforced.
+//! In: the node's configuration, which has the defaults, and the services that the node shares with the edge. A new
+//! key needs no field here: read it from [`Config::settings`]. Limits that need no tuning are named constants where
+//! they are enforced.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Access;
 use auth::limits::Limits;
-use chat::edge::{PresenceLog, RoomPace};
+use chat::edge::PresenceLog;
 use hooks::Hooks;
 use transport::certificate::TlsFiles;
 use wire::Region;
 use wire::control::Network;
 
-use crate::http::client_info::Proxies;
-
 /// Configuration of the viewer side.
 #[derive(Debug, Clone)]
 pub struct Config {
+    /// The node's configuration. The fields below override the keys that they are derived from.
+    pub settings: Arc<config::Config>,
     /// Address of the viewer port; port 0 picks a free one.
     pub listen: SocketAddr,
     /// With it, `listen` speaks TLS and nothing else.
@@ -29,9 +30,6 @@ pub struct Config {
     /// Connections at once from one IPv4 address or IPv6 /64. Above it a new one is answered 429. Loopback
     /// is exempt: that is where reverse proxies and load generators come from.
     pub max_connections_per_address: u32,
-    /// Proxies and CDNs whose `X-Forwarded-…` headers are trusted: address, scheme, host and path of a request.
-    /// They have no limit of connections.
-    pub proxies: Proxies,
     /// Networks of balancers whose connections begin with a PROXY header, which names the client.
     pub proxy_protocol: Vec<Network>,
     /// Rate limits by address, user and room.
@@ -45,8 +43,6 @@ pub struct Config {
     /// Origins whose pages may connect to rooms, as `https://example.org`; empty is all. Programs other than
     /// browsers send no origin and may always connect.
     pub origins: Vec<String>,
-    /// Guests in rooms at once from one IPv4 address or IPv6 /64, loopback aside; 0 is no limit.
-    pub max_guests_per_address: u32,
     /// Region of this edge.
     pub region: Region,
     /// Record of members that join and leave.
@@ -55,16 +51,10 @@ pub struct Config {
     pub audience: Option<Arc<audience::Tracker>>,
     /// This node's name; without it viewers are not redirected.
     pub node: Option<String>,
-    /// Redirects viewers that arrive at an edge that is not among the best for their room.
-    pub redirect: bool,
-    /// Offers HLS players other edges to fail over to, by content steering.
-    pub steering: bool,
     /// Address for publishers, shown on the page.
     pub push: Option<PushTarget>,
     /// The recordings, where there is a store.
     pub library: Option<Arc<recording::library::Library>>,
-    /// Time that the DVR playlist reaches back.
-    pub dvr_window: Duration,
     /// Time for which a room's subscription outlives its last viewer. A playlist poll counts as a viewer for as
     /// long, so it must exceed the time between two polls of a classic HLS player.
     pub room_grace: Duration,
@@ -72,11 +62,6 @@ pub struct Config {
     pub timeouts: Timeouts,
     /// Tasks that write FLV per room at most; 0 stands for one per CPU.
     pub writers: usize,
-    /// Pace of rooms.
-    pub rooms: RoomPace,
-    /// The longest an FLV chunk collects frames, on a full node. Larger writes cost the kernel less per
-    /// byte; at the default the gain levels off.
-    pub flv_max_flush: Duration,
     /// Admission of new viewers and rooms by the resources of the process.
     pub admission: overload::Admission,
     /// The state of other edges; without it refused viewers are not redirected.
@@ -93,6 +78,41 @@ pub enum PushTarget {
 }
 
 impl Config {
+    /// The settings of an edge with this configuration, without the services of a node.
+    #[must_use]
+    pub fn new(settings: config::Config) -> Self {
+        let http = &settings.http;
+        Self {
+            listen: *http.listen,
+            tls: http.tls().map(|tls| TlsFiles { cert: tls.cert, key: tls.key }),
+            max_connections: *http.max_connections as usize,
+            max_connections_per_address: *http.max_connections_per_address,
+            proxy_protocol: http.proxy_protocol.to_vec(),
+            origins: http.origins.to_vec(),
+            allow_guests: settings.auth.allow_guests,
+            timeouts: Timeouts {
+                head: Duration::from_secs(5),
+                idle: *http.keep_alive,
+                write: Duration::from_secs(10),
+                response: Duration::from_secs(120),
+            },
+            room_grace: Duration::from_secs(30),
+            writers: 0,
+            limits: Arc::default(),
+            hooks: None,
+            access: Arc::default(),
+            region: Region::default(),
+            journal: None,
+            audience: None,
+            node: None,
+            push: None,
+            library: None,
+            admission: overload::Admission::default(),
+            router: None,
+            settings: Arc::new(settings),
+        }
+    }
+
     /// Tasks that write FLV per room at most.
     pub(crate) fn writer_tasks(&self) -> usize {
         match self.writers {
@@ -104,36 +124,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self {
-            listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 8080)),
-            tls: None,
-            max_connections: 100_000,
-            proxies: Proxies::default(),
-            proxy_protocol: Vec::new(),
-            max_connections_per_address: 8192,
-            limits: Arc::default(),
-            hooks: None,
-            allow_guests: false,
-            access: Arc::default(),
-            origins: Vec::new(),
-            max_guests_per_address: 200,
-            region: Region::default(),
-            journal: None,
-            audience: None,
-            node: None,
-            redirect: false,
-            steering: false,
-            push: None,
-            library: None,
-            dvr_window: Duration::ZERO,
-            room_grace: Duration::from_secs(30),
-            timeouts: Timeouts::default(),
-            writers: 0,
-            rooms: RoomPace::default(),
-            flv_max_flush: Duration::from_millis(350),
-            admission: overload::Admission::default(),
-            router: None,
-        }
+        Self::new(config::Config::default())
     }
 }
 
@@ -155,11 +146,6 @@ pub struct Timeouts {
 
 impl Default for Timeouts {
     fn default() -> Self {
-        Self {
-            head: Duration::from_secs(5),
-            idle: Duration::from_secs(620),
-            write: Duration::from_secs(10),
-            response: Duration::from_secs(120),
-        }
+        Config::default().timeouts
     }
 }

@@ -1,8 +1,8 @@
 //! The edge: serves streams to nearby viewers, from one subscription per room.
 //!
 //! The path through this crate: a [`room::Source`] fills a [`media::feed::Feed`] → [`room`] keeps it while it has
-//! viewers, and what was rendered of it → [`http`] answers HLS and LL-HLS from it, and hands FLV viewers to
-//! [`flv`], which serves them all from one ring of chunks per room, and members of rooms to [`chat::edge`].
+//! viewers → [`session`] admits them → `protocols` serve HLS, FLV and RTMP from it. `server` owns the viewer port
+//! and routes its requests, to those protocols, to the handlers in `http`, and to [`chat::edge`].
 //!
 //! [`Edge::start`] opens the viewer port and begins everything; [`Edge::shutdown`] ends it in three steps: stop
 //! accepting, finish what is in flight, stop.
@@ -18,7 +18,7 @@ mod protocols;
 mod query;
 pub mod room;
 mod server;
-mod session;
+pub mod session;
 mod shedder;
 pub mod upstream;
 
@@ -28,31 +28,32 @@ use std::time::Duration;
 
 use auth::limits::ConcurrencyLimits;
 use chat::edge::home_link::HomeConnector;
-use chat::edge::{ChatRooms, JoinPolicy, Lifecycle};
+use chat::edge::{ChatRooms, JoinPolicy, Lifecycle, RoomPace};
 use prometheus::{IntCounterVec, Registry};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 use transport::certificate::Certificate;
 
-pub use config::{Config, PushTarget, Timeouts};
+pub use crate::config::{Config, PushTarget, Timeouts};
+pub use crate::http::client_info::Proxies;
 pub use drain::Drain;
 pub use error::Error;
-pub use http::client_info::Proxies;
 pub use protocols::flv;
 pub use protocols::rtmp::{AdmittedPlayer, RtmpPlayers};
 pub use shedder::Shedder;
 pub use transport::certificate::TlsFiles;
 
 use crate::http::App;
-use crate::metrics::{Metrics, Protocol};
+use crate::metrics::Metrics;
 use crate::protocols::flv::FlvContext;
+use crate::protocols::hls::recorded::Recorded;
 use crate::room::Source;
 use crate::room::registry::Rooms;
+use crate::server::Server;
 use crate::server::ending::Ending;
 use crate::server::listener::{Listener, Turned};
-use crate::session::seats::Seats;
-use crate::session::webhooks::PlaybackHooks;
+use crate::session::Sessions;
 
 /// The metric that says until when the viewers' certificate is valid.
 const CERTIFICATE_EXPIRY: &str = "tidewater_edge_certificate_expiry_timestamp_seconds";
@@ -68,6 +69,7 @@ pub struct Edge {
     listener: JoinHandle<()>,
     metrics: Arc<Metrics>,
     drain: Drain,
+    sessions: Arc<Sessions>,
     players: RtmpPlayers,
     shedder: Shedder,
 }
@@ -82,14 +84,13 @@ impl Usage {
     /// Viewers now, over all protocols.
     #[must_use]
     pub fn viewers(&self) -> u64 {
-        let viewers = |protocol| u64::try_from(self.metrics.viewers(protocol).get()).unwrap_or(0);
-        Protocol::ALL.into_iter().map(viewers).sum()
+        self.metrics.protocols().map(|(viewers, _)| u64::try_from(viewers.get()).unwrap_or(0)).sum()
     }
 
     /// Bytes of media and playlists sent since the start, over all protocols.
     #[must_use]
     pub fn sent_bytes(&self) -> u64 {
-        Protocol::ALL.into_iter().map(|protocol| self.metrics.sent_bytes(protocol).get()).sum()
+        self.metrics.protocols().map(|(_, sent)| sent.get()).sum()
     }
 }
 
@@ -130,70 +131,68 @@ impl Edge {
         let metrics = Arc::new(Metrics::new(registry, refused)?);
         let ending = Ending::new(config.max_connections);
         let tasks = TaskTracker::new();
-        let recorded = protocols::hls::recorded::Recorded::new(&config, &source);
+        let config = Arc::new(config);
+        let recorded = Recorded::new(&config, &source);
         let rooms = Rooms::new(source, &config, Arc::clone(&metrics), ending.drain.clone());
-        let shedder = Shedder { rooms, seats: Seats::new(config.admission.clone()) };
+        let sessions = Sessions::new(
+            &config,
+            &rooms,
+            &metrics,
+            ending.capacity.permits(),
+            ending.drain.clone(),
+        );
+        let shedder = Shedder { rooms: Arc::clone(&rooms), seats: Arc::clone(&sessions.seats) };
         let flv = flv_context(&config, &metrics, &ending, &tasks);
+        let players = RtmpPlayers { sessions: Arc::clone(&sessions), flv: Arc::clone(&flv) };
         let drain = Drain { sender: watch::Sender::default() };
-        let playback = PlaybackHooks::new(config.hooks.clone());
         let chat = homes.map(|homes| {
             let chat = chat_config(&config, refused, &metrics);
             ChatRooms::new(chat, homes, lifecycle(&ending, &drain, &tasks), registry)
         });
-        let chat = chat.transpose()?;
-        let app = Arc::new(App {
-            rooms: Arc::clone(&shedder.rooms),
-            seats: Arc::clone(&shedder.seats),
-            admission: config.admission.clone(),
-            quick_refusals: Semaphore::new(http::overflow::MAX_QUICK_REFUSALS),
-            router: config.router.clone(),
+        let app = App {
+            config: Arc::clone(&config),
+            sessions: Arc::clone(&sessions),
+            rooms: Arc::clone(&rooms),
             metrics: Arc::clone(&metrics),
-            flv,
-            chat,
-            timeouts: config.timeouts,
-            allow_guests: config.allow_guests,
-            access: Arc::clone(&config.access),
+            chat: chat.transpose()?,
             drain: ending.drain.clone(),
             draining: drain.sender.clone(),
-            node: config.node.clone(),
-            redirect: config.redirect,
-            steering: config.steering,
-            is_tls: certificate.is_some(),
-            proxies: config.proxies.clone(),
-            limits: Arc::clone(&config.limits),
-            playback: Arc::clone(&playback),
-            audience: config.audience.clone(),
-            origins: config.origins.clone(),
-            push: config.push.clone(),
-            recorded,
-        });
-        let addresses = ConcurrencyLimits::new(config.max_connections_per_address);
-        let players = RtmpPlayers::new(&app, ending.capacity.permits(), &addresses);
+            proxies: Proxies::new(config.settings.http.trusted_proxies.to_vec()),
+        };
         let listener = Listener {
             balancers: config.proxy_protocol.clone(),
             certificate: certificate.clone(),
             permits: ending.capacity.permits(),
-            addresses,
+            addresses: Arc::clone(&sessions.addresses),
             turned: Turned::new(tasks.clone(), config.tls.is_some()),
-            app,
+            app: Arc::new(Server { app, flv, recorded }),
             ending: ending.clone(),
             tasks: tasks.clone(),
             protocols: Arc::default(),
         };
         let listener = tasks.spawn(listener.run(tcp));
-        spawn_upkeep(&tasks, &ending, shedder.clone(), playback, &drain);
+        let departing = drain::depart(Arc::clone(&rooms), drain.sender.subscribe());
+        tasks.spawn(ending.drain.clone().run_until_cancelled_owned(departing));
+        tasks.spawn(ending.drain.clone().run_until_cancelled_owned(Arc::clone(&sessions).tend()));
+        tasks.spawn(rooms.tend());
         if let Some(certificate) = certificate {
             certificate.register_expiry(CERTIFICATE_EXPIRY, registry)?;
             tasks.spawn(certificate.follow(ending.drain.clone()));
         }
         tracing::info!(%address, tls = config.tls.is_some(), "listening for viewers");
-        Ok(Self { address, ending, tasks, listener, metrics, drain, players, shedder })
+        Ok(Self { address, ending, tasks, listener, metrics, drain, sessions, players, shedder })
     }
 
     /// Address of the viewer port.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The admission of viewers, for a protocol with its own port.
+    #[must_use]
+    pub fn sessions(&self) -> Arc<Sessions> {
+        Arc::clone(&self.sessions)
     }
 
     /// A handle to serve RTMP players by, whose connections come in elsewhere.
@@ -239,24 +238,6 @@ impl Edge {
     }
 }
 
-/// Starts what runs beside the requests until the edge ends: leaving on a drain, closing of rooms without viewers,
-/// removal of free seats, and renewal of playback approvals.
-fn spawn_upkeep(
-    tasks: &TaskTracker,
-    ending: &Ending,
-    Shedder { rooms, seats }: Shedder,
-    playback: Arc<PlaybackHooks>,
-    drain: &Drain,
-) {
-    let departing = drain::depart(Arc::clone(&rooms), drain.sender.subscribe());
-    let until = ending.drain.clone();
-    tasks.spawn(async move { until.run_until_cancelled(departing).await.unwrap_or(()) });
-    tasks.spawn(rooms.tend());
-    tasks.spawn(ending.drain.clone().run_until_cancelled_owned(seats.tend()));
-    let until = ending.drain.clone();
-    tasks.spawn(async move { until.run_until_cancelled(playback.tend()).await.unwrap_or(()) });
-}
-
 fn lifecycle(ending: &Ending, drain: &Drain, tasks: &TaskTracker) -> Lifecycle {
     let (drained, aborted) = ending.tokens();
     let (leaving, tasks) = (drain.sender.subscribe(), tasks.clone());
@@ -273,7 +254,7 @@ fn flv_context(
     FlvContext::new(
         Arc::clone(metrics),
         config.writer_tasks(),
-        config.flv_max_flush,
+        *config.settings.http.flv_max_flush,
         config.timeouts,
         drained,
         aborted,
@@ -282,17 +263,21 @@ fn flv_context(
 }
 
 fn chat_config(config: &Config, refused: &IntCounterVec, metrics: &Metrics) -> chat::edge::Config {
+    let room = &config.settings.room;
     let policy = JoinPolicy {
         allow_guests: config.allow_guests,
         access: Arc::clone(&config.access),
-        guests: ConcurrencyLimits::new(config.max_guests_per_address),
+        guests: ConcurrencyLimits::new(*room.max_guests_per_address),
         limits: Arc::clone(&config.limits),
         refused: refused.clone(),
         log_limit: Arc::clone(&metrics.log_limit),
     };
     chat::edge::Config {
         policy,
-        pace: config.rooms,
+        pace: RoomPace {
+            max_tick: *room.max_tick,
+            chat_per_second: Some(*room.chat_per_second).filter(|limit| *limit > 0),
+        },
         region: config.region.clone(),
         presence_log: config.journal.clone(),
         max_shards: config.writer_tasks(),

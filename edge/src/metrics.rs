@@ -3,18 +3,19 @@
 
 mod labels;
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use auth::limits::{LogLimit, RateLimited};
-use http::StatusCode;
+use base::Protocol;
 use prometheus::core::Collector;
 use prometheus::{
     Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec, Opts, Registry,
 };
 
-pub(crate) use labels::{Close, Protocol, Refusal, RequestKind, Resource};
+pub(crate) use labels::{Close, Refusal, RequestKind, Resource};
 
 /// Period of the limit on lines about refused viewers.
 const LOG_PERIOD: Duration = Duration::from_secs(10);
@@ -22,8 +23,10 @@ const LOG_PERIOD: Duration = Duration::from_secs(10);
 /// All figures of the viewer side.
 #[derive(Debug)]
 pub(crate) struct Metrics {
-    viewers: [IntGauge; 5],
-    sent_bytes: [IntCounter; 5],
+    viewers: IntGaugeVec,
+    sent_bytes: IntCounterVec,
+    /// Their series, by number of the protocol. The last are those of `other`, created on first use.
+    protocols: [OnceLock<(IntGauge, IntCounter)>; Protocol::ALL.len() + 1],
     responses: [Histogram; 5],
     refused: [IntCounter; Refusal::ALL.len()],
     refused_over: IntCounterVec,
@@ -84,7 +87,7 @@ impl Metrics {
              addresses and user agents, or tokens, seen in the last 10 to 20 s.",
             "protocol",
         )?;
-        let sent = add.counters(
+        let sent_bytes = add.counters(
             "tidewater_edge_sent_bytes_total",
             "Bytes of media and playlists sent.",
             "protocol",
@@ -109,9 +112,10 @@ impl Metrics {
             "tidewater_edge_media_lag_seconds",
             "Age of the newest part of the live room that lags most, by its program date-time.",
         )?;
-        Ok(Self {
-            viewers: Protocol::ALL.map(|p| viewers.with_label_values(&[p.label()])),
-            sent_bytes: Protocol::ALL.map(|p| sent.with_label_values(&[p.label()])),
+        let metrics = Self {
+            protocols: std::array::from_fn(|_| OnceLock::new()),
+            viewers,
+            sent_bytes,
             responses: Resource::ALL.map(|r| responses.with_label_values(&[r.label()])),
             refused: Refusal::ALL.map(|r| refused.with_label_values(&["edge", r.label()])),
             refused_over: refused.clone(),
@@ -144,15 +148,37 @@ impl Metrics {
                 "tidewater_edge_renderings_total",
                 "Playlists rendered; one rendering serves all who wait for it.",
             )?)?,
-        })
+        };
+        Ok(metrics.with_known_protocols())
     }
 
     pub(crate) fn viewers(&self, protocol: Protocol) -> &IntGauge {
-        &self.viewers[protocol as usize]
+        &self.protocol(protocol).0
     }
 
     pub(crate) fn sent_bytes(&self, protocol: Protocol) -> &IntCounter {
-        &self.sent_bytes[protocol as usize]
+        &self.protocol(protocol).1
+    }
+
+    /// The viewers and sent bytes of each protocol.
+    pub(crate) fn protocols(&self) -> impl Iterator<Item = &(IntGauge, IntCounter)> {
+        self.protocols.iter().filter_map(OnceLock::get)
+    }
+
+    fn protocol(&self, protocol: Protocol) -> &(IntGauge, IntCounter) {
+        let slot = &self.protocols[usize::from(protocol.0).min(Protocol::ALL.len())];
+        slot.get_or_init(|| {
+            let labels = [protocol.name()];
+            (self.viewers.with_label_values(&labels), self.sent_bytes.with_label_values(&labels))
+        })
+    }
+
+    /// Creates their series, so that they are exported before the first viewer.
+    fn with_known_protocols(self) -> Self {
+        for protocol in Protocol::ALL {
+            self.protocol(protocol);
+        }
+        self
     }
 
     pub(crate) fn response(&self, resource: Resource) -> &Histogram {
@@ -168,10 +194,28 @@ impl Metrics {
         self.refused_over.with_label_values(&["edge", over.reason()]).inc();
     }
 
-    /// Counts an answer with a 5xx status.
-    pub(crate) fn count_error(&self, kind: RequestKind, status: StatusCode) {
-        let is_temporary = usize::from(status == StatusCode::SERVICE_UNAVAILABLE);
-        self.errors[kind as usize][is_temporary].inc();
+    /// Counts a response if its status is 5xx.
+    pub(crate) fn count_error(&self, kind: RequestKind, status: u16) {
+        if status >= 500 {
+            self.errors[kind as usize][usize::from(status == 503)].inc();
+        }
+    }
+
+    /// Logs a request that failed: by path, since the query may hold a token.
+    pub(crate) fn log_failure(
+        &self,
+        viewer: SocketAddr,
+        path: &str,
+        status: u16,
+        description: &str,
+    ) {
+        // For a health check 503 is a regular result.
+        let is_refused = matches!(status, 401 | 403 | 429 | 503) && path != "/readyz";
+        if is_refused && let Some(omitted) = self.log_limit.admit(tokio::time::Instant::now()) {
+            tracing::info!(%viewer, path, status, description, omitted, "viewer refused");
+        } else if status >= 400 {
+            tracing::debug!(%viewer, path, status, description, "request refused");
+        }
     }
 
     pub(crate) fn flv_closed(&self, reason: Close) {

@@ -12,12 +12,16 @@ impl<'a> Query<'a> {
         Self(raw.unwrap_or_default())
     }
 
-    /// The value of `name`; empty when it stands there without one.
-    pub(crate) fn get(self, name: &str) -> Option<&'a str> {
-        self.0.split('&').find_map(|pair| {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (key == name).then_some(value)
+    /// Each parameter's name, and its value if it has one.
+    pub(crate) fn pairs(self) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
+        self.0.split('&').map(|pair| {
+            pair.split_once('=').map_or((pair, None), |(name, value)| (name, Some(value)))
         })
+    }
+
+    /// The value of `name`; empty if it is present without one.
+    pub(crate) fn get(self, name: &str) -> Option<&'a str> {
+        self.pairs().find(|pair| pair.0 == name).map(|(_, value)| value.unwrap_or_default())
     }
 }
 

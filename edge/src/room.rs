@@ -1,7 +1,7 @@
-//! A room as this edge serves it: its feed, what was rendered of it, and its viewers.
+//! A room as this edge serves it: its feed, its viewers, and the state that protocols keep for it.
 //!
 //! In: a [`Subscription`] from a [`Source`], once per room however many viewers ask at once. Out: a [`Viewing`] for
-//! each request, through which the HTTP side waits for parts, fetches missing bytes and reads shared renderings. A
+//! each request, through which a protocol waits for media, fetches missing bytes and reaches its shared state. A
 //! room leaves, and its subscription with it, a grace time after its last viewer ([`registry`]).
 //!
 //! A rendition is a room of its own here: a video rendition with a feed of its own, the sound alone with that of the
@@ -12,19 +12,20 @@
 mod audience;
 pub(crate) mod registry;
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::future::Future;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use base::Protocol;
 use futures_util::future::BoxFuture;
 use media::feed::Feed;
-use media::flv::writer::TagForm;
 use media::manifest::{Epoch, Manifest, Msn, Status};
+use media::playlist::Playlist;
 use media::track::Tracks;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -35,11 +36,6 @@ use wire::events::ClientKind;
 use wire::node_api::RoomReport;
 use wire::{FeedId, NodeId, Region, RoomId};
 
-use crate::metrics::Protocol;
-use crate::protocols::flv::FlvBroadcast;
-pub(crate) use crate::protocols::hls::rendering::{Coding, Playlists, Rendering, target_s};
-use crate::protocols::hls::sendfile::SendfileCache;
-use crate::server::direct::blocked::BlockedRequests;
 use audience::Audience;
 
 /// Fetches of lost segments that one room runs at once. Over it a request is still held, and the next
@@ -52,6 +48,9 @@ const BEGIN_HOLD: Duration = Duration::from_millis(500);
 
 /// Time for which requests are still held once the node shuts down: a part is due well within it.
 const SHUTDOWN_HOLD: Duration = Duration::from_secs(1);
+
+/// Types of state that the protocols keep in a room.
+const MAX_STATES: usize = 2 * Protocol::ALL.len();
 
 /// Source of rooms: subscribes to the home on first demand.
 ///
@@ -229,13 +228,12 @@ pub(crate) struct Room {
     interest_ms: AtomicU64,
     /// Requests and streams in progress.
     holders: AtomicU32,
-    playlists: Playlists,
-    sendfile: SendfileCache,
-    blocked: BlockedRequests,
+    /// See [`Self::state`].
+    states: [OnceLock<(TypeId, Box<dyn Any + Send + Sync>)>; MAX_STATES],
+    /// See [`Self::dismissal`].
+    dismissal: Mutex<CancellationToken>,
     /// That of the stream, where this is its sound alone.
     audience: Arc<Mutex<Audience>>,
-    /// One for each [`TagForm`].
-    flv: [Mutex<Option<Arc<FlvBroadcast>>>; 2],
     /// Fetches in progress; the value turns true at the end.
     fetching: Mutex<HashMap<(Epoch, Msn), watch::Receiver<bool>>>,
     /// Time at which the janitor first saw the stream ended.
@@ -244,7 +242,6 @@ pub(crate) struct Room {
 
 impl Room {
     fn new(id: FeedId, subscription: Subscription, drain: CancellationToken) -> Self {
-        let playlists = Playlists::new(id.clone());
         Self {
             id,
             subscription,
@@ -252,11 +249,9 @@ impl Room {
             opened: Instant::now(),
             interest_ms: AtomicU64::new(0),
             holders: AtomicU32::new(0),
-            playlists,
-            sendfile: SendfileCache::default(),
-            blocked: BlockedRequests::default(),
+            states: [const { OnceLock::new() }; MAX_STATES],
+            dismissal: Mutex::default(),
             audience: Arc::default(),
-            flv: [Mutex::new(None), Mutex::new(None)],
             fetching: Mutex::new(HashMap::new()),
             ended: Mutex::new(None),
         }
@@ -282,24 +277,20 @@ impl Room {
 
     /// The tracks of its feed that it shows.
     pub(crate) fn tracks(&self) -> Tracks {
-        crate::protocols::hls::rendering::playlist_of(&self.id).tracks
+        tracks_of(&self.id)
     }
 
     pub(crate) fn feed(&self) -> &Feed {
         &self.subscription.feed
     }
 
-    pub(crate) fn playlists(&self) -> &Playlists {
-        &self.playlists
-    }
-
-    pub(crate) fn sendfile(&self) -> &SendfileCache {
-        &self.sendfile
-    }
-
-    /// Requests that wait for the next publication.
-    pub(crate) fn blocked(&self) -> &BlockedRequests {
-        &self.blocked
+    /// The room's `T`, created on first use: what the viewers of a protocol share. Takes no lock once it exists.
+    pub(crate) fn state<T: Any + Send + Sync>(&self, create: impl Fn() -> T) -> &T {
+        let id = TypeId::of::<T>();
+        let mut states =
+            self.states.iter().map(|slot| slot.get_or_init(|| (id, Box::new(create()))));
+        let state = states.find(|(of, _)| *of == id).and_then(|(_, state)| state.downcast_ref());
+        state.expect("there are fewer types of state than slots")
     }
 
     pub(crate) fn retired(&self) -> &CancellationToken {
@@ -311,16 +302,14 @@ impl Room {
         self.opened.elapsed() < age
     }
 
-    /// Ends the FLV of its viewers, which reconnect where they are sent.
+    /// Ends the sessions of its connected viewers, which then reconnect to the edge they are routed to.
     pub(crate) fn dismiss(&self) {
-        for flv in self.flv.iter().filter_map(|slot| slot.lock().clone()) {
-            flv.dismiss();
-        }
+        std::mem::take(&mut *self.dismissal.lock()).cancel();
     }
 
-    /// The place of the FLV broadcast, which the FLV side fills on demand.
-    pub(crate) fn flv(&self, form: TagForm) -> &Mutex<Option<Arc<FlvBroadcast>>> {
-        &self.flv[form as usize]
+    /// A token that the next [`Self::dismiss`] cancels.
+    pub(crate) fn dismissal(&self) -> CancellationToken {
+        self.dismissal.lock().clone()
     }
 
     /// Waits until `look` finds what it looks for in the published manifest.
@@ -434,11 +423,11 @@ impl Room {
         });
     }
 
-    pub(crate) fn flv_joined(&self, kind: (Protocol, ClientKind)) {
+    pub(crate) fn joined(&self, kind: (Protocol, ClientKind)) {
         self.audience.lock().joined(kind);
     }
 
-    pub(crate) fn flv_left(&self, kind: (Protocol, ClientKind)) {
+    pub(crate) fn left(&self, kind: (Protocol, ClientKind)) {
         self.audience.lock().left(kind);
     }
 
@@ -463,6 +452,12 @@ impl Room {
         *ended = over.then(|| ended.unwrap_or(now));
         ended.map(|since| now - since)
     }
+}
+
+/// The tracks of the stream that `id` selects.
+pub(crate) fn tracks_of(id: &FeedId) -> Tracks {
+    let is_audio = id.rendition.as_ref().is_some_and(|name| name.as_str() == Playlist::AUDIO.name);
+    if is_audio { Tracks::Audio } else { Tracks::All }
 }
 
 /// A hold on a room: while it lives the room stays.

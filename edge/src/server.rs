@@ -15,7 +15,7 @@ mod stream;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use auth::SessionGrant;
+use base::Protocol;
 use http::header::CONNECTION;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body::Body as _;
@@ -26,13 +26,29 @@ use wire::{FeedId, Rendition, RoomId};
 use crate::http::connection::Conn;
 use crate::http::reply::{self, Reply};
 use crate::http::{
-    App, Caller, analytics, authorize, chat_events, chat_socket, note_failure, overflow, pages,
-    route, stream_health,
+    App, Caller, analytics, chat_events, chat_socket, pages, refusal, route, stream_health,
 };
 use crate::metrics::{Refusal, RequestKind};
-use crate::protocols::flv;
-use crate::protocols::hls::{Asset, recorded, steering};
+use crate::protocols::flv::{self, FlvContext};
+use crate::protocols::hls::recorded::{self, Recorded};
+use crate::protocols::hls::{Asset, steering};
 use crate::query::canonical;
+use crate::session::ViewError;
+
+/// The state of all handlers: what they share, and that of the protocols.
+pub(crate) struct Server {
+    pub(crate) app: App,
+    pub(crate) flv: Arc<FlvContext>,
+    pub(crate) recorded: Recorded,
+}
+
+impl std::ops::Deref for Server {
+    type Target = App;
+
+    fn deref(&self) -> &App {
+        &self.app
+    }
+}
 
 /// A request, read by hyper or by the direct path.
 struct RequestHead<'a> {
@@ -46,7 +62,7 @@ struct RequestHead<'a> {
 
 /// The resource of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Route<'a> {
+enum Route<'a> {
     /// `/`
     RoomList,
     /// `/watch/{app}/{name}`
@@ -209,7 +225,7 @@ fn media_file(file: &str) -> Option<Asset> {
 }
 
 /// Answers a request that hyper has read.
-pub(crate) async fn answer(app: &App, conn: &Arc<Conn>, request: Request<Incoming>) -> Reply {
+pub(crate) async fn answer(app: &Server, conn: &Arc<Conn>, request: Request<Incoming>) -> Reply {
     let (head, body) = request.into_parts();
     let request = RequestHead {
         method: &head.method,
@@ -223,7 +239,7 @@ pub(crate) async fn answer(app: &App, conn: &Arc<Conn>, request: Request<Incomin
 }
 
 /// Answers a request, read by hyper or by the direct path.
-async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply {
+async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply {
     let method = request.method;
     if method == Method::OPTIONS {
         return reply::options(request.headers);
@@ -246,22 +262,10 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
         Route::Hls(FeedId { ref room, .. }, _)
         | Route::Steering(ref room)
         | Route::Flv(ref room)
-        | Route::Recorded(ref room, _) => {
-            match authorize(app, room, caller.query, caller.headers, viewer.ip()).await {
-                Ok(claims) => {
-                    let lasts = matches!(route, Route::Flv(_)) || app.playback.is_on();
-                    let user = claims.as_ref().and_then(|claims| claims.user.clone());
-                    let claims = claims.filter(|_| lasts);
-                    let grant = |claims| SessionGrant::new(&app.access, claims, room.clone());
-                    let reply = media(app, &caller, path, &route, claims.map(grant)).await;
-                    if reply.status().is_success() {
-                        analytics::note_poll(app, &caller, &route, user.as_deref());
-                    }
-                    overflow::elsewhere(app, &caller, path, room, reply).await
-                }
-                Err(reply) => reply,
-            }
-        }
+        | Route::Recorded(ref room, _) => match media(app, &caller, path, room, &route).await {
+            Ok(reply) => reply,
+            Err(error) => refusal::refuse(app, &caller, path, room, &error).await,
+        },
         Route::Where(room) => route::answer(app, &caller, &room),
         Route::Events(room) if method == Method::POST => {
             chat_events::post(app, &caller, &room, request.body).await
@@ -280,7 +284,10 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
         Route::Readyz => pages::readyz(app),
         Route::None(why) => reply::not_found(&why),
     };
-    note_failure(app, viewer, path, kind, &reply);
+    app.metrics.count_error(kind, reply.status().as_u16());
+    // A refused EventSource receives 200; its reply carries the status of the refusal.
+    let status = reply.extensions().get().copied().unwrap_or(reply.status());
+    app.metrics.log_failure(viewer, path, status.as_u16(), reply::detail(&reply));
     let mut reply = finish(method, reply);
     let stays = reply.status() == StatusCode::SWITCHING_PROTOCOLS;
     if !stays && *app.draining.borrow() {
@@ -294,41 +301,33 @@ async fn respond(app: &App, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply
     reply
 }
 
-/// A better edge for a viewer that starts here, if there is one: with the multivariant playlist, or FLV, which has
-/// no asset.
-fn sent_on(
-    app: &App,
+/// Responds to a request for the media of `room`.
+async fn media(
+    app: &Server,
     caller: &Caller<'_>,
     path: &str,
     room: &RoomId,
-    asset: Option<&Asset>,
-) -> Option<Reply> {
-    let begins = asset.is_none_or(|asset| *asset == Asset::Multivariant);
-    begins.then(|| route::redirect(app, caller, path, room)).flatten()
-}
-
-/// Answers a request for a room's stream by a viewer that may watch it.
-async fn media(
-    app: &App,
-    caller: &Caller<'_>,
-    path: &str,
     route: &Route<'_>,
-    grant: Option<SessionGrant>,
-) -> Reply {
+) -> Result<Reply, ViewError> {
+    let request = match route {
+        Route::Hls(feed, _) => caller.view(Protocol::HLS, feed.clone()),
+        Route::Flv(_) => caller.view(flv::http::protocol(caller), room.clone().into()),
+        _ => caller.view(Protocol::HLS, room.clone().into()),
+    };
+    let viewer = app.sessions.authorize(request).await?;
+    if matches!(route, Route::Hls(_, Asset::Multivariant) | Route::Flv(_))
+        && let Some(redirect) = route::redirect(app, caller, path, room)
+    {
+        return Ok(redirect);
+    }
     match route {
-        Route::Hls(feed, asset) => match sent_on(app, caller, path, &feed.room, Some(asset)) {
-            Some(reply) => reply,
-            None => recorded::live_or_stored(app, caller, feed, asset, grant.as_ref()).await,
-        },
-        Route::Steering(room) => steering::answer(app, caller, room),
-        Route::Flv(room) => match sent_on(app, caller, path, room, None) {
-            Some(reply) => reply,
-            None => flv::http::answer(app, caller, room, grant).await,
-        },
-        Route::Recorded(room, resource) => {
-            Box::pin(recorded::answer(app, caller, room, *resource, grant.as_ref())).await
+        Route::Hls(_, asset) => app.recorded.live_or_stored(app, caller, &viewer, asset).await,
+        Route::Flv(_) => flv::http::answer(app, &app.flv, caller, viewer).await,
+        Route::Steering(_) => Ok(steering::answer(app, caller, room)),
+        Route::Recorded(_, resource) => {
+            Box::pin(app.recorded.answer(app, caller, &viewer, *resource)).await
         }
-        _ => reply::not_found("not found"),
+        _ => Ok(reply::not_found("not found")),
     }
 }
 

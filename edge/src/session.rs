@@ -1,5 +1,206 @@
-//! Admission of viewers.
+//! Admission of viewers, for every protocol and for recordings: credentials, limits, the `on_play` and `on_stop`
+//! webhooks, counting, watch time and revocation.
+//!
+//! In: a [`ViewRequest`]. Out: a [`ViewerSession`], or a [`ViewError`] that the protocol puts into its own terms.
+//!
+//! A protocol with its own port calls [`Sessions::admit`]. HTTP takes the same steps separately, because it may
+//! redirect a viewer in between: `Sessions::authorize` checks the credentials, and the `Viewer` that it returns
+//! connects (`connected`), or requests a playlist or a recording (`polling`).
 
-pub(crate) mod credentials;
+mod connected;
+mod credentials;
+mod error;
+pub(crate) mod polling;
 pub(crate) mod seats;
-pub(crate) mod webhooks;
+mod viewer;
+mod webhooks;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::limits::{Account, ConcurrencyLimits, Operation};
+use auth::{AuthError, Claims};
+use base::{FeedId, Protocol, RoomId};
+use media::manifest::Status;
+use overload::Resource;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use transport::socket::ConnectionGuard;
+
+use crate::config::Config;
+use crate::metrics::Metrics;
+use crate::room::Viewing;
+use crate::room::registry::Rooms;
+pub use connected::{SessionEnd, ViewerSession};
+pub use credentials::Credentials;
+pub use error::ViewError;
+use seats::Seats;
+pub(crate) use viewer::{Viewer, client_kind};
+use webhooks::PlaybackHooks;
+
+/// Time for which a viewer waits for the first media of a room that has a stream.
+pub(crate) const FIRST_HOLD: Duration = Duration::from_secs(10);
+/// Refusals for lack of CPU that wait [`QUICK_PAUSE_MS`] at one time; further ones wait [`PAUSE_MS`].
+const MAX_QUICK_REFUSALS: usize = 4;
+/// Pause before a refusal for lack of CPU while few viewers are refused.
+const QUICK_PAUSE_MS: u64 = 1_000;
+/// The same while many are; players wait 10 s for a playlist.
+const PAUSE_MS: std::ops::Range<u64> = 6_000..9_000;
+/// Interval at which viewers that no longer poll are removed.
+const SWEEP_EVERY: Duration = Duration::from_secs(5);
+
+/// A client's request to watch.
+#[derive(Debug, Clone)]
+pub struct ViewRequest<'a> {
+    /// The protocol under which the viewer is counted and reported.
+    pub protocol: Protocol,
+    /// The room, or one of its renditions. For a connection, the query parameter `q` overrides the rendition.
+    pub feed: FeedId,
+    /// The client's credentials.
+    pub credentials: Credentials<'a>,
+    /// The client's address; behind a trusted proxy, the forwarded one.
+    pub peer: SocketAddr,
+    /// The player's name, as in `User-Agent`; may be empty.
+    pub agent: &'a [u8],
+}
+
+/// Admits the viewers of one edge.
+pub struct Sessions {
+    config: Arc<Config>,
+    rooms: Arc<Rooms>,
+    metrics: Arc<Metrics>,
+    pub(crate) seats: Arc<Seats>,
+    webhooks: PlaybackHooks,
+    /// Free viewer connections, on any port.
+    permits: Arc<Semaphore>,
+    pub(crate) addresses: Arc<ConcurrencyLimits<IpAddr>>,
+    quick_refusals: Semaphore,
+    /// Cancelled when the node shuts down.
+    drain: CancellationToken,
+}
+
+impl Sessions {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        rooms: &Arc<Rooms>,
+        metrics: &Arc<Metrics>,
+        permits: Arc<Semaphore>,
+        drain: CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(config),
+            rooms: Arc::clone(rooms),
+            metrics: Arc::clone(metrics),
+            seats: Seats::new(config.admission.clone()),
+            webhooks: PlaybackHooks::new(config.hooks.clone()),
+            permits,
+            addresses: ConcurrencyLimits::new(config.max_connections_per_address),
+            quick_refusals: Semaphore::new(MAX_QUICK_REFUSALS),
+            drain,
+        })
+    }
+
+    /// Admits a viewer that has connected to a protocol's own port. It is counted until the session is dropped.
+    ///
+    /// # Errors
+    /// The refusal, which is already counted and logged.
+    pub async fn admit(&self, request: ViewRequest<'_>) -> Result<ViewerSession, ViewError> {
+        let (peer, room) = (request.peer, request.feed.room.clone());
+        let is_running = |room: Viewing| async move {
+            let has_ended = room.feed().manifest().status() == Status::Ended;
+            if has_ended { Err(ViewError::Ended) } else { Ok(Some(())) }
+        };
+        let admitted = async {
+            let connection = self.connection(peer.ip())?;
+            let (session, ()) = self.authorize(request).await?.connect(is_running).await?;
+            Ok(session.holding(connection))
+        };
+        let admitted = admitted.await;
+        if let Err(error) = &admitted {
+            self.refuse(error, &room).await;
+            self.metrics.log_failure(peer, &format!("/{room}"), error.status(), &error.to_string());
+        }
+        admitted
+    }
+
+    /// Checks the credentials of a request. Waits for the issuer's newer keys where they may help.
+    pub(crate) async fn authorize<'a>(
+        &'a self,
+        request: ViewRequest<'a>,
+    ) -> Result<Viewer<'a>, ViewError> {
+        let verify = || self.verify(&request.feed.room, request.credentials, request.peer.ip());
+        let claims = match verify() {
+            Err(AuthError::UnknownKey) if self.config.access.keyring.renewed().await => verify(),
+            verified => verified,
+        };
+        Ok(Viewer::new(self, request, claims?))
+    }
+
+    /// Checks credentials with the keys that are known now. A guest has no claims.
+    pub(crate) fn verify(
+        &self,
+        room: &RoomId,
+        credentials: Credentials<'_>,
+        address: IpAddr,
+    ) -> Result<Option<Claims>, AuthError> {
+        if self.config.allow_guests {
+            return Ok(None);
+        }
+        credentials.verify(&self.config.access, room, address).map(Some)
+    }
+
+    /// Whether the room is forbidden, which hides its recordings too.
+    pub(crate) fn is_forbidden(&self, room: &RoomId) -> bool {
+        self.config.access.denylist.push(room, base::clock::unix_s()).is_some()
+    }
+
+    /// Takes one of the viewer connections for a client of another port. HTTP clients wait for one in the kernel's
+    /// backlog instead.
+    pub(crate) fn connection(&self, address: IpAddr) -> Result<ConnectionGuard, ViewError> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
+            ViewError::unavailable(5, "this edge has all the viewers it may have; use another one")
+        })?;
+        let slot = self.addresses.enter(address).ok_or(ViewError::AddressLimit)?;
+        Ok(ConnectionGuard::new(permit, slot, &self.metrics.connections))
+    }
+
+    /// Charges an operation to the rate limits of `accounts`.
+    pub(crate) fn charge(
+        &self,
+        operation: Operation,
+        accounts: &[Account],
+    ) -> Result<(), ViewError> {
+        Ok(self.config.limits.charge(operation, accounts, Instant::now())?)
+    }
+
+    /// Counts the refusal of a viewer that is not redirected, and delays it where an early retry would add to the
+    /// overload.
+    pub(crate) async fn refuse(&self, error: &ViewError, room: &RoomId) {
+        error.count(&self.metrics);
+        let &ViewError::Overloaded(why) = error else { return };
+        self.config.admission.report_unserved(room, why);
+        if why.0 == Resource::Cpu {
+            // Many players ignore `Retry-After`, and a new connection costs as much as several parts.
+            let turn = self.quick_refusals.try_acquire();
+            let pause_ms = if turn.is_ok() { QUICK_PAUSE_MS } else { rand::random_range(PAUSE_MS) };
+            self.drain.run_until_cancelled(sleep(Duration::from_millis(pause_ms))).await;
+        }
+    }
+
+    /// Removes the viewers that no longer poll. Never returns.
+    pub(crate) async fn tend(self: Arc<Self>) {
+        loop {
+            sleep(SWEEP_EVERY).await;
+            self.seats.sweep();
+            self.webhooks.sweep(Instant::now());
+        }
+    }
+}
+
+impl std::fmt::Debug for Sessions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Sessions").finish_non_exhaustive()
+    }
+}

@@ -21,7 +21,6 @@ use wire::room::{Client, Server};
 
 use super::body::Body;
 use super::chat_socket::OVERLOADED_RETRY;
-use super::client_info::client_kind;
 use super::reply::{self, NO_STORE, Reply};
 use super::{App, Caller};
 use crate::metrics::Refusal;
@@ -176,7 +175,7 @@ fn admit<'a>(
         let reply = reply::unavailable(Duration::from_secs(60), "this node carries no rooms");
         return Err(Box::new(reply));
     };
-    if websocket::is_foreign(&app.origins, caller.headers) {
+    if websocket::is_foreign(&app.config.origins, caller.headers) {
         app.refuse(Refusal::Unauthorized);
         return Err(Box::new(reply::foreign()));
     }
@@ -184,7 +183,7 @@ fn admit<'a>(
 }
 
 fn source(caller: &Caller<'_>) -> ClientSource {
-    ClientSource { address: caller.peer.ip(), client: client_kind(caller.headers) }
+    ClientSource { address: caller.peer.ip(), client: caller.client_kind() }
 }
 
 /// The response to a client that may not join.

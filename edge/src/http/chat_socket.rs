@@ -10,7 +10,6 @@ use http::header::UPGRADE;
 use http::{HeaderValue, Method, StatusCode};
 use transport::websocket;
 
-use super::client_info::client_kind;
 use super::reply::{self, NO_STORE, Reply};
 use super::{App, Caller};
 use crate::metrics::Refusal;
@@ -31,7 +30,7 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {
         reply.headers_mut().insert(UPGRADE, HeaderValue::from_static("websocket"));
         return reply;
     }
-    if websocket::is_foreign(&app.origins, caller.headers) {
+    if websocket::is_foreign(&app.config.origins, caller.headers) {
         app.refuse(Refusal::Unauthorized);
         return reply::foreign();
     }
@@ -39,7 +38,7 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {
         app.refuse(Refusal::Unavailable);
         return reply::unavailable(OVERLOADED_RETRY, "this node is too busy for more members");
     }
-    let upgrade = match Upgrade::read(caller.headers, client_kind(caller.headers)) {
+    let upgrade = match Upgrade::read(caller.headers, caller.client_kind()) {
         Ok(upgrade) if caller.conn.can_hand_over() && !caller.has_body => upgrade,
         Ok(_) => {
             app.refuse(Refusal::BadRequest);

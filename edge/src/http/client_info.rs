@@ -1,4 +1,4 @@
-//! Source of a request: the viewer's address and the URL behind proxies, and the kind of program.
+//! Source of a request: the viewer's address and the URL behind proxies, and its credentials.
 //!
 //! In: the connection's address and the request's headers. Out: the values by which viewers are distinguished,
 //! limited and counted, and the base URL under which they reach this edge. `X-Forwarded-…` and `Forwarded` are
@@ -7,9 +7,10 @@
 use std::net::IpAddr;
 
 use http::HeaderMap;
-use http::header::{FORWARDED, HOST, USER_AGENT};
+use http::header::{COOKIE, FORWARDED, HOST};
 use wire::control::Network;
-use wire::events::ClientKind;
+
+use crate::session::Credentials;
 
 /// Addresses of `X-Forwarded-For` that are looked at, from the nearest on: more proxies stand in no row.
 const MAX_PROXIES: usize = 16;
@@ -103,46 +104,14 @@ fn address(text: &str) -> Option<IpAddr> {
     address.map(|address: IpAddr| address.to_canonical())
 }
 
-/// The words of user agents, and the kind of program that says them; an earlier line counts before a later
-/// one, since many say that they are Mozilla too.
-const AGENTS: [(ClientKind, &[&str]); 4] = [
-    (ClientKind::MINI_PROGRAM, &["miniprogram", "micromessenger"]),
-    (ClientKind::BOT, &["bot", "googlebot", "bingbot", "curl", "wget", "python"]),
-    (ClientKind::WEB, &["mozilla"]),
-    (
-        ClientKind::APP,
-        &[
-            "okhttp",
-            "cfnetwork",
-            "dalvik",
-            "dart",
-            "vlc",
-            "libvlc",
-            "mpv",
-            "lavf",
-            "applecoremedia",
-            "exoplayer",
-            "exoplayerlib",
-            "gstreamer",
-            "stagefright",
-        ],
-    ),
-];
-
-/// The kind of program that asks, as far as it says. Cheap enough for every poll of a playlist.
-pub(crate) fn client_kind(headers: &HeaderMap) -> ClientKind {
-    agent_kind(headers.get(USER_AGENT).map(http::HeaderValue::as_bytes).unwrap_or_default())
-}
-
-/// The same by the user agent itself.
-pub(crate) fn agent_kind(agent: &[u8]) -> ClientKind {
-    let words = agent.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-    let place = |word: &[u8]| {
-        let says = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
-        AGENTS.iter().position(|(_, words)| words.iter().any(says))
-    };
-    let first = words.filter_map(place).min();
-    first.and_then(|at| AGENTS.get(at)).map_or(ClientKind::OTHER, |(kind, _)| *kind)
+/// The credentials of a request: its query, and the cookie that playlists of earlier builds set.
+pub(crate) fn credentials<'a>(query: Option<&'a str>, headers: &'a HeaderMap) -> Credentials<'a> {
+    let cookies = headers.get_all(COOKIE).into_iter().filter_map(|value| value.to_str().ok());
+    let mut pairs =
+        cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.split_once('='));
+    let fallback =
+        pairs.find(|(name, _)| name.trim() == "watch_token").map(|(_, value)| value.trim());
+    Credentials { query: query.unwrap_or_default(), fallback }
 }
 
 #[cfg(test)]
@@ -155,6 +124,12 @@ mod tests {
             headers.append(*name, value.parse().unwrap());
         }
         headers
+    }
+
+    #[test]
+    fn cookie_is_the_fallback_for_credentials() {
+        let sent = headers(&[("cookie", "a=b; watch_token=txSecret=1&txTime=2")]);
+        assert_eq!(credentials(None, &sent).fallback, Some("txSecret=1&txTime=2"));
     }
 
     #[test]
@@ -204,23 +179,6 @@ mod tests {
         }
         for prefix in ["tv", "//evil", "/a b"] {
             assert_eq!(url("10.0.0.1", &[("x-forwarded-prefix", prefix)]), "http://edge:8080");
-        }
-    }
-
-    #[test]
-    fn user_agents_map_to_client_kinds() {
-        for (agent, kind) in [
-            ("Mozilla/5.0 (iPhone) AppleWebKit MicroMessenger/8.0 miniProgram/wx1", "miniprogram"),
-            ("Mozilla/5.0 (X11; Linux x86_64) Chrome/156.0 Safari/537.36", "web"),
-            ("Mozilla/5.0 (compatible; Googlebot/2.1)", "bot"),
-            ("python-requests/2.34", "bot"),
-            ("VLC/3.0.24 LibVLC/3.0.24", "app"),
-            ("Lavf/59.27.100", "app"),
-            ("AppleCoreMedia/1.0.0.20G75", "app"),
-            ("botanist", "other"),
-            ("", "other"),
-        ] {
-            assert_eq!(client_kind(&headers(&[("user-agent", agent)])).name(), kind, "{agent}");
         }
     }
 }

@@ -4,20 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use transport::socket::Socket;
 
 use super::progress::Progress;
-use crate::metrics::Protocol;
-use crate::session::seats::ConnectionSession;
-
-/// Interval at which a viewer's polls are counted: viewers are those seen within ten seconds and more.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
+use crate::session::polling::LastPoll;
 
 /// Continuation of a socket once it has left hyper.
 pub(crate) type Handover = Box<dyn FnOnce(Socket) -> BoxFuture<'static, ()> + Send>;
@@ -33,9 +27,7 @@ pub(crate) struct Conn {
     condemned: AtomicBool,
     dismissed: AtomicBool,
     driver: AtomicWaker,
-    /// The viewer counted last by a poll of a playlist, and when.
-    counted: Mutex<Option<(Protocol, u64, Instant)>>,
-    session: ConnectionSession,
+    last_poll: LastPoll,
 }
 
 struct HandoverSlot(Handover);
@@ -56,8 +48,7 @@ impl Conn {
             condemned: AtomicBool::new(false),
             dismissed: AtomicBool::new(false),
             driver: AtomicWaker::new(),
-            counted: Mutex::new(None),
-            session: Mutex::new(None),
+            last_poll: LastPoll::default(),
         })
     }
 
@@ -65,21 +56,8 @@ impl Conn {
         self.peer
     }
 
-    /// Whether a poll by `viewer` at `now` is to be counted: the same one is only now and then.
-    pub(crate) fn is_news(&self, protocol: Protocol, viewer: u64, now: Instant) -> bool {
-        let mut counted = self.counted.lock();
-        let is_known = counted.is_some_and(|(how, who, when)| {
-            (how, who) == (protocol, viewer) && now.saturating_duration_since(when) < COUNT_EVERY
-        });
-        if !is_known {
-            *counted = Some((protocol, viewer, now));
-        }
-        !is_known
-    }
-
-    /// The HLS session of its last playlist request.
-    pub(crate) fn session(&self) -> &ConnectionSession {
-        &self.session
+    pub(crate) fn last_poll(&self) -> &LastPoll {
+        &self.last_poll
     }
 
     pub(crate) fn progress(&self) -> &Progress {

@@ -128,10 +128,14 @@ pub(crate) fn readyz(app: &App) -> Reply {
 
 /// The RTMP server that publishers push to, as an encoder wants it.
 fn push_url(app: &App, caller: &Caller<'_>) -> Option<String> {
-    match app.push.as_ref()? {
+    match app.config.push.as_ref()? {
         PushTarget::Host(host) => Some(format!("rtmp://{host}/{DEFAULT_APP}")),
         PushTarget::Port(port) => {
-            let here = app.proxies.base_url(caller.conn.peer().ip(), caller.headers, app.is_tls);
+            let here = app.proxies.base_url(
+                caller.conn.peer().ip(),
+                caller.headers,
+                app.config.tls.is_some(),
+            );
             let here: http::Uri = here.parse().ok()?;
             Some(format!("rtmp://{}:{port}/{DEFAULT_APP}", here.host()?))
         }
@@ -139,7 +143,7 @@ fn push_url(app: &App, caller: &Caller<'_>) -> Option<String> {
 }
 
 async fn rooms(app: &App, push: Option<String>) -> Reply {
-    let listed = if app.allow_guests { app.rooms.list().await } else { Vec::new() };
+    let listed = if app.config.allow_guests { app.rooms.list().await } else { Vec::new() };
     let mut rooms: Vec<_> = listed
         .into_iter()
         .take(MAX_LISTED)

@@ -43,7 +43,7 @@ struct Place<'a> {
 
 /// Answers `/route/{app}/{name}`.
 pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
-    let account = app.limits.any_address(caller.peer.ip());
+    let account = app.config.limits.any_address(caller.peer.ip());
     if let Some(reply) = app.charge(Operation::RouteLookup, &[account]) {
         return reply;
     }
@@ -57,7 +57,8 @@ pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
             }
         },
     };
-    let here = app.proxies.base_url(caller.conn.peer().ip(), caller.headers, app.is_tls);
+    let here =
+        app.proxies.base_url(caller.conn.peer().ip(), caller.headers, app.config.tls.is_some());
     let offers = app.rooms.route(room, region.as_ref());
     let place = |offer: &Offer| {
         let url = offer.url.as_deref().unwrap_or(&here).trim_end_matches('/').to_owned();
@@ -84,11 +85,11 @@ pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
 /// Sends a viewer that starts here to a better edge, if redirects are on and there is one.
 pub(crate) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId) -> Option<Reply> {
     let query = Query::new(caller.query);
-    if !app.redirect || query.get(VIA).is_some() {
+    if !app.config.settings.route.redirect || query.get(VIA).is_some() {
         return None;
     }
     let offers = app.rooms.route(room, None);
-    let own = app.node.as_deref();
+    let own = app.config.node.as_deref();
     if offers.iter().any(|offer| Some(offer.node.as_str()) == own) {
         return None;
     }
@@ -98,8 +99,7 @@ pub(crate) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId
 
 /// The edges that have redirected the request with this query.
 pub(crate) fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
-    let pairs = query.unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-    pairs.filter_map(|(name, edge)| (name == VIA).then_some(edge))
+    Query::new(query).pairs().filter_map(|(name, edge)| edge.filter(|_| name == VIA))
 }
 
 /// A redirect by the edge `own` to the same path and query below `url`.

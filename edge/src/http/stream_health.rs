@@ -12,12 +12,14 @@ use wire::health::Health;
 
 use super::body::Body;
 use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller, Query};
+use super::{App, Caller};
 use crate::metrics::Refusal;
+use crate::query::Query;
 use crate::room::OpenError;
 
 pub(crate) async fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
-    if let Some(reply) = app.charge(Operation::RouteLookup, &[app.limits.address(caller.peer.ip())])
+    if let Some(reply) =
+        app.charge(Operation::RouteLookup, &[app.config.limits.address(caller.peer.ip())])
     {
         return reply;
     }
@@ -56,9 +58,9 @@ async fn admit(app: &App, caller: &Caller<'_>, room: &RoomId) -> Result<(), Auth
         query: caller.query.unwrap_or_default(),
         from: Some(caller.peer.ip()),
     };
-    let judge = || app.access.publish(room, credentials, cluster::unix_ms() / 1000).map(drop);
+    let judge = || app.config.access.publish(room, credentials, base::clock::unix_s()).map(drop);
     match judge() {
-        Err(AuthError::UnknownKey) if app.access.keyring.renewed().await => judge(),
+        Err(AuthError::UnknownKey) if app.config.access.keyring.renewed().await => judge(),
         judged => judged,
     }
 }

@@ -1,47 +1,5 @@
 //! The values that labels of this crate's metrics take: closed sets, each value with its meaning.
 
-/// Protocol of a viewer; the label `protocol`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Protocol {
-    /// HLS by whole segments.
-    Hls,
-    /// HLS by parts and blocking reload.
-    LlHls,
-    /// HTTP-FLV.
-    Flv,
-    /// FLV over WebSocket.
-    WsFlv,
-    /// RTMP.
-    Rtmp,
-}
-
-impl Protocol {
-    /// All of them, in label order.
-    pub(crate) const ALL: [Self; 5] = [Self::Hls, Self::LlHls, Self::Flv, Self::WsFlv, Self::Rtmp];
-
-    /// The value of the label.
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::Hls => "hls",
-            Self::LlHls => "llhls",
-            Self::Flv => "flv",
-            Self::WsFlv => "wsflv",
-            Self::Rtmp => "rtmp",
-        }
-    }
-
-    /// As homes are told.
-    pub(crate) fn on_wire(self) -> wire::audience::Protocol {
-        match self {
-            Self::Hls => wire::audience::Protocol::HLS,
-            Self::LlHls => wire::audience::Protocol::LLHLS,
-            Self::Flv => wire::audience::Protocol::FLV,
-            Self::WsFlv => wire::audience::Protocol::WSFLV,
-            Self::Rtmp => wire::audience::Protocol::RTMP,
-        }
-    }
-}
-
 /// Content of a response; the label `resource`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Resource {

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use auth::SessionGrant;
+use bytes::Bytes;
+use media::codec::Codec;
 use media::feed::{Cursor as FeedCursor, Feed, Read, Start, Timed};
 use media::flv::writer::TagForm;
 use media::manifest::Config;
@@ -33,16 +34,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use transport::socket::Socket;
 use transport::workers::WorkerPool;
-use wire::events::ClientKind;
 
 use crate::config::Timeouts;
-use crate::metrics::{Close, Metrics, Protocol};
+use crate::metrics::{Close, Metrics};
 use crate::room::{Room, Viewing};
-use crate::session::webhooks::StopNotifier;
+use crate::session::{ViewError, ViewerSession};
 pub(crate) use chunk::Framing;
 use chunker::{Broken, Chunker};
-pub(crate) use cursor::Cursor;
-pub(crate) use outlet::Outlet;
+use cursor::Cursor;
+use outlet::Outlet;
 pub(crate) use player::Player;
 use ring::Ring;
 use writer::Viewer;
@@ -51,7 +51,7 @@ use writer::Viewer;
 pub const MIN_FLUSH: Duration = Duration::from_millis(20);
 /// FLV viewers per CPU up to which nothing is gained by waiting.
 pub const RELAXED_VIEWERS: usize = 100;
-/// FLV viewers per CPU from which chunks collect as long as [`crate::Config::flv_max_flush`] says.
+/// FLV viewers per CPU from which chunks collect for `http.flv_max_flush`.
 pub const CROWDED_VIEWERS: usize = 1000;
 
 /// Time for which the feed's cursor waits for an older incomplete segment before it jumps to a later key frame.
@@ -117,77 +117,67 @@ impl FlvContext {
         MIN_FLUSH + (self.max_flush - MIN_FLUSH).mul_f64(share)
     }
 
-    /// Makes `viewing` a viewer of its room's FLV, beginning the broadcast if there is none.
-    pub(crate) fn enter(
+    /// Joins the FLV of `room` and waits until its tracks are known, because the header of the stream lists them.
+    /// None if that broadcast was replaced meanwhile.
+    pub(crate) async fn prepare(
         self: &Arc<Self>,
-        viewing: Viewing,
-        protocol: Protocol,
-        client: ClientKind,
+        room: Viewing,
         form: TagForm,
-    ) -> ViewerGuard {
-        let mut slot = viewing.flv(form).lock();
+    ) -> Result<Option<ViewerGuard>, ViewError> {
+        let viewing_guard = self.enter(&room, if has_hevc(&room) { form } else { TagForm::FourCc });
+        viewing_guard.broadcast.known().await;
+        match viewing_guard.broadcast.ring().ended() {
+            None => Ok(Some(viewing_guard)),
+            Some(Close::Ended) => Err(ViewError::Ended),
+            Some(Close::Shutdown) => {
+                Err(ViewError::unavailable(1, "this node is shutting down; ask another"))
+            }
+            Some(Close::Failed) => Err(ViewError::Unwritable("FLV")),
+            Some(_) => Ok(None),
+        }
+    }
+
+    /// Joins the FLV of `room`, beginning the broadcast if there is none.
+    fn enter(self: &Arc<Self>, room: &Room, form: TagForm) -> ViewerGuard {
+        let mut slot = room.state(Broadcasts::default).0[form as usize].lock();
         let broadcast = match slot.as_ref().filter(|broadcast| broadcast.admit()) {
             Some(broadcast) => Arc::clone(broadcast),
-            None => {
-                let broadcast = FlvBroadcast::begin(self, &viewing, form);
-                *slot = Some(Arc::clone(&broadcast));
-                broadcast
-            }
+            None => Arc::clone(slot.insert(FlvBroadcast::begin(self, room, form))),
         };
-        drop(slot);
         self.viewers.fetch_add(1, Ordering::Relaxed);
-        self.metrics.viewers(protocol).inc();
-        viewing.flv_joined((protocol, client));
-        ViewerGuard {
-            context: Arc::clone(self),
-            broadcast,
-            viewing,
-            protocol,
-            client,
-            grant: None,
-            notifier: None,
-            session: None,
-        }
+        ViewerGuard { context: Arc::clone(self), broadcast }
     }
 }
 
-/// A viewer's place in a room's FLV: while it lives the viewer counts.
+/// The broadcasts of a room, one for each [`TagForm`].
+#[derive(Default)]
+struct Broadcasts([Mutex<Option<Arc<FlvBroadcast>>>; 2]);
+
+/// Whether the forms of FLV differ for a room, or may.
+fn has_hevc(room: &Room) -> bool {
+    let manifest = room.feed().announced();
+    let video = manifest.config().map(|config| config.track(TrackId::Video));
+    video.is_none_or(|video| video.is_some_and(|video| video.codec == Codec::Hevc))
+}
+
+/// A viewer's place in a room's FLV, which keeps the broadcast running.
 #[derive(Debug)]
 pub(crate) struct ViewerGuard {
     context: Arc<FlvContext>,
-    pub(crate) broadcast: Arc<FlvBroadcast>,
-    viewing: Viewing,
-    pub(crate) protocol: Protocol,
-    client: ClientKind,
-    /// The viewer's grant, where one was needed.
-    grant: Option<Box<SessionGrant>>,
-    /// Tells the application of the end.
-    notifier: Option<Box<StopNotifier>>,
-    /// Counts the watch time.
-    session: Option<Box<audience::Connection>>,
+    broadcast: Arc<FlvBroadcast>,
 }
 
 impl ViewerGuard {
-    /// Adds the session that counts the viewer's watch time.
-    pub(crate) fn with_session(mut self, session: Option<audience::Connection>) -> Self {
-        self.session = session.map(Box::new);
-        self
-    }
-
-    /// Adds the grant of the viewer's token, and the notifier of the application's back-end.
-    pub(crate) fn with_grant(
-        mut self,
-        grant: Option<SessionGrant>,
-        notifier: Option<StopNotifier>,
-    ) -> Self {
-        (self.grant, self.notifier) = (grant.map(Box::new), notifier.map(Box::new));
-        self
-    }
-
-    /// The reason why the viewer's grant has ended, if so. Cheap.
-    pub(crate) fn revoked(&self) -> Option<Close> {
-        let is_revoked = self.grant.as_ref().is_some_and(|grant| grant.is_revoked());
-        is_revoked.then_some(Close::Revoked)
+    /// The output of a viewer that starts now: at the newest key frame if `gop`, else at the next one.
+    pub(crate) fn outlet(
+        &self,
+        session: ViewerSession,
+        framing: Framing,
+        gop: bool,
+        head: Bytes,
+    ) -> Outlet {
+        let cursor = Cursor::join(&self.broadcast.ring(), gop, Instant::now());
+        Outlet::new(framing, cursor, head, session)
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {
@@ -208,8 +198,6 @@ impl Drop for ViewerGuard {
     fn drop(&mut self) {
         self.broadcast.state.lock().viewers -= 1;
         self.context.viewers.fetch_sub(1, Ordering::Relaxed);
-        self.context.metrics.viewers(self.protocol).dec();
-        self.viewing.flv_left((self.protocol, self.client));
     }
 }
 
@@ -245,7 +233,7 @@ impl FlvBroadcast {
         let broadcast = Arc::new(Self {
             state: Mutex::new(State { ring: Arc::new(Ring::default()), viewers: 1 }),
             changed: watch::Sender::new(0),
-            dismissed: CancellationToken::new(),
+            dismissed: room.dismissal(),
             writers: writer::pool(context.cpus),
         });
         let mux_task = FlvMuxTask {
@@ -266,11 +254,6 @@ impl FlvBroadcast {
         let open = state.ring.ended().is_none();
         state.viewers += usize::from(open);
         open
-    }
-
-    /// Ends the streams of all viewers; those that reconnect start another broadcast.
-    pub(crate) fn dismiss(&self) {
-        self.dismissed.cancel();
     }
 
     /// The ring as it is now.

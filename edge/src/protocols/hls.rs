@@ -14,35 +14,28 @@ pub(crate) mod rendering;
 pub(crate) mod sendfile;
 pub(crate) mod steering;
 
-use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use auth::SessionGrant;
+use base::Protocol;
 use http::HeaderValue;
-use http::header::USER_AGENT;
 use media::feed::Part;
 use media::fmp4;
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, Status};
 use media::playlist::query;
 use media::playlist::reload::{self, BadQuery, Decision, ReloadQuery};
-use overload::Ticket;
 use tokio::time::Instant;
-use wire::FeedId;
-
-use lookup::{Absent, File};
 
 use crate::http::body::Body;
-use crate::http::client_info::client_kind;
 use crate::http::reply::{self, IMMUTABLE, ONE_SECOND, PRIVATE, Reply};
-use crate::http::{App, Caller, accept, overflow, range};
-use crate::metrics::{Protocol, Refusal, RequestKind, Resource};
-use crate::room::{Coding, Missed, OpenError, Room, Viewing, target_s};
+use crate::http::{App, Caller, accept, range};
+use crate::metrics::{RequestKind, Resource};
+use crate::room::{Missed, Room};
+use crate::session::{FIRST_HOLD, ViewError, Viewer};
+use lookup::{Absent, File};
+use rendering::{Coding, HlsRoom as _, target_s};
 use sendfile::FileName;
-
-/// Time for which the first requests of a known room wait for its first playlist.
-pub(crate) const FIRST_HOLD: Duration = Duration::from_secs(10);
 
 /// Time for the bytes of a listed document to arrive by themselves before they are fetched again: they normally
 /// arrive together with their entry.
@@ -87,133 +80,97 @@ impl Asset {
     }
 }
 
-/// Answers a request for `asset` of `feed` with `grant`, if one is needed.
+/// Responds to a request for `asset` of the viewer's feed.
 pub(crate) async fn answer(
     app: &App,
     caller: &Caller<'_>,
-    feed: &FeedId,
+    viewer: &Viewer<'_>,
     asset: &Asset,
-    grant: Option<&SessionGrant>,
-) -> Reply {
-    let is_playlist = matches!(asset, Asset::Multivariant | Asset::Playlist);
-    let viewer = viewer(caller.peer.ip(), caller.query, agent(caller));
-    let mut new_session = None;
-    if is_playlist {
-        new_session = match admit(app, caller, viewer, feed, asset).await {
-            Ok(session) => session,
-            Err(reply) => return reply,
-        };
-        app.rooms.demand(feed).await;
-    }
-    let began = Instant::now();
-    let first_hold = began + FIRST_HOLD;
-    for _ in 0..MAX_REOPENINGS {
-        let viewing = match open(app, feed).await {
-            Ok(viewing) => viewing,
-            Err(reply) => return reply,
-        };
-        if is_playlist && let Err(no) = app.playback.poll(caller.viewer(&feed.room, grant)).await {
-            return app.denied(&no);
-        }
-        if let Some((ticket, key)) = new_session.take() {
-            app.seats.begin_session(ticket, caller.conn.session(), key);
-        }
-        let request = Request { app, caller, room: &viewing, first_hold };
-        let answered = match asset {
-            Asset::Multivariant => {
-                overflow::unless_starved(app, &viewing, viewer, pin!(request.multivariant()))
-                    .await
-                    .unwrap_or_else(Ok)
-            }
-            Asset::Playlist => {
-                overflow::unless_starved(app, &viewing, viewer, pin!(request.playlist()))
-                    .await
-                    .unwrap_or_else(Ok)
-            }
-            Asset::Init(name) => request.init(name).await,
-            Asset::Segment(msn, epoch) => {
-                request.file(FileName::Segment(*epoch, *msn), viewer).await
-            }
-            Asset::Part(epoch, number) => {
-                request.file(FileName::Part(*epoch, *number), viewer).await
-            }
-        };
-        if let Ok(reply) = answered {
-            app.metrics.response(asset.resource()).observe(began.elapsed().as_secs_f64());
-            return reply;
-        }
-    }
-    app.refuse(Refusal::Unavailable);
-    reply::unavailable(Duration::from_secs(1), "the room is moving to another home; try again")
-}
-
-/// Admits the viewer that requests a playlist. Returns the ticket and key of its session if that is new.
-async fn admit(
-    app: &App,
-    caller: &Caller<'_>,
-    viewer: u64,
-    feed: &FeedId,
-    asset: &Asset,
-) -> Result<Option<(Ticket, u64)>, Reply> {
-    let key = app.seats.key(&feed.room, viewer);
-    let is_admitted = match asset {
-        // Players request it once, so a known key on another connection is another player.
-        Asset::Multivariant => app.seats.continue_connection(caller.conn.session(), key),
-        _ => app.seats.continue_session(caller.conn.session(), key),
+) -> Result<Reply, ViewError> {
+    let (mut opened, began) = if matches!(asset, Asset::Multivariant | Asset::Playlist) {
+        let is_entry = *asset == Asset::Multivariant;
+        let (room, began) = viewer.poll(caller.conn.last_poll(), is_entry).await?;
+        (Some(room), began)
+    } else {
+        (None, Instant::now())
     };
-    if is_admitted {
-        return Ok(None);
+    for _ in 0..MAX_REOPENINGS {
+        let room = match opened.take() {
+            Some(room) => room,
+            None => viewer.open().await?,
+        };
+        let request = Request { app, caller, viewer, room: &room, first_hold: began + FIRST_HOLD };
+        let response = match request.respond(asset).await {
+            Ok(reply) => Ok(reply),
+            Err(Interrupt::Refused(error)) => Err(error),
+            Err(Interrupt::Retired) => continue,
+        };
+        app.metrics.response(asset.resource()).observe(began.elapsed().as_secs_f64());
+        return response;
     }
-    Ok(Some((overflow::admit(app, feed, viewer).await?, key)))
+    Err(ViewError::unavailable(1, "the room is moving to another home; try again"))
 }
 
-/// Opens `feed`, which has a stream, for a request.
-pub(crate) async fn open(app: &App, feed: &FeedId) -> Result<Viewing, Reply> {
-    match app.rooms.view(feed).await {
-        // A room that is starved from its start has a stream that this edge has not seen.
-        Ok(viewing) if viewing.has_stream().await || viewing.feed().is_starved() => Ok(viewing),
-        Err(OpenError::Overloaded(why)) => Err(overflow::overloaded(app, why)),
-        Err(OpenError::Unavailable { retry_after }) => {
-            app.refuse(Refusal::Unavailable);
-            Err(reply::unavailable(
-                retry_after,
-                &format!("{feed} is temporarily unavailable; try again"),
-            ))
-        }
-        Ok(_) | Err(OpenError::Unknown) => {
-            app.refuse(Refusal::UnknownRoom);
-            let detail = match &feed.rendition {
-                None => format!("room {} has no stream", feed.room),
-                Some(name) => format!("room {} has no stream, or none called {name}", feed.room),
-            };
-            Err(reply::not_found(&detail))
-        }
+/// Reasons why a request of an open room has no response of its own.
+enum Interrupt {
+    Refused(ViewError),
+    /// The room was retired meanwhile, and is to be opened again.
+    Retired,
+}
+
+impl From<ViewError> for Interrupt {
+    fn from(error: ViewError) -> Self {
+        Self::Refused(error)
     }
 }
 
-/// One request of an open room. A method's error means the room was retired under it.
+/// The result of a wait; none if it timed out.
+fn in_time<T>(waited: Result<T, Missed>) -> Result<Option<T>, Interrupt> {
+    match waited {
+        Ok(found) => Ok(Some(found)),
+        Err(Missed::TimedOut) => Ok(None),
+        Err(Missed::Retired) => Err(Interrupt::Retired),
+    }
+}
+
+/// One request of an open room.
 struct Request<'a> {
     app: &'a App,
     caller: &'a Caller<'a>,
+    viewer: &'a Viewer<'a>,
     room: &'a Room,
     /// Until when it waits for the room's first playlist.
     first_hold: Instant,
 }
 
 impl Request<'_> {
-    async fn multivariant(&self) -> Result<Reply, Missed> {
+    async fn respond(&self, asset: &Asset) -> Result<Reply, Interrupt> {
+        match asset {
+            Asset::Multivariant => {
+                self.viewer.unless_starved(self.room, pin!(self.multivariant())).await?
+            }
+            Asset::Playlist => self.viewer.unless_starved(self.room, pin!(self.playlist())).await?,
+            Asset::Init(name) => self.init(name).await,
+            Asset::Segment(msn, epoch) => self.file(FileName::Segment(*epoch, *msn)).await,
+            Asset::Part(epoch, number) => self.file(FileName::Part(*epoch, *number)).await,
+        }
+    }
+
+    async fn multivariant(&self) -> Result<Reply, Interrupt> {
         if let Some(refusal) = self.playable().await? {
             return Ok(refusal);
         }
         let rendering = self.room.playlists().of(self.room.feed());
         let query = self.caller.query.filter(|query| !query::to_playlist(query).is_empty());
-        let is_shared = query.is_none() && self.app.allow_guests;
+        let is_shared = query.is_none() && self.app.config.allow_guests;
         Ok(match self.room.playlists().multivariant(&rendering, query) {
             Ok(mut text) => {
-                if self.app.steering && steering::is_supported(&self.room.feed().manifest()) {
+                if self.app.config.settings.route.steering
+                    && steering::is_supported(&self.room.feed().manifest())
+                {
                     text = steering::announce(&text, &self.room.id().room, query);
                 }
-                let sent = self.app.metrics.sent_bytes(Protocol::Hls);
+                let sent = self.app.metrics.sent_bytes(Protocol::HLS);
                 let cache = if is_shared { ONE_SECOND } else { PRIVATE };
                 playlist::reply(text, cache).map(|body| body.counted(sent))
             }
@@ -221,39 +178,30 @@ impl Request<'_> {
         })
     }
 
-    async fn playlist(&self) -> Result<Reply, Missed> {
-        let query = match ReloadQuery::parse(self.caller.query.unwrap_or_default()) {
-            Ok(query) => query,
-            Err(bad) => return Ok(self.bad_query(&bad)),
-        };
+    async fn playlist(&self) -> Result<Reply, Interrupt> {
+        let query = ReloadQuery::parse(self.caller.query.unwrap_or_default())
+            .map_err(|bad| bad_query(&bad))?;
         if let (None, Some(_)) = (query.msn, query.part) {
-            return Ok(self.bad_query(&BadQuery::PartWithoutMsn));
+            return Err(bad_query(&BadQuery::PartWithoutMsn));
         }
         if let Some(refusal) = self.playable().await? {
             return Ok(refusal);
         }
-        if query.msn.is_none() && playlist::is_apple_player(agent(self.caller)) {
+        if query.msn.is_none() && playlist::is_apple_player(Some(self.caller.agent())) {
             let long_enough = |m: &Arc<Manifest>| playlist::is_long_enough(m).then_some(());
             // A list that is shorter than wished is better than none.
-            if let Err(Missed::Retired) = self.room.wait_for(self.first_hold, long_enough).await {
-                return Err(Missed::Retired);
-            }
+            in_time(self.room.wait_for(self.first_hold, long_enough).await)?;
         }
-        let low_latency = query.msn.is_some();
-        let protocol = if low_latency { Protocol::LlHls } else { Protocol::Hls };
-        let viewer = viewer(self.caller.peer.ip(), self.caller.query, agent(self.caller));
-        self.room.saw((protocol, client_kind(self.caller.headers)), viewer);
-        let held = match self.block(query).await? {
-            Ok(held) => held,
-            Err(refusal) => return Ok(refusal),
-        };
+        let protocol = if query.msn.is_some() { Protocol::LLHLS } else { Protocol::HLS };
+        self.viewer.count(self.room, protocol);
+        let held = self.block(query).await?;
         let rendering = self.room.playlists().of(self.room.feed());
         if held {
             let waited = rendering.since().elapsed();
             self.app.metrics.wake_seconds.observe(waited.as_secs_f64());
         }
         let (form, coding) = (query.form(), self.coding());
-        let made = if self.app.allow_guests {
+        let made = if self.app.config.allow_guests {
             playlist::shared(&rendering, form, coding, &self.app.metrics)
         } else {
             let query = query::credentials(self.caller.query.unwrap_or_default());
@@ -269,7 +217,7 @@ impl Request<'_> {
     }
 
     /// Waits as the delivery directives ask. `Ok(true)` when it had to.
-    async fn block(&self, query: ReloadQuery) -> Result<Result<bool, Reply>, Missed> {
+    async fn block(&self, query: ReloadQuery) -> Result<bool, Interrupt> {
         let manifest = self.room.feed().manifest();
         // An edge that has just opened the room may be behind the one the viewer comes from.
         let just_opened = self.room.is_younger_than(FIRST_HOLD);
@@ -284,55 +232,46 @@ impl Request<'_> {
             None => {
                 let longest = Duration::from_secs(3 * target_s(&manifest));
                 let deadline = Instant::now() + longest;
-                match self.room.wait_for(deadline, |m| decide(m)).await {
-                    Ok(decided) => (decided, true),
-                    Err(Missed::Retired) => return Err(Missed::Retired),
-                    Err(Missed::TimedOut) => return Ok(Err(nothing_new(self.app, longest))),
-                }
+                let decided = in_time(self.room.wait_for(deadline, |m| decide(m)).await)?;
+                (decided.ok_or_else(|| nothing_new(longest))?, true)
             }
         };
-        Ok(decided.map(|()| held).map_err(|bad| self.bad_query(&bad)))
+        decided.map(|()| held).map_err(|bad| bad_query(&bad))
     }
 
-    async fn init(&self, name: &str) -> Result<Reply, Missed> {
+    async fn init(&self, name: &str) -> Result<Reply, Interrupt> {
         let feed = self.room.feed();
         let look = |_: &Arc<Manifest>| self.room.playlists().init(&feed.announced(), name);
         let found = match look(&feed.manifest()) {
             Some(init) => Some(init),
-            None => match self.catch_up(Epoch(0), look).await {
-                Ok(init) => Some(init),
-                Err(Missed::Retired) => return Err(Missed::Retired),
-                Err(Missed::TimedOut) => None,
-            },
+            None => in_time(self.catch_up(Epoch(0), look).await)?,
         };
         Ok(match found {
-            Some(init) => self.media(init.content_type, Protocol::Hls, vec![init.bytes]),
+            Some(init) => self.media(init.content_type, Protocol::HLS, vec![init.bytes]),
             None => reply::not_found("no segment of the playlist needs this init segment"),
         })
     }
 
     /// Responds with a part or segment. A starved room serves only what it has: a fetch would add to its link's load.
-    async fn file(&self, name: FileName, viewer: u64) -> Result<Reply, Missed> {
+    async fn file(&self, name: FileName) -> Result<Reply, Interrupt> {
         let awaited = pin!(self.await_file(name));
         if matches!(lookup::file(self.room.feed(), name), File::Ready(_)) {
             return awaited.await;
         }
-        overflow::unless_starved(self.app, self.room, viewer, awaited).await.unwrap_or_else(Ok)
+        self.viewer.unless_starved(self.room, awaited).await?
     }
 
     /// Answers with a part or segment, waiting for it by the rules for each way of being absent.
-    async fn await_file(&self, name: FileName) -> Result<Reply, Missed> {
+    async fn await_file(&self, name: FileName) -> Result<Reply, Interrupt> {
         let feed = self.room.feed();
         let (protocol, epoch) = match name {
-            FileName::Part(epoch, _) => (Protocol::LlHls, epoch),
-            FileName::Segment(epoch, _) => (Protocol::Hls, epoch),
+            FileName::Part(epoch, _) => (Protocol::LLHLS, epoch),
+            FileName::Segment(epoch, _) => (Protocol::HLS, epoch),
         };
         if let File::Ready(parts) = lookup::file(feed, name) {
             return Ok(self.parts(protocol, &parts));
         }
-        if !self.manifest_received().await? {
-            return Ok(self.starting());
-        }
+        self.manifest_received().await?;
         // A file that is gone ends the wait, too.
         let look = |_: &Arc<Manifest>| match lookup::file(feed, name) {
             File::Ready(parts) => Some(Some(parts)),
@@ -361,50 +300,40 @@ impl Request<'_> {
                 }
             }
         };
-        match waited {
-            Ok(Some(parts)) => Ok(self.parts(protocol, &parts)),
-            Ok(None) => Ok(self.gone()),
-            Err(Missed::Retired) => Err(Missed::Retired),
-            Err(Missed::TimedOut) => Ok(match lookup::file(feed, name) {
-                File::Ready(parts) => self.parts(protocol, &parts),
+        match in_time(waited)? {
+            Some(Some(parts)) => Ok(self.parts(protocol, &parts)),
+            Some(None) => Ok(gone()),
+            None => match lookup::file(feed, name) {
+                File::Ready(parts) => Ok(self.parts(protocol, &parts)),
                 File::Absent(Absent::Pending(_) | Absent::Next) => {
-                    self.app.refuse(Refusal::Unavailable);
-                    reply::unavailable(
-                        Duration::from_secs(1),
-                        "not received from the home yet; try again",
-                    )
+                    Err(ViewError::unavailable(1, "not received from the home yet; try again")
+                        .into())
                 }
-                File::Absent(Absent::Ahead | Absent::Gone) => self.gone(),
-            }),
+                File::Absent(Absent::Ahead | Absent::Gone) => Ok(gone()),
+            },
         }
     }
 
-    /// Waits until the room has a media playlist; the reply if it has none in time, or never will.
-    async fn playable(&self) -> Result<Option<Reply>, Missed> {
+    /// Waits until the room has a media playlist; returns the response if it never will.
+    async fn playable(&self) -> Result<Option<Reply>, Interrupt> {
         let playable = |m: &Arc<Manifest>| {
             (m.is_playable() || m.status() == Status::Ended).then(|| m.is_playable())
         };
-        match self.room.wait_for(self.first_hold, playable).await {
-            Ok(true) => Ok(None),
-            Ok(false) => Ok(Some(reply::not_found("the stream ended before it had a segment"))),
-            Err(Missed::TimedOut) => Ok(Some(self.starting())),
-            Err(Missed::Retired) => Err(Missed::Retired),
-        }
+        let is_playable = in_time(self.room.wait_for(self.first_hold, playable).await)?;
+        let has_ended = !is_playable.ok_or_else(ViewError::starting)?;
+        Ok(has_ended.then(|| reply::not_found("the stream ended before it had a segment")))
     }
 
     /// Waits until the home has said what there is. Its bytes may be on the way.
-    async fn manifest_received(&self) -> Result<bool, Missed> {
+    async fn manifest_received(&self) -> Result<(), Interrupt> {
         let mut activity = self.room.feed().activity();
         let is_announced = || {
             let announced = self.room.feed().announced();
             !announced.segments().is_empty() || announced.status() == Status::Ended
         };
         let notifier = async { while !is_announced() && activity.changed().await.is_ok() {} };
-        match self.room.hold(self.first_hold, notifier).await {
-            Ok(()) => Ok(true),
-            Err(Missed::TimedOut) => Ok(false),
-            Err(Missed::Retired) => Err(Missed::Retired),
-        }
+        let received = in_time(self.room.hold(self.first_hold, notifier).await)?;
+        Ok(received.ok_or_else(ViewError::starting)?)
     }
 
     /// Waits for a file of `epoch` that only an edge ahead of this one can have listed: for two parts while the stream
@@ -453,20 +382,6 @@ impl Request<'_> {
         if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity }
     }
 
-    fn bad_query(&self, bad: &BadQuery) -> Reply {
-        self.app.refuse(Refusal::BadRequest);
-        reply::bad_request(&bad.to_string())
-    }
-
-    fn starting(&self) -> Reply {
-        self.app.refuse(Refusal::Unavailable);
-        reply::unavailable(Duration::from_secs(1), "the stream is starting; try again")
-    }
-
-    fn gone(&self) -> Reply {
-        reply::not_found("not in the playlist, or expired")
-    }
-
     /// The home's segmenter never produces what cannot be rendered, so this is our bug.
     fn broken(&self, what: &'static str, error: &media::Error) -> Reply {
         tracing::error!(room = %self.room.id(), what, %error, "cannot be rendered");
@@ -478,26 +393,16 @@ impl Request<'_> {
     }
 }
 
-pub(crate) fn agent<'a>(caller: &Caller<'a>) -> Option<&'a [u8]> {
-    caller.headers.get(USER_AGENT).map(HeaderValue::as_bytes)
+/// The error for a request that has waited its longest for a stalled stream.
+pub(crate) fn nothing_new(longest: Duration) -> ViewError {
+    let seconds = longest.as_secs();
+    ViewError::unavailable(1, format!("nothing new came in {seconds} s, three target durations"))
 }
 
-/// The answer to a request that has waited its longest for a stream that stands still.
-pub(crate) fn nothing_new(app: &App, longest: Duration) -> Reply {
-    app.refuse(Refusal::Unavailable);
-    let detail = format!("nothing new came in {} s, three target durations", longest.as_secs());
-    reply::unavailable(Duration::from_secs(1), &detail)
+fn gone() -> Reply {
+    reply::not_found("not in the playlist, or expired")
 }
 
-/// Key that distinguishes viewers, hashed: the token, else address and user agent.
-pub(crate) fn viewer(address: IpAddr, query: Option<&str>, agent: Option<&[u8]>) -> u64 {
-    use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
-    // With a random key for each process, clients cannot choose colliding keys.
-    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    let mut hasher = KEY.build_hasher();
-    match crate::query::Query::new(query).get("token") {
-        Some(token) => token.hash(&mut hasher),
-        None => (address, agent).hash(&mut hasher),
-    }
-    hasher.finish()
+fn bad_query(bad: &BadQuery) -> Interrupt {
+    ViewError::Invalid(bad.to_string()).into()
 }

@@ -1,6 +1,6 @@
 //! Viewers of a room at this edge: by protocol and kind of program.
 //!
-//! In: FLV viewers that connect and leave; of HLS, which has no sessions, a key for each playlist poll: the token,
+//! In: viewers that connect and leave; of HLS, which has no sessions, a key for each playlist poll: the token,
 //! or else address and user agent. Out: counts. HLS viewers are the distinct keys seen within a window of 10 to 20
 //! s. Viewers behind one address with one kind of player count as one; a viewer that changes its address counts
 //! twice for a window.
@@ -12,11 +12,10 @@ use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::time::Duration;
 
+use base::Protocol;
 use tokio::time::Instant;
 use wire::audience::Count;
 use wire::events::ClientKind;
-
-use crate::metrics::Protocol;
 
 /// Distinct keys counted exactly.
 const EXACT: usize = 4096;
@@ -39,9 +38,9 @@ impl Audience {
     ///
     /// A player of LL-HLS begins with a plain poll; it counts there no longer.
     pub(super) fn saw(&mut self, kind: (Protocol, ClientKind), viewer: u64, now: Instant) {
-        if kind.0 == Protocol::LlHls
+        if kind.0 == Protocol::LLHLS
             && let Some((_, plain)) =
-                self.polls.iter_mut().find(|(known, _)| *known == (Protocol::Hls, kind.1))
+                self.polls.iter_mut().find(|(known, _)| *known == (Protocol::HLS, kind.1))
         {
             plain.current.remove(viewer);
             plain.previous.remove(viewer);
@@ -64,7 +63,7 @@ impl Audience {
 
     /// Viewers of one protocol.
     pub(super) fn count(&mut self, protocol: Protocol, now: Instant) -> u64 {
-        let of = |count: &Count| count.protocol == protocol.on_wire();
+        let of = |count: &Count| count.protocol == protocol;
         self.counts(now)
             .iter()
             .filter(|count| of(count))
@@ -83,12 +82,9 @@ impl Audience {
             let viewers = window.current.union_count(&window.previous);
             (*kind, u32::try_from(viewers).unwrap_or(u32::MAX))
         });
-        let counts =
-            polls.chain(self.seats.iter().copied()).map(|((protocol, client), viewers)| Count {
-                protocol: protocol.on_wire(),
-                client,
-                viewers,
-            });
+        let counts = polls
+            .chain(self.seats.iter().copied())
+            .map(|((protocol, client), viewers)| Count { protocol, client, viewers });
         counts.collect()
     }
 }
@@ -261,8 +257,8 @@ mod tests {
         z ^ z >> 31
     }
 
-    const WEB: (Protocol, ClientKind) = (Protocol::Hls, ClientKind::WEB);
-    const LOW: (Protocol, ClientKind) = (Protocol::LlHls, ClientKind::WEB);
+    const WEB: (Protocol, ClientKind) = (Protocol::HLS, ClientKind::WEB);
+    const LOW: (Protocol, ClientKind) = (Protocol::LLHLS, ClientKind::WEB);
 
     #[test]
     fn polls_of_a_viewer_count_once() {
@@ -277,10 +273,10 @@ mod tests {
         audience.saw(LOW, hash(4), start);
         audience.saw(LOW, hash(2), start + Duration::from_secs(9));
         let at = |s| start + Duration::from_secs(s);
-        assert_eq!(audience.count(Protocol::LlHls, at(9)), 3);
-        assert_eq!(audience.count(Protocol::Hls, at(9)), 1);
-        assert_eq!(audience.count(Protocol::LlHls, at(15)), 3, "the generation before counts");
-        assert_eq!(audience.count(Protocol::LlHls, at(26)), 0);
+        assert_eq!(audience.count(Protocol::LLHLS, at(9)), 3);
+        assert_eq!(audience.count(Protocol::HLS, at(9)), 1);
+        assert_eq!(audience.count(Protocol::LLHLS, at(15)), 3, "the generation before counts");
+        assert_eq!(audience.count(Protocol::LLHLS, at(26)), 0);
         assert!(audience.polls.is_empty(), "nothing is kept of who has gone");
     }
 
@@ -288,9 +284,9 @@ mod tests {
     fn viewers_are_counted_by_protocol() {
         let mut audience = Audience::default();
         let now = Instant::now();
-        let phone = (Protocol::Flv, ClientKind::MINI_PROGRAM);
+        let phone = (Protocol::FLV, ClientKind::MINI_PROGRAM);
         audience.saw(WEB, hash(1), now);
-        audience.saw((Protocol::Hls, ClientKind::APP), hash(2), now);
+        audience.saw((Protocol::HLS, ClientKind::APP), hash(2), now);
         audience.joined(phone);
         audience.joined(phone);
         audience.left(phone);
@@ -300,7 +296,7 @@ mod tests {
         let expected = [("hls", "web", 1), ("hls", "app", 1), ("flv", "miniprogram", 1)];
         assert_eq!(found.collect::<Vec<_>>(), expected);
         audience.left(phone);
-        assert_eq!(audience.count(Protocol::Flv, now), 0);
+        assert_eq!(audience.count(Protocol::FLV, now), 0);
         assert!(audience.seats.is_empty());
     }
 
@@ -311,12 +307,12 @@ mod tests {
         for viewer in 0..EXACT as u64 {
             audience.saw(WEB, hash(viewer), start);
         }
-        assert_eq!(audience.count(Protocol::Hls, start), EXACT as u64);
+        assert_eq!(audience.count(Protocol::HLS, start), EXACT as u64);
         for blocked in [10_000_u64, 100_000] {
             for viewer in 0..blocked {
                 audience.saw(WEB, hash(viewer), start);
             }
-            let count = audience.count(Protocol::Hls, start);
+            let count = audience.count(Protocol::HLS, start);
             let error = (count as f64 - blocked as f64).abs() / blocked as f64;
             assert!(error < 0.06, "{count} for {blocked}");
         }

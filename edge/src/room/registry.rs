@@ -7,13 +7,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use base::Protocol;
 use dashmap::DashMap;
 use dashmap::mapref::entry::Entry;
 use futures_util::future::BoxFuture;
 use media::manifest::Manifest;
-use media::playlist::Playlist;
 use media::track::Tracks;
 use overload::{Admission, Ticket, Work};
 use tokio::sync::watch;
@@ -22,9 +22,8 @@ use tokio_util::sync::CancellationToken;
 use wire::node_api::RoomReport;
 use wire::{FeedId, NodeId, Region, RoomId};
 
-use super::{Offer, OpenError, Room, RoomState, RoomSummary, Source, Viewing};
-use crate::metrics::{Metrics, Protocol};
-use crate::protocols::hls::rendering::playlist_of;
+use super::{Offer, OpenError, Room, RoomState, RoomSummary, Source, Viewing, tracks_of};
+use crate::metrics::Metrics;
 
 /// Time limit for the source to open a room: as long as a viewer is held.
 pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -135,7 +134,7 @@ impl Rooms {
         open.collect()
     }
 
-    /// Closes these rooms and their renditions, and ends their FLV.
+    /// Closes these rooms and their renditions, and dismisses their viewers.
     pub(crate) fn close(&self, rooms: &HashSet<&RoomId>) {
         self.slots.retain(|id, slot| match slot {
             Slot::Open(room) if rooms.contains(&id.room) => {
@@ -244,7 +243,7 @@ impl Rooms {
             if let Some(rendition) = &id.rendition {
                 let stream = self.view(&id.room.clone().into()).await?;
                 let manifest = playable(&stream).await?;
-                if playlist_of(id) == Playlist::AUDIO {
+                if tracks_of(id) == Tracks::Audio {
                     let has_audio = media::playlist::has_audio(&manifest);
                     let room =
                         has_audio.then(|| Room::audio_of(&stream, id.clone(), self.drain.clone()));
@@ -280,9 +279,7 @@ impl Rooms {
 
     fn sample(&self) {
         let (mut rooms, mut hls, mut llhls, mut lag) = (0, 0, 0, 0.0_f64);
-        let unix_ms = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX));
+        let unix_ms = base::clock::unix_ms();
         for slot in &self.slots {
             let Slot::Open(room) = slot.value() else { continue };
             rooms += 1;
@@ -290,15 +287,15 @@ impl Rooms {
             if room.tracks() == Tracks::Audio {
                 continue; // its viewers are among those of the stream
             }
-            hls += room.hls_viewers(Protocol::Hls);
-            llhls += room.hls_viewers(Protocol::LlHls);
+            hls += room.hls_viewers(Protocol::HLS);
+            llhls += room.hls_viewers(Protocol::LLHLS);
             if let Some(head_ms) = room.feed().manifest().live_edge_unix_ms() {
                 lag = lag.max(unix_ms.saturating_sub(head_ms) as f64 / 1000.0);
             }
         }
         self.metrics.rooms.set(rooms);
-        self.metrics.viewers(Protocol::Hls).set(i64::try_from(hls).unwrap_or(i64::MAX));
-        self.metrics.viewers(Protocol::LlHls).set(i64::try_from(llhls).unwrap_or(i64::MAX));
+        self.metrics.viewers(Protocol::HLS).set(i64::try_from(hls).unwrap_or(i64::MAX));
+        self.metrics.viewers(Protocol::LLHLS).set(i64::try_from(llhls).unwrap_or(i64::MAX));
         self.metrics.media_lag_seconds.set(lag);
     }
 }

@@ -1,8 +1,8 @@
 //! One viewer connection: hyper driven under our own clock, and a way out of it for sockets.
 //!
 //! In: an accepted stream. Out: answered requests. Three things hyper does not do are done here:
-//! * **Time limits that players can live with**, see [`crate::http::progress`] and [`super::ending`]: hyper's own limit on
-//!   request heads would close every connection that idles between two polls.
+//! * **Time limits that players can live with**, see [`crate::http::progress`] and [`super::ending`]: hyper's
+//!   own limit on request heads would close every connection that idles between two polls.
 //! * **Hand-over**: an FLV or WebSocket request on HTTP/1.x takes the socket out of hyper. Its handler
 //!   leaves a [`Handover`] and never returns; once hyper has nothing left to write, the driver takes
 //!   hyper apart and passes the socket on, without a byte written for that request.
@@ -25,11 +25,11 @@ use transport::socket::{ConnectionGuard, Corked, Socket, Transport};
 use super::answer;
 use super::ending::{End, Ending, Ends};
 use super::stream::Watched;
-use crate::http::App;
 use crate::http::connection::{Conn, Handover};
 use crate::http::progress::InFlight;
 use crate::http::reply::Reply;
 use crate::metrics::Refusal;
+use crate::server::Server;
 
 /// Time limit for closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ impl Default for Protocols {
 
 /// Answers the requests of one connection for hyper.
 struct Service {
-    app: Arc<App>,
+    app: Arc<Server>,
     conn: Arc<Conn>,
 }
 
@@ -113,7 +113,7 @@ enum Outcome {
 
 /// Serves HTTP/1.x until the connection ends or its socket is handed over.
 pub(super) async fn serve_http1(
-    app: Arc<App>,
+    app: Arc<Server>,
     protocols: &Protocols,
     stream: Transport,
     ahead: Bytes,
@@ -125,7 +125,7 @@ pub(super) async fn serve_http1(
     let service = Service { app: Arc::clone(&app), conn: Arc::clone(&conn) };
     let mut http = protocols.http1.serve_connection(io, service);
     let outcome = {
-        let mut ends = Ends::new(&conn, ending, app.timeouts);
+        let mut ends = Ends::new(&conn, ending, app.config.timeouts);
         std::future::poll_fn(|cx| {
             loop {
                 if let Poll::Ready(result) = http.poll_without_shutdown(cx) {
@@ -161,7 +161,7 @@ pub(super) async fn serve_http1(
 
 /// Serves HTTP/2 until the connection ends.
 pub(super) async fn serve_http2(
-    app: Arc<App>,
+    app: Arc<Server>,
     protocols: &Protocols,
     stream: Transport,
     ahead: Bytes,
@@ -173,7 +173,7 @@ pub(super) async fn serve_http2(
     let io = TokioIo::new(Watched::new(stream.clone(), ahead, Arc::clone(&conn)));
     let service = Service { app: Arc::clone(&app), conn: Arc::clone(&conn) };
     let mut http = std::pin::pin!(protocols.http2.serve_connection(io, service));
-    let mut ends = Ends::new(&conn, ending, app.timeouts);
+    let mut ends = Ends::new(&conn, ending, app.config.timeouts);
     let outcome = std::future::poll_fn(|cx| {
         loop {
             match (http.as_mut().poll(cx), stream.poll_uncork(cx)) {
@@ -195,7 +195,7 @@ pub(super) async fn serve_http2(
     }
 }
 
-fn note(app: &App, conn: &Conn, result: Result<(), hyper::Error>) {
+fn note(app: &Server, conn: &Conn, result: Result<(), hyper::Error>) {
     let Err(error) = result else { return };
     tracing::debug!(peer = %conn.peer(), %error, "connection failed");
     let cut_short = error.is_incomplete_message() && !conn.progress().has_served();

@@ -8,9 +8,9 @@
 //! by a task that writes to all waiting sockets ([`blocked`]). The rest takes the path of all requests
 //! ([`super::respond`]).
 
-pub(crate) mod blocked;
+mod blocked;
 mod fast_path;
-pub(crate) mod head;
+mod head;
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -27,20 +27,18 @@ use transport::socket::Transport;
 use super::connection::MAX_HEAD_BYTES;
 use super::ending::{End, Ending, Ends};
 use super::respond;
-use crate::http::App;
 use crate::http::connection::Conn;
 use crate::http::progress::InFlight;
 use crate::http::reply::Reply;
 use crate::protocols::hls;
 use crate::protocols::hls::ready::Ready;
+use crate::server::Server;
 use blocked::{BlockEnd, PendingResponse};
 use fast_path::FastPath;
 use head::{FullRequest, Parsed};
 
 /// Size of one read: requests are shorter.
 const READ_BYTES: usize = 2048;
-/// Bodies up to this go out in one buffer with their heads: cheaper than naming two to the kernel.
-pub(crate) const JOINED_BYTES: usize = 8 * 1024;
 
 /// Reasons why the direct path ends.
 pub(super) enum Left {
@@ -52,7 +50,7 @@ pub(super) enum Left {
 
 /// Answers requests on `stream`, of which `ahead` has been read, as long as they are GETs of HLS.
 pub(super) async fn serve(
-    app: &Arc<App>,
+    app: &Arc<Server>,
     conn: &Arc<Conn>,
     stream: &Arc<Transport>,
     ahead: Bytes,
@@ -60,7 +58,7 @@ pub(super) async fn serve(
 ) -> Left {
     let last = AtomicBool::new(false);
     let direct = Direct { app, conn, stream, last: &last };
-    let mut ends = Ends::new(conn, ending, app.timeouts);
+    let mut ends = Ends::new(conn, ending, app.config.timeouts);
     let mut requests = pin!(direct.run(ahead));
     std::future::poll_fn(|cx| {
         loop {
@@ -84,7 +82,7 @@ pub(super) async fn serve(
 }
 
 struct Direct<'a> {
-    app: &'a Arc<App>,
+    app: &'a Arc<Server>,
     conn: &'a Arc<Conn>,
     stream: &'a Arc<Transport>,
     /// Whether the connection ends with the answer in progress.
@@ -219,8 +217,10 @@ impl Direct<'_> {
             BlockEnd::Partial(ready, done) => self.go_on(&ready, done).await.is_ok(),
             BlockEnd::Fallback => Box::pin(self.request(head, behind)).await,
             BlockEnd::TimedOut(after) => {
-                let reply = hls::nothing_new(self.app, after);
-                self.app.metrics.count_error(held.requested().request_kind(), reply.status());
+                let reply = self.app.refusal(&hls::nothing_new(after));
+                self.app
+                    .metrics
+                    .count_error(held.requested().request_kind(), reply.status().as_u16());
                 self.reply(reply).await
             }
         }

@@ -32,9 +32,9 @@ use wire::control::Network;
 use super::connection::{Protocols, serve_http1, serve_http2};
 use super::direct::{self, Left};
 use super::ending::Ending;
-use crate::http::App;
 use crate::http::connection::Conn;
 use crate::metrics::Refusal;
+use crate::server::Server;
 pub(crate) use turned::Turned;
 
 /// Connections the kernel keeps for us; capped by `net.core.somaxconn`.
@@ -56,7 +56,7 @@ pub(crate) struct Listener {
     pub(crate) permits: Arc<Semaphore>,
     pub(crate) addresses: Arc<ConcurrencyLimits<IpAddr>>,
     pub(crate) turned: Turned,
-    pub(crate) app: Arc<App>,
+    pub(crate) app: Arc<Server>,
     pub(crate) ending: Ending,
     pub(crate) tasks: TaskTracker,
     pub(crate) protocols: Arc<Protocols>,
@@ -81,7 +81,7 @@ impl Listener {
             let Some(Ok(permit)) = drain.run_until_cancelled(permit).await else { return };
             let Some(accepted) = drain.run_until_cancelled(tcp.accept()).await else { return };
             match accepted {
-                Ok((tcp, peer)) if this.app.admission.classify(&tcp) >= Descriptor::Last => {
+                Ok((tcp, peer)) if this.app.config.admission.classify(&tcp) >= Descriptor::Last => {
                     this.refuse_for_files(tcp, peer);
                 }
                 Ok((tcp, peer)) if this.is_balancer(peer) => {
@@ -106,7 +106,7 @@ impl Listener {
         let why = Overloaded(Resource::Files);
         self.app.refuse(Refusal::Overloaded);
         log_refused(&self.app, peer, Refusal::Overloaded.label(), &why);
-        if self.app.admission.classify(&tcp) == Descriptor::Last {
+        if self.app.config.admission.classify(&tcp) == Descriptor::Last {
             let why = format!("{why}; use another edge or try again later");
             self.turned.away(tcp, StatusCode::SERVICE_UNAVAILABLE, &why, FULL_RETRY_S);
         }
@@ -123,7 +123,7 @@ impl Listener {
         balancer: SocketAddr,
         permit: OwnedSemaphorePermit,
     ) {
-        let header = proxy_header::read(&mut tcp, self.app.timeouts.head);
+        let header = proxy_header::read(&mut tcp, self.app.config.timeouts.head);
         match self.ending.drain.run_until_cancelled(header).await {
             Some(Ok(client)) => self.admit(tcp, client.unwrap_or(balancer), permit),
             // Health checks connect and leave.
@@ -136,7 +136,7 @@ impl Listener {
     }
 
     fn admit(&self, tcp: TcpStream, peer: SocketAddr, permit: OwnedSemaphorePermit) {
-        let (metrics, limits) = (&self.app.metrics, &self.app.limits);
+        let (metrics, limits) = (&self.app.metrics, &self.app.config.limits);
         let is_proxy = self.app.proxies.contain(peer.ip());
         let of_address = (!is_proxy).then(|| limits.address(peer.ip()));
         let accounts: Vec<_> = of_address.into_iter().chain([limits.node()]).collect();
@@ -184,7 +184,7 @@ impl Listener {
 }
 
 /// One line about a refused connection, unless there are too many of them.
-fn log_refused(app: &App, peer: SocketAddr, reason: &str, description: &dyn Display) {
+fn log_refused(app: &Server, peer: SocketAddr, reason: &str, description: &dyn Display) {
     if let Some(omitted) = app.metrics.log_limit.admit(Instant::now()) {
         tracing::info!(%peer, reason, %description, omitted, "connection refused");
     }
@@ -192,7 +192,7 @@ fn log_refused(app: &App, peer: SocketAddr, reason: &str, description: &dyn Disp
 
 /// State of a connection's task.
 struct Connection {
-    app: Arc<App>,
+    app: Arc<Server>,
     protocols: Arc<Protocols>,
     ending: Ending,
     peer: SocketAddr,
@@ -236,7 +236,7 @@ impl Connection {
 
     /// Finds the protocol by the TLS handshake, or by the first bytes.
     async fn open(&self, mut tcp: TcpStream, certificate: Option<&Certificate>) -> Option<Opened> {
-        let limit = self.app.timeouts.head;
+        let limit = self.app.config.timeouts.head;
         let Some(certificate) = certificate else {
             let sniffed = timeout(limit, sniff(&mut tcp)).await;
             let sniffed = sniffed.inspect_err(|_| self.app.refuse(Refusal::SlowRequest));

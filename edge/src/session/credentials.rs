@@ -1,75 +1,45 @@
-//! Admission of viewers: all where guests are allowed, else by the credentials of the request.
-//!
-//! A token (`?token=`) or signed URL opens everything of its room. Playlists hand it on to the URIs in them
-//! ([`media::playlist::query`]), so players send it with each request. Cookies that hold it, as playlists of
-//! earlier builds set them, are accepted too.
+//! The credentials of a viewer: a token (`token=`) or a signed URL, which give access to everything of a room.
 
 use std::net::IpAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use auth::{Access, AuthError, Claims, Credentials};
-use http::HeaderMap;
-use http::header::COOKIE;
-use wire::RoomId;
+use auth::{Access, AuthError, Claims};
+use base::RoomId;
 
 use crate::query::Query;
 
-/// The cookie's name.
-const COOKIE_NAME: &str = "watch_token";
-
-/// Lets a viewer of `room` in, or says why not. Waits for the issuer's newer keys where they may help.
-///
-/// # Errors
-/// [`AuthError`].
-pub(crate) async fn admit(
-    access: &Access,
-    room: &RoomId,
-    query: Option<&str>,
-    headers: &HeaderMap,
-    address: IpAddr,
-) -> Result<Claims, AuthError> {
-    let judge = || judge(access, room, query, headers, address);
-    match judge() {
-        Err(AuthError::UnknownKey) if access.keyring.renewed().await => judge(),
-        judged => judged,
-    }
+/// The credentials that a client presents.
+#[derive(Clone, Copy, Default)]
+pub struct Credentials<'a> {
+    /// The query of its URL, without `?`. The `on_play` webhook may receive it too.
+    pub query: &'a str,
+    /// A token or the query of a signed URL from elsewhere, such as a cookie. Used if the query has neither.
+    pub fallback: Option<&'a str>,
 }
 
-/// As [`admit`], with the keys that are known now.
-///
-/// # Errors
-/// [`AuthError`].
-pub(crate) fn judge(
-    access: &Access,
-    room: &RoomId,
-    query: Option<&str>,
-    headers: &HeaderMap,
-    address: IpAddr,
-) -> Result<Claims, AuthError> {
-    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let from = Some(address);
-    let credentials = Credentials {
-        token: Query::new(query).get("token"),
-        query: query.unwrap_or_default(),
-        from,
-    };
-    match access.watch(room, credentials, now_s) {
-        Err(AuthError::Missing) => {
-            let kept = kept(headers).ok_or(AuthError::Missing)?;
-            // A token as it is; of a signed URL the query.
-            let token = (!kept.contains('=')).then_some(kept);
-            access.watch(room, Credentials { token, query: kept, from }, now_s)
+impl Credentials<'_> {
+    pub(super) fn verify(
+        self,
+        access: &Access,
+        room: &RoomId,
+        address: IpAddr,
+    ) -> Result<Claims, AuthError> {
+        let verify = |token, query| {
+            let credentials = auth::Credentials { token, query, from: Some(address) };
+            access.watch(room, credentials, base::clock::unix_s())
+        };
+        match (verify(Query::new(Some(self.query)).get("token"), self.query), self.fallback) {
+            (Err(AuthError::Missing), Some(other)) => {
+                verify((!other.contains('=')).then_some(other), other)
+            }
+            (verified, _) => verified,
         }
-        judged => judged,
     }
 }
 
-/// The credentials in the cookie of an earlier answer.
-fn kept(headers: &HeaderMap) -> Option<&str> {
-    let cookies = headers.get_all(COOKIE).into_iter().filter_map(|value| value.to_str().ok());
-    let mut pairs =
-        cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.split_once('='));
-    pairs.find(|(name, _)| name.trim() == COOKIE_NAME).map(|(_, value)| value.trim())
+impl std::fmt::Debug for Credentials<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
 }
 
 #[cfg(test)]
@@ -79,20 +49,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cookie_opens_its_room_only() {
+    fn fallback_opens_its_room_only() {
         let keys = TxKeys { primary: "key".to_owned(), backup: None, grace_s: 0 };
         let access = Access { play: Some(keys.clone()), ..Access::default() };
         let [room, other] = ["live/c", "live/d"].map(|room| RoomId::parse(room).unwrap());
         let (signed, here) = (keys.sign(&room, u64::from(u32::MAX)), IpAddr::from([192, 0, 2, 1]));
+        let error = |room, query, fallback| {
+            Credentials { query, fallback }.verify(&access, room, here).err()
+        };
         let query = format!("_HLS_msn=1&{signed}");
-        let mut headers = HeaderMap::new();
-        assert!(judge(&access, &room, Some(&query), &headers, here).is_ok());
-        assert_eq!(judge(&access, &room, None, &headers, here).err(), Some(AuthError::Missing));
-        headers.insert(COOKIE, format!("a=b; {COOKIE_NAME}={signed}").parse().unwrap());
-        assert!(judge(&access, &room, None, &headers, here).is_ok());
-        assert_eq!(
-            judge(&access, &other, None, &headers, here).err(),
-            Some(AuthError::BadSignature)
-        );
+        assert_eq!(error(&room, &query, None), None);
+        assert_eq!(error(&room, "", None), Some(AuthError::Missing));
+        assert_eq!(error(&room, "", Some(&signed)), None);
+        assert_eq!(error(&other, "", Some(&signed)), Some(AuthError::BadSignature));
     }
 }

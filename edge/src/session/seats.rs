@@ -1,6 +1,6 @@
 //! The viewers that this edge has admitted, in the order of their arrival.
 //!
-//! In: FLV viewers, who hold their [`Seat`] while they are connected, and playlist requests. Out: whether an HLS viewer
+//! In: connected viewers, who hold their [`Seat`] until they leave, and playlist requests. Out: whether an HLS viewer
 //! was admitted before, and the newest viewers for shedding.
 //!
 //! HLS has no sessions, so one is inferred: it begins with a multivariant playlist, or with the first media playlist of
@@ -15,7 +15,7 @@ use std::time::Duration;
 use dashmap::DashMap;
 use overload::{Admission, Ticket};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use wire::RoomId;
 
 /// Seconds without a playlist request after which an HLS session is over.
@@ -26,8 +26,6 @@ const ACTIVE_S: u64 = 6;
 const MAX_SESSIONS: usize = 500_000;
 /// Seats that are listed. Further viewers are served, and never shed.
 const MAX_SEATS: usize = 1_000_000;
-/// Interval at which seats of viewers that have left are removed.
-const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// An admitted viewer.
 #[derive(Debug)]
@@ -156,14 +154,11 @@ impl Seats {
         recent.take(count).map(|seat| seat.is_shed.store(true, Relaxed)).count()
     }
 
-    /// Removes the seats of viewers that have left. Never returns.
-    pub(crate) async fn tend(self: Arc<Self>) {
-        loop {
-            sleep(SWEEP_EVERY).await;
-            let now_s = self.now_s();
-            self.sessions.retain(|_, seat| seat.is_taken(now_s));
-            self.all.lock().retain(|seat| seat.upgrade().is_some_and(|seat| seat.is_taken(now_s)));
-        }
+    /// Removes the seats of viewers that have left.
+    pub(crate) fn sweep(&self) {
+        let now_s = self.now_s();
+        self.sessions.retain(|_, seat| seat.is_taken(now_s));
+        self.all.lock().retain(|seat| seat.upgrade().is_some_and(|seat| seat.is_taken(now_s)));
     }
 
     fn find(&self, key: u64, now_s: u64) -> Option<Arc<Seat>> {

@@ -1,64 +1,60 @@
 //! Webhooks for playback: `on_play` before, `on_stop` after.
 //!
-//! In: FLV viewers that connect and leave, and polls of playlists. Out: whether a viewer may watch, and what the
-//! application is told. HLS has no sessions, so they are made here as viewers are counted: polls of a room under
-//! the same token, or else from the same address with the same player, are one viewer, asked about once and gone
-//! when no poll has come for [`SILENCE`]. Parts and segments need no question: their names are in the playlists.
+//! In: viewers that connect, and playlist requests. Out: the application's decision. A polling viewer causes one
+//! `on_play`, and `on_stop` after [`audience::SILENCE`]. Parts and segments are not checked.
 //!
 //! Without a webhook for either event all of this is one comparison.
 
-use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{Protocol, RoomId};
 use dashmap::{DashMap, Entry};
 use hooks::{Decision, Event, Hooks, Kind};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep};
-use wire::RoomId;
+use tokio::time::Instant;
 
-/// HLS viewers known at once; further ones are told to come again, where the application decides.
+use super::{ViewError, Viewer};
+
+/// Polling viewers at once; further ones are refused if `on_play` is configured.
 const MAX_POLLING: usize = 100_000;
-/// An HLS viewer is gone when it has not polled for so long: twice the longest target duration, and a bit.
-const SILENCE: Duration = Duration::from_secs(25);
-/// Time for which a refusal by the application holds without asking again.
+/// Time for which a denial is cached.
 const NO_FOR: Duration = Duration::from_secs(10);
-/// Interval between two searches for viewers that have gone.
-const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
-/// Viewers as the application knows them.
-#[derive(Debug, Default)]
-pub(crate) struct PlaybackHooks {
+/// The viewers that the application knows.
+#[derive(Debug)]
+pub(super) struct PlaybackHooks {
     hooks: Option<Hooks>,
     polling: DashMap<(RoomId, u64), Arc<Session>>,
-    keys: RandomState,
 }
 
-/// A client that asks to watch.
+/// The content of `on_play`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Viewer<'a> {
-    pub(crate) room: &'a RoomId,
-    pub(crate) address: std::net::SocketAddr,
-    /// As tokens name users.
-    pub(crate) user: Option<&'a str>,
-    pub(crate) query: &'a str,
-    /// The token, and the name of the player.
-    pub(crate) marks: (Option<&'a str>, &'a [u8]),
+pub(super) struct Play<'a> {
+    protocol: Protocol,
+    room: &'a RoomId,
+    address: SocketAddr,
+    user: Option<&'a str>,
+    query: &'a str,
 }
 
-/// Reasons why a client may not watch.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum PlayDenied {
-    /// The application says so.
-    Refused(String),
-    /// There are too many to ask about.
-    Full,
+impl Viewer<'_> {
+    pub(super) fn play(&self) -> Play<'_> {
+        Play {
+            protocol: self.request.protocol,
+            room: &self.request.feed.room,
+            address: self.request.peer,
+            user: self.user(),
+            query: self.request.credentials.query,
+        }
+    }
 }
 
-/// A viewer the application knows of; dropped, it is told of the end.
+/// Sends `on_stop` when it is dropped.
 #[derive(Debug)]
-pub(crate) struct StopNotifier {
+pub(super) struct StopNotifier {
     hooks: Hooks,
     event: Event,
 }
@@ -79,48 +75,38 @@ struct Session {
 }
 
 impl PlaybackHooks {
-    pub(crate) fn new(hooks: Option<Hooks>) -> Arc<Self> {
+    pub(super) fn new(hooks: Option<Hooks>) -> Self {
         let hooks = hooks.filter(|hooks| hooks.wants(Kind::Play) || hooks.wants(Kind::Stop));
-        Arc::new(Self { hooks, ..Self::default() })
+        Self { hooks, polling: DashMap::new() }
     }
 
     /// Whether a webhook is configured.
-    pub(crate) fn is_on(&self) -> bool {
+    pub(super) fn is_on(&self) -> bool {
         self.hooks.is_some()
     }
 
-    /// Asks about a viewer with a connection of its own; what is returned belongs to it.
-    ///
-    /// # Errors
-    /// [`PlayDenied`].
-    pub(crate) async fn begin(
-        &self,
-        protocol: &'static str,
-        viewer: Viewer<'_>,
-    ) -> Result<Option<StopNotifier>, PlayDenied> {
+    /// Calls `on_play` for a viewer with a connection.
+    pub(super) async fn begin(&self, play: Play<'_>) -> Result<Option<StopNotifier>, ViewError> {
         let Some(hooks) = &self.hooks else { return Ok(None) };
-        request(hooks, protocol, viewer).await.map(Some).map_err(PlayDenied::Refused)
+        request(hooks, play).await.map(Some).map_err(ViewError::Denied)
     }
 
-    /// Notes a poll of a playlist, asking about the first one of a viewer.
-    ///
-    /// # Errors
-    /// [`PlayDenied`].
-    pub(crate) async fn poll(&self, viewer: Viewer<'_>) -> Result<(), PlayDenied> {
+    /// Notes a request of the polling viewer with this key, and calls `on_play` for its first.
+    pub(super) async fn poll(&self, play: Play<'_>, key: u64) -> Result<(), ViewError> {
         let Some(hooks) = &self.hooks else { return Ok(()) };
-        let (token, player) = viewer.marks;
-        let mark = match token {
-            Some(token) => self.keys.hash_one(token),
-            None => self.keys.hash_one((viewer.address.ip(), player)),
-        };
         let now = Instant::now();
-        let Some(session) = self.session((viewer.room.clone(), mark), now) else {
-            return if hooks.wants(Kind::Play) { Err(PlayDenied::Full) } else { Ok(()) };
+        let Some(session) = self.session((play.room.clone(), key), now) else {
+            let full = "viewer limit of the play hook reached on this node; use another edge";
+            return if hooks.wants(Kind::Play) {
+                Err(ViewError::unavailable(5, full))
+            } else {
+                Ok(())
+            };
         };
         *session.seen.lock() = now;
-        // One of several polls at once asks; should it be given up, the next one does.
-        let verdict = session.verdict.get_or_init(|| request(hooks, "hls", viewer)).await;
-        verdict.as_ref().map(|_| ()).map_err(|why| PlayDenied::Refused(why.clone()))
+        // One of several concurrent requests calls the webhook; if it is cancelled, the next one does.
+        let verdict = session.verdict.get_or_init(|| request(hooks, play)).await;
+        verdict.as_ref().map(|_| ()).map_err(|why| ViewError::Denied(why.clone()))
     }
 
     fn session(&self, key: (RoomId, u64), now: Instant) -> Option<Arc<Session>> {
@@ -144,15 +130,11 @@ impl PlaybackHooks {
         })
     }
 
-    /// Finds viewers that no longer poll. Never returns; without webhooks there is nothing to do.
-    pub(crate) async fn tend(self: Arc<Self>) {
-        while self.is_on() {
-            sleep(SWEEP_EVERY).await;
-            let now = Instant::now();
-            // Dropped here, each tells the application of its end.
-            self.polling
-                .retain(|_, session| now.saturating_duration_since(*session.seen.lock()) < SILENCE);
-        }
+    /// Removes the viewers that no longer poll, which sends their `on_stop`.
+    pub(super) fn sweep(&self, now: Instant) {
+        self.polling.retain(|_, session| {
+            now.saturating_duration_since(*session.seen.lock()) < audience::SILENCE
+        });
     }
 }
 
@@ -164,16 +146,12 @@ impl Session {
     }
 }
 
-async fn request(
-    hooks: &Hooks,
-    protocol: &'static str,
-    viewer: Viewer<'_>,
-) -> Result<StopNotifier, String> {
-    let Viewer { room, address, user, query, marks: _ } = viewer;
+async fn request(hooks: &Hooks, play: Play<'_>) -> Result<StopNotifier, String> {
+    let Play { protocol, room, address, user, query } = play;
     let event = Event {
         address: Some(address),
         user: user.unwrap_or_default().to_owned(),
-        protocol,
+        protocol: protocol.name(),
         session: format!("{:016x}", rand::random::<u64>()),
         query: query.to_owned(),
         ..Event::new(Kind::Play, room.app(), room.name())
@@ -232,9 +210,9 @@ mod tests {
         (Hooks::start(config, metrics).unwrap(), notifier)
     }
 
-    fn viewer<'a>(room: &'a RoomId, token: &'a str) -> Viewer<'a> {
+    fn play(room: &RoomId) -> Play<'_> {
         let address = "192.0.2.1:1".parse().unwrap();
-        Viewer { room, address, user: None, query: "", marks: (Some(token), b"player") }
+        Play { protocol: Protocol::HLS, room, address, user: None, query: "" }
     }
 
     #[tokio::test]
@@ -242,27 +220,26 @@ mod tests {
         let (hooks, mut notifier) = backend().await;
         let playback = PlaybackHooks::new(Some(hooks));
         let (yes, no) = (RoomId::parse("live/yes").unwrap(), RoomId::parse("live/no").unwrap());
-        let polls = (0..20).map(|_| playback.poll(viewer(&yes, "a")));
+        let polls = (0..20).map(|_| playback.poll(play(&yes), 1));
         assert!(futures_util::future::join_all(polls).await.iter().all(Result::is_ok));
-        playback.poll(viewer(&yes, "b")).await.unwrap();
+        playback.poll(play(&yes), 2).await.unwrap();
         for _ in 0..5 {
-            assert!(matches!(playback.poll(viewer(&no, "a")).await, Err(PlayDenied::Refused(_))));
+            assert!(matches!(playback.poll(play(&no), 1).await, Err(ViewError::Denied(_))));
         }
         let mut heard = Vec::new();
         while let Ok(event) = notifier.try_recv() {
             heard.push(event);
         }
         assert_eq!(heard, ["on_play"; 3]);
-        let session =
-            playback.session((no.clone(), playback.keys.hash_one("a")), Instant::now()).unwrap();
+        let session = playback.session((no.clone(), 1), Instant::now()).unwrap();
         assert!(session.is_stale_no(Instant::now() + NO_FOR), "asked again after a while");
         assert!(!session.is_stale_no(Instant::now()));
-        playback.polling.clear();
+        playback.sweep(Instant::now() + audience::SILENCE);
         assert_eq!(
             (notifier.recv().await, notifier.recv().await),
             (Some("on_stop".into()), Some("on_stop".into()))
         );
-        drop(playback.begin("flv", viewer(&yes, "a")).await.unwrap());
+        drop(playback.begin(play(&yes)).await.unwrap());
         assert_eq!(
             (notifier.recv().await, notifier.recv().await),
             (Some("on_play".into()), Some("on_stop".into()))

@@ -119,8 +119,8 @@ impl BackOff {
         now: Instant,
     ) -> Self {
         let is_same = |last: &Self| last.relay == relay && now < last.until + last.time;
-        let last = last.filter(is_same).map(|last| last.time * 2);
-        let time = last.map_or(first, |time| time.min(MAX_BACK_OFF));
+        let longer = |last: Self| base::Backoff::new(last.time, MAX_BACK_OFF).pause_after(1);
+        let time = last.filter(is_same).map_or(first, longer);
         Self { relay, until: now + jittered(time), time }
     }
 

@@ -10,6 +10,7 @@ mod following;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Backoff;
 use cluster::{Grant, RoomWatch};
 use futures_util::future::BoxFuture;
 use rand::Rng;
@@ -55,7 +56,7 @@ pub(super) async fn run(inner: Arc<Inner>, slot: Arc<Slot>) {
             slot: &slot,
             receiver: Receiver::new(0, inner.limits),
             started: Instant::now(),
-            pause: FIRST_PAUSE,
+            backoff: Backoff::new(FIRST_PAUSE, MAX_PAUSE),
             slow_home: None,
         };
         let denylist = inner.client.denylist();
@@ -100,8 +101,7 @@ struct Link<'a> {
     receiver: Receiver,
     /// The receiver's time 0.
     started: Instant,
-    /// The next pause after a failed try.
-    pause: Duration,
+    backoff: Backoff,
     /// Time for which a detour is kept after the home has suspended the room.
     slow_home: Option<BackOff>,
 }
@@ -130,7 +130,7 @@ impl Link<'_> {
                     self.after_the_end(epoch).await;
                     return;
                 }
-                Ok((End::Moved | End::RelayFailed, _)) => self.pause = FIRST_PAUSE,
+                Ok((End::Moved | End::RelayFailed, _)) => self.backoff.reset(),
                 Ok((End::NotHome, _)) => self.rest().await,
                 Err(Error::OtherStream) => {
                     info!("stream ended; another one has begun");
@@ -141,7 +141,7 @@ impl Link<'_> {
                     self.slot.is_cut_off.send_replace(true);
                     let home = self.slot.home.lock().as_ref().map(|(home, _)| home.to_string());
                     if started.elapsed() > MAX_PAUSE {
-                        self.pause = FIRST_PAUSE;
+                        self.backoff.reset();
                         warn!(home, %error, "subscription to the home lost; retrying");
                     } else {
                         debug!(home, %error, "subscription failed");
@@ -182,11 +182,11 @@ impl Link<'_> {
                 if !self.await_placement().await {
                     return None;
                 }
-                self.pause = FIRST_PAUSE;
+                self.backoff.reset();
                 continue;
             };
             match Box::pin(self.subscribe_unless_moved(&grant)).await {
-                Ok(None) => self.pause = FIRST_PAUSE,
+                Ok(None) => self.backoff.reset(),
                 Ok(Some(session)) => return Some(Ok(session)),
                 Err(Error::OtherStream) => return Some(Err(Error::OtherStream)),
                 Err(error) => {
@@ -206,13 +206,12 @@ impl Link<'_> {
 
     /// Pauses before the next try, or until placement says something new.
     async fn rest(&mut self) {
-        let half = self.pause / 2;
+        let half = self.backoff.next_pause() / 2;
         let jittered = half + rand::rng().random_range(Duration::ZERO..=half);
         tokio::select! {
             () = sleep(jittered) => {}
             _ = self.watch.changed() => {}
         }
-        self.pause = (self.pause * 2).min(MAX_PAUSE);
     }
 
     /// The room has no home. Returns true when it has got one.

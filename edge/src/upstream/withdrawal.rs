@@ -3,7 +3,7 @@
 //! In: the denylist that follows the control plane, and the room's feed. Out: the moment at which the room has to
 //! leave this edge with all its segments. A stream that ends in any other way stays readable for a while.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use auth::Denylist;
 use media::feed::Feed;
@@ -30,12 +30,12 @@ enum Verdict {
 
 /// Whether the stream in `feed` must not be shown any more. In a revoked room the answer waits for the first list.
 pub(super) async fn is_withdrawn(denylist: &Denylist, room: &RoomId, feed: &Feed) -> bool {
-    if denylist.room_revoked_s(room, now_s()).is_some() {
+    if denylist.room_revoked_s(room, base::clock::unix_s()).is_some() {
         let mut published = feed.published();
         let list = published.wait_for(|manifest| newest_unix_s(manifest).is_some());
         let _ = tokio::time::timeout(FIRST_LIST_TIMEOUT, list).await;
     }
-    judge(denylist, room, Some(&feed.manifest()), now_s()) == Verdict::Withdrawn
+    judge(denylist, room, Some(&feed.manifest()), base::clock::unix_s()) == Verdict::Withdrawn
 }
 
 /// Resolves when the room's stream must not be shown any more.
@@ -49,7 +49,7 @@ pub(super) async fn withdrawn(denylist: &Denylist, slot: &Slot) {
         };
         let mut published = feed.as_ref().map(Feed::published);
         let manifest = published.as_mut().map(|published| published.borrow_and_update().clone());
-        let verdict = judge(denylist, &slot.id.room, manifest.as_deref(), now_s());
+        let verdict = judge(denylist, &slot.id.room, manifest.as_deref(), base::clock::unix_s());
         if verdict == Verdict::Withdrawn {
             return;
         }
@@ -86,8 +86,4 @@ fn judge(denylist: &Denylist, room: &RoomId, manifest: Option<&Manifest>, now_s:
 /// The wall time of the newest segment's begin, in seconds.
 fn newest_unix_s(manifest: &Manifest) -> Option<u64> {
     manifest.segments().back().map(|segment| segment.open.pdt_ms / 1000)
-}
-
-fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

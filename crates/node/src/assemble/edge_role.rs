@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use chat::edge::{RoomPace, home_link::ClusterHomes};
+use chat::edge::home_link::ClusterHomes;
 use edge::{Edge, upstream::Upstreams};
 use media::feed;
 use origin::Origin;
@@ -44,35 +44,18 @@ pub(super) fn start(
     show_limit(config, metrics)?;
     let edge = edge::Config {
         listen: plan.http_listen,
-        tls: config.http.tls().map(|tls| edge::TlsFiles { cert: tls.cert, key: tls.key }),
-        max_connections: *config.http.max_connections as usize,
-        max_connections_per_address: *config.http.max_connections_per_address,
-        flv_max_flush: *config.http.flv_max_flush,
-        timeouts: edge::Timeouts { idle: *config.http.keep_alive, ..edge::Timeouts::default() },
-        rooms: RoomPace {
-            max_tick: *config.room.max_tick,
-            chat_per_second: Some(*config.room.chat_per_second).filter(|limit| *limit > 0),
-        },
-        proxies: edge::Proxies::new(config.http.trusted_proxies.to_vec()),
-        proxy_protocol: config.http.proxy_protocol.to_vec(),
-        allow_guests: config.auth.allow_guests,
         access: Arc::clone(&rules.access),
         limits: Arc::clone(&rules.limits),
         hooks: rules.hooks.clone(),
-        origins: config.http.origins.to_vec(),
-        max_guests_per_address: *config.room.max_guests_per_address,
         region: plan.region.clone(),
         journal: analytics.tracker.clone().map(|tracker| ledger.journal(tracker)),
         audience: analytics.tracker.clone(),
         node: Some(plan.id.to_string()),
-        redirect: config.route.redirect,
-        steering: config.route.steering,
         push: push_target(plan, config, origin),
         library: library.cloned(),
-        dvr_window: *config.record.dvr_window,
         admission: admission.clone(),
         router: Some(router),
-        ..edge::Config::default()
+        ..edge::Config::new(config.clone())
     };
     let source = Arc::clone(&upstreams) as Arc<dyn edge::room::Source>;
     let (registry, refused) = (&metrics.registry, &metrics.refused);

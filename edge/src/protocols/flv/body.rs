@@ -65,7 +65,7 @@ async fn next(served: &mut Served) -> Option<Bytes> {
     let mut changes = served.viewing_guard.broadcast.changes();
     loop {
         let version = *changes.borrow_and_update();
-        served.end = served.end.or_else(|| served.viewing_guard.revoked());
+        served.end = served.end.or_else(|| served.outlet.revoked());
         if served.outlet.is_empty() && served.end.is_none() {
             let ring = served.viewing_guard.broadcast.ring();
             served.end = served.outlet.fill(&ring, Instant::now(), served.viewing_guard.metrics());

@@ -5,7 +5,6 @@
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -16,7 +15,7 @@ use super::cursor::{Before, Cursor, Step};
 use super::player::Player;
 use super::ring::Ring;
 use crate::metrics::{Close, Metrics};
-use crate::session::seats::Seat;
+use crate::session::ViewerSession;
 use transport::websocket::frame::{self, Opcode, Reader, Status};
 
 /// Buffers in one `writev`.
@@ -45,12 +44,17 @@ pub(crate) struct Outlet {
     pong_waits: bool,
     /// The session, if the viewer speaks RTMP.
     player: Option<Box<Player>>,
-    seat: Arc<Seat>,
+    session: ViewerSession,
 }
 
 impl Outlet {
     /// For a response that begins with `head`.
-    pub(crate) fn new(framing: Framing, cursor: Cursor, head: Bytes, seat: Arc<Seat>) -> Self {
+    pub(crate) fn new(
+        framing: Framing,
+        cursor: Cursor,
+        head: Bytes,
+        session: ViewerSession,
+    ) -> Self {
         Self {
             framing,
             cursor,
@@ -61,7 +65,7 @@ impl Outlet {
             violation: None,
             pong_waits: false,
             player: None,
-            seat,
+            session,
         }
     }
 
@@ -72,7 +76,7 @@ impl Outlet {
 
     /// Adds what the ring has next, as much as goes out at once. Returns why nothing follows.
     pub(crate) fn fill(&mut self, ring: &Ring, now: Instant, metrics: &Metrics) -> Option<Close> {
-        if self.seat.is_shed() {
+        if self.session.seat().is_shed() {
             return Some(Close::Overloaded);
         }
         let mut bytes = 0;
@@ -112,8 +116,13 @@ impl Outlet {
         None
     }
 
-    pub(super) fn seat(&self) -> &Seat {
-        &self.seat
+    pub(super) fn session(&self) -> &ViewerSession {
+        &self.session
+    }
+
+    /// The reason to close, if the viewer's token was revoked.
+    pub(super) fn revoked(&self) -> Option<Close> {
+        self.session.is_revoked().then_some(Close::Revoked)
     }
 
     pub(super) fn framing(&self) -> Framing {

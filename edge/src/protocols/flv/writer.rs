@@ -9,6 +9,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Protocol;
 use socket2::SockRef;
 use tokio::time::Instant;
 use transport::socket::{ConnectionGuard, Transport};
@@ -18,7 +19,7 @@ use super::chunk::{Chunk, Framing};
 use super::outlet::{MAX_BATCH_BYTES, MAX_SLICES, Outlet};
 use super::ring::Ring;
 use super::{FlvBroadcast, FlvContext, ViewerGuard};
-use crate::metrics::{Close, Protocol};
+use crate::metrics::Close;
 
 /// Viewers of a room per writer before another writer begins, up to one per CPU.
 const VIEWERS_PER_WRITER: usize = 64;
@@ -37,7 +38,7 @@ const WALK_BUDGET: Duration = Duration::from_millis(350);
 /// where it can be acted on.
 const NOTSENT_LOWAT_BYTES: u32 = 64 * 1024;
 /// Protocols in the order of [`Framing`].
-const BY_FRAMING: [Protocol; 3] = [Protocol::Flv, Protocol::WsFlv, Protocol::Rtmp];
+const BY_FRAMING: [Protocol; 3] = [Protocol::FLV, Protocol::WSFLV, Protocol::RTMP];
 
 /// Size of a room's pool of writers.
 pub(super) fn pool(cpus: usize) -> WorkerPool<Viewer> {
@@ -139,8 +140,7 @@ impl Viewer {
 
     fn write(&mut self, ring: &Ring, now: Instant, scratch: &mut [u8]) -> Served {
         let left = self.receive(scratch);
-        let mut served =
-            Served { bytes: 0, close: left.or_else(|| self.rest.viewing_guard.revoked()) };
+        let mut served = Served { bytes: 0, close: left.or_else(|| self.rest.outlet.revoked()) };
         while served.close.is_none() {
             if self.rest.outlet.is_empty() {
                 served.close = self.rest.outlet.fill(ring, now, self.rest.viewing_guard.metrics());
@@ -332,7 +332,7 @@ impl Writer {
         if let Some(late) = took.checked_sub(WALK_BUDGET.max(self.context.max_flush))
             && let Some(viewer) = self.viewers.first()
         {
-            viewer.rest.outlet.seat().admission().report_delay(late, took);
+            viewer.rest.outlet.session().seat().admission().report_delay(late, took);
         }
         any_blocked
     }

@@ -3,8 +3,6 @@
 //! In: the current second, and how to make the value. Out: the value of this second. Answers have a Date line (RFC
 //! 9110, 6.6.1), so a ready one is made anew once a second and shared until then.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use parking_lot::Mutex;
 
 /// The newest of something.
@@ -30,11 +28,6 @@ impl<T: Clone> Dated<T> {
             }
         }
     }
-}
-
-/// Seconds since 1970.
-pub(crate) fn second() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 #[cfg(test)]

@@ -9,11 +9,11 @@ use http::header::{CONTENT_ENCODING, VARY};
 use media::manifest::{Manifest, Status};
 use media::playlist::{Form, query};
 
+use super::rendering::{Coding, Rendering};
 use crate::gzip::gzip_once;
 use crate::http::body::Body;
 use crate::http::reply::{self, ONE_SECOND, PRIVATE, Reply};
 use crate::metrics::Metrics;
-use crate::room::{Coding, Rendering};
 
 const PLAYLIST: HeaderValue = HeaderValue::from_static(media::playlist::CONTENT_TYPE);
 

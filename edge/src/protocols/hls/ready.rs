@@ -4,18 +4,25 @@
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use http::header::{CONNECTION, CONTENT_LENGTH, DATE};
+use http::{HeaderName, HeaderValue, StatusCode, response};
 use tokio::io::Interest;
 use transport::socket::Transport;
 
 use super::sendfile::{CachedFile, FileName, SendfileCache};
 use crate::http::reply::Reply;
-use crate::server::direct::JOINED_BYTES;
-use crate::server::direct::head;
 
 /// Buffers in one `writev`, the head among them.
 const MAX_SLICES: usize = 32;
+/// Usual upper bound of an answer's head.
+const HEAD_BYTES: usize = 512;
+/// Length of a date (RFC 9110, 5.6.7).
+const DATE_BYTES: usize = 29;
+/// Bodies up to this go out in one buffer with their heads: cheaper than naming two to the kernel.
+const JOINED_BYTES: usize = 8 * 1024;
 
 /// One answer. Clones share it.
 #[derive(Debug, Clone)]
@@ -46,7 +53,7 @@ impl Ready {
     pub(crate) fn new(reply: Reply, last: bool) -> Option<Self> {
         let (parts, body) = reply.into_parts();
         let (body, body_len) = body.into_content()?;
-        let mut head = head::render(&parts, body_len, last);
+        let mut head = render_head(&parts, body_len, last);
         let len = head.len() + body_len;
         let content = if body_len <= JOINED_BYTES {
             body.iter().for_each(|bytes| head.extend_from_slice(bytes));
@@ -111,9 +118,66 @@ impl Ready {
     }
 }
 
+/// The head of an answer with a body of `length` bytes; `last` when the connection ends with it. There is
+/// room behind it for a short body.
+fn render_head(parts: &response::Parts, length: usize, last: bool) -> BytesMut {
+    let room = if length <= JOINED_BYTES { length } else { 0 };
+    let mut head = BytesMut::with_capacity(HEAD_BYTES + room);
+    head.extend_from_slice(b"HTTP/1.1 ");
+    head.extend_from_slice(parts.status.as_str().as_bytes());
+    head.extend_from_slice(b" ");
+    head.extend_from_slice(parts.status.canonical_reason().unwrap_or_default().as_bytes());
+    head.extend_from_slice(b"\r\n");
+    for (name, value) in &parts.headers {
+        line(&mut head, name, value.as_bytes());
+    }
+    // RFC 9110, 8.6: these have no content to be long.
+    let has_content = ![StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&parts.status);
+    if has_content && !parts.headers.contains_key(CONTENT_LENGTH) {
+        line(&mut head, &CONTENT_LENGTH, HeaderValue::from(length).as_bytes());
+    }
+    if last {
+        line(&mut head, &CONNECTION, b"close");
+    }
+    DATE_NOW.with_borrow_mut(|date| line(&mut head, &DATE, date.now()));
+    head.extend_from_slice(b"\r\n");
+    head
+}
+
+fn line(head: &mut BytesMut, name: &HeaderName, value: &[u8]) {
+    head.extend_from_slice(name.as_str().as_bytes());
+    head.extend_from_slice(b": ");
+    head.extend_from_slice(value);
+    head.extend_from_slice(b"\r\n");
+}
+
+thread_local! {
+    static DATE_NOW: std::cell::RefCell<DateNow> = const { std::cell::RefCell::new(DateNow::UNKNOWN) };
+}
+
+/// The date, written once a second.
+struct DateNow {
+    second: u64,
+    text: [u8; DATE_BYTES],
+}
+
+impl DateNow {
+    const UNKNOWN: Self = Self { second: u64::MAX, text: [b' '; DATE_BYTES] };
+
+    fn now(&mut self) -> &[u8] {
+        let second = base::clock::unix_s();
+        if second != self.second {
+            let text = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(second));
+            if let Ok(text) = text.into_bytes().try_into() {
+                *self = Self { second, text };
+            }
+        }
+        &self.text
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use http::HeaderValue;
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 
@@ -149,6 +213,15 @@ mod tests {
             assert!(got == whole[from..], "from {from}");
         }
         assert!(whole.unwrap().ends_with(ends_with));
+    }
+
+    #[test]
+    fn heads_have_length_or_close() {
+        let (parts, ()) = http::Response::builder().header("a", "b").body(()).unwrap().into_parts();
+        let text = String::from_utf8(render_head(&parts, 7, true).to_vec()).unwrap();
+        assert!(text.starts_with("HTTP/1.1 200 OK\r\na: b\r\ncontent-length: 7\r\n"), "{text}");
+        assert!(text.contains("\r\nconnection: close\r\ndate: ") && text.ends_with(" GMT\r\n\r\n"));
+        assert!(!String::from_utf8_lossy(&render_head(&parts, 7, false)).contains("close"));
     }
 
     #[tokio::test]

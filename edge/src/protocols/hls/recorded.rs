@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::SessionGrant;
+use base::Protocol;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
 use media::feed::{Feed, Lookup};
@@ -18,17 +18,20 @@ use recording::library::{Library, MAX_PAGE, Summary};
 use recording::names::{ClipId, RecordingId, init_hash, number};
 use recording::{Error, Result, playlist, thumbnail};
 use serde_json::{Value, json};
-use wire::{FeedId, RoomId};
+use wire::RoomId;
 
+use super::rendering::Coding;
 use crate::config::Config;
 use crate::gzip::gzip_once;
 use crate::http::body::Body;
-use crate::http::client_info::client_kind;
 use crate::http::reply::{self, NO_STORE, ONE_SECOND, PRIVATE, Reply};
-use crate::http::{App, Caller, Query, accept, range};
-use crate::metrics::{Protocol, Refusal};
+use crate::http::{App, Caller, accept, range};
+use crate::metrics::Refusal;
 use crate::protocols::hls::{self, Asset};
-use crate::room::{Coding, Source};
+use crate::query::Query;
+use crate::room::{Source, Viewing};
+use crate::session::polling::RecordingAccess;
+use crate::session::{ViewError, Viewer};
 
 /// Size of the cache of playlists.
 const PLAYLIST_CACHE_BYTES: usize = 64 << 20;
@@ -104,75 +107,85 @@ impl Recorded {
     pub(crate) fn new(config: &Config, source: &Arc<dyn Source>) -> Self {
         Self {
             library: config.library.clone(),
-            dvr_window_ms: config.dvr_window.as_millis() as u64,
+            dvr_window_ms: config.settings.record.dvr_window.as_millis() as u64,
             source: Arc::clone(source),
             playlists: Cache::new(PLAYLIST_CACHE_BYTES),
             thumbnails: Cache::new(thumbnail::CACHE_BYTES),
             statuses: Cache::new(usize::MAX),
         }
     }
-}
 
-/// Answers a request for a resource of `room`.
-pub(crate) async fn answer(
-    app: &App,
-    caller: &Caller<'_>,
-    room: &RoomId,
-    resource: Resource,
-    grant: Option<&SessionGrant>,
-) -> Reply {
-    let request = Request { app, caller, room };
-    let is_content = !matches!(resource, Resource::Status | Resource::Replays);
-    if is_content && let Err(no) = app.playback.poll(caller.viewer(room, grant)).await {
-        return app.denied(&no);
+    /// Responds to a request for a resource of the viewer's room.
+    pub(crate) async fn answer(
+        &self,
+        app: &App,
+        caller: &Caller<'_>,
+        viewer: &Viewer<'_>,
+        resource: Resource,
+    ) -> std::result::Result<Reply, ViewError> {
+        let access = match resource {
+            Resource::Status | Resource::Replays => RecordingAccess::Listing,
+            Resource::ClipFile(_) => RecordingAccess::Download,
+            _ => RecordingAccess::Playback,
+        };
+        viewer.access(access).await?;
+        let request = Request { app, recorded: self, caller, room: &viewer.request.feed.room };
+        let response = match resource {
+            Resource::Thumbnail => request.thumbnail().await,
+            Resource::Status => request.status().await,
+            Resource::Dvr => match request.library() {
+                Ok(library) => request.dvr(library, viewer, &viewer.open().await?).await,
+                Err(error) => Err(error),
+            },
+            Resource::Replays => request.replays().await,
+            Resource::Replay(broadcast) => request.replay(broadcast).await,
+            Resource::Chat(broadcast) => request.chat(broadcast).await,
+            Resource::Clip(clip) => request.clip(clip).await,
+            Resource::ClipFile(clip) => request.clip_file(clip).await,
+        };
+        Ok(response.unwrap_or_else(|error| request.failure(&error)))
     }
-    let answered = match resource {
-        Resource::Thumbnail => request.thumbnail().await,
-        Resource::Status => request.status().await,
-        Resource::Dvr => request.dvr().await,
-        Resource::Replays => request.replays().await,
-        Resource::Replay(broadcast) => request.replay(broadcast).await,
-        Resource::Chat(broadcast) => request.chat(broadcast).await,
-        Resource::Clip(clip) => request.clip(clip).await,
-        Resource::ClipFile(clip) => request.clip_file(clip).await,
-    };
-    answered.unwrap_or_else(|error| request.failure(&error))
-}
 
-/// Answers a request for HLS from the live feed; for a segment that is not there, from the store.
-pub(crate) async fn live_or_stored(
-    app: &App,
-    caller: &Caller<'_>,
-    feed: &FeedId,
-    asset: &Asset,
-    grant: Option<&SessionGrant>,
-) -> Reply {
-    let request = Request { app, caller, room: &feed.room };
-    let may_be_stored = app.recorded.library.is_some()
-        && feed.rendition.is_none()
-        && matches!(asset, Asset::Segment(..) | Asset::Init(_));
-    // Boxed: requests of live viewers must stay small.
-    if may_be_stored
-        && request.is_past(asset)
-        && let Ok(reply) = Box::pin(request.stored(asset)).await
-    {
-        return reply;
-    }
-    let live = hls::answer(app, caller, feed, asset, grant).await;
-    if !may_be_stored
-        || !matches!(live.status(), StatusCode::NOT_FOUND | StatusCode::SERVICE_UNAVAILABLE)
-    {
-        return live;
-    }
-    match Box::pin(request.stored(asset)).await {
-        Ok(reply) => reply,
-        Err(Error::NotFound) => live,
-        Err(error) => request.failure(&error),
+    /// Responds to a request for HLS from the live feed, or for a segment that is not there from the store.
+    pub(crate) async fn live_or_stored(
+        &self,
+        app: &App,
+        caller: &Caller<'_>,
+        viewer: &Viewer<'_>,
+        asset: &Asset,
+    ) -> std::result::Result<Reply, ViewError> {
+        let feed = &viewer.request.feed;
+        let request = Request { app, recorded: self, caller, room: &feed.room };
+        let may_be_stored = self.library.is_some()
+            && feed.rendition.is_none()
+            && matches!(asset, Asset::Segment(..) | Asset::Init(_));
+        // Boxed: requests of live viewers must stay small.
+        if may_be_stored
+            && request.is_past(asset)
+            && let Ok(reply) = Box::pin(request.stored(asset)).await
+        {
+            return Ok(reply);
+        }
+        let live = hls::answer(app, caller, viewer, asset).await;
+        let status = live.as_ref().map_or_else(ViewError::status, |reply| reply.status().as_u16());
+        if !may_be_stored || !matches!(status, 404 | 503) {
+            return live;
+        }
+        let stored = match Box::pin(request.stored(asset)).await {
+            Ok(reply) => reply,
+            Err(Error::NotFound) => return live,
+            Err(error) => request.failure(&error),
+        };
+        if let Err(error) = live {
+            error.count(&app.metrics);
+        }
+        Ok(stored)
     }
 }
 
 struct Request<'a> {
     app: &'a App,
+    recorded: &'a Recorded,
     caller: &'a Caller<'a>,
     room: &'a RoomId,
 }
@@ -180,9 +193,8 @@ struct Request<'a> {
 impl Request<'_> {
     /// A forbidden room shows nothing, recorded or live.
     fn library(&self) -> Result<Arc<Library>> {
-        let is_forbidden =
-            self.app.access.denylist.push(self.room, cluster::unix_ms() / 1000).is_some();
-        self.app.recorded.library.clone().filter(|_| !is_forbidden).ok_or(Error::NotFound)
+        let is_forbidden = self.app.sessions.is_forbidden(self.room);
+        self.recorded.library.clone().filter(|_| !is_forbidden).ok_or(Error::NotFound)
     }
 
     /// The feed of the room, if it has segments.
@@ -222,12 +234,12 @@ impl Request<'_> {
     }
 
     async fn thumbnail(&self) -> Result<Reply> {
-        let (source, room) = (Arc::clone(&self.app.recorded.source), self.room.clone());
+        let (source, room) = (Arc::clone(&self.recorded.source), self.room.clone());
         let load = async move {
             let jpeg = source.thumbnail(&room).await.ok_or(Error::NotFound)?;
             Ok((jpeg.clone(), Keep { bytes: jpeg.len(), ttl: THUMBNAIL_TTL }))
         };
-        match self.app.recorded.thumbnails.get(self.room.clone(), load).await {
+        match self.recorded.thumbnails.get(self.room.clone(), load).await {
             Err(Error::NotFound) => {
                 Ok(reply::not_found("no thumbnail; it takes a live stream with H.264 video"))
             }
@@ -246,8 +258,8 @@ impl Request<'_> {
         let live = self.live().await.map(|feed| feed.manifest());
         let broadcast = live.as_ref().map(|live| live.header().generation);
         let end_ms = live.as_ref().and_then(|live| live.live_edge_unix_ms());
-        let load = status(library, self.room.clone(), live, self.app.recorded.dvr_window_ms);
-        let status = self.app.recorded.statuses.get((self.room.clone(), broadcast), load).await?;
+        let load = status(library, self.room.clone(), live, self.recorded.dvr_window_ms);
+        let status = self.recorded.statuses.get((self.room.clone(), broadcast), load).await?;
         let dvr = status.dvr_ms.map(|span| {
             let end_ms = end_ms.unwrap_or(span.end);
             json!({"broadcast": broadcast, "start_ms": span.start, "end_ms": end_ms})
@@ -255,18 +267,15 @@ impl Request<'_> {
         Ok(self.json(&json!({"enabled": true, "replays": status.has_replays, "dvr": dvr})))
     }
 
-    async fn dvr(&self) -> Result<Reply> {
-        let (library, window_ms) = (self.library()?, self.app.recorded.dvr_window_ms);
-        let viewing = match hls::open(self.app, &self.room.clone().into()).await {
-            Ok(viewing) => viewing,
-            Err(reply) => return Ok(reply),
-        };
-        let Caller { peer, query, headers, .. } = *self.caller;
-        viewing.saw(
-            (Protocol::Hls, client_kind(headers)),
-            hls::viewer(peer.ip(), query, hls::agent(self.caller)),
-        );
-        let live = crate::room::registry::playable(&viewing).await.map_err(Error::unavailable)?;
+    async fn dvr(
+        &self,
+        library: Arc<Library>,
+        viewer: &Viewer<'_>,
+        room: &Viewing,
+    ) -> Result<Reply> {
+        let (query, window_ms) = (self.caller.query, self.recorded.dvr_window_ms);
+        viewer.count(room, Protocol::HLS);
+        let live = crate::room::registry::playable(room).await.map_err(Error::unavailable)?;
         let id = RecordingId::new(self.room, live.header().generation);
         let form =
             ReloadQuery::parse(query.unwrap_or_default()).map_or(Form::Full, |query| query.form());
@@ -313,10 +322,6 @@ impl Request<'_> {
     }
 
     async fn clip_file(&self, clip: ClipId) -> Result<Reply> {
-        let address = self.app.limits.address(self.caller.peer.ip());
-        if let Some(refusal) = self.app.charge(auth::limits::Operation::Join, &[address]) {
-            return Ok(refusal);
-        }
         let pieces = self.library()?.mp4(self.room, clip, self.live_for(clip).await?).await?;
         Ok(self.media(pieces, self.cache()))
     }
@@ -332,10 +337,10 @@ impl Request<'_> {
             Ok(([text.clone(), gzip_once(&text)], Keep { bytes: text.len(), ttl: PLAYLIST_TTL }))
         };
         let [plain, gzip] =
-            self.app.recorded.playlists.get((self.room.clone(), resource, form), load).await?;
+            self.recorded.playlists.get((self.room.clone(), resource, form), load).await?;
         let coding =
             if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
-        let reply = if self.app.allow_guests {
+        let reply = if self.app.config.allow_guests {
             hls::playlist::coded(
                 if coding == Coding::Gzip { gzip } else { plain },
                 coding,
@@ -347,7 +352,7 @@ impl Request<'_> {
             let sign = move || hls::playlist::with_credentials(&plain, coding, &query);
             tokio::task::spawn_blocking(sign).await.map_err(Error::unavailable)?
         };
-        Ok(reply.map(|body| body.counted(self.app.metrics.sent_bytes(Protocol::Hls))))
+        Ok(reply.map(|body| body.counted(self.app.metrics.sent_bytes(Protocol::HLS))))
     }
 
     fn number(&self, name: &str) -> Option<u64> {
@@ -355,7 +360,7 @@ impl Request<'_> {
     }
 
     fn cache(&self) -> HeaderValue {
-        if self.app.allow_guests { ONE_SECOND } else { PRIVATE }
+        if self.app.config.allow_guests { ONE_SECOND } else { PRIVATE }
     }
 
     fn json(&self, value: &Value) -> Reply {
@@ -367,7 +372,7 @@ impl Request<'_> {
     }
 
     fn media(&self, pieces: Vec<Bytes>, cache: HeaderValue) -> Reply {
-        let body = Body::list(pieces).counted(self.app.metrics.sent_bytes(Protocol::Hls));
+        let body = Body::list(pieces).counted(self.app.metrics.sent_bytes(Protocol::HLS));
         range::apply(
             self.caller.headers,
             reply::ok(HeaderValue::from_static("video/mp4"), cache, body),

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use media::feed::Feed;
 use media::manifest::{Config, MAX_CONFIGS, Manifest};
 use media::playlist::{self, Form, Playlist};
-use media::track::Tracks;
 use media::{Error, fmp4};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
@@ -19,13 +18,31 @@ use wire::FeedId;
 
 use super::dated::Dated;
 use super::ready::Ready;
+use super::sendfile::SendfileCache;
 use crate::gzip::gzip;
+use crate::room::{Room, tracks_of};
 
 /// Content coding of a playlist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Coding {
     Identity,
     Gzip,
+}
+
+/// The state that HLS keeps in a room.
+pub(crate) trait HlsRoom {
+    fn playlists(&self) -> &Playlists;
+    fn sendfile(&self) -> &SendfileCache;
+}
+
+impl HlsRoom for Room {
+    fn playlists(&self) -> &Playlists {
+        self.state(|| Playlists::new(self.id().clone()))
+    }
+
+    fn sendfile(&self) -> &SendfileCache {
+        self.state(SendfileCache::default)
+    }
 }
 
 /// The renderings of one room.
@@ -59,7 +76,7 @@ pub(crate) struct Init {
 }
 
 impl Playlists {
-    pub(crate) fn new(feed: FeedId) -> Self {
+    fn new(feed: FeedId) -> Self {
         Self { feed, newest: Mutex::new(None), inits: Mutex::new(Vec::new()) }
     }
 
@@ -164,12 +181,9 @@ impl Rendering {
 }
 
 /// The media playlist of a feed.
-pub(crate) fn playlist_of(feed: &FeedId) -> Playlist<'_> {
-    match &feed.rendition {
-        None => Playlist::MAIN,
-        Some(name) if name.as_str() == Playlist::AUDIO.name => Playlist::AUDIO,
-        Some(name) => Playlist { name: name.as_str(), tracks: Tracks::All },
-    }
+fn playlist_of(feed: &FeedId) -> Playlist<'_> {
+    let name = feed.rendition.as_ref().map_or(Playlist::MAIN.name, |name| name.as_str());
+    Playlist { name, tracks: tracks_of(feed) }
 }
 
 /// The target duration, or the default one while there is none, in seconds.

@@ -70,7 +70,8 @@ pub(crate) fn announce(playlist: &[u8], room: &RoomId, query: Option<&str>) -> B
 
 /// Answers a viewer that may watch `room` with its steering manifest.
 pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
-    let Some(own) = app.node.as_deref().filter(|_| app.steering) else {
+    let Some(own) = app.config.node.as_deref().filter(|_| app.config.settings.route.steering)
+    else {
         return reply::not_found("content steering is off on this edge (route.steering)");
     };
     let Some(player) = Player::parse(room, caller.query, own) else {
@@ -83,7 +84,7 @@ pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     let region = current.as_ref().map(|offer| &offer.region);
     let best = app.rooms.route(room, region);
     let conditions = |offer: &Offer| {
-        app.router.as_ref().map(|router| router.conditions(&offer.node)).unwrap_or_default()
+        app.config.router.as_ref().map(|router| router.conditions(&offer.node)).unwrap_or_default()
     };
     // An overloaded edge serves the players that it has; a starved one may not.
     let has_healthy = best.iter().any(|offer| offer.url.is_some() && conditions(offer).is_empty());
@@ -162,10 +163,12 @@ impl<'a> Player<'a> {
 /// The viewer's own parameters, such as its token, followed by `state`. Empty, or beginning with `?`.
 fn handed_on(query: Option<&str>, state: &[(&str, &str)]) -> String {
     // Players add `CMCD` to each request anew.
-    let is_kept =
-        |pair: &&str| !matches!(pair.split('=').next(), Some(VARIANTS | ENTRY_NODE | "CMCD"));
-    let kept = query.unwrap_or_default().split('&').filter(is_kept).map(str::to_owned);
-    let pairs = kept.chain(state.iter().map(|(name, value)| format!("{name}={value}")));
+    let kept = Query::new(query)
+        .pairs()
+        .filter(|(name, _)| ![VARIANTS, ENTRY_NODE, "CMCD"].contains(name));
+    let pairs = kept.chain(state.iter().map(|&(name, value)| (name, Some(value))));
+    let pairs =
+        pairs.map(|(name, value)| value.map_or(name.to_owned(), |value| format!("{name}={value}")));
     query::to_playlist(&pairs.collect::<Vec<_>>().join("&"))
 }
 

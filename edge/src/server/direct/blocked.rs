@@ -22,11 +22,12 @@ use tokio_util::sync::CancellationToken;
 use transport::socket::Transport;
 
 use super::fast_path::{Document, Requested};
-use crate::http::App;
 use crate::http::connection::Conn;
 use crate::http::progress::InFlight;
 use crate::protocols::hls::ready::Ready;
-use crate::room::{Viewing, target_s};
+use crate::protocols::hls::rendering::target_s;
+use crate::room::Viewing;
+use crate::server::Server;
 
 /// Waiters of a room per task before another task begins, up to one per CPU.
 const PER_WALK: usize = 64;
@@ -40,7 +41,7 @@ const IDLE: Duration = Duration::from_secs(5);
 
 /// The waiters of one room. Bounded by the node's connections, of which each is here once at most.
 #[derive(Debug, Default)]
-pub(crate) struct BlockedRequests(Mutex<Queues>);
+struct BlockedRequests(Mutex<Queues>);
 
 #[derive(Debug, Default)]
 struct Queues {
@@ -141,7 +142,7 @@ impl Drop for PendingResponse {
 
 /// Has `requested`, which `seen` does not have yet, sent to `stream` once it is there.
 pub(super) fn join(
-    app: &Arc<App>,
+    app: &Arc<Server>,
     room: Viewing,
     conn: &Arc<Conn>,
     stream: &Arc<Transport>,
@@ -150,7 +151,7 @@ pub(super) fn join(
 ) -> PendingResponse {
     let since = Instant::now();
     let deadline = since + longest(seen);
-    let queue = room.blocked().pick(app, &room);
+    let queue = room.state(BlockedRequests::default).pick(app, &room);
     let feed = room.feed().clone();
     let seat = Seat { stream: Arc::clone(stream), room, in_flight: InFlight::begin(conn) };
     let state = Mutex::new(State::Waiting(seat));
@@ -176,7 +177,7 @@ fn longest(manifest: &Manifest) -> Duration {
 
 impl BlockedRequests {
     /// The walk that the next waiter joins.
-    fn pick(&self, app: &Arc<App>, room: &Viewing) -> Arc<Queue> {
+    fn pick(&self, app: &Arc<Server>, room: &Viewing) -> Arc<Queue> {
         let mut queues = self.0.lock();
         let Queues { all, next } = &mut *queues;
         *next = (*next + 1) % all.len().max(1);
@@ -198,7 +199,7 @@ impl BlockedRequests {
     }
 }
 
-fn begin(app: &Arc<App>, room: &Viewing) -> Arc<Queue> {
+fn begin(app: &Arc<Server>, room: &Viewing) -> Arc<Queue> {
     let queue = Arc::new(Queue::default());
     let (app_, walk_) = (Arc::clone(app), Arc::clone(&queue));
     let worker =
@@ -226,7 +227,7 @@ impl BlockedRequest {
     }
 
     /// Whether it goes on waiting. `memo` is what was found for the one before.
-    fn serve(&self, app: &App, now: Instant, memo: &mut Option<(Requested, Document)>) -> bool {
+    fn serve(&self, app: &Server, now: Instant, memo: &mut Option<(Requested, Document)>) -> bool {
         let mut state = self.state.lock();
         let State::Waiting(seat) = &*state else { return false };
         let found = match memo {
@@ -256,7 +257,7 @@ impl BlockedRequest {
 
 /// The task of one walk.
 struct Worker {
-    app: Arc<App>,
+    app: Arc<Server>,
     queue: Arc<Queue>,
     /// Those not yet looked at in this turn.
     ahead: VecDeque<Arc<BlockedRequest>>,

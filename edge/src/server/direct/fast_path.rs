@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use base::Protocol;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use media::feed::Part;
@@ -19,19 +20,19 @@ use transport::socket::Transport;
 use super::blocked::{self, PendingResponse};
 use super::head::{FullRequest, PlainGet};
 use crate::http::body::Body;
-use crate::http::client_info::agent_kind;
 use crate::http::connection::Conn;
 use crate::http::reply::{self, IMMUTABLE};
-use crate::http::{App, range};
-use crate::metrics::{Protocol, RequestKind, Resource};
-use crate::protocols::hls::dated::second;
+use crate::http::{client_info, range};
+use crate::metrics::{RequestKind, Resource};
 use crate::protocols::hls::lookup::{self, Absent, File};
 use crate::protocols::hls::ready::Ready;
+use crate::protocols::hls::rendering::{Coding, HlsRoom as _};
 use crate::protocols::hls::sendfile::FileName;
-use crate::protocols::hls::{self, Asset, playlist};
-use crate::room::{Coding, Room, RoomState};
+use crate::protocols::hls::{Asset, playlist};
+use crate::room::Room;
 use crate::server::Route;
-use crate::session::credentials;
+use crate::server::Server;
+use crate::session::polling::GuestPoll;
 
 /// Answers of the fast path.
 pub(super) enum FastPath {
@@ -63,7 +64,7 @@ pub(super) enum Document {
 
 /// Answers `request`, which came on `stream`.
 pub(super) fn answer(
-    app: &Arc<App>,
+    app: &Arc<Server>,
     conn: &Arc<Conn>,
     stream: &Arc<Transport>,
     request: &PlainGet<'_>,
@@ -73,12 +74,11 @@ pub(super) fn answer(
     }
     let Route::Hls(id, asset) = Route::parse(request.path) else { return FastPath::Fallback };
     let Some(requested) = Requested::read(&asset, request) else { return FastPath::Fallback };
-    // The application may have to be asked, or the viewer's credentials put into the playlist.
-    let is_personal = app.playback.is_on() || !app.allow_guests;
-    if is_personal && matches!(requested, Requested::Playlist(..)) {
+    // The webhook may have to be called, or the viewer's credentials put into the playlist.
+    if matches!(requested, Requested::Playlist(..)) && !app.sessions.is_open_to_all() {
         return FastPath::Fallback;
     }
-    if !app.allow_guests && !is_admitted(app, conn, &id.room, request) {
+    if !app.config.allow_guests && !is_admitted(app, conn, &id.room, request) {
         return FastPath::Fallback;
     }
     let Some(room) = app.rooms.view_open(&id) else { return FastPath::Fallback };
@@ -90,22 +90,15 @@ pub(super) fn answer(
     }
     let found = requested.look(app, &room);
     if let (Requested::Playlist(..), Document::Ready(_) | Document::Pending) = (requested, &found) {
-        let protocol = requested.protocol();
-        let address = address(app, conn, request);
-        let viewer = hls::viewer(address, request.query, request.agent);
-        if !app.seats.continue_session(conn.session(), app.seats.key(&id.room, viewer)) {
+        let poll = GuestPoll {
+            protocol: requested.protocol(),
+            address: address(app, conn, request),
+            query: request.query.unwrap_or_default(),
+            agent: request.agent.unwrap_or_default(),
+            at: began,
+        };
+        if !app.sessions.poll_again(conn.last_poll(), &room, poll) {
             return FastPath::Fallback;
-        }
-        if conn.is_news(protocol, viewer, began) {
-            let client = agent_kind(request.agent.unwrap_or_default());
-            room.saw((protocol, client), viewer);
-            if let Some(tracker) = &app.audience
-                && RoomState::of(&seen) != RoomState::Idle
-            {
-                let guest =
-                    audience::Viewer { protocol: protocol.on_wire(), client, address, user: None };
-                tracker.poll(&id.room, viewer, guest);
-            }
         }
     }
     match found {
@@ -121,7 +114,7 @@ pub(super) fn answer(
 }
 
 /// The viewer's address, also behind a proxy.
-fn address(app: &App, conn: &Conn, request: &PlainGet<'_>) -> IpAddr {
+fn address(app: &Server, conn: &Conn, request: &PlainGet<'_>) -> IpAddr {
     let peer = conn.peer().ip();
     if !app.proxies.contain(peer) {
         return peer;
@@ -131,13 +124,15 @@ fn address(app: &App, conn: &Conn, request: &PlainGet<'_>) -> IpAddr {
 }
 
 /// Whether the viewer may watch.
-fn is_admitted(app: &App, conn: &Conn, room: &wire::RoomId, request: &PlainGet<'_>) -> bool {
+fn is_admitted(app: &Server, conn: &Conn, room: &wire::RoomId, request: &PlainGet<'_>) -> bool {
     let Some(whole) = FullRequest::read(&Bytes::copy_from_slice(request.head)) else {
         return false;
     };
     let request = whole.request();
     let from = app.proxies.viewer(conn.peer().ip(), request.headers);
-    credentials::judge(&app.access, room, request.query, request.headers, from).is_ok()
+    app.sessions
+        .verify(room, client_info::credentials(request.query, request.headers), from)
+        .is_ok()
 }
 
 impl Requested {
@@ -156,9 +151,9 @@ impl Requested {
 
     fn protocol(self) -> Protocol {
         match self {
-            Self::Playlist(query, _) if query.msn.is_some() => Protocol::LlHls,
-            Self::Part(..) => Protocol::LlHls,
-            Self::Playlist(..) | Self::Segment(..) => Protocol::Hls,
+            Self::Playlist(query, _) if query.msn.is_some() => Protocol::LLHLS,
+            Self::Part(..) => Protocol::LLHLS,
+            Self::Playlist(..) | Self::Segment(..) => Protocol::HLS,
         }
     }
 
@@ -172,7 +167,7 @@ impl Requested {
     }
 
     /// Notes that `ready` answers a request that came at `began`.
-    pub(super) fn note(self, app: &App, ready: &Ready, began: Instant) {
+    pub(super) fn note(self, app: &Server, ready: &Ready, began: Instant) {
         let resource = match self {
             Self::Playlist(..) => Resource::Playlist,
             Self::Part(..) => Resource::Part,
@@ -183,7 +178,7 @@ impl Requested {
     }
 
     /// Looks for it in `room` as it is now.
-    pub(super) fn look(self, app: &App, room: &Room) -> Document {
+    pub(super) fn look(self, app: &Server, room: &Room) -> Document {
         match self {
             Self::Playlist(query, coding) => {
                 let manifest = room.feed().manifest();
@@ -202,10 +197,10 @@ impl Requested {
     }
 }
 
-fn rendered(app: &App, room: &Room, query: ReloadQuery, coding: Coding) -> Document {
+fn rendered(app: &Server, room: &Room, query: ReloadQuery, coding: Coding) -> Document {
     let rendering = room.playlists().of(room.feed());
     let form = query.form();
-    let made = rendering.answer(form, coding).of(second(), || {
+    let made = rendering.answer(form, coding).of(base::clock::unix_s(), || {
         let reply = playlist::shared(&rendering, form, coding, &app.metrics);
         reply.ok().and_then(|reply| Ready::new(reply, false)).ok_or(())
     });
@@ -213,9 +208,9 @@ fn rendered(app: &App, room: &Room, query: ReloadQuery, coding: Coding) -> Docum
 }
 
 /// A part or segment, from the cache of files or from its parts.
-fn file(app: &App, room: &Room, name: FileName) -> Document {
+fn file(app: &Server, room: &Room, name: FileName) -> Document {
     // TLS needs the bytes. Documents that the cache is not asked for are not put into it.
-    if !app.is_tls
+    if app.config.tls.is_none()
         && let Some(cached) = room.sendfile().request(name)
     {
         return Document::Ready(cached.into());

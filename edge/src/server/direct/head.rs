@@ -1,25 +1,20 @@
-//! Heads of requests that are answered directly, and of their answers. Pure.
+//! Heads of requests that are answered directly. Pure.
 //!
-//! In: bytes of a connection; a reply. Out: what a plain GET of HLS asks; a head to be sent. What is not
+//! In: bytes of a connection. Out: the content of a plain GET of HLS. What is not
 //! plain is not judged here: hyper reads it again.
 
 use std::mem::MaybeUninit;
 
-use bytes::{Bytes, BytesMut};
-use http::header::{CONNECTION, CONTENT_LENGTH, DATE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, response};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 use crate::http::accept;
 use crate::server::RequestHead;
 
 /// Headers of a request; more are hyper's to refuse.
 const MAX_HEADERS: usize = 64;
-/// Usual upper bound of an answer's head.
-const HEAD_BYTES: usize = 512;
 /// Suffixes of HLS resources.
 const SUFFIXES: [&str; 3] = [".m3u8", ".m4s", ".mp4"];
-/// Length of a date (RFC 9110, 5.6.7).
-const DATE_BYTES: usize = 29;
 
 /// Result of parsing the received bytes.
 pub(super) enum Parsed<'a> {
@@ -145,65 +140,6 @@ fn is_about_the_connection(name: &str) -> bool {
         .any(|other| name.eq_ignore_ascii_case(other))
 }
 
-/// The head of an answer with a body of `length` bytes; `last` when the connection ends with it. There is
-/// room behind it for a short body.
-pub(crate) fn render(parts: &response::Parts, length: usize, last: bool) -> BytesMut {
-    let room = if length <= super::JOINED_BYTES { length } else { 0 };
-    let mut head = BytesMut::with_capacity(HEAD_BYTES + room);
-    head.extend_from_slice(b"HTTP/1.1 ");
-    head.extend_from_slice(parts.status.as_str().as_bytes());
-    head.extend_from_slice(b" ");
-    head.extend_from_slice(parts.status.canonical_reason().unwrap_or_default().as_bytes());
-    head.extend_from_slice(b"\r\n");
-    for (name, value) in &parts.headers {
-        line(&mut head, name, value.as_bytes());
-    }
-    // RFC 9110, 8.6: these have no content to be long.
-    let has_content = ![StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&parts.status);
-    if has_content && !parts.headers.contains_key(CONTENT_LENGTH) {
-        line(&mut head, &CONTENT_LENGTH, HeaderValue::from(length).as_bytes());
-    }
-    if last {
-        line(&mut head, &CONNECTION, b"close");
-    }
-    DATE_NOW.with_borrow_mut(|date| line(&mut head, &DATE, date.now()));
-    head.extend_from_slice(b"\r\n");
-    head
-}
-
-fn line(head: &mut BytesMut, name: &HeaderName, value: &[u8]) {
-    head.extend_from_slice(name.as_str().as_bytes());
-    head.extend_from_slice(b": ");
-    head.extend_from_slice(value);
-    head.extend_from_slice(b"\r\n");
-}
-
-thread_local! {
-    static DATE_NOW: std::cell::RefCell<DateNow> = const { std::cell::RefCell::new(DateNow::UNKNOWN) };
-}
-
-/// The date, written once a second.
-struct DateNow {
-    second: u64,
-    text: [u8; DATE_BYTES],
-}
-
-impl DateNow {
-    const UNKNOWN: Self = Self { second: u64::MAX, text: [b' '; DATE_BYTES] };
-
-    fn now(&mut self) -> &[u8] {
-        let now = std::time::SystemTime::now();
-        let second = now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs();
-        if second != self.second {
-            let text = httpdate::fmt_http_date(now);
-            if let Ok(text) = text.into_bytes().try_into() {
-                *self = Self { second, text };
-            }
-        }
-        &self.text
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -250,15 +186,6 @@ mod tests {
         ] {
             assert!(matches!(said(request), Parsed::Other), "{request}");
         }
-    }
-
-    #[test]
-    fn heads_have_length_or_close() {
-        let (parts, ()) = http::Response::builder().header("a", "b").body(()).unwrap().into_parts();
-        let text = String::from_utf8(render(&parts, 7, true).to_vec()).unwrap();
-        assert!(text.starts_with("HTTP/1.1 200 OK\r\na: b\r\ncontent-length: 7\r\n"), "{text}");
-        assert!(text.contains("\r\nconnection: close\r\ndate: ") && text.ends_with(" GMT\r\n\r\n"));
-        assert!(!String::from_utf8_lossy(&render(&parts, 7, false)).contains("close"));
     }
 
     proptest! {

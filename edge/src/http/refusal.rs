@@ -1,0 +1,65 @@
+//! Refusals of viewers in terms of HTTP: a problem document, or a redirect if another edge has capacity.
+
+use std::time::Duration;
+
+use base::RoomId;
+use http::StatusCode;
+use overload::{Overloaded, Resource};
+
+use super::reply::{self, NO_STORE, Reply};
+use super::{App, Caller, route};
+use crate::session::ViewError;
+
+/// Range of `Retry-After` under overload: viewers that were refused together must not return together.
+const RETRY_AFTER_S: std::ops::RangeInclusive<u64> = 3..=8;
+/// Redirects after which a viewer is refused: edges learn of each other's state with a delay.
+const MAX_REDIRECTS: usize = 2;
+
+/// Refuses a viewer of `room`, or redirects it.
+pub(crate) async fn refuse(
+    app: &App,
+    caller: &Caller<'_>,
+    path: &str,
+    room: &RoomId,
+    error: &ViewError,
+) -> Reply {
+    if matches!(error, ViewError::Overloaded(Overloaded(Resource::Files))) {
+        caller.conn.dismiss();
+    }
+    if matches!(error, ViewError::Overloaded(_) | ViewError::Starved(_))
+        && let Some(redirect) = redirect(app, caller, path, room)
+    {
+        error.count(&app.metrics);
+        return redirect;
+    }
+    app.sessions.refuse(error, room).await;
+    response(error)
+}
+
+pub(super) fn response(error: &ViewError) -> Reply {
+    let detail = error.to_string();
+    match (error, StatusCode::from_u16(error.status()).expect("a status of HTTP")) {
+        (ViewError::Unauthorized(why), _) => reply::unauthorized(&why.to_string()),
+        (ViewError::RateLimited(over), _) => reply::too_many(&detail, over.retry_s),
+        (ViewError::Unavailable { retry_after, .. }, _) => {
+            reply::unavailable(*retry_after, &detail)
+        }
+        (_, StatusCode::SERVICE_UNAVAILABLE) => {
+            reply::unavailable(Duration::from_secs(rand::random_range(RETRY_AFTER_S)), &detail)
+        }
+        (_, StatusCode::NOT_FOUND) => reply::not_found(&detail),
+        (_, status) => reply::problem(status, NO_STORE, &detail),
+    }
+}
+
+fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId) -> Option<Reply> {
+    let (own, router) = (app.config.node.as_deref()?, app.config.router.as_ref()?);
+    let visited: Vec<_> = route::visited(caller.query).chain([own]).collect();
+    if visited.len() > MAX_REDIRECTS {
+        return None;
+    }
+    let offers = app.rooms.route(room, None).into_iter();
+    let mut others = offers.filter(|offer| !visited.contains(&offer.node.as_str()));
+    let url = others.find_map(|offer| offer.url.filter(|_| router.has_capacity(&offer.node)))?;
+    route::redirect_to(StatusCode::TEMPORARY_REDIRECT, &url, path, caller.query, own)
+}

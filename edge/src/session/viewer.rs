@@ -1,0 +1,164 @@
+//! A viewer with valid credentials: its identity, and the steps of admission that all protocols share.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use auth::Claims;
+use overload::{Ticket, Work};
+use wire::events::ClientKind;
+
+use super::{Sessions, ViewError, ViewRequest};
+use crate::query::Query;
+use crate::room::{OpenError, Room, Viewing};
+
+/// Interval at which a waiting viewer checks whether its room is starved.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// A client whose credentials allow it to watch.
+pub(crate) struct Viewer<'a> {
+    pub(super) sessions: &'a Sessions,
+    pub(crate) request: ViewRequest<'a>,
+    /// None for a guest.
+    pub(super) claims: Option<Claims>,
+    /// See [`key`].
+    pub(super) key: u64,
+    /// The kind of program, where the protocol determines it rather than the user agent.
+    pub(crate) client: Option<ClientKind>,
+}
+
+impl<'a> Viewer<'a> {
+    pub(super) fn new(
+        sessions: &'a Sessions,
+        request: ViewRequest<'a>,
+        claims: Option<Claims>,
+    ) -> Self {
+        let key = key(request.peer.ip(), request.credentials.query, request.agent);
+        Self { sessions, request, claims, key, client: None }
+    }
+
+    pub(super) fn user(&self) -> Option<&str> {
+        self.claims.as_ref()?.user.as_deref()
+    }
+
+    /// The viewer as it is counted.
+    pub(super) fn audience(&self) -> audience::Viewer<'_> {
+        let ViewRequest { protocol, peer, agent, .. } = self.request;
+        let client = self.client.unwrap_or_else(|| client_kind(agent));
+        audience::Viewer { protocol, client, address: peer.ip(), user: self.user() }
+    }
+
+    /// Reserves the resources for a new viewer.
+    pub(super) async fn reserve(&self) -> Result<Ticket, ViewError> {
+        let open = self.sessions.rooms.view_open(&self.request.feed);
+        if let Some(room) = open.filter(|room| room.feed().is_starved()) {
+            return Err(self.starved(&room));
+        }
+        Ok(self.sessions.config.admission.admit(Work::Viewer).await?)
+    }
+
+    /// Opens the room, if it has a stream.
+    pub(crate) async fn open(&self) -> Result<Viewing, ViewError> {
+        let feed = &self.request.feed;
+        match self.sessions.rooms.view(feed).await {
+            // A room that is starved from its start has a stream that this edge has not seen.
+            Ok(room) if room.has_stream().await || room.feed().is_starved() => Ok(room),
+            Ok(_) | Err(OpenError::Unknown) => Err(ViewError::NoStream(feed.clone())),
+            Err(OpenError::Overloaded(why)) => Err(why.into()),
+            Err(OpenError::Unavailable { retry_after }) => {
+                let detail = format!("{feed} is temporarily unavailable; try again");
+                Err(ViewError::Unavailable { retry_after, detail })
+            }
+        }
+    }
+
+    /// Awaits `work` unless `room` is starved, or becomes so first.
+    pub(crate) async fn unless_starved<T>(
+        &self,
+        room: &Room,
+        mut work: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, ViewError> {
+        while !room.feed().is_starved() {
+            if let Ok(done) = tokio::time::timeout(CHECK_EVERY, &mut work).await {
+                return Ok(done);
+            }
+        }
+        Err(self.starved(room))
+    }
+
+    fn starved(&self, room: &Room) -> ViewError {
+        room.feed().note_refused(self.key);
+        ViewError::Starved(room.id().clone())
+    }
+}
+
+/// The identity of a viewer across requests, for seats, webhooks, counts and watch time: a hash of its token, or else
+/// of its address and user agent.
+pub(super) fn key(address: IpAddr, query: &str, agent: &[u8]) -> u64 {
+    // With a random key for each process, clients cannot choose colliding hashes.
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    match Query::new(Some(query)).get("token") {
+        Some(token) => HASHER.hash_one(token),
+        None => HASHER.hash_one((address, agent)),
+    }
+}
+
+/// Words in user agents, by kind of program. An earlier line takes precedence, because many also name Mozilla.
+const AGENTS: [(ClientKind, &[&str]); 4] = [
+    (ClientKind::MINI_PROGRAM, &["miniprogram", "micromessenger"]),
+    (ClientKind::BOT, &["bot", "googlebot", "bingbot", "curl", "wget", "python"]),
+    (ClientKind::WEB, &["mozilla"]),
+    (
+        ClientKind::APP,
+        &[
+            "okhttp",
+            "cfnetwork",
+            "dalvik",
+            "dart",
+            "vlc",
+            "libvlc",
+            "mpv",
+            "lavf",
+            "applecoremedia",
+            "exoplayer",
+            "exoplayerlib",
+            "gstreamer",
+            "stagefright",
+        ],
+    ),
+];
+
+/// The kind of program with this user agent. Cheap enough for every playlist request.
+pub(crate) fn client_kind(agent: &[u8]) -> ClientKind {
+    let words = agent.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let place = |word: &[u8]| {
+        let matches = |known: &&str| word.eq_ignore_ascii_case(known.as_bytes());
+        AGENTS.iter().position(|(_, words)| words.iter().any(matches))
+    };
+    let first = words.filter_map(place).min();
+    first.and_then(|at| AGENTS.get(at)).map_or(ClientKind::OTHER, |(kind, _)| *kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_agents_map_to_client_kinds() {
+        for (agent, kind) in [
+            ("Mozilla/5.0 (iPhone) AppleWebKit MicroMessenger/8.0 miniProgram/wx1", "miniprogram"),
+            ("Mozilla/5.0 (X11; Linux x86_64) Chrome/156.0 Safari/537.36", "web"),
+            ("Mozilla/5.0 (compatible; Googlebot/2.1)", "bot"),
+            ("python-requests/2.34", "bot"),
+            ("VLC/3.0.24 LibVLC/3.0.24", "app"),
+            ("Lavf/59.27.100", "app"),
+            ("AppleCoreMedia/1.0.0.20G75", "app"),
+            ("botanist", "other"),
+            ("", "other"),
+        ] {
+            assert_eq!(client_kind(agent.as_bytes()).name(), kind, "{agent}");
+        }
+    }
+}
