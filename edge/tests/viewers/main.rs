@@ -12,6 +12,7 @@ mod hls;
 mod hostile;
 mod http;
 mod limits;
+mod plain_protocol;
 mod rtmp;
 mod starved;
 mod support;
