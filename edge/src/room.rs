@@ -491,3 +491,48 @@ impl Deref for Viewing {
         &self.0
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use media::feed::Limits;
+    use media::manifest::Header;
+
+    use super::*;
+
+    struct NoFetch;
+
+    impl Fetch for NoFetch {
+        fn fetch(&self, _: Epoch, _: Msn) -> BoxFuture<'static, bool> {
+            Box::pin(async { false })
+        }
+    }
+
+    /// A room without media.
+    pub(crate) fn empty_room() -> Room {
+        let header = Header {
+            epoch: Epoch(1),
+            generation: 1,
+            render_version: 1,
+            constants: None,
+            bandwidth_bps: 0,
+            average_bandwidth_bps: 0,
+            frame_rate_milli: None,
+        };
+        let subscription = Subscription {
+            feed: Feed::new(header, Limits::default()),
+            fetch: Arc::new(NoFetch),
+            retired: CancellationToken::new(),
+            viewers: watch::Sender::default(),
+            keep: Box::new(()),
+        };
+        Room::new(RoomId::parse("live/c").unwrap().into(), subscription, CancellationToken::new())
+    }
+
+    /// What is published between the first look and the subscription to changes wakes no one.
+    #[tokio::test(start_paused = true)]
+    async fn waiter_looks_again_after_subscribing() {
+        let mut found = [None, Some("published")].into_iter();
+        let (room, deadline) = (empty_room(), Instant::now() + Duration::from_secs(1));
+        assert_eq!(room.wait_for(deadline, |_| found.next()?).await, Ok("published"));
+    }
+}

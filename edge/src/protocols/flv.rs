@@ -349,16 +349,20 @@ impl FlvMuxTask {
         self.broadcast.update(|ring| ring.end(why));
     }
 
-    async fn make(&self) -> Close {
-        let mut activity = self.feed.activity();
-        let mut state = MuxState {
+    fn initial_state(&self) -> MuxState {
+        MuxState {
             chunker: Chunker::new(self.form),
             cursor: None,
             flush_at: None,
             last_flush: Instant::now() - self.context.max_flush,
             stalled_since: None,
             selected: None,
-        };
+        }
+    }
+
+    async fn make(&self) -> Close {
+        let mut activity = self.feed.activity();
+        let mut state = self.initial_state();
         let mut empty_since = None;
         loop {
             activity.mark_unchanged();

@@ -133,6 +133,36 @@ fn the_flush_interval_follows_the_crowd() {
     assert_eq!(at(1_000_000), FULL);
 }
 
+#[tokio::test(start_paused = true)]
+async fn key_frame_flushes_and_restarts_the_interval() {
+    const INTERVAL: Duration = Duration::from_millis(350);
+    let (token, room) = (CancellationToken::new, crate::room::tests::empty_room());
+    let (metrics, timeouts) = (Metrics::for_tests(), Timeouts::default());
+    let context =
+        FlvContext::new(metrics, 1, INTERVAL, timeouts, token(), token(), TaskTracker::new());
+    context.viewers.store(CROWDED_VIEWERS, Ordering::Relaxed);
+    let (form, config) = (TagForm::default(), config(0x4d, false));
+    let broadcast = FlvBroadcast::begin(&context, &room, form);
+    let (feed, tracks) = (room.feed().clone(), Tracks::All);
+    let task = FlvMuxTask { broadcast, context, feed, tracks, retired: token(), form };
+    let mut state = task.initial_state();
+    // Returns the number of chunks that viewers have afterwards.
+    let mut after = async |ms, frames: std::ops::Range<u64>| {
+        tokio::time::advance(Duration::from_millis(ms)).await;
+        for index in frames {
+            state.chunker.push(&picture(&config, index, 10, 100), None, Instant::now()).unwrap();
+        }
+        task.flush(&mut state, None);
+        let ring = task.broadcast.ring();
+        (0..).take_while(|sequence| ring.get(*sequence).is_some()).count()
+    };
+    assert_eq!(after(0, 0..12).await, 2, "a new broadcast sends all it has");
+    assert_eq!(after(100, 12..20).await, 2);
+    assert_eq!(after(200, 20..21).await, 3, "the key frame closes a chunk");
+    assert_eq!(after(349, 21..25).await, 3, "the next one has a whole interval");
+    assert_eq!(after(1, 0..0).await, 4);
+}
+
 #[test]
 fn rtmp_players_share_their_bytes() {
     let mut room = Room::new(10, 100);
