@@ -195,3 +195,58 @@ impl Member {
         Ok(!self.out.is_empty())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio_rustls::{TlsConnector, rustls};
+    use transport::certificate::{Certificate, TlsFiles};
+    use transport::websocket::frame::{self, Opcode};
+
+    use super::*;
+
+    /// A member's socket over TLS, and its peer, which reads nothing.
+    async fn wss() -> (MemberSocket, impl Sized) {
+        let folder = tempfile::tempdir().unwrap();
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let files = TlsFiles { cert: folder.path().join("cert"), key: folder.path().join("key") };
+        std::fs::write(&files.cert, made.cert.pem()).unwrap();
+        std::fs::write(&files.key, made.signing_key.serialize_pem()).unwrap();
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(made.cert.der().clone()).unwrap();
+        let client = rustls::ClientConfig::builder().with_root_certificates(roots);
+        let client = TlsConnector::from(Arc::new(client.with_no_client_auth()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (tcp, _) = listener.accept().await.unwrap();
+        let io = Transport::accept(tcp, Certificate::load(files, &[]).unwrap().current());
+        let (io, peer) =
+            tokio::try_join!(io, client.connect("localhost".try_into().unwrap(), peer)).unwrap();
+        let encoding = Encoding { form: wire::room::model::Form::Json, deflate: false };
+        (MemberSocket::new(io, 0, encoding), peer)
+    }
+
+    #[tokio::test]
+    async fn pong_is_not_replaced_once_it_is_partly_written() {
+        let (socket, _peer) = wss().await;
+        let pong = Bytes::from(frame::control(Opcode::Pong, b"1"));
+        let mut out = VecDeque::from([pong.slice(1..)]);
+        assert!(!socket.can_withdraw_last(&out), "it is first, so its start may be sent");
+        out.push_back(pong.clone());
+        assert!(socket.can_withdraw_last(&out));
+
+        // When the socket is full, the last write is encrypted whole but only partly reported.
+        let write = [&[0; 8000][..], &pong].concat();
+        let mut written = write.len();
+        while written == write.len() {
+            written = socket.io.send(&write).unwrap();
+        }
+        let before = Bytes::from(vec![0; 8000_usize.saturating_sub(written)]);
+        let mut out = VecDeque::from([before, pong.clone()]);
+        assert!(!socket.can_withdraw_last(&out), "it is encrypted");
+        out.push_back(pong);
+        assert!(socket.can_withdraw_last(&out));
+    }
+}
