@@ -67,7 +67,8 @@ pub(crate) struct Bound {
     pub id: NodeId,
     pub addr: SocketAddr,
     roles: Roles,
-    endpoint: Endpoint,
+    pub endpoint: Endpoint,
+    pub links: Links,
     /// Its wall clock.
     pub unix_ms: fn() -> u64,
 }
@@ -104,13 +105,13 @@ impl Site {
         };
         let endpoint = until("the port is free", bind).await;
         let addr = endpoint.local_addr().unwrap();
-        Bound { id: id(node), addr, roles, endpoint, unix_ms: cluster::unix_ms }
+        let links = Links::new(endpoint.clone());
+        Bound { id: id(node), addr, roles, endpoint, links, unix_ms: cluster::unix_ms }
     }
 
     /// Starts what a bound node runs: the control role if it has it, and a client.
     pub(crate) fn start(&self, bound: Bound, control: &[(NodeId, SocketAddr)]) -> Node {
-        let Bound { id, addr, roles, endpoint, unix_ms } = bound;
-        let links = Links::new(endpoint.clone());
+        let Bound { id, addr, roles, endpoint, links, unix_ms } = bound;
         let metrics = Metrics::register(&Registry::new()).unwrap();
         let spec = NodeSpec {
             id: id.clone(),

@@ -4,4 +4,5 @@
 
 mod group;
 mod harness;
+mod moved;
 mod one_voter;
