@@ -21,7 +21,7 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 2: audiences by kind, what rooms are made of, the standing of pushes.
 /// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
 /// * 4: suspended subscriptions, statistics of links, overloaded nodes.
-/// * 5: pushes are forwarded as protocol-neutral packets.
+/// * 5: pushes as protocol-neutral packets, watch time of any playback protocol.
 pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 5 };
 /// The first wire version with application events, named counters, history and replies.
 pub const APPS_SINCE: u16 = 3;

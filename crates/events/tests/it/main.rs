@@ -13,3 +13,4 @@ mod rooms;
 mod round_trips;
 mod sqlite;
 mod sums;
+mod watch_time;

@@ -1,0 +1,99 @@
+//! HTTP-FLV and WS-FLV requests: checks them, waits for the tracks, and sends each viewer its way.
+//!
+//! In: `GET /{app}/{name}.flv`, with or without an upgrade to WebSocket. Out: on HTTP/1.x the socket
+//! leaves hyper with its response head still to be written; on HTTP/2 a streamed body.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use base::Protocol;
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use http::{HeaderValue, Method};
+use media::flv::writer::TagForm;
+use transport::websocket;
+
+use super::{FlvContext, Framing, body, serve};
+use crate::http::body::Body;
+use crate::http::reply::{self, NO_STORE, Reply};
+use crate::http::{App, Caller};
+use crate::metrics::Refusal;
+use crate::query::Query;
+use crate::session::{ViewError, Viewer};
+
+const FLV: HeaderValue = HeaderValue::from_static("video/x-flv");
+
+/// The protocol of a request for FLV.
+pub(crate) fn protocol(caller: &Caller<'_>) -> Protocol {
+    if websocket::wants_upgrade(caller.headers) { Protocol::WSFLV } else { Protocol::FLV }
+}
+
+/// Responds to a request for a room's FLV. On HTTP/1.x a successful call does not return.
+pub(crate) async fn answer(
+    app: &App,
+    flv: &Arc<FlvContext>,
+    caller: &Caller<'_>,
+    viewer: Viewer<'_>,
+) -> Result<Reply, ViewError> {
+    let protocol = viewer.request.protocol;
+    let upgrade = (protocol == Protocol::WSFLV).then(|| websocket::accept(caller.headers));
+    let upgrade = upgrade.transpose().map_err(|bad| ViewError::Invalid(bad.to_string()))?;
+    if caller.has_body {
+        return Err(ViewError::Invalid("a request for a stream has no body".to_owned()));
+    }
+    if upgrade.is_some() && websocket::is_foreign(&app.config.origins, caller.headers) {
+        app.refuse(Refusal::Unauthorized);
+        return Ok(reply::foreign());
+    }
+    let query = Query::new(caller.query);
+    let form =
+        if query.get("hevc") == Some("12") { TagForm::HevcAsCodec12 } else { TagForm::FourCc };
+    let prepare = |room| flv.prepare(room, form);
+    if caller.method == Method::HEAD {
+        viewer.probe(prepare).await?;
+        return Ok(stream_reply(Body::endless(futures_util::stream::empty().boxed())));
+    }
+    let (session, viewing_guard) = viewer.connect(prepare).await?;
+    let gop = query.get("gop") != Some("0");
+    let framing = if upgrade.is_some() { Framing::WebSocket } else { Framing::Plain };
+    if caller.conn.can_hand_over() {
+        let head = upgrade.map_or_else(response_head, |accept| upgrade_head(&accept));
+        caller.conn.hand_over(Box::new(move |socket| {
+            let outlet = viewing_guard.outlet(session, framing, gop, head);
+            Box::pin(serve(socket, viewing_guard, outlet))
+        }));
+        return std::future::pending().await;
+    }
+    let outlet = viewing_guard.outlet(session, framing, gop, Bytes::new());
+    let body = Body::endless(body::stream(viewing_guard, outlet, caller.conn));
+    Ok(stream_reply(body.counted(app.metrics.sent_bytes(protocol))))
+}
+
+/// 200 with a stream that has no length.
+fn stream_reply(body: Body) -> Reply {
+    let mut reply = reply::ok(FLV, NO_STORE, body);
+    reply.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    reply
+}
+
+/// The head of an HTTP-FLV response that ends with its connection (RFC 9112, 6.3).
+fn response_head() -> Bytes {
+    let reply = stream_reply(Body::empty());
+    let mut head = b"HTTP/1.1 200 OK\r\n".to_vec();
+    for (name, value) in reply.headers() {
+        let line = [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"];
+        line.iter().for_each(|bytes| head.extend_from_slice(bytes));
+    }
+    let date = httpdate::fmt_http_date(SystemTime::now());
+    head.extend_from_slice(format!("connection: close\r\ndate: {date}\r\n\r\n").as_bytes());
+    head.into()
+}
+
+/// The head that opens a WebSocket (RFC 6455, 4.2.2).
+fn upgrade_head(accept: &str) -> Bytes {
+    format!(
+        "HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\nconnection: Upgrade\r\n\
+         sec-websocket-accept: {accept}\r\n\r\n"
+    )
+    .into()
+}
