@@ -7,6 +7,7 @@ use std::{
     process::{Child, ChildStdout, Command, Output, Stdio},
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 fn tidewater(args: &[&str]) -> Command {
@@ -52,9 +53,8 @@ impl Dev {
         format!("--set=admin.listen={}", self.ports["admin"].as_str().unwrap())
     }
 
-    fn signal(&self, name: &str) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Waits for the end: exit code, the rest of stdout, all of stderr.
@@ -99,7 +99,7 @@ fn dev_prints_ready_line() {
     assert_eq!(unknown.status.code(), Some(1));
     assert_eq!(text(&unknown.stderr), "error: room live/none is not active: it has no publisher\n");
 
-    dev.signal("TERM");
+    dev.signal(Signal::TERM);
     let (code, out, err) = dev.end();
     assert_eq!((code, out.as_str()), (Some(0), ""), "{err}");
     assert!(!err.contains(&secret), "the log holds a secret");
@@ -111,14 +111,14 @@ fn dev_prints_ready_line() {
 #[test]
 fn dev_reloads_on_sighup() {
     let mut dev = Dev::start(&[]);
-    dev.signal("HUP");
+    dev.signal(Signal::HUP);
     let mut err = BufReader::new(dev.child.stderr.take().unwrap());
     let mut line = String::new();
     while !line.contains("configuration reloaded without changes") {
         line.clear();
         assert_ne!(err.read_line(&mut line).unwrap(), 0, "ended without saying so");
     }
-    dev.signal("INT");
+    dev.signal(Signal::INT);
     assert_eq!(dev.child.wait().unwrap().code(), Some(0));
 }
 

@@ -7,7 +7,8 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
+use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{Child, Command};
@@ -209,9 +210,16 @@ impl Tidewater {
     /// When the process is gone.
     pub async fn signal(&self, name: &str) -> Result<()> {
         let pid = self.pid().context("the process has ended")?;
-        let status = Command::new("kill").args([&format!("-{name}"), &pid.to_string()]).status();
-        ensure!(status.await?.success(), "kill -{name} {pid} failed");
-        Ok(())
+        let signal = match name {
+            "CONT" => Signal::CONT,
+            "HUP" => Signal::HUP,
+            "INT" => Signal::INT,
+            "KILL" => Signal::KILL,
+            "STOP" => Signal::STOP,
+            "TERM" => Signal::TERM,
+            _ => bail!("unknown signal {name}"),
+        };
+        Ok(kill_process(Pid::from_raw(pid.try_into()?).context("process id 0")?, signal)?)
     }
 
     /// Asks it to leave and waits; returns its exit code.

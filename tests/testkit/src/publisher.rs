@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use media::flv::TagKind;
 use media::flv::reader::{Reader, Tag};
+use media::flv::{Body, TagKind, audio, video};
 use rtmp::client::{Client, Error};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -20,7 +20,7 @@ pub const LOOP_MS: u64 = 16_000;
 /// A connection that has been accepted for publishing.
 pub struct Publisher {
     client: Client,
-    card: Vec<Tag>,
+    clip: Clip,
     started: Instant,
     sent: u64,
     /// Milliseconds added to every timestamp, modulo 2^32.
@@ -51,14 +51,20 @@ impl Publisher {
             Err(Error::Refused(why)) => anyhow::bail!(Refused(why)),
             client => client?,
         };
-        let (card, started) = (card()?, Instant::now());
-        Ok(Self { client, card, started, sent: 0, offset_ms: 0, has_rendition: false })
+        let (clip, started) = (Clip::card()?, Instant::now());
+        Ok(Self { client, clip, started, sent: 0, offset_ms: 0, has_rendition: false })
     }
 
     /// Sends a second video track, as OBS does: the same picture, as a rendition.
     #[must_use]
     pub fn with_rendition(self) -> Self {
         Self { has_rendition: true, ..self }
+    }
+
+    /// Sends `clip` in place of the test card.
+    #[must_use]
+    pub fn with_clip(self, clip: Clip) -> Self {
+        Self { clip, ..self }
     }
 
     /// Starts timestamps at `ms`.
@@ -74,8 +80,7 @@ impl Publisher {
     /// When the server ends the connection.
     pub async fn send(&mut self, length: Duration) -> Result<()> {
         if self.sent == 0 {
-            let headers: Vec<_> = self.card.iter().filter(|t| is_header(t)).cloned().collect();
-            for tag in headers {
+            for tag in self.clip.headers.clone() {
                 self.send_tag(tag, 0).await?;
             }
             self.started = Instant::now();
@@ -96,7 +101,7 @@ impl Publisher {
     /// Frames of this kind that were sent.
     #[must_use]
     pub fn frames_sent(&self, kind: TagKind) -> usize {
-        let frames = self.card.iter().filter(|tag| !is_header(tag)).cycle();
+        let frames = self.clip.frames.iter().cycle();
         frames.take(self.sent as usize).filter(|tag| tag.kind == kind).count()
     }
 
@@ -115,9 +120,9 @@ impl Publisher {
     }
 
     fn frame(&self, index: u64) -> (Tag, u64) {
-        let frames: Vec<_> = self.card.iter().filter(|t| !is_header(t)).collect();
+        let frames = &self.clip.frames;
         let count = frames.len() as u64;
-        let tag = frames[usize::try_from(index % count).unwrap_or_default()];
+        let tag = &frames[usize::try_from(index % count).unwrap_or_default()];
         (tag.clone(), index / count * LOOP_MS + u64::from(tag.timestamp_ms))
     }
 
@@ -142,22 +147,67 @@ fn as_track(tag: &Tag, id: u8) -> Option<Bytes> {
     (tag.kind == TagKind::Video).then(|| Bytes::from([&head[..], rest].concat()))
 }
 
-fn is_header(tag: &Tag) -> bool {
-    tag.body.get(1) == Some(&0)
+/// Media that a [`Publisher`] repeats every [`LOOP_MS`].
+#[derive(Debug, Default)]
+pub struct Clip {
+    headers: Vec<Tag>,
+    frames: Vec<Tag>,
 }
 
-/// The tags of the test card that the demo pushes.
-fn card() -> Result<Vec<Tag>> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/node/assets/testcard.flv");
-    let mut reader = Reader::new();
-    reader.push(&std::fs::read(&path).with_context(|| path.display().to_string())?);
-    let mut tags = Vec::new();
-    while let Some(tag) = reader.next_tag()? {
-        let ends_sequence = tag.kind == TagKind::Video && tag.body.get(1) == Some(&2);
-        if tag.kind != TagKind::Script && !ends_sequence {
-            tags.push(tag);
-        }
+impl Clip {
+    /// The test card that the demo pushes.
+    ///
+    /// # Errors
+    /// When its file cannot be read.
+    pub fn card() -> Result<Self> {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/node/assets/testcard.flv");
+        Self::read(Path::new(path), LOOP_MS)
     }
-    tags.sort_by_key(|t| t.timestamp_ms);
-    Ok(tags)
+
+    /// Reads an FLV file that lasts `length_ms`, and repeats its frames to fill the loop.
+    ///
+    /// # Errors
+    /// When the file cannot be read or is not FLV.
+    pub fn read(path: &Path, length_ms: u64) -> Result<Self> {
+        let mut reader = Reader::new();
+        reader.push(&std::fs::read(path).with_context(|| path.display().to_string())?);
+        let mut clip = Self::default();
+        while let Some(tag) = reader.next_tag()? {
+            let body = match tag.kind {
+                TagKind::Script => continue,
+                TagKind::Video => video::parse(&tag.body)?,
+                TagKind::Audio => audio::parse(&tag.body)?,
+            };
+            match body {
+                Body::SequenceHeader { .. } => clip.headers.push(tag),
+                Body::Frame { .. } => {
+                    for round in 0..LOOP_MS / length_ms {
+                        let timestamp_ms = tag.timestamp_ms + u32::try_from(round * length_ms)?;
+                        clip.frames.push(Tag { timestamp_ms, ..tag.clone() });
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(Self::default().and(clip))
+    }
+
+    /// Interleaves the tracks of both clips.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.headers.extend(other.headers);
+        self.frames.extend(other.frames);
+        self.frames.sort_by_key(|tag| tag.timestamp_ms);
+        self
+    }
+
+    /// The H.264 video of this clip as a further track of a stream.
+    #[must_use]
+    pub fn into_track(self, id: u8) -> Self {
+        let moved = |tags: Vec<Tag>| {
+            let tags = tags.into_iter();
+            tags.filter_map(|tag| Some(Tag { body: as_track(&tag, id)?, ..tag })).collect()
+        };
+        Self { headers: moved(self.headers), frames: moved(self.frames) }
+    }
 }
