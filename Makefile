@@ -16,6 +16,10 @@ FAULTS ?=
 ROWS ?=
 BACKBONE_ARGS ?=
 LOAD_ARGS ?= --flv 200 --llhls 100 --publishers 1 --secs 30
+QUICK_SEEDS ?= 20
+
+# A test fails, instead of skipping, when a program that it needs is missing.
+export TIDEWATER_STRICT := 1
 
 .PHONY: help
 help: ## this list
@@ -30,6 +34,10 @@ demo: ## build and run a whole cluster with the test card on live/demo
 .PHONY: setup
 setup: ## install what the tests use (Debian packages, cargo-nextest, npm packages)
 	@scripts/setup.sh
+
+.PHONY: setup-list
+setup-list: ## print what setup would install, where, and whether it needs sudo; installs nothing
+	@scripts/setup.sh --list
 
 .PHONY: web
 web: ## build the pages that the binary carries into web/dist; commit it with their sources
@@ -59,16 +67,31 @@ package-dev: ## the same with the development build
 	@scripts/try-packages.sh target/package-dev
 
 .PHONY: check
-check: check-web ## formatting, lints, types, web tests, Prometheus files
+check: check-web lint ## formatting, lints, types, licences, web tests, Prometheus files
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	cd web && npm run --silent check
 	node --test --test-reporter=dot docs/examples/backend/server.test.mjs
 	@scripts/check-deploy.sh
-	@if command -v cargo-deny >/dev/null; then $(CARGO) deny --all-features check; else echo "check: cargo-deny is not installed, licences and advisories not checked"; fi
+	target/deny/bin/cargo-deny --locked --log-level error check licenses bans sources
+
+.PHONY: lint
+lint: ## lint shell, TypeScript, JavaScript and Python
+	@scripts/lint.sh
+
+.PHONY: advisories
+advisories: setup ## check the Rust dependencies against the RustSec database (needs the internet)
+	target/deny/bin/cargo-deny --locked check advisories
+
+# The tests run with an empty PATH, so one that starts an external program fails on every machine.
+.PHONY: quick
+quick: ## unit, property and loopback tests; needs no setup, no root and no external programs (under 2 minutes when built)
+	@$(CARGO) nextest --version >/dev/null 2>&1 || { echo "quick: needs cargo-nextest: cargo install --locked cargo-nextest" >&2; exit 1; }
+	TIDEWATER_SEEDS=$(QUICK_SEEDS) $(CARGO) nextest run --locked --workspace --profile quick \
+	  --config 'target."cfg(unix)".runner = ["/usr/bin/env", "PATH=/nonexistent"]' $(ARGS)
 
 .PHONY: test
-test: setup check ## every check and every test
+test: setup check ## every check and every test; first installs what setup-list prints
 	$(CARGO) nextest run --locked --workspace --profile ci
 	$(CARGO) test --locked --workspace --doc
 	@$(MAKE) package-dev
@@ -143,7 +166,7 @@ soak: ## changing loads for SOAK_SECONDS (an hour); fails if memory or open file
 	@SOAK_SECONDS=$(SOAK_SECONDS) EDGES=2 scripts/load.sh
 
 .PHONY: upgrade
-upgrade: ## upgrade a cluster of the released build under load, and take it back; builds the release once
+upgrade: ## upgrade a cluster of the latest release under load, and roll it back; builds the release once
 	@scripts/upgrade.sh
 
 .PHONY: faults
