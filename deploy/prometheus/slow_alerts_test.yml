@@ -46,10 +46,10 @@ tests:
   - name: an upgrade that was not finished
     interval: 4m
     input_series:
-      - { series: 'tidewater_build_info{cluster="a",instance="o1",version="1"}', values: "1x400" }
-      - { series: 'tidewater_build_info{cluster="a",instance="o2",version="2"}', values: "1x400" }
-      - { series: 'tidewater_build_info{cluster="b",instance="o1",version="1"}', values: "1x150 stale" }
-      - { series: 'tidewater_build_info{cluster="b",instance="o2",version="2"}', values: "1x400" }
+      - { series: 'tidewater_build_info{cluster="a",instance="o1",version="0.1.0"}', values: "1x400" }
+      - { series: 'tidewater_build_info{cluster="a",instance="o2",version="0.2.0"}', values: "1x400" }
+      - { series: 'tidewater_build_info{cluster="b",instance="o1",version="0.1.0"}', values: "1x150 stale" }
+      - { series: 'tidewater_build_info{cluster="b",instance="o2",version="0.2.0"}', values: "1x400" }
     promql_expr_test:
       - { expr: 'ALERTS{alertname="TidewaterMixedVersions",alertstate="firing"}', eval_time: 23h }
       - expr: ALERTS{alertname="TidewaterMixedVersions",alertstate="firing"}

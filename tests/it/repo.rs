@@ -5,3 +5,4 @@ mod deployment;
 mod documents;
 mod kubernetes;
 mod rules;
+mod version;

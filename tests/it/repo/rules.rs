@@ -249,7 +249,7 @@ fn documents_fit_their_columns() -> Result<()> {
 }
 
 /// The documents that people read: in the root, in `docs` and in `deploy`.
-fn documents() -> Result<Vec<PathBuf>> {
+pub(super) fn documents() -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
     for dir in ["", "docs", "deploy"] {
         for entry in fs::read_dir(root().join(dir))? {
