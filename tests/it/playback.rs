@@ -1,6 +1,8 @@
 //! Playback with real players and proxies.
 
+mod codecs;
 mod load;
+mod pages;
 mod players;
 mod proxies;
 mod renditions;

@@ -1,9 +1,10 @@
 /**
  * Takes the player page through the renditions of a stream: by hand, and by a network that gets slow.
  *
- *   node e2e/quality.mjs --base http://127.0.0.1:8080 --room live/demo [--protocol llhls] [--shot out.png]
+ *   node e2e/quality.mjs --base http://127.0.0.1:8080 --room live/demo [--protocol llhls] [--shot out.png] [--untimed]
  *
  * The room needs an encoder with several video tracks. Prints what it saw; exit status 0 if each change was followed.
+ * `--untimed` leaves out the slow network: ABR follows measured throughput, which depends on the machine's load.
  */
 import { parseArgs } from 'node:util';
 import { openBrowser } from './browser.mjs';
@@ -14,6 +15,7 @@ const { values: options } = parseArgs({
     room: { type: 'string' },
     protocol: { type: 'string', default: 'llhls' },
     shot: { type: 'string' },
+    untimed: { type: 'boolean' },
   },
 });
 /** Time for a change to show: what is buffered is played first. */
@@ -58,7 +60,7 @@ try {
   await until('plays the sound alone', (stats) => isPlaying(stats) && stats.rendition === 'audio');
   await choose('auto');
   await until('is back', (stats) => isPlaying(stats) && stats.width > 0);
-  if (!options.protocol.includes('flv')) {
+  if (!options.untimed && !options.protocol.includes('flv')) {
     await page.waitForTimeout(5_000);
     const network = await page.context().newCDPSession(page);
     const slow = { offline: false, latency: 20, downloadThroughput: 1_500_000 / 8, uploadThroughput: 1_000_000 };

@@ -1,10 +1,10 @@
 /**
  * Walks the pages through everything that can happen to a viewer, against the stand-in server.
  *
- *   node e2e/states.mjs [--shots DIR] [--only NAME]
+ *   node e2e/states.mjs [--shots DIR] [--only NAME] [--untimed]
  *
  * Needs `npm run build`, Chromium and ffmpeg. Prints a line per scenario; exit status 1 if one failed.
- * It waits on conditions; nothing passes because some time went by.
+ * `--untimed` leaves out the scenarios that measure latency, which a busy machine cannot pass.
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -15,7 +15,9 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { openBrowser } from './browser.mjs';
 
-const { values: options } = parseArgs({ options: { shots: { type: 'string' }, only: { type: 'string' } } });
+const { values: options } = parseArgs({
+  options: { shots: { type: 'string' }, only: { type: 'string' }, untimed: { type: 'boolean' } },
+});
 const PATIENCE_MS = 25_000;
 const here = dirname(fileURLToPath(import.meta.url));
 let base;
@@ -52,16 +54,6 @@ const scenarios = {
       assert.equal(new URL(page.url()).searchParams.get('protocol'), protocol);
     }
     assert.deepEqual(complaints, { console: [], requests: [] });
-  },
-
-  async 'LL-HLS is chased to its target'({ page }) {
-    await watchPage(page);
-    await untilMoving(page);
-    await until(page, () => {
-      const { latency_s, edge_latency_s, target_latency_s } = window.tidewater.stats();
-      return latency_s < 1 && edge_latency_s < target_latency_s + 0.1;
-    });
-    assert.equal((await stats(page)).stalls, 0);
   },
 
   async 'a silent publisher is waited for, without a reload'({ page }) {
@@ -189,6 +181,18 @@ const scenarios = {
   },
 };
 
+const timedScenarios = {
+  async 'LL-HLS is chased to its target'({ page }) {
+    await watchPage(page);
+    await untilMoving(page);
+    await until(page, () => {
+      const { latency_s, edge_latency_s, target_latency_s } = window.tidewater.stats();
+      return latency_s < 1 && edge_latency_s < target_latency_s + 0.1;
+    });
+    assert.equal((await stats(page)).stalls, 0);
+  },
+};
+
 const phoneScenarios = {
   async 'phone: plays in its portrait layout'({ page }) {
     await watchPage(page);
@@ -262,6 +266,7 @@ if (options.shots) await mkdir(options.shots, { recursive: true });
 let failures = 0;
 const groups = [
   [scenarios, {}],
+  [options.untimed ? {} : timedScenarios, {}],
   [phoneScenarios, { phone: true }],
   [quietScenarios, { autoplay: false }],
 ];
