@@ -56,3 +56,11 @@ export async function openBrowser({ phone = false, autoplay = true } = {}) {
   };
   return { page, complaints, close };
 }
+
+/** Keeps the player's controls on screen, as a moving mouse does: they hide faster than a busy machine clicks. */
+export const keepControls = (page) =>
+  page.evaluate(() => {
+    const move = () => document.getElementById('stage').dispatchEvent(new PointerEvent('pointermove', { pointerType: 'mouse' }));
+    move();
+    setInterval(move, 500);
+  });

@@ -7,7 +7,7 @@
  * `--untimed` leaves out the slow network: ABR follows measured throughput, which depends on the machine's load.
  */
 import { parseArgs } from 'node:util';
-import { openBrowser } from './browser.mjs';
+import { keepControls, openBrowser } from './browser.mjs';
 
 const { values: options } = parseArgs({
   options: {
@@ -51,6 +51,7 @@ try {
   await page.goto(new URL(`/watch/${options.room}?protocol=${options.protocol}`, options.base).href);
   const isPlaying = (stats) => stats.state === 'playing';
   await until('plays the stream', (stats) => isPlaying(stats) && stats.rendition === 'main');
+  await keepControls(page);
   await page.waitForSelector('#quality-holder:not([hidden])');
   const values = await page.$$eval('#quality-menu input', (inputs) => inputs.map((input) => input.value));
   const lowest = values.filter((value) => !['auto', 'main', 'audio'].includes(value)).at(-1);
