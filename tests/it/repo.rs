@@ -6,3 +6,4 @@ mod deployment;
 mod documents;
 mod kubernetes;
 mod rules;
+mod version;

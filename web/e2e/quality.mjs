@@ -1,12 +1,13 @@
 /**
  * Takes the player page through the renditions of a stream: by hand, and by a network that gets slow.
  *
- *   node e2e/quality.mjs --base http://127.0.0.1:8080 --room live/demo [--protocol llhls] [--shot out.png]
+ *   node e2e/quality.mjs --base http://127.0.0.1:8080 --room live/demo [--protocol llhls] [--shot out.png] [--untimed]
  *
  * The room needs an encoder with several video tracks. Prints what it saw; exit status 0 if each change was followed.
+ * `--untimed` leaves out the slow network: ABR follows measured throughput, which depends on the machine's load.
  */
 import { parseArgs } from 'node:util';
-import { openBrowser } from './browser.mjs';
+import { keepControls, openBrowser } from './browser.mjs';
 
 const { values: options } = parseArgs({
   options: {
@@ -14,6 +15,7 @@ const { values: options } = parseArgs({
     room: { type: 'string' },
     protocol: { type: 'string', default: 'llhls' },
     shot: { type: 'string' },
+    untimed: { type: 'boolean' },
   },
 });
 /** Time for a change to show: what is buffered is played first. */
@@ -49,6 +51,7 @@ try {
   await page.goto(new URL(`/watch/${options.room}?protocol=${options.protocol}`, options.base).href);
   const isPlaying = (stats) => stats.state === 'playing';
   await until('plays the stream', (stats) => isPlaying(stats) && stats.rendition === 'main');
+  await keepControls(page);
   await page.waitForSelector('#quality-holder:not([hidden])');
   const values = await page.$$eval('#quality-menu input', (inputs) => inputs.map((input) => input.value));
   const lowest = values.filter((value) => !['auto', 'main', 'audio'].includes(value)).at(-1);
@@ -58,7 +61,7 @@ try {
   await until('plays the sound alone', (stats) => isPlaying(stats) && stats.rendition === 'audio');
   await choose('auto');
   await until('is back', (stats) => isPlaying(stats) && stats.width > 0);
-  if (!options.protocol.includes('flv')) {
+  if (!options.untimed && !options.protocol.includes('flv')) {
     await page.waitForTimeout(5_000);
     const network = await page.context().newCDPSession(page);
     const slow = { offline: false, latency: 20, downloadThroughput: 1_500_000 / 8, uploadThroughput: 1_000_000 };
