@@ -263,6 +263,12 @@ impl Node {
         self.origin.as_ref()
     }
 
+    /// Its edge role, if it has one.
+    #[must_use]
+    pub fn edge(&self) -> Option<&Edge> {
+        self.edge.as_ref().map(|(edge, _)| edge)
+    }
+
     /// Address at which other nodes reach its QUIC endpoint.
     #[must_use]
     pub fn address(&self) -> SocketAddr {

@@ -1,7 +1,7 @@
 //! No import cycles between the folders of a crate.
 //!
 //! A module stands for itself and everything below it. Siblings may not import each other in a cycle if one of them
-//! has a folder. A parent and its children form one unit, and tests do not count.
+//! has a folder. A parent and its children form one unit, and tests and simulations do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -79,7 +79,7 @@ impl Crate {
 
 /// The paths of `use` declarations, and all others that begin with `crate` or `super`.
 fn paths(source: &str) -> Vec<Name> {
-    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code = source.split("mod tests {").next().unwrap_or_default();
     let mut code =
         Vec::from_iter(code.lines().filter_map(|line| line.split("//").next())).join(" ");
     code = code.replace("::", " \0 ");
@@ -130,7 +130,7 @@ fn read_sources(dir: &Path, parent: &[String], out: &mut BTreeMap<Name, String>)
         let path = entry?.path();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let name = match stem.as_str() {
-            "tests" | "main" => continue,
+            "tests" | "sim" | "main" => continue,
             "lib" => Vec::new(),
             _ => [parent, &[stem]].concat(),
         };

@@ -159,6 +159,27 @@ fn crates_depend_downward_only() -> Result<()> {
 }
 
 #[test]
+fn cores_of_the_roles_name_no_protocol() -> Result<()> {
+    let origin = ["ingest", "publish", "registry", "room"].map(|name| format!("origin/src/{name}"));
+    let edge = ["room", "session", "upstream"].map(|name| format!("edge/src/{name}"));
+    for module in origin.iter().chain(&edge).map(|module| root().join(module)) {
+        let mut files = vec![module.with_extension("rs")];
+        if module.is_dir() {
+            sources(&module, &mut files)?;
+        }
+        for file in
+            files.iter().filter(|file| !file.with_extension("").iter().any(|p| p == "tests"))
+        {
+            let text = fs::read_to_string(file)?;
+            let code = text.split("mod tests {").next().unwrap_or_default();
+            let found = ["rtmp::", "flv::", "amf0", "hls::"].into_iter().find(|p| code.contains(p));
+            ensure!(found.is_none(), "{} names {found:?}", file.display());
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn only_cluster_names_raft() -> Result<()> {
     for (name, folder) in workspace()?.iter().filter(|(name, _)| *name != "cluster") {
         let manifest = fs::read_to_string(folder.join("Cargo.toml"))?;
