@@ -1,8 +1,7 @@
 //! Figures of the control plane.
 
-use prometheus::{
-    Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
-};
+use meter::Meter as _;
+use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Registry};
 
 use crate::driver::Stats;
 
@@ -43,69 +42,53 @@ impl Metrics {
     /// # Errors
     /// If the registry has some of the same name.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let gauge = |name: &str, help: &str| {
-            let gauge = IntGauge::new(name, help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok::<_, prometheus::Error>(gauge)
-        };
-        let counter = |name: &str, help: &str| {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
-        let sync_seconds = sync_seconds()?;
-        registry.register(Box::new(sync_seconds.clone()))?;
-        let requests_refused = requests_refused()?;
-        registry.register(Box::new(requests_refused.clone()))?;
-        let clock_offset = clock_offset()?;
-        registry.register(Box::new(clock_offset.clone()))?;
         Ok(Self {
-            is_leader: gauge(
+            is_leader: registry.gauge(
                 "tidewater_raft_is_leader",
                 "1 while this node leads the control plane, else 0.",
             )?,
-            term: gauge("tidewater_raft_term", "Current Raft term.")?,
-            voters: gauge("tidewater_raft_voters", "Control nodes that vote.")?,
-            voters_reachable: gauge(
+            term: registry.gauge("tidewater_raft_term", "Current Raft term.")?,
+            voters: registry.gauge("tidewater_raft_voters", "Control nodes that vote.")?,
+            voters_reachable: registry.gauge(
                 "tidewater_raft_voters_reachable",
                 "Voters that answer this leader, itself included; 0 where this node does not lead.",
             )?,
-            committed: gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
-            applied: gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
-            apply_lag: gauge(
+            committed: registry.gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
+            applied: registry.gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
+            apply_lag: registry.gauge(
                 "tidewater_raft_apply_lag_entries",
                 "Entries committed but not applied on this node.",
             )?,
-            entries: gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
-            watchers: gauge(
+            entries: registry.gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
+            watchers: registry.gauge(
                 "tidewater_control_watchers",
                 "Nodes that watch placement at this control node.",
             )?,
-            empty: gauge("tidewater_control_empty", "1 while its store is in no cluster.")?,
-            proposals: counter(
+            empty: registry.gauge("tidewater_control_empty", "1 while its store is in no cluster.")?,
+            proposals: registry.counter(
                 "tidewater_raft_proposals_total",
                 "Commands proposed by this node.",
             )?,
-            snapshots: counter("tidewater_raft_snapshots_total", "Snapshots taken by this node.")?,
-            restarts: counter(
+            snapshots: registry.counter("tidewater_raft_snapshots_total", "Snapshots taken by this node.")?,
+            restarts: registry.counter(
                 "tidewater_raft_restarts_total",
                 "Times the control plane of this node stopped on a fault and started again.",
             )?,
-            messages_dropped: counter(
+            messages_dropped: registry.counter(
                 "tidewater_raft_messages_dropped_total",
                 "Messages to other voters dropped because a queue was full or a link was down.",
             )?,
-            sync_seconds,
-            requests_refused,
-            attempts_failed: counter(
+sync_seconds: registry.histogram("tidewater_raft_sync_seconds", "Time of one durable write to the control store, fsync included.", &SYNC_BUCKETS)?,
+requests_refused: registry.counters("tidewater_control_refused_total", "Requests this control node refused, by reason.", &["reason"])?,
+            attempts_failed: registry.counter(
                 "tidewater_control_attempts_failed_total",
                 "Attempts of this node to ask a control node that failed and were tried again.",
             )?,
-            leader_seen: gauge(
+            leader_seen: registry.gauge(
                 "tidewater_control_leader_reachable",
                 "1 while the leader of the control plane answers this node's heartbeats, else 0.",
             )?,
-            clock_offset,
+clock_offset: registry.add(Gauge::new("tidewater_node_clock_offset_seconds", "Time by which this node's clock is ahead of the other nodes' clocks, negative if behind.")?)?,
         })
     }
 
@@ -126,23 +109,6 @@ impl Metrics {
         let refused = now.refused_messages.saturating_sub(last.refused_messages);
         self.messages_dropped.inc_by(refused);
     }
-}
-
-fn requests_refused() -> Result<IntCounterVec, prometheus::Error> {
-    let help = "Requests this control node refused, by reason.";
-    IntCounterVec::new(Opts::new("tidewater_control_refused_total", help), &["reason"])
-}
-
-fn clock_offset() -> Result<Gauge, prometheus::Error> {
-    let help =
-        "Time by which this node's clock is ahead of the other nodes' clocks, negative if behind.";
-    Gauge::new("tidewater_node_clock_offset_seconds", help)
-}
-
-fn sync_seconds() -> Result<Histogram, prometheus::Error> {
-    let what = "Time of one durable write to the control store, fsync included.";
-    let options = HistogramOpts::new("tidewater_raft_sync_seconds", what);
-    Histogram::with_opts(options.buckets(SYNC_BUCKETS.to_vec()))
 }
 
 /// A histogram for writes that are not exported: offline tools and tests.

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use auth::limits::{LogLimit, RateLimited};
 use base::Protocol;
-use prometheus::core::Collector;
+use meter::Meter as _;
 use prometheus::{
     Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
-    IntGaugeVec, Opts, Registry,
+    IntGaugeVec, Registry,
 };
 
 pub(crate) use labels::{Close, Refusal, RequestKind, Resource};
@@ -62,12 +62,10 @@ const WAKE_BUCKETS: &[f64] =
     &[0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0];
 
 /// Counters of 500 and 503 for each kind of request.
-fn errors(add: &Registering<'_>) -> Result<[[IntCounter; 2]; 7], prometheus::Error> {
-    let opts = Opts::new(
+fn errors(registry: &Registry) -> Result<[[IntCounter; 2]; 7], prometheus::Error> {
+    let errors = registry.counters(
         "tidewater_edge_http_errors_total",
-        "Answers with a 5xx status. 500 is a fault; 503 means temporarily unavailable, with Retry-After.",
-    );
-    let errors = add.kept(IntCounterVec::new(opts, &["kind", "status"])?)?;
+        "Answers with a 5xx status. 500 is a fault; 503 means temporarily unavailable, with Retry-After.", &["kind", "status"])?;
     let of_kind = |kind: RequestKind| {
         ["500", "503"].map(|status| errors.with_label_values(&[kind.label(), status]))
     };
@@ -80,34 +78,33 @@ impl Metrics {
         registry: &Registry,
         refused: &IntCounterVec,
     ) -> Result<Self, prometheus::Error> {
-        let add = Registering(registry);
-        let viewers = add.gauges(
+        let viewers = registry.gauges(
             "tidewater_edge_viewers",
             "Viewers served by this edge. HLS viewers have no session: they are counted as distinct \
              addresses and user agents, or tokens, seen in the last 10 to 20 s.",
-            "protocol",
+            &["protocol"],
         )?;
-        let sent_bytes = add.counters(
+        let sent_bytes = registry.counters(
             "tidewater_edge_sent_bytes_total",
             "Bytes of media and playlists sent.",
-            "protocol",
+            &["protocol"],
         )?;
         let responses = HistogramOpts::new(
             "tidewater_edge_response_seconds",
             "From request to response of HLS resources, held requests included.",
         );
         let responses = responses.buckets(RESPONSE_BUCKETS.to_vec());
-        let responses = add.kept(HistogramVec::new(responses, &["resource"])?)?;
-        let closed = add.counters(
+        let responses = registry.add(HistogramVec::new(responses, &["resource"])?)?;
+        let closed = registry.counters(
             "tidewater_edge_flv_closed_total",
             "FLV responses that ended, by reason.",
-            "reason",
+            &["reason"],
         )?;
-        let wake = HistogramOpts::new(
+        let wake_seconds = registry.histogram(
             "tidewater_edge_wake_seconds",
             "From the publication of a part to the answer of a held playlist request.",
-        );
-        let wake_seconds = Histogram::with_opts(wake.buckets(WAKE_BUCKETS.to_vec()))?;
+            &WAKE_BUCKETS,
+        )?;
         let media_lag_seconds = Gauge::new(
             "tidewater_edge_media_lag_seconds",
             "Age of the newest part of the live room that lags most, by its program date-time.",
@@ -120,34 +117,30 @@ impl Metrics {
             refused: Refusal::ALL.map(|r| refused.with_label_values(&["edge", r.label()])),
             refused_over: refused.clone(),
             log_limit: Arc::new(LogLimit::new(LOG_PERIOD)),
-            errors: errors(&add)?,
+            errors: errors(registry)?,
             flv_closed: Close::ALL.map(|c| closed.with_label_values(&[c.label()])),
-            wake_seconds: add.kept(wake_seconds)?,
-            media_lag_seconds: add.kept(media_lag_seconds)?,
-            flv_skips: add.kept(IntCounter::new(
+            wake_seconds,
+            media_lag_seconds: registry.add(media_lag_seconds)?,
+            flv_skips: registry.counter(
                 "tidewater_edge_flv_skips_total",
                 "FLV viewers moved on to a later key frame because they lagged.",
-            )?)?,
-            flv_jumps: add.kept(IntCounter::new(
+            )?,
+            flv_jumps: registry.counter(
                 "tidewater_edge_flv_jumps_total",
                 "Jumps of a room's FLV over a segment whose bytes did not come.",
-            )?)?,
-            connections: add.kept(IntGauge::new(
-                "tidewater_edge_connections",
-                "Viewer connections open now.",
-            )?)?,
-            panics: add.kept(IntCounter::new(
+            )?,
+            connections: registry
+                .gauge("tidewater_edge_connections", "Viewer connections open now.")?,
+            panics: registry.counter(
                 "tidewater_edge_panics_total",
                 "Viewer connections lost to a panic: always a bug.",
-            )?)?,
-            rooms: add.kept(IntGauge::new(
-                "tidewater_edge_rooms",
-                "Rooms this edge keeps open for its viewers.",
-            )?)?,
-            renderings: add.kept(IntCounter::new(
+            )?,
+            rooms: registry
+                .gauge("tidewater_edge_rooms", "Rooms this edge keeps open for its viewers.")?,
+            renderings: registry.counter(
                 "tidewater_edge_renderings_total",
                 "Playlists rendered; one rendering serves all who wait for it.",
-            )?)?,
+            )?,
         };
         Ok(metrics.with_known_protocols())
     }
@@ -223,40 +216,12 @@ impl Metrics {
     }
 }
 
-/// Makes metrics and registers them.
-struct Registering<'a>(&'a Registry);
-
-impl Registering<'_> {
-    fn kept<C: Collector + Clone + 'static>(&self, metric: C) -> Result<C, prometheus::Error> {
-        self.0.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn counters(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-    ) -> Result<IntCounterVec, prometheus::Error> {
-        self.kept(IntCounterVec::new(Opts::new(name, help), &[label])?)
-    }
-
-    fn gauges(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-    ) -> Result<IntGaugeVec, prometheus::Error> {
-        self.kept(IntGaugeVec::new(Opts::new(name, help), &[label])?)
-    }
-}
-
 #[cfg(test)]
 impl Metrics {
     /// Metrics on a registry of their own.
     pub(crate) fn for_tests() -> std::sync::Arc<Self> {
         let refused = IntCounterVec::new(
-            Opts::new("tidewater_refused_total", "Refused."),
+            prometheus::Opts::new("tidewater_refused_total", "Refused."),
             &["role", "reason"],
         )
         .unwrap();
@@ -271,9 +236,11 @@ mod tests {
     #[test]
     fn metrics_exist_from_the_start() {
         let registry = Registry::new();
-        let refused =
-            IntCounterVec::new(Opts::new("tidewater_refused_total", "R."), &["role", "reason"])
-                .unwrap();
+        let refused = IntCounterVec::new(
+            prometheus::Opts::new("tidewater_refused_total", "R."),
+            &["role", "reason"],
+        )
+        .unwrap();
         let metrics = Metrics::new(&registry, &refused).unwrap();
         metrics.refuse(Refusal::BadRequest);
         metrics.flv_closed(Close::Failed);

@@ -1,5 +1,6 @@
 //! Metrics of the origin. Labels come from closed sets; nothing here names a room or an address.
 
+use meter::Meter as _;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
 /// The counters and gauges of the origin role.
@@ -29,30 +30,18 @@ impl Metrics {
         registry: &Registry,
         refused: IntCounterVec,
     ) -> Result<Self, prometheus::Error> {
-        let gauge = |name, help| -> Result<IntGauge, prometheus::Error> {
-            let gauge = IntGauge::new(name, help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok(gauge)
-        };
-        let counter = |name, help| -> Result<IntCounter, prometheus::Error> {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
         Ok(Self {
-            publishers: gauge(
-                "tidewater_origin_publishers",
-                "Encoders publishing through this node.",
-            )?,
-            rtmp_connections: gauge(
+            publishers: registry
+                .gauge("tidewater_origin_publishers", "Encoders publishing through this node.")?,
+            rtmp_connections: registry.gauge(
                 "tidewater_origin_rtmp_connections",
                 "Open RTMP connections, publishing or not.",
             )?,
-            received_bytes: counter(
+            received_bytes: registry.counter(
                 "tidewater_origin_received_bytes_total",
                 "Bytes received from encoders over RTMP.",
             )?,
-            skipped_messages: counter(
+            skipped_messages: registry.counter(
                 "tidewater_origin_skipped_messages_total",
                 "RTMP messages passed over because they mean nothing here or came too late.",
             )?,

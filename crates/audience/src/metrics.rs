@@ -2,7 +2,7 @@
 
 use base::Protocol;
 use base::Region;
-use prometheus::core::Collector;
+use meter::Meter as _;
 use prometheus::{CounterVec, HistogramOpts, HistogramVec, IntCounter, Opts, Registry, Result};
 
 use crate::cmcd::Record;
@@ -24,33 +24,22 @@ impl Metrics {
         let options =
             |name: &str, help: &str| Opts::new(name, help).const_label("region", region.as_str());
         let histogram = |name, help| {
-            HistogramVec::new(
-                HistogramOpts::from(options(name, help)).buckets(BUCKETS_S.into()),
-                &["protocol"],
-            )
+            let options = HistogramOpts::from(options(name, help)).buckets(BUCKETS_S.into());
+            registry.add(HistogramVec::new(options, &["protocol"])?)
         };
-        let counter = |name, help| CounterVec::new(options(name, help), &["protocol"]);
-        let metrics = Self {
+        let counter =
+            |name, help| registry.add(CounterVec::new(options(name, help), &["protocol"])?);
+        Ok(Self {
             startup: histogram("tidewater_qoe_startup_seconds", "Start-up times of players")?,
             stalls: histogram("tidewater_qoe_stall_seconds", "Stalls of players")?,
             latency: histogram("tidewater_qoe_latency_seconds", "Latencies of players")?,
             played: counter("tidewater_qoe_played_seconds_total", "Time that players have played")?,
             errors: counter("tidewater_qoe_errors_total", "Fatal errors of players")?,
-            untracked: IntCounter::new(
+            untracked: registry.counter(
                 "tidewater_audience_untracked_polls_total",
                 "Playlist requests beyond the limit of HLS sessions",
             )?,
-        };
-        let all: [Box<dyn Collector>; 6] = [
-            Box::new(metrics.startup.clone()),
-            Box::new(metrics.stalls.clone()),
-            Box::new(metrics.latency.clone()),
-            Box::new(metrics.played.clone()),
-            Box::new(metrics.errors.clone()),
-            Box::new(metrics.untracked.clone()),
-        ];
-        all.into_iter().try_for_each(|collector| registry.register(collector))?;
-        Ok(metrics)
+        })
     }
 
     pub(crate) fn observe(&self, record: &Record) {

@@ -7,7 +7,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::RoomId;
 use parking_lot::RwLock;
@@ -171,7 +170,7 @@ impl Denylist {
     /// Waits until the key lets nothing in any more; for ever if it never comes to that.
     pub async fn key_revoked(&self, key: &KeyInfo) {
         let mut changes = self.changes();
-        while !self.revokes_key(key, now_s()) {
+        while !self.revokes_key(key, base::clock::unix_s()) {
             if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -187,7 +186,7 @@ impl Denylist {
 /// so this need only last until its pushes have ended.
 #[must_use]
 pub fn revoked_key(id: KeyId) -> (DenialTarget, Denial) {
-    let set_unix_s = now_s();
+    let set_unix_s = base::clock::unix_s();
     let until_unix_s = set_unix_s + KEY_DENIAL_S;
     let reason = "publish key revoked".to_owned();
     let denial = Denial { before_unix_s: 0, until_unix_s, set_unix_s, reason };
@@ -196,10 +195,6 @@ pub fn revoked_key(id: KeyId) -> (DenialTarget, Denial) {
 
 /// Time for nodes that are cut off to hear of a revoked key: a day.
 const KEY_DENIAL_S: u64 = 86_400;
-
-fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
-}
 
 /// Grant of a running session. It is cheap to check again and again: as long as nothing has been denied since, that
 /// is a comparison of two numbers.
@@ -234,7 +229,8 @@ impl SessionGrant {
         if self.seen.load(Ordering::Relaxed) == version {
             return false;
         }
-        let is_revoked = self.access.denylist.revokes(&self.claims, &self.room, now_s());
+        let is_revoked =
+            self.access.denylist.revokes(&self.claims, &self.room, base::clock::unix_s());
         if !is_revoked {
             self.seen.store(version, Ordering::Relaxed);
         }

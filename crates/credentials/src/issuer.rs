@@ -13,7 +13,8 @@ use anyhow::{Context as _, anyhow, ensure};
 use auth::{Access, Trust};
 use base::Backoff;
 use bytes::Bytes;
-use prometheus::{Gauge, IntCounterVec, IntGauge, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{Gauge, IntCounterVec, IntGauge, Registry};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use transport::documents::Documents;
@@ -55,22 +56,19 @@ struct Metrics {
 
 impl Metrics {
     fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let looks = Opts::new(
+        let looks = registry.counters(
             "tidewater_issuer_looks_total",
             "Looks at the keys of the issuer of tokens, by outcome",
-        );
-        let looks = IntCounterVec::new(looks, &["outcome"])?;
-        let had_s = Gauge::new(
+            &["outcome"],
+        )?;
+        let had_s = registry.add(Gauge::new(
             "tidewater_issuer_keys_timestamp_seconds",
             "When the keys of the issuer of tokens were last had, as Unix time",
-        )?;
-        let up = IntGauge::new(
+        )?)?;
+        let up = registry.gauge(
             "tidewater_issuer_up",
             "1 if the last look at the keys of the issuer of tokens succeeded, else 0",
         )?;
-        registry.register(Box::new(up.clone()))?;
-        registry.register(Box::new(looks.clone()))?;
-        registry.register(Box::new(had_s.clone()))?;
         for outcome in ["had", "failed"] {
             looks.with_label_values(&[outcome]).inc_by(0);
         }

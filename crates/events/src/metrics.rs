@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use meter::Meter as _;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, Registry};
 
 use crate::backup;
 
@@ -38,17 +39,10 @@ impl Metrics {
     /// # Errors
     /// If a name is taken: a mistake of the caller.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counters = |name: &str, help: &str, label: &str| {
-            registered(registry, IntCounterVec::new(Opts::new(name, help), &[label]))
-        };
-        let histogram = |name: &str, help: &str, buckets: Vec<f64>| {
-            let opts = HistogramOpts::new(name, help).buckets(buckets);
-            registered(registry, Histogram::with_opts(opts))
-        };
-        let dropped = counters(
+        let dropped = registry.counters(
             "tidewater_events_dropped_total",
             "Events given up, by reason; never gifts",
-            "reason",
+            &["reason"],
         )?;
         // An alert sees an increase only where there was a value before.
         for reason in ["queue_full", "unavailable"] {
@@ -56,41 +50,39 @@ impl Metrics {
         }
         Ok(Self {
             registry: registry.clone(),
-            gifts: counters(
+            gifts: registry.counters(
                 "tidewater_events_gifts_total",
                 "Gifts the ledger on this node answered, by how",
-                "outcome",
+                &["outcome"],
             )?,
-            stored: counters("tidewater_events_kept_total", "Events written, by kind", "kind")?,
+            stored: registry.counters(
+                "tidewater_events_kept_total",
+                "Events written, by kind",
+                &["kind"],
+            )?,
             dropped,
-            commit_seconds: histogram(
+            commit_seconds: registry.histogram(
                 "tidewater_events_commit_seconds",
                 "From taking a batch to its commit",
-                vec![0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5],
+                &[0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5],
             )?,
-            batch: histogram(
+            batch: registry.histogram(
                 "tidewater_events_batch_asks",
                 "Asks answered by one transaction of the ledger",
-                vec![1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0],
+                &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0],
             )?,
-            queue: gauge(registry, "tidewater_events_queue", "Asks waiting for the writer")?,
+            queue: registry.gauge("tidewater_events_queue", "Asks waiting for the writer")?,
             up: IntGauge::new(
                 "tidewater_events_store_up",
                 "Whether the event store on this node was written or opened at the last try",
             )?,
-            failures: registered(
-                registry,
-                IntCounter::new(
-                    "tidewater_events_failures_total",
-                    "Transactions and queries of the event store that failed",
-                ),
+            failures: registry.counter(
+                "tidewater_events_failures_total",
+                "Transactions and queries of the event store that failed",
             )?,
-            attempts_failed: registered(
-                registry,
-                IntCounter::new(
-                    "tidewater_events_attempts_failed_total",
-                    "Asks to the ledger that were not answered and had to be put again",
-                ),
+            attempts_failed: registry.counter(
+                "tidewater_events_attempts_failed_total",
+                "Asks to the ledger that were not answered and had to be put again",
             )?,
         })
     }
@@ -126,17 +118,4 @@ impl Collector for LastBackup {
         self.gauge.set((last_ms / 1000).cast_signed());
         self.gauge.collect()
     }
-}
-
-fn gauge(registry: &Registry, name: &str, help: &str) -> Result<IntGauge, prometheus::Error> {
-    registered(registry, IntGauge::new(name, help))
-}
-
-fn registered<C: Collector + Clone + 'static>(
-    registry: &Registry,
-    collector: Result<C, prometheus::Error>,
-) -> Result<C, prometheus::Error> {
-    let collector = collector?;
-    registry.register(Box::new(collector.clone()))?;
-    Ok(collector)
 }

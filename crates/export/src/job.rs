@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use base::Backoff;
 use base::clock::unix_ms;
-use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 use tokio::task::JoinSet;
 use wire::NodeId;
 use wire::events::{LogOffset, LogRequest};
@@ -70,12 +71,16 @@ impl Exporter {
         registry: &Registry,
     ) -> prometheus::Result<Self> {
         let labels = ["sink", "task"];
-        let records = Opts::new("tidewater_export_records_total", "Records written, users erased");
-        let failing = Opts::new("tidewater_export_failing", "Whether the last attempt has failed");
-        let (records, failing) =
-            (IntCounterVec::new(records, &labels)?, IntGaugeVec::new(failing, &labels)?);
-        registry.register(Box::new(records.clone()))?;
-        registry.register(Box::new(failing.clone()))?;
+        let records = registry.counters(
+            "tidewater_export_records_total",
+            "Records written, users erased",
+            &labels,
+        )?;
+        let failing = registry.gauges(
+            "tidewater_export_failing",
+            "Whether the last attempt has failed",
+            &labels,
+        )?;
         Ok(Self { log: Log { store, node }, records, failing, jobs: JoinSet::new() })
     }
 

@@ -1,6 +1,7 @@
 //! Metrics of hooks.
 
-use prometheus::{IntCounterVec, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{IntCounterVec, Registry};
 
 use crate::Kind;
 
@@ -18,23 +19,18 @@ impl Metrics {
     /// # Errors
     /// When they are registered already.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str, labels: &[&str]| {
-            let counter = IntCounterVec::new(Opts::new(name, help), labels)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
         let metrics = Self {
-            decisions: counter(
+            decisions: registry.counters(
                 "tidewater_hooks_decisions_total",
                 "Questions to the application's back-end, by event and outcome",
                 &["event", "outcome"],
             )?,
-            deliveries: counter(
+            deliveries: registry.counters(
                 "tidewater_hooks_deliveries_total",
                 "Attempts to tell the application's back-end something, by event and outcome",
                 &["event", "outcome"],
             )?,
-            dropped: counter(
+            dropped: registry.counters(
                 "tidewater_hooks_dropped_total",
                 "Events the application's back-end was never told",
                 &["reason"],

@@ -6,9 +6,8 @@
 
 use std::{io, path::Path};
 
-use prometheus::{IntGauge, Registry};
-
-use crate::telemetry::registered;
+use meter::Meter as _;
+use prometheus::Registry;
 
 /// The file that is the mark, in the data folder.
 const MARK: &str = "stopped";
@@ -18,12 +17,12 @@ const MARK: &str = "stopped";
 /// # Errors
 /// If the metric is registered already: a mistake in this crate.
 pub(crate) fn note_start(data: &Path, registry: &Registry) -> anyhow::Result<()> {
-    let gauge = IntGauge::new(
+    let gauge = registry.gauge(
         "tidewater_node_planned_start",
         "1 if the process before this one stopped in order, 0 after a crash and at the first start",
-    );
+    )?;
     let was_planned = std::fs::remove_file(data.join(MARK)).is_ok();
-    registered(registry, gauge)?.set(i64::from(was_planned));
+    gauge.set(i64::from(was_planned));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Metrics of overload protection; they belong to the process.
 
+use meter::Meter as _;
 use prometheus::{Gauge, GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 
 use crate::policy::{Resource, Work};
@@ -32,14 +33,14 @@ impl Metrics {
             "Admitted rooms and viewers dropped for lack of a resource",
         );
         let metrics = Self {
-            active: IntGaugeVec::new(active, &["resource"])?,
-            usage: GaugeVec::new(usage, &["resource"])?,
-            delay: Gauge::new(
+            active: registry.add(IntGaugeVec::new(active, &["resource"])?)?,
+            usage: registry.add(GaugeVec::new(usage, &["resource"])?)?,
+            delay: registry.add(Gauge::new(
                 "tidewater_overload_delay_seconds",
                 "Mean time for which ready work waited in the last second; 0 below half of the CPU",
-            )?,
-            refused: IntCounterVec::new(refused, &["resource", "work"])?,
-            shed: IntCounterVec::new(shed, &["resource", "work"])?,
+            )?)?,
+            refused: registry.add(IntCounterVec::new(refused, &["resource", "work"])?)?,
+            shed: registry.add(IntCounterVec::new(shed, &["resource", "work"])?)?,
         };
         for resource in Resource::ALL.map(Resource::label) {
             metrics.active.with_label_values(&[resource]);
@@ -50,11 +51,6 @@ impl Metrics {
                 }
             }
         }
-        registry.register(Box::new(metrics.active.clone()))?;
-        registry.register(Box::new(metrics.usage.clone()))?;
-        registry.register(Box::new(metrics.delay.clone()))?;
-        registry.register(Box::new(metrics.refused.clone()))?;
-        registry.register(Box::new(metrics.shed.clone()))?;
         Ok(metrics)
     }
 }

@@ -1,6 +1,6 @@
 //! Metrics of a recorder.
 
-use prometheus::core::Collector;
+use meter::Meter as _;
 use prometheus::{IntCounter, IntGauge, Registry};
 
 /// The metrics; clones share them.
@@ -22,40 +22,34 @@ impl Metrics {
     /// # Errors
     /// If they are registered already.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let gauge = |name: &str, help: &str| add(registry, IntGauge::new(name, help)?);
-        let counter = |name: &str, help: &str| add(registry, IntCounter::new(name, help)?);
         Ok(Self {
-            rooms: gauge("tidewater_record_rooms", "Rooms that this node records")?,
-            lost_segments: counter(
+            rooms: registry.gauge("tidewater_record_rooms", "Rooms that this node records")?,
+            lost_segments: registry.counter(
                 "tidewater_record_lost_segments_total",
                 "Segments that this node failed to record",
             )?,
-            spool_bytes: gauge("tidewater_record_spool_bytes", "Bytes that wait for the store")?,
-            spool_free_bytes: gauge(
+            spool_bytes: registry
+                .gauge("tidewater_record_spool_bytes", "Bytes that wait for the store")?,
+            spool_free_bytes: registry.gauge(
                 "tidewater_record_spool_free_bytes",
                 "Bytes that the spool can still take, by its limit and its disk",
             )?,
-            uploaded_bytes: counter(
+            uploaded_bytes: registry.counter(
                 "tidewater_record_uploaded_bytes_total",
                 "Bytes of media written to the store",
             )?,
-            upload_errors: counter(
+            upload_errors: registry.counter(
                 "tidewater_record_upload_errors_total",
                 "Uploads that failed and will be tried again",
             )?,
-            stored_bytes: gauge(
+            stored_bytes: registry.gauge(
                 "tidewater_record_stored_bytes",
                 "Bytes of media in the store at the last sweep; 0 on nodes that do not sweep",
             )?,
-            sweep_errors: counter(
+            sweep_errors: registry.counter(
                 "tidewater_record_sweep_errors_total",
                 "Failures to apply retention or to archive chat",
             )?,
         })
     }
-}
-
-fn add<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> prometheus::Result<M> {
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
 }

@@ -18,8 +18,9 @@ use media::codec::nal::nal_units;
 use media::feed::Feed;
 use media::manifest::Status;
 use media::track::TrackId;
+use meter::Meter as _;
 use mp4_atom::{Atom as _, Avcc};
-use prometheus::{IntCounterVec, Opts, Registry};
+use prometheus::{IntCounterVec, Registry};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
@@ -56,10 +57,11 @@ impl Thumbnails {
     /// # Errors
     /// If the metric is registered already.
     pub fn new(interval: Duration, registry: &Registry) -> prometheus::Result<Arc<Self>> {
-        let opts =
-            Opts::new("tidewater_thumbnails_total", "Key frames given to the decoder, by outcome");
-        let made = IntCounterVec::new(opts, &["outcome"])?;
-        registry.register(Box::new(made.clone()))?;
+        let made = registry.counters(
+            "tidewater_thumbnails_total",
+            "Key frames given to the decoder, by outcome",
+            &["outcome"],
+        )?;
         Ok(Arc::new(Self {
             interval,
             pictures: Cache::new(CACHE_BYTES),

@@ -11,10 +11,10 @@ pub mod version;
 
 use std::{collections::BTreeMap, io::IsTerminal, sync::Arc};
 
+use meter::Meter as _;
 use parking_lot::Mutex;
 use prometheus::{
-    IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
-    core::Collector,
+    IntCounterVec, IntGauge, Registry, TextEncoder,
     proto::{Metric, MetricFamily, MetricType},
 };
 use tracing_subscriber::{
@@ -103,23 +103,19 @@ impl Metrics {
     pub fn new(versions: &Versions) -> anyhow::Result<Self> {
         let process = Registry::new();
         process.register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))?;
-        let build = prometheus::IntGaugeVec::new(
-            Opts::new(
-                "tidewater_build_info",
-                "Always 1; the labels say which build this is and which formats it speaks",
-            ),
+        let build = process.gauges(
+            "tidewater_build_info",
+            "Always 1; the labels say which build this is and which formats it speaks",
             &["version", "wire", "log", "render"],
         )?;
         let Versions { version, wire, log, render } = versions;
         build
             .with_label_values(&[version, &wire.to_string(), &log.to_string(), &render.to_string()])
             .set(1);
-        process.register(Box::new(build))?;
-        let backup = IntGauge::new(
+        let backup = process.gauge(
             "tidewater_control_backup_timestamp_seconds",
             "Unix time of the last control plane backup that this process answered with, 0 for none",
-        );
-        let backup = registered(&process, backup)?;
+        )?;
         Ok(Self { process, nodes: Arc::default(), backup })
     }
 
@@ -129,14 +125,11 @@ impl Metrics {
     /// If a metric cannot be made: a mistake in this crate.
     pub fn node(&self) -> anyhow::Result<NodeMetrics> {
         let registry = Registry::new();
-        let refused = IntCounterVec::new(
-            Opts::new(
-                "tidewater_refused_total",
-                "Connections and requests refused, by the role that refused and why",
-            ),
+        let refused = registry.counters(
+            "tidewater_refused_total",
+            "Connections and requests refused, by the role that refused and why",
             &["role", "reason"],
         )?;
-        registry.register(Box::new(refused.clone()))?;
         self.nodes.lock().push(registry.clone());
         Ok(NodeMetrics { registry, refused })
     }
@@ -222,19 +215,6 @@ fn add(into: &mut MetricFamily, kind: MetricType, name: &str, metric: Metric) {
     }
 }
 
-/// Registers a collector and returns it, for metrics made in this crate.
-///
-/// # Errors
-/// If its name is taken: a mistake in this crate.
-pub fn registered<C: Collector + Clone + 'static>(
-    registry: &Registry,
-    collector: Result<C, prometheus::Error>,
-) -> anyhow::Result<C> {
-    let collector = collector?;
-    registry.register(Box::new(collector.clone()))?;
-    Ok(collector)
-}
-
 #[cfg(test)]
 mod tests {
     use prometheus::{Gauge, Histogram, HistogramOpts, IntGaugeVec};
@@ -260,15 +240,15 @@ mod tests {
         for value in [1_i64, 2] {
             let node = metrics.node().unwrap();
             node.refused.with_label_values(&["edge", "full"]).inc_by(value as u64);
-            let viewers = IntGaugeVec::new(Opts::new("t_viewers", "h"), &["protocol"]);
-            let viewers = registered(&node.registry, viewers).unwrap();
+            let viewers = IntGaugeVec::new(prometheus::Opts::new("t_viewers", "h"), &["protocol"]);
+            let viewers = node.registry.add(viewers.unwrap()).unwrap();
             viewers.with_label_values(&["hls"]).set(value);
             if value == 2 {
                 viewers.with_label_values(&["flv"]).set(5);
             }
-            registered(&node.registry, Gauge::new("t_lag_seconds", "h")).unwrap().set(value as f64);
+            node.registry.add(Gauge::new("t_lag_seconds", "h").unwrap()).unwrap().set(value as f64);
             let times = HistogramOpts::new("t_times", "h").buckets(vec![1.0, 2.0]);
-            registered(&node.registry, Histogram::with_opts(times)).unwrap().observe(value as f64);
+            node.registry.add(Histogram::with_opts(times).unwrap()).unwrap().observe(value as f64);
         }
         let text = metrics.render().unwrap();
         for line in [

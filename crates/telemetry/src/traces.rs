@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::Client;
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{IntCounter, Registry};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use wire::{
@@ -15,7 +16,7 @@ use wire::{
     trace::{FinishedSpan, SpanIds, Tracer},
 };
 
-use super::{otlp, registered};
+use super::otlp;
 use config::{Collector, Traces};
 
 /// Spans that wait for export; a further one is dropped and counted.
@@ -46,8 +47,11 @@ impl Exporter {
         registry: &Registry,
     ) -> anyhow::Result<Self> {
         let Some(collector) = Collector::of(config) else { return Ok(Self::default()) };
-        let opts = Opts::new("tidewater_traces_spans_total", "Sampled spans, by their outcome");
-        let spans = registered(registry, IntCounterVec::new(opts, &["outcome"]))?;
+        let spans = registry.counters(
+            "tidewater_traces_spans_total",
+            "Sampled spans, by their outcome",
+            &["outcome"],
+        )?;
         let [exported, failed, queue_full] =
             ["exported", "failed", "queue_full"].map(|outcome| spans.with_label_values(&[outcome]));
         let (queue, inbox) = mpsc::channel(QUEUE);

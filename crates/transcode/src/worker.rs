@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use meter::Meter as _;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -42,12 +43,11 @@ impl Worker {
     /// # Errors
     /// If a metric is registered already.
     pub fn new(ffmpeg: Ffmpeg, max_jobs: u32, registry: &Registry) -> prometheus::Result<Self> {
-        let jobs = IntGauge::new("tidewater_transcode_jobs", "Renditions that this node makes.")?;
-        let limit =
-            IntGauge::new("tidewater_transcode_max_jobs", "Renditions that this node may make.")?;
+        let jobs =
+            registry.gauge("tidewater_transcode_jobs", "Renditions that this node makes.")?;
+        let limit = registry
+            .gauge("tidewater_transcode_max_jobs", "Renditions that this node may make.")?;
         limit.set(max_jobs.into());
-        registry.register(Box::new(jobs.clone()))?;
-        registry.register(Box::new(limit))?;
         Ok(Self { ffmpeg, slots: Semaphore::new(max_jobs as usize), pids: Mutex::default(), jobs })
     }
 

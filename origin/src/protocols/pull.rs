@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cluster::Client;
 use media::flv::{self, TagKind};
+use meter::Meter as _;
 use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span};
@@ -53,13 +54,10 @@ impl Puller {
         linger: Duration,
         registry: &Registry,
     ) -> prometheus::Result<Self> {
-        let counter = |name, help| {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone())).map(|()| counter)
-        };
-        let received =
-            counter("tidewater_pull_received_bytes_total", "Bytes pulled from other servers.")?;
-        let failures = counter("tidewater_pull_failures_total", "Pulls that failed or broke.")?;
+        let received = registry
+            .counter("tidewater_pull_received_bytes_total", "Bytes pulled from other servers.")?;
+        let failures =
+            registry.counter("tidewater_pull_failures_total", "Pulls that failed or broke.")?;
         Ok(Self { client, outbound, linger, received, failures })
     }
 

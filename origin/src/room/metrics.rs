@@ -1,5 +1,6 @@
 //! Metrics of a node's rooms. No label names a room.
 
+use meter::Meter as _;
 use prometheus::{IntCounter, IntGauge, Registry};
 
 /// Counters and gauges of the rooms at home on this node.
@@ -23,48 +24,38 @@ impl Metrics {
     /// # Errors
     /// If a name is registered already.
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let gauge = |name: &str, help: &str| {
-            let gauge = IntGauge::new(name, help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok::<_, prometheus::Error>(gauge)
-        };
-        let counter = |name: &str, help: &str| {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
         Ok(Self {
-            rooms: gauge("tidewater_origin_rooms", "Rooms this node is the home of.")?,
-            subscriptions: gauge(
+            rooms: registry.gauge("tidewater_origin_rooms", "Rooms this node is the home of.")?,
+            subscriptions: registry.gauge(
                 "tidewater_origin_subscriptions",
                 "Subscriptions of edges to rooms on this node.",
             )?,
-            sent: counter("tidewater_origin_sent_bytes_total", "Bytes of media sent to edges.")?,
-            ignored: counter(
+            sent: registry.counter("tidewater_origin_sent_bytes_total", "Bytes of media sent to edges.")?,
+            ignored: registry.counter(
                 "tidewater_origin_ignored_messages_total",
                 "Media messages of publishers that were of no use, for instance broken frames.",
             )?,
-            replaced: counter(
+            replaced: registry.counter(
                 "tidewater_origin_replaced_publishers_total",
                 "Publishers replaced by another push to the same room: silent, or with an older key.",
             )?,
-            taken_over: counter(
+            taken_over: registry.counter(
                 "tidewater_origin_takeovers_total",
                 "Rooms that went on here with the stream of an earlier home.",
             )?,
-            gone_on: counter(
+            gone_on: registry.counter(
                 "tidewater_origin_resumed_pushes_total",
                 "Pushes that went on at another home without a discontinuity.",
             )?,
-            fenced: counter(
+            fenced: registry.counter(
                 "tidewater_origin_fenced_rooms_total",
                 "Rooms given up here because placement had named another home.",
             )?,
-            silent_frames: counter(
+            silent_frames: registry.counter(
                 "tidewater_origin_silent_frames_total",
                 "Silent audio frames inserted where publishers sent no sound.",
             )?,
-            held_pictures: counter(
+            held_pictures: registry.counter(
                 "tidewater_origin_held_pictures_total",
                 "Times that a last key frame was repeated where publishers sent no picture.",
             )?,

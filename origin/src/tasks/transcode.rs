@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use media::manifest::{RENDITIONS_SINCE, Status};
 use media::rendition::Transcoded;
 use media::track::{Track, TrackId};
+use meter::Meter as _;
 use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument as _, info, info_span, warn};
@@ -91,8 +92,7 @@ impl Transcoding {
         registry: &Registry,
     ) -> prometheus::Result<Self> {
         let help = "Attempts to make a rendition of a room at home here that failed or broke.";
-        let failures = IntCounter::new("tidewater_transcode_failures_total", help)?;
-        registry.register(Box::new(failures.clone()))?;
+        let failures = registry.counter("tidewater_transcode_failures_total", help)?;
         Ok(Self { settings, client, links, failures })
     }
 

@@ -1,7 +1,7 @@
 //! Metrics of an edge's rooms. No label names a room or a user.
 
-use prometheus::core::Collector;
-use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, Registry};
 use wire::room::{Code, Lane};
 
 use super::core::ResumeOutcome;
@@ -128,65 +128,33 @@ pub(crate) struct Metrics {
 const LAG_BUCKETS: &[f64] =
     &[0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0];
 
-struct Registering<'a>(&'a Registry);
-
-impl Registering<'_> {
-    fn kept<C: Collector + Clone + 'static>(&self, metric: C) -> Result<C, prometheus::Error> {
-        self.0.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn counters(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-    ) -> Result<IntCounterVec, prometheus::Error> {
-        self.kept(IntCounterVec::new(Opts::new(name, help), &[label])?)
-    }
-
-    fn counter(&self, name: &str, help: &str) -> Result<IntCounter, prometheus::Error> {
-        self.kept(IntCounter::new(name, help)?)
-    }
-
-    fn gauge(&self, name: &str, help: &str) -> Result<IntGauge, prometheus::Error> {
-        self.kept(IntGauge::new(name, help)?)
-    }
-
-    fn histogram(&self, name: &str, help: &str) -> Result<Histogram, prometheus::Error> {
-        let opts = HistogramOpts::new(name, help).buckets(LAG_BUCKETS.to_vec());
-        self.kept(Histogram::with_opts(opts)?)
-    }
-}
-
 impl Metrics {
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let add = Registering(registry);
-        let ended = add.counters(
+        let ended = registry.counters(
             "tidewater_room_closed_total",
             "Connections of members that ended, by reason.",
-            "reason",
+            &["reason"],
         )?;
-        let resumes = add.counters(
+        let resumes = registry.counters(
             "tidewater_room_resumes_total",
             "Members that came in: new, with all they missed, or after too long.",
-            "outcome",
+            &["outcome"],
         )?;
-        let shed = add.counters(
+        let shed = registry.counters(
             "tidewater_room_shed_items_total",
             "Items that this edge's members were not shown, only told of.",
-            "lane",
+            &["lane"],
         )?;
-        let refused = add.counters(
+        let refused = registry.counters(
             "tidewater_room_refused_total",
             "Messages and gifts refused by this edge, by the protocol's code.",
-            "code",
+            &["code"],
         )?;
         Code::ALL.iter().for_each(|code| drop(refused.with_label_values(&[code.label()])));
         Ok(Self {
-            members: add.gauge("tidewater_room_members", "Members connected to this edge.")?,
-            rooms: add.gauge("tidewater_room_hubs", "Rooms whose members this edge serves.")?,
-            load_level: add.gauge(
+            members: registry.gauge("tidewater_room_members", "Members connected to this edge.")?,
+            rooms: registry.gauge("tidewater_room_hubs", "Rooms whose members this edge serves.")?,
+            load_level: registry.gauge(
                 "tidewater_room_pressure",
                 "What rooms give up for want of CPU or memory: 0 nothing, 1 some messages, 2 newcomers.",
             )?,
@@ -194,36 +162,32 @@ impl Metrics {
             resumes: ["fresh", "recovered", "lost"].map(|o| resumes.with_label_values(&[o])),
             refused,
             shed: Lane::ALL.map(|lane| shed.with_label_values(&[lane.label()])),
-            merged: add.counter(
+            merged: registry.counter(
                 "tidewater_room_merged_items_total",
                 "Messages shown as part of an equal one.",
             )?,
-            accepted: add.counter(
+            accepted: registry.counter(
                 "tidewater_room_accepted_total",
                 "Messages and gifts of members passed on to their room's home.",
             )?,
-            frames: add.counter("tidewater_room_frames_total", "Batches sent to members.")?,
-            lean_frames: add.counter(
+            frames: registry.counter("tidewater_room_frames_total", "Batches sent to members.")?,
+            lean_frames: registry.counter(
                 "tidewater_room_lean_frames_total",
                 "Batches sent without chat to members that were behind.",
             )?,
-            sent_bytes: add.counter("tidewater_room_sent_bytes_total", "Bytes sent to members.")?,
-            tick_lag_seconds: add.histogram(
+            sent_bytes: registry.counter("tidewater_room_sent_bytes_total", "Bytes sent to members.")?,
+            tick_lag_seconds: registry.histogram(
                 "tidewater_room_tick_lag_seconds",
-                "How late ticks were, against when they were due.",
-            )?,
-            fanout_seconds: add.histogram(
+                "How late ticks were, against when they were due.", &LAG_BUCKETS)?,
+            fanout_seconds: registry.histogram(
                 "tidewater_room_fanout_seconds",
-                "From a tick to the last of one task's members having been given it.",
-            )?,
-            answer_seconds: add.histogram(
+                "From a tick to the last of one task's members having been given it.", &LAG_BUCKETS)?,
+            answer_seconds: registry.histogram(
                 "tidewater_room_answer_seconds",
-                "From something a member of this edge says to its home's answer, behind the item itself.",
-            )?,
-            delivery_seconds: add.histogram(
+                "From something a member of this edge says to its home's answer, behind the item itself.", &LAG_BUCKETS)?,
+            delivery_seconds: registry.histogram(
                 "tidewater_room_delivery_seconds",
-                "From a message of a member of this edge, through its home, to the tick that shows it here.",
-            )?,
+                "From a message of a member of this edge, through its home, to the tick that shows it here.", &LAG_BUCKETS)?,
         })
     }
 

@@ -1,6 +1,7 @@
 //! Metrics of the sequencer. No label names a room or a user.
 
-use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 use wire::room::{Code, Lane};
 
 use super::core::Count;
@@ -19,49 +20,34 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counters = |name: &str, help: &str, label: &str| {
-            let counters = IntCounterVec::new(Opts::new(name, help), &[label])?;
-            registry.register(Box::new(counters.clone()))?;
-            Ok::<_, prometheus::Error>(counters)
-        };
-        let counter = |name: &str, help: &str| {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
-        let gauge = |name: &str, help: &str| {
-            let gauge = IntGauge::new(name, help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok::<_, prometheus::Error>(gauge)
-        };
-        let placed = counters(
+        let placed = registry.counters(
             "tidewater_room_placed_items_total",
             "Items given their place in a room's order by this home.",
-            "lane",
+            &["lane"],
         )?;
-        let refused = counters(
+        let refused = registry.counters(
             "tidewater_room_home_refused_total",
             "Messages and gifts this home refused, by the protocol's code.",
-            "code",
+            &["code"],
         )?;
         Code::ALL.iter().for_each(|code| drop(refused.with_label_values(&[code.label()])));
         Ok(Self {
             placed: Lane::ALL.map(|lane| placed.with_label_values(&[lane.label()])),
             refused,
-            local: counter(
+            local: registry.counter(
                 "tidewater_room_local_messages_total",
                 "Messages over a room's rate, shown on their sender's edge alone.",
             )?,
-            held: counter(
+            held: registry.counter(
                 "tidewater_room_held_messages_total",
                 "Messages shown to moderators first: by the application's word, or as the room is set.",
             )?,
-            lagged: counter(
+            lagged: registry.counter(
                 "tidewater_room_lagging_edges_total",
                 "Edges let go because they did not take a room's messages.",
             )?,
-            rooms: gauge("tidewater_room_sequencers", "Rooms whose messages this node orders.")?,
-            filter_phrases: gauge(
+            rooms: registry.gauge("tidewater_room_sequencers", "Rooms whose messages this node orders.")?,
+            filter_phrases: registry.gauge(
                 "tidewater_room_filter_phrases",
                 "Phrases of the word filter in use.",
             )?,

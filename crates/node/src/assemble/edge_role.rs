@@ -6,13 +6,14 @@ use anyhow::Context as _;
 use chat::edge::home_link::ClusterHomes;
 use edge::{Edge, upstream::Upstreams};
 use media::feed;
+use meter::Meter as _;
 use origin::Origin;
-use prometheus::{IntGauge, PullingGauge};
+use prometheus::PullingGauge;
 
 use super::{Analytics, Plan, RoleParts, in_use};
 use crate::{
     config::{Config, Role},
-    telemetry::{NodeMetrics, registered},
+    telemetry::NodeMetrics,
 };
 
 /// Address for publishers, as far as this node knows.
@@ -66,11 +67,11 @@ pub(super) fn start(
 
 /// Shows the limit of `tidewater_edge_connections`.
 fn show_limit(config: &Config, metrics: &NodeMetrics) -> anyhow::Result<()> {
-    let gauge = IntGauge::new(
+    let gauge = metrics.registry.gauge(
         "tidewater_edge_connections_limit",
         "Viewer connections that this edge takes at once: http.max_connections",
-    );
-    registered(&metrics.registry, gauge)?.set(i64::from(*config.http.max_connections));
+    )?;
+    gauge.set(i64::from(*config.http.max_connections));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Metrics of restreaming.
 
-use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use meter::Meter as _;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
 /// Counters and the gauge of all targets.
 #[derive(Debug)]
@@ -19,32 +20,25 @@ impl Metrics {
     /// # Errors
     /// If a name is registered already.
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let metrics = Self {
-            live: IntGauge::new(
+        Ok(Self {
+            live: registry.gauge(
                 "tidewater_forward_live_targets",
                 "Servers that take the stream of a room from this node.",
             )?,
-            sent: IntCounter::new(
+            sent: registry.counter(
                 "tidewater_forward_sent_bytes_total",
                 "Bytes sent to the targets of rooms.",
             )?,
-            failures: IntCounterVec::new(
-                Opts::new(
-                    "tidewater_forward_failures_total",
-                    "Connections to the targets of rooms that failed or broke, by reason.",
-                ),
+            failures: registry.counters(
+                "tidewater_forward_failures_total",
+                "Connections to the targets of rooms that failed or broke, by reason.",
                 &["reason"],
             )?,
-            jumps: IntCounter::new(
+            jumps: registry.counter(
                 "tidewater_forward_jumps_total",
                 "Times that a target was too slow and missed part of a stream.",
             )?,
-        };
-        registry.register(Box::new(metrics.live.clone()))?;
-        registry.register(Box::new(metrics.sent.clone()))?;
-        registry.register(Box::new(metrics.failures.clone()))?;
-        registry.register(Box::new(metrics.jumps.clone()))?;
-        Ok(metrics)
+        })
     }
 
     /// Counts a failure. `reason` comes from a closed set.
