@@ -52,7 +52,8 @@ async fn plays_with_opus(name: &str, codec: &str, entry: &str) -> Result<()> {
     for (index, codec) in [codec, "opus"].into_iter().enumerate() {
         let stream = &report["streams"][index];
         ensure!(stream["codec_name"] == codec, "{report}");
-        ensure!(stream["nb_read_frames"] == sent[index].to_string(), "sent {sent:?}: {stream}");
+        let frames = sent[index].to_string();
+        ensure!(stream["nb_read_frames"] == frames, "sent {sent:?}: {stream}");
     }
     node.kill().await
 }
