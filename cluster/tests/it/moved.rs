@@ -8,7 +8,7 @@ use wire::links::{Addresses, Directory};
 use wire::service::Serving;
 use wire::{Links, NodeId, Peer, Service, Stream, StreamKind};
 
-use crate::harness::{Site, within};
+use crate::harness::{Site, until, within};
 
 /// Accepts control requests and never responds.
 #[derive(Debug)]
@@ -48,6 +48,7 @@ async fn unanswered_request_looks_for_the_node_again() {
 
     let new = site.alone("o1").await;
     directory.0.set(new.addr).unwrap();
-    site.start(edge, &[(old.id.clone(), old.addr)]).registered().await;
+    let edge = site.start(edge, &[(old.id.clone(), old.addr)]);
+    until("a response", || async { edge.client.rooms(None, 1).await.ok() }).await;
     assert_eq!(links.connected(&new.id).unwrap().address(), new.addr);
 }

@@ -74,7 +74,8 @@ impl Viewer<'_> {
         let dismissed = presence.room.dismissal();
         let on_stop = self.sessions.webhooks.begin(self.play()).await?;
         let tracker = config.audience.as_ref();
-        let watch_time = tracker.map(|tracker| tracker.connect(room, self.key, self.audience()));
+        let watch_time =
+            tracker.map(|tracker| tracker.connect(room, self.connection_key(), self.audience()));
         let grant =
             self.claims.map(|claims| SessionGrant::new(&config.access, claims, room.clone()));
         let session = ViewerSession {
@@ -131,6 +132,13 @@ impl Viewer<'_> {
             }
         }
         Err(ViewError::starting())
+    }
+
+    /// Playlist requests with this key add no watch time while the connection lasts. An address alone does not show
+    /// that they are this player's.
+    fn connection_key(&self) -> u64 {
+        let has_token = Query::new(Some(self.request.credentials.query)).get("token").is_some();
+        if has_token || !self.request.agent.is_empty() { self.key } else { !self.key }
     }
 
     /// The address and the node are charged first, so that one address cannot use up the limit of a room.
