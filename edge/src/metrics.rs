@@ -103,7 +103,7 @@ impl Metrics {
         let wake_seconds = registry.histogram(
             "tidewater_edge_wake_seconds",
             "From the publication of a part to the answer of a held playlist request.",
-            &WAKE_BUCKETS,
+            WAKE_BUCKETS,
         )?;
         let media_lag_seconds = Gauge::new(
             "tidewater_edge_media_lag_seconds",

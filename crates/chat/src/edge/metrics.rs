@@ -178,16 +178,16 @@ impl Metrics {
             sent_bytes: registry.counter("tidewater_room_sent_bytes_total", "Bytes sent to members.")?,
             tick_lag_seconds: registry.histogram(
                 "tidewater_room_tick_lag_seconds",
-                "How late ticks were, against when they were due.", &LAG_BUCKETS)?,
+                "How late ticks were, against when they were due.", LAG_BUCKETS)?,
             fanout_seconds: registry.histogram(
                 "tidewater_room_fanout_seconds",
-                "From a tick to the last of one task's members having been given it.", &LAG_BUCKETS)?,
+                "From a tick to the last of one task's members having been given it.", LAG_BUCKETS)?,
             answer_seconds: registry.histogram(
                 "tidewater_room_answer_seconds",
-                "From something a member of this edge says to its home's answer, behind the item itself.", &LAG_BUCKETS)?,
+                "From something a member of this edge says to its home's answer, behind the item itself.", LAG_BUCKETS)?,
             delivery_seconds: registry.histogram(
                 "tidewater_room_delivery_seconds",
-                "From a message of a member of this edge, through its home, to the tick that shows it here.", &LAG_BUCKETS)?,
+                "From a message of a member of this edge, through its home, to the tick that shows it here.", LAG_BUCKETS)?,
         })
     }
 

@@ -167,6 +167,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "reads test data")]
     fn packets_of_every_codec_survive_muxing() {
         for name in ["h264", "h265", "av1", "vp9", "aac", "opus", "flac", "ac3", "eac3"] {
             let path = format!("{}/testdata/codecs/{name}.flv", env!("CARGO_MANIFEST_DIR"));
