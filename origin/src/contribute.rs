@@ -284,9 +284,7 @@ impl Relay {
             publish: self.publisher.publish,
         };
         sender.write_message(&ask).await?;
-        if peer.version() >= PushPriority::SINCE {
-            sender.write_message(&PushPriority { since_unix_s: self.publisher.priority }).await?;
-        }
+        sender.write_message(&PushPriority { since_unix_s: self.publisher.priority }).await?;
         if peer.version() >= Admission::SINCE {
             sender.write_message(&self.publisher.admission).await?;
         }
@@ -383,10 +381,8 @@ pub(crate) async fn receive(
     mut receiver: Receiver,
 ) -> Result<(), Error> {
     let asked: Contribute = receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?;
-    let PushPriority { since_unix_s: priority } = match peer.version() >= PushPriority::SINCE {
-        true => receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
-        false => PushPriority::default(),
-    };
+    let PushPriority { since_unix_s: priority } =
+        receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?;
     let admission = match peer.version() >= Admission::SINCE {
         true => receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
         false => Admission::default(),

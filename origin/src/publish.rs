@@ -49,8 +49,7 @@ enum Credential {
     Token(Box<SessionGrant>),
     /// A key of the room.
     Key {
-        /// None if the control plane is of a build that does not identify keys.
-        info: Option<KeyInfo>,
+        info: KeyInfo,
         /// Whether it is a single-use key that has yet to be spent.
         is_unspent: bool,
     },
@@ -61,8 +60,8 @@ impl Credential {
     fn record(&self, span: &Span) {
         match self {
             Self::Token(grant) => span.record("user", grant.claims().user.as_deref()),
-            Self::Key { info: Some(key), .. } => span.record("key", field::display(&key.id)),
-            Self::Open | Self::Key { .. } => span,
+            Self::Key { info: key, .. } => span.record("key", field::display(&key.id)),
+            Self::Open => span,
         };
     }
 
@@ -73,9 +72,7 @@ impl Credential {
                 let user = grant.claims().user.as_deref().map(clip);
                 Admission { key: None, user }
             }
-            Self::Key { info: key, .. } => {
-                Admission { key: key.as_ref().map(|key| key.id), user: None }
-            }
+            Self::Key { info: key, .. } => Admission { key: Some(key.id), user: None },
             Self::Open => Admission::default(),
         }
     }
@@ -120,25 +117,15 @@ impl Publisher {
             Err(denied) => return Err(Refusal::denied(denied.to_string())),
         }
         let key = request.token.as_deref().ok_or_else(|| invalid_key(room))?;
-        let (info, is_unspent) = match self.find_key(room, key).await {
-            Ok(Some(found)) if !self.access.denylist.revokes_key(&found.info, unix_s()) => {
-                let KeyDetails { info, terms, is_used } = found;
-                let verdict = terms.verdict(unix_s(), request.peer.ip());
-                let is_unspent = terms.once && !is_used && verdict == KeyVerdict::Opens;
-                // The leader's clock decides on terms: now, or when the key is spent.
-                if !is_unspent && terms != KeyTerms::default() {
-                    self.use_key(request, push).await?;
-                }
-                (Some(info), is_unspent)
-            }
-            Ok(_) => return Err(invalid_key(room)),
-            Err(error @ cluster::Error::Refused(_)) => {
-                self.use_key(request, push).await?;
-                warn!(%room, %error, "publish key not identified; revoking it will not end the push");
-                (None, false)
-            }
-            Err(error) => return Err(unchecked_key(room, &error)),
-        };
+        let found = self.find_key(room, key).await.map_err(|error| unchecked_key(room, &error))?;
+        let found = found.filter(|key| !self.access.denylist.revokes_key(&key.info, unix_s()));
+        let KeyDetails { info, terms, is_used } = found.ok_or_else(|| invalid_key(room))?;
+        let verdict = terms.verdict(unix_s(), request.peer.ip());
+        let is_unspent = terms.once && !is_used && verdict == KeyVerdict::Opens;
+        // The leader's clock decides on terms: now, or when the key is spent.
+        if !is_unspent && terms != KeyTerms::default() {
+            self.use_key(request, push).await?;
+        }
         Ok(Credential::Key { info, is_unspent })
     }
 
@@ -179,8 +166,8 @@ impl Publisher {
                 let ends_s = claims.is_signed_url.then_some(claims.expires_s);
                 ends_s.or(claims.issued_s).unwrap_or(0)
             }
-            Credential::Key { info: Some(key), .. } => key.created_unix_s,
-            Credential::Key { .. } | Credential::Open => 0,
+            Credential::Key { info: key, .. } => key.created_unix_s,
+            Credential::Open => 0,
         }
     }
 
@@ -328,8 +315,8 @@ async fn watch_over(
     let revoked = async {
         match &credential {
             Credential::Token(grant) => grant.revoked().await,
-            Credential::Key { info: Some(key), .. } => denylist.key_revoked(key).await,
-            Credential::Open | Credential::Key { .. } => std::future::pending().await,
+            Credential::Key { info: key, .. } => denylist.key_revoked(key).await,
+            Credential::Open => std::future::pending().await,
         }
     };
     tokio::select! {

@@ -3,14 +3,11 @@
 //! In: the handles of running roles, read for each request. Out: one answer per room, and why the process should
 //! get no new clients. Placement is not here: the home and its epoch come from the control plane.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::RwLock;
-use wire::{
-    RoomId,
-    control::RecordKind,
-    node_api::{StreamInfo, TaskStatus},
-};
+use wire::RoomId;
 
 /// A role's reason why it should get no new clients now; `None` when it may.
 pub type NotReady = Box<dyn Fn() -> Option<String> + Send + Sync>;
@@ -21,15 +18,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// All roles of this process. Clones share the lists.
 #[derive(Clone, Default)]
 pub struct Facts {
-    origins: Arc<RwLock<Vec<origin::Rooms>>>,
+    origin: Arc<OnceLock<origin::Rooms>>,
     not_ready: Arc<RwLock<Vec<NotReady>>>,
     warnings: Arc<RwLock<Vec<NotReady>>>,
 }
 
 impl Facts {
-    /// Asks this origin about rooms from now on.
+    /// Sets the origin of this process, which has at most one.
     pub fn add_origin(&self, rooms: origin::Rooms) {
-        self.origins.write().push(rooms);
+        self.origin.get_or_init(|| rooms);
     }
 
     /// Asks this before the process is called ready.
@@ -51,48 +48,19 @@ impl Facts {
     /// The home's facts about `room`, if the home is in this process.
     #[must_use]
     pub fn room(&self, room: &RoomId) -> Option<origin::RoomReport> {
-        self.origins.read().iter().find_map(|rooms| rooms.get(room))
-    }
-
-    /// Properties of the stream of `room`, if its home is in this process.
-    #[must_use]
-    pub fn stream_info(&self, room: &RoomId) -> Option<StreamInfo> {
-        self.origins.read().iter().find_map(|rooms| rooms.stream_info(room))
-    }
-
-    /// Statuses of the tasks of `room`; empty if its home is elsewhere.
-    #[must_use]
-    pub fn tasks(&self, room: &RoomId, kind: RecordKind) -> Vec<TaskStatus> {
-        self.origins.read().iter().flat_map(|rooms| rooms.tasks(room, kind)).collect()
-    }
-
-    /// Has `room` pulled for a viewer by the origin of this process. Returns whether it has a stream then.
-    pub async fn pull(&self, room: &RoomId) -> bool {
-        let Some(rooms) = self.origins.read().first().cloned() else { return false };
-        rooms.pull(room).await
-    }
-
-    /// The viewers of `room`, if its home is in this process.
-    #[must_use]
-    pub fn viewers(&self, room: &RoomId) -> Option<origin::Viewers> {
-        self.origins.read().iter().find_map(|rooms| rooms.viewers(room))
+        self.origin()?.get(room)
     }
 
     /// The origin of this process, if it has one.
     #[must_use]
-    pub fn origin(&self) -> Option<origin::Rooms> {
-        self.origins.read().first().cloned()
+    pub fn origin(&self) -> Option<&origin::Rooms> {
+        self.origin.get()
     }
 
     /// Ends the stream of `room` at once and tells its publisher why; whether its home is in this process.
     pub async fn stop(&self, room: &RoomId, why: &str) -> bool {
-        let origins = self.origins.read().clone();
-        for origin in origins {
-            if origin.stop(room, why).await {
-                return true;
-            }
-        }
-        false
+        let Some(origin) = self.origin() else { return false };
+        origin.stop(room, why).await
     }
 
     /// The reasons why this process should get no new clients now; empty when it may.

@@ -187,7 +187,7 @@ impl NodeApi {
     pub async fn tasks(&self, grant: &Grant, kind: RecordKind) -> Result<Vec<TaskStatus>, Error> {
         let (home, addr) = (&grant.home, grant.home_addr);
         if *home == self.inner.node {
-            return Ok(self.inner.facts.tasks(&grant.room, kind));
+            return Ok(self.inner.tasks(&grant.room, kind));
         }
         if self.wire_version(home, addr).await? < RoomReport::SINCE {
             return Err(Error::Unavailable("the room's home runs an older release"));
@@ -443,6 +443,10 @@ impl Service for Inner {
 }
 
 impl Inner {
+    fn tasks(&self, room: &RoomId, kind: RecordKind) -> Vec<TaskStatus> {
+        self.facts.origin().map(|origin| origin.tasks(room, kind)).unwrap_or_default()
+    }
+
     async fn thumbnail(&self, room: &RoomId) -> Option<bytes::Bytes> {
         self.thumbnails.as_ref()?.get(room, self.facts.origin()?.feed(room)?).await
     }
@@ -451,35 +455,37 @@ impl Inner {
         let (mut sender, mut receiver) = stream.both()?;
         let response = match receiver.read_response(MAX_NODE_REQUEST_BYTES, REQUEST_TIMEOUT).await?
         {
-            NodeRequest::Rooms { rooms } if rooms.len() > MAX_ROOMS => {
+            NodeRequest::Rooms { rooms }
+            | NodeRequest::Streams { rooms }
+            | NodeRequest::Reports { rooms }
+                if rooms.len() > MAX_ROOMS =>
+            {
                 NodeResponse::Refused { why: format!("more than {MAX_ROOMS} rooms") }
             }
             NodeRequest::Rooms { rooms } => {
                 let facts = |room| self.report(room).map(|report| report.facts);
                 NodeResponse::Rooms { facts: rooms.iter().map(facts).collect() }
             }
-            NodeRequest::Streams { rooms } if rooms.len() > MAX_ROOMS => {
-                NodeResponse::Refused { why: format!("more than {MAX_ROOMS} rooms") }
-            }
             NodeRequest::Streams { rooms } => {
                 let known = |room| self.report(room).map(|report| (report.facts, report.stream));
                 NodeResponse::Streams { rooms: rooms.iter().map(known).collect() }
-            }
-            NodeRequest::Reports { rooms } if rooms.len() > MAX_ROOMS => {
-                NodeResponse::Refused { why: format!("more than {MAX_ROOMS} rooms") }
             }
             NodeRequest::Reports { rooms } => NodeResponse::Reports {
                 rooms: rooms.iter().map(|room| self.report(room)).collect(),
             },
             NodeRequest::Viewers { room } => NodeResponse::Viewers { viewers: self.viewers(&room) },
             NodeRequest::Tasks { room, kind } => {
-                NodeResponse::Tasks { tasks: self.facts.tasks(&room, kind) }
+                NodeResponse::Tasks { tasks: self.tasks(&room, kind) }
             }
             NodeRequest::Thumbnail { room } => {
                 NodeResponse::Thumbnail { jpeg: self.thumbnail(&room).await }
             }
             NodeRequest::Pull { room } => {
-                NodeResponse::Pulled { is_live: self.facts.pull(&room).await }
+                let is_live = match self.facts.origin() {
+                    Some(origin) => origin.pull(&room).await,
+                    None => false,
+                };
+                NodeResponse::Pulled { is_live }
             }
             NodeRequest::Links { to, limit } => self.own_links(to.as_ref(), limit),
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
@@ -571,7 +577,7 @@ impl Inner {
     }
 
     fn viewers(&self, room: &RoomId) -> Option<ViewerStats> {
-        let origin::Viewers { mut groups, audience: share } = self.facts.viewers(room)?;
+        let origin::Viewers { mut groups, audience: share } = self.facts.origin()?.viewers(room)?;
         let viewers = groups.iter().map(|(_, count)| u64::from(count.viewers)).sum();
         groups.sort_by_key(|(_, count)| std::cmp::Reverse(count.viewers));
         groups.truncate(MAX_GROUPS);
@@ -604,7 +610,7 @@ impl Inner {
             viewers: report.viewers,
             subscribers: report.subscribers,
         };
-        let stream = self.facts.stream_info(room);
+        let stream = self.facts.origin()?.stream_info(room);
         Some(RoomReport { facts, stream, warnings, lag_ms, admission })
     }
 }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use media::feed::Feed;
 use replication::{Error, Input, Upstream};
 use tokio::time::{Instant, sleep_until};
-use wire::audience::{Audience, Count, MAX_COUNTS, total};
+use wire::audience::{Audience, Count, MAX_COUNTS};
 use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, SUSPENSION_SINCE, Subscribe};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
@@ -163,17 +163,13 @@ impl Session {
         Ok(self.sender.write_message(&FromEdge::Refused(count as u64)).await?)
     }
 
-    /// Reports the viewers, in the form that the node knows.
+    /// Reports the viewers.
     ///
     /// # Errors
     /// When the stream breaks.
     pub(super) async fn report_viewers(&mut self, mut counts: Vec<Count>) -> Result<(), Error> {
-        let message = if self.peer.version() < 2 {
-            FromEdge::Viewers(total(&counts))
-        } else {
-            counts.truncate(MAX_COUNTS);
-            FromEdge::Audience(Audience { region: self.region.clone(), counts })
-        };
+        counts.truncate(MAX_COUNTS);
+        let message = FromEdge::Audience(Audience { region: self.region.clone(), counts });
         Ok(self.sender.write_message(&message).await?)
     }
 }
