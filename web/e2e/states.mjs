@@ -158,6 +158,8 @@ const scenarios = {
     await shoot(page, 'help');
     await page.keyboard.press('Escape');
     assert.ok(!(await page.locator('#help').isVisible()));
+    // The closed dialog keeps the focus, and so the keys, until the next frame.
+    await until(page, () => !document.activeElement?.closest('dialog'));
     await page.keyboard.press('f');
     await until(page, () => document.fullscreenElement?.id === 'stage');
   },
