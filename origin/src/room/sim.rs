@@ -145,9 +145,11 @@ fn wandering(card: &Card) -> Card {
     let mut rng = StdRng::seed_from_u64(1);
     let wander = |(at_ms, message): &(u64, Packet)| {
         let mut message = message.clone();
-        if let Packet::Frame { timing, codec: media::codec::Codec::Avc, .. } = &mut message {
+        if message.track() == Some((media::track::TrackId::Video, 0)) {
             let late = i64::from(rng.random_range(0..=WANDER_MS));
-            (timing.dts, timing.pts) = (timing.dts + late, timing.pts + late);
+            if let Packet::Frame { timing, .. } = &mut message {
+                (timing.dts, timing.pts) = (timing.dts + late, timing.pts + late);
+            }
         }
         (*at_ms, message)
     };
