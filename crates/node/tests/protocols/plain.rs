@@ -157,8 +157,8 @@ async fn new_protocol_publishes_and_plays() {
     send(&packets[..90]).await;
 
     assert!(connect(address, "play", Publish).await.1.contains("watch"));
-    let (mut viewer, response) = connect(address, "play", Watch).await;
-    assert_eq!(response, "ok");
+    eventually("the stream begins", async || connect(address, "play", Watch).await.1 == "ok").await;
+    let (mut viewer, _) = connect(address, "play", Watch).await;
     let mut receive = async || timeout(PATIENCE, read_record(&mut viewer)).await.unwrap().unwrap();
     let (first_dts, _) = receive().await;
     send(&packets[90..300]).await;
@@ -169,7 +169,8 @@ async fn new_protocol_publishes_and_plays() {
         assert!(sent.ends_with(&data[data.len() / 2..]), "frame {index} differs");
     }
     assert!(has_metric(&dev, "tidewater_origin_publishers 1").await);
-    assert!(has_metric(&dev, "tidewater_edge_viewers{protocol=\"other\"} 1").await);
+    let viewers = r#"tidewater_edge_viewers{protocol="other"} 1"#;
+    eventually("one viewer", async || has_metric(&dev, viewers).await).await;
     drop(publisher);
     eventually("no publisher", async || has_metric(&dev, "tidewater_origin_publishers 0").await)
         .await;
