@@ -10,7 +10,8 @@ use anyhow::{Context, Result, ensure};
 const MAX_CODE_LINES: usize = 600;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    // Without `tests/..` in it, which would make every file a test.
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_owned()
 }
 
 fn sources(dir: &Path, out: &mut Vec<PathBuf>) -> Result<()> {
