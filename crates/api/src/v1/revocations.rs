@@ -56,6 +56,10 @@ async fn revoke(
     body: Bytes,
 ) -> ApiResult<Response> {
     let new: view::Revocation = json(&headers, &body)?;
+    // It would revoke nothing, and a valid token would appear in the log and in the list of revocations.
+    if new.token.as_ref().is_some_and(|id| id.starts_with("eyJ") && id.split('.').count() == 3) {
+        return Err(Problem::unprocessable("token is a whole JWT; give its id, the jti claim"));
+    }
     let on = denial_target(new.token, new.user, new.room)?;
     let now_s = clock::unix_s();
     let before_unix_s = match (&on, new.before_unix_s) {
