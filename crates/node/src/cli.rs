@@ -137,6 +137,7 @@ struct Ask {
 #[must_use]
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
+    exit_quietly_on_closed_stdout();
     match execute(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -147,6 +148,18 @@ pub fn main() -> ExitCode {
             ExitCode::from(FAILURE)
         }
     }
+}
+
+/// `println!` panics when the reader of a pipe has left, as `head` does. A running node replaces this hook.
+fn exit_quietly_on_closed_stdout() {
+    let default = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let message = panic.payload_as_str().unwrap_or_default();
+        if message.starts_with("failed printing to stdout: Broken pipe") {
+            std::process::exit(0);
+        }
+        default(panic);
+    }));
 }
 
 fn execute(cli: Cli) -> anyhow::Result<()> {

@@ -202,3 +202,14 @@ fn check_config_names_file_and_line() {
     );
     assert!(err.contains(&format!("{path}:4: hls.window is 1; it must be")), "{err}");
 }
+
+#[test]
+fn closed_stdout_ends_a_command_quietly() {
+    let dev = Dev::start(&[]);
+    let admin = format!("admin.listen={}", dev.ports["admin"].as_str().unwrap());
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = tidewater(&["cluster", "status", "--set", &admin]);
+    let done = command.stdout(writer).output().unwrap();
+    assert_eq!((done.status.code(), text(&done.stderr)), (Some(0), String::new()));
+}

@@ -224,7 +224,8 @@ impl Client {
 }
 
 fn base_url(text: &str) -> anyhow::Result<HttpUrl> {
-    let url = HttpUrl::parse(text)?;
+    let text = text.trim().trim_end_matches('/');
+    let url = HttpUrl::parse(text.strip_suffix("/api/v1").unwrap_or(text))?;
     ensure!(url.uri()?.query().is_none(), "the URL must not have a query");
     Ok(url)
 }
@@ -242,6 +243,11 @@ async fn is_exposed(url: &HttpUrl) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn base_url_may_include_the_path_of_the_api() {
+        assert_eq!(&*base_url("https://h:8443/api/v1/").unwrap(), "https://h:8443");
+    }
 
     #[tokio::test]
     async fn plain_http_beyond_loopback_is_exposed() {
