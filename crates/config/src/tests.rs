@@ -207,11 +207,13 @@ fn invalid_urls_are_reported_by_key_without_their_text() {
             "http://h:0",
             "https://",
             "h/t0ken",
+            "http://http://h",
+            "http://h;3000",
         ];
         if !["public.http", "http.advertise"].contains(&key) {
             invalid.extend(["http://user:t0ken@h", "http://h/a t0ken"]);
         }
-        if key == "record.s3.endpoint" {
+        if ["record.s3.endpoint", "public.http", "http.advertise"].contains(&key) {
             invalid.push("http://h?t0ken");
         }
         for url in invalid {

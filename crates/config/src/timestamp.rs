@@ -14,7 +14,7 @@ const FORM: &str = "write it as 2026-11-22T18:00:00Z, 2026-11-22, 24h (ago), or 
                     1970";
 
 /// Earliest time that a number may name (July 1979). Smaller ones are Unix seconds, years, or dates without separators
-/// up to `202611221800`; those below 1,000 stand for "since ever".
+/// up to `202611221800`; 0 and 1 stand for "since ever".
 pub const MIN_UNIX_MS: u64 = 300_000_000_000;
 
 /// Reads RFC 3339, a day (its start in UTC), a duration before `now_ms`, or milliseconds since the Unix epoch.
@@ -26,7 +26,11 @@ pub fn parse(text: &str, now_ms: u64) -> Result<u64, String> {
         return Ok(now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
     }
     match text.parse() {
-        Ok(1_000..MIN_UNIX_MS) => return Err(format!("as milliseconds it is before 1980; {FORM}")),
+        Ok(2..MIN_UNIX_MS) => return Err(format!("as milliseconds it is before 1980; {FORM}")),
+        // As in 20261122180000.
+        Ok(20_000_000_000_000..21_000_000_000_000) => {
+            return Err(format!("as milliseconds it is after 2600; {FORM}"));
+        }
         Ok(unix_ms) => return Ok(unix_ms),
         Err(_) => {}
     }
@@ -44,9 +48,12 @@ mod tests {
 
     #[test]
     fn numbers_in_another_unit_are_rejected() {
-        for text in ["2026", "20991231", "1795370400", "202611221800"] {
+        for text in ["24", "2026", "20991231", "1795370400", "202611221800", "20261122180000"] {
             let error = parse(text, 1_795_370_400_000).unwrap_err();
-            assert!(error.contains("before 1980") && error.ends_with(FORM), "{text}: {error}");
+            assert!(
+                error.starts_with("as milliseconds") && error.ends_with(FORM),
+                "{text}: {error}"
+            );
         }
     }
 

@@ -29,9 +29,13 @@ impl HttpUrl {
         if scheme != "http" && scheme != "https" {
             return Err(Error::Url("the URL must start with http:// or https://"));
         }
+        if rest.starts_with("http://") || rest.starts_with("https://") {
+            return Err(Error::Url("the URL has its scheme twice"));
+        }
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let host_port = authority.rsplit('@').next().unwrap_or_default();
         base::authority::split(host_port)
+            .filter(|(host, _)| !host.contains([';', ',']))
             .ok_or(Error::Url("the URL needs a host, and a port from 1 to 65535 if any"))?;
         let text = format!("{scheme}://{rest}");
         Ok(Self { origin_len: text.len() - rest.len() + authority.len(), text })

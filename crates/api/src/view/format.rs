@@ -81,7 +81,7 @@ formats! {
     BroadcastCursor = pattern(&format!("[0-9]{{1,15}}-[0-9]{{1,15}}-{NOT_RESERVED}{PART}/{PART}"));
     RecordingCursor = pattern(&format!("{NOT_RESERVED}{PART}/{PART}/[1-9][0-9]{{0,14}}"));
     EventCursor = pattern("[0-9]{1,15}[eg][0-9]{1,15}");
-    Time = pattern(&format!("(?:[0-9]{{1,3}}|[3-9][0-9]{{11}}|[1-9][0-9]{{12,14}}|[0-9]{{1,6}}[smhd]|{DAY}(?:{TIME})?)"));
+    Time = pattern(&format!("(?:[01]|[3-9][0-9]{{11}}|[1-9][0-9]{{12}}|(?:[13-9][0-9]|2[1-9])[0-9]{{12}}|[1-9][0-9]{{14}}|[0-9]{{1,6}}[smhd]|{DAY}(?:{TIME})?)"));
     Network = pattern(&format!(r"(?:{OCTET}\.){{3}}{OCTET}(?:/(?:3[0-2]|[12]?[0-9]))?"));
     Reason = json!({"type": "string", "maxLength": 256, "pattern": r"^[^\x00-\x1f\x7f-\x9f]*$"});
     Unsigned = range(0, MAX_EXACT);
