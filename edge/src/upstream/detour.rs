@@ -128,7 +128,8 @@ impl Search {
                 let before = meter.as_ref().map(Meter::rates);
                 let is_wanted =
                     |session: &Session| !session.relay.iter().any(|node| self.avoids(node));
-                if let Some(session) = self.race().await.filter(is_wanted) {
+                // Boxed: every name without a stream has a search that only sleeps.
+                if let Some(session) = Box::pin(self.race()).await.filter(is_wanted) {
                     before.into_iter().for_each(|before| observe_downlink(&self.inner, before));
                     return session;
                 }
@@ -148,9 +149,9 @@ impl Search {
             (Cause::Slow, _) => true,
             (Cause::Cut, None) => self.inner.client.silence() > CONTROL_SILENCE,
             (Cause::Cut, Some((node, address))) => {
-                let is_cut = match timeout(DIAL_TIMEOUT, self.inner.links.get(node, *address)).await
-                {
-                    Ok(Ok(peer)) => !peer.is_responsive().await,
+                let dial = Box::pin(self.inner.links.get(node, *address));
+                let is_cut = match timeout(DIAL_TIMEOUT, dial).await {
+                    Ok(Ok(peer)) => !Box::pin(peer.is_responsive()).await,
                     _ => true,
                 };
                 is_cut && *self.slot.home.lock() == home

@@ -162,7 +162,7 @@ impl Link<'_> {
     /// Subscribes where placement says, as often as it takes. None if the room has no home and gets none.
     async fn seek(&mut self) -> Option<Result<Session, Error>> {
         loop {
-            let placement = match self.inner.client.locate(&self.slot.id.room).await {
+            let placement = match Box::pin(self.inner.client.locate(&self.slot.id.room)).await {
                 // The control node asked may be behind the one that is watched.
                 Ok(location) => {
                     let watched = self.watch.current().and_then(|watched| watched.placement);
