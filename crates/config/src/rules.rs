@@ -165,12 +165,7 @@ impl Rules<'_> {
     }
 
     fn urls(&mut self) {
-        let Config { cluster, hooks, http, public, .. } = self.config;
-        for (key, url) in [("public.http", &public.http), ("http.advertise", &http.advertise)] {
-            if url.as_ref().is_some_and(|url| !url.after_path().is_empty()) {
-                self.report(key, "is a base URL and must not have a query or fragment");
-            }
-        }
+        let Config { cluster, hooks, http, .. } = self.config;
         for (key, url) in
             [("hooks.url", &hooks.url), ("cluster.kubernetes.api", &cluster.kubernetes_api)]
         {

@@ -213,7 +213,7 @@ fn invalid_urls_are_reported_by_key_without_their_text() {
         if !["public.http", "http.advertise"].contains(&key) {
             invalid.extend(["http://user:t0ken@h", "http://h/a t0ken"]);
         }
-        if ["record.s3.endpoint", "public.http", "http.advertise"].contains(&key) {
+        if key == "record.s3.endpoint" {
             invalid.push("http://h?t0ken");
         }
         for url in invalid {
