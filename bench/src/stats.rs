@@ -75,14 +75,6 @@ impl Times {
         lock(&self.0).saturating_record(micros.max(1));
     }
 
-    /// Adds a time of a request made every `interval` micros, and what the requests not made
-    /// meanwhile would have taken: the correction for coordinated omission.
-    pub fn record_paced(&self, micros: u64, interval: u64) {
-        let micros = micros.clamp(1, LONGEST_MICROS);
-        // Cannot fail within the bounds.
-        let _ = lock(&self.0).record_correct(micros, interval);
-    }
-
     /// Adds what another histogram has recorded.
     pub fn add(&self, recorded: &[(u64, u64)]) {
         let mut times = lock(&self.0);
@@ -354,16 +346,5 @@ mod tests {
         }
         assert_eq!(tally.reasons().len(), MAX_REASONS + 1);
         assert_eq!(tally.reasons()[OTHER], 1000 - MAX_REASONS as u64);
-    }
-
-    #[test]
-    fn a_stalled_request_stands_for_those_not_made() {
-        let times = Times::default();
-        for _ in 0..99 {
-            times.record_paced(1_000, 1_000);
-        }
-        times.record_paced(1_000_000, 1_000);
-        let p50 = times.get().value_at_quantile(0.5);
-        assert!(p50 > 400_000, "half of the time requests would have waited: {p50}");
     }
 }

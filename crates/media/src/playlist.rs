@@ -84,12 +84,6 @@ pub fn segment_name(msn: Msn, epoch: Epoch) -> String {
     SegmentName(msn, epoch).to_string()
 }
 
-/// The name of a part under `main/`.
-#[must_use]
-pub fn part_name(epoch: Epoch, part: PartNumber) -> String {
-    PartName(epoch, part).to_string()
-}
-
 /// Renders the multivariant playlist of the stream that viewers call `name`.
 ///
 /// `query` is the request's query string: a token in it is carried over to the media playlist, playlist

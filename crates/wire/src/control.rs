@@ -53,8 +53,6 @@ pub const RECORDS_SINCE: u16 = 5;
 pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
 /// Longest frame a client accepts from a control node: a status of a few thousand nodes.
 pub const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
-/// Longest raft frame without a snapshot: entries are at most 1 MiB a message.
-pub const MAX_RAFT_BYTES: usize = 4 * 1024 * 1024;
 /// Longest raft frame with a snapshot: about a million rooms.
 pub const MAX_SNAPSHOT_BYTES: usize = 512 * 1024 * 1024;
 /// Most entries in one page of rooms or keys.

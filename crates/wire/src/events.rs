@@ -32,8 +32,6 @@ pub use self::stats::{Location, MINUTE_MS, RoomCounts, RoomStats, StatsShare, Wa
 pub use self::text::{BoundedText, TextError};
 use crate::{Epoch, NodeId, Region, RoomId};
 
-/// Version of the messages in this file. 1: first release.
-pub const EVENTS_VERSION: u16 = 1;
 /// Longest frame the ledger accepts: a full batch of long events.
 pub const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// Longest frame a client accepts: a full page of long records.

@@ -227,7 +227,7 @@ fn text_of_a_short_stream() {
     assert_eq!(full(&home.manifest), expected);
     assert_eq!(delta(&home.manifest), expected, "nothing to skip: the full form");
     assert_eq!(segment_name(Msn(100), Epoch(7)), "s100-7.m4s");
-    assert_eq!(part_name(Epoch(7), PartNumber(1007)), "p7-1007.m4s");
+    assert_eq!(PartName(Epoch(7), PartNumber(1007)).to_string(), "p7-1007.m4s");
 }
 
 #[test]
