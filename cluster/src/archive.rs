@@ -72,7 +72,32 @@ pub fn restore(
     node: &NodeId,
     addr: SocketAddr,
 ) -> Result<RestoredCluster, Error> {
-    let state = decode(backup)?;
+    create(decode(backup)?, data, node, addr)
+}
+
+/// Founds an empty cluster in place of the one with this lineage, whose state is lost. Its nodes join the new one.
+///
+/// # Errors
+/// As [`restore`].
+pub fn replace(
+    lineage: ClusterId,
+    data: &Path,
+    node: &NodeId,
+    addr: SocketAddr,
+) -> Result<RestoredCluster, Error> {
+    let mut state = State::blank(lineage);
+    // The lost cluster's epochs are unknown. It wrote fewer entries than there were milliseconds.
+    state.skip(base::clock::unix_ms());
+    state.skip_upgrade();
+    create(state, data, node, addr)
+}
+
+fn create(
+    state: State,
+    data: &Path,
+    node: &NodeId,
+    addr: SocketAddr,
+) -> Result<RestoredCluster, Error> {
     let store = data.join(STORE_FILE);
     if store.exists() {
         let why = format!(
@@ -188,6 +213,7 @@ mod tests {
         let (restored, _) = replay(image.clone()).unwrap();
         assert_eq!(restored.keys(None, None, 9), state().keys(None, None, 9));
         assert_ne!(restored.cluster(), state().cluster());
+        assert_eq!(restored.lineage(), state().lineage());
         let member = restored.members().iter().next().unwrap();
         assert_eq!((*member.0, &member.1.node), (2, &node), "raft ids go on");
         assert_eq!(member.1.disk, Some(image.disk));

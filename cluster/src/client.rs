@@ -11,6 +11,7 @@ mod api_tokens;
 mod clock;
 mod conditions;
 mod denylist;
+mod facts;
 mod heartbeat;
 mod keys;
 pub(crate) mod link;
@@ -85,6 +86,7 @@ pub(crate) struct Shared {
     load: Arc<LoadCell>,
     own_conditions: tokio::sync::watch::Sender<Conditions>,
     conditions: parking_lot::Mutex<ConditionTable>,
+    facts: facts::Replica,
     rooms: watch::Registry,
     nodes: tokio::sync::watch::Sender<Arc<NodeTable>>,
     /// The log index up to which the leader had applied at the last heartbeat.
@@ -167,6 +169,7 @@ impl Client {
             load: Arc::default(),
             own_conditions: tokio::sync::watch::Sender::default(),
             conditions: parking_lot::Mutex::default(),
+            facts: facts::Replica::default(),
             rooms: watch::Registry::default(),
             nodes: tokio::sync::watch::Sender::default(),
             leader_revision: AtomicU64::new(0),
@@ -181,6 +184,7 @@ impl Client {
         tasks.spawn(subscribers::run(Arc::clone(&shared)));
         tasks.spawn(clock::run(Arc::clone(&shared)));
         tasks.spawn(conditions::run(Arc::clone(&shared)));
+        tasks.spawn(facts::run(Arc::clone(&shared)));
         tasks.spawn(membership::run(Arc::clone(&shared)));
         Ok(Self { shared, _tasks: Arc::new(tasks) })
     }

@@ -6,7 +6,7 @@
 //! Founding: only if every listed control node answers that its disk is empty does the first of the list create the
 //! cluster, as its only voter with the rest as wanted members; the leader then takes them in one by one, each under
 //! the raft id the log gives it. So a founder that dies at any moment leaves either nothing or a cluster, and a
-//! list that is edited later founds nothing.
+//! list that is edited later founds nothing. Nor does a node that remembers a cluster, or is dialled by a member of one.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,6 +26,7 @@ use crate::archive;
 use crate::client::link::request_once;
 use crate::client::{Client, ClientConfig};
 use crate::driver::{Input, PeerRequest};
+use crate::facts::Facts;
 use crate::leases::Allowances;
 use crate::metrics::Metrics;
 use crate::runtime::{Call, Health, QUEUE, Runtime};
@@ -60,6 +61,17 @@ pub struct ControlConfig {
     pub hub_edges: u32,
 }
 
+/// Conditions under which a node with an empty control store founds a cluster.
+#[derive(Debug, Clone, Default)]
+pub struct Founding {
+    /// What the node remembers. With a memory it founds nothing, and runs no store of another cluster.
+    pub memory: Option<Facts>,
+    /// Time for which it first waits for members of an existing cluster to dial it: its disk may have been replaced.
+    pub wait: Duration,
+    /// Whether the cluster starts with its upgrade finished.
+    pub skips_upgrade: bool,
+}
+
 /// A running control node.
 pub struct Control {
     node: NodeId,
@@ -79,6 +91,19 @@ impl Control {
     /// [`Error::Store`] if the store's file may not be written, [`Error::Thread`]. What goes wrong with
     /// the store later is reported by [`Control::health`], as it may become usable again.
     pub fn start(config: ControlConfig, links: Links, metrics: Metrics) -> Result<Self, Error> {
+        Self::start_with(config, Founding::default(), links, metrics)
+    }
+
+    /// As [`Self::start`], with conditions on founding.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_with(
+        config: ControlConfig,
+        founding: Founding,
+        links: Links,
+        metrics: Metrics,
+    ) -> Result<Self, Error> {
         check(&config)?;
         let path = config.data.join(STORE_FILE);
         let opened = std::fs::create_dir_all(&config.data).and_then(|()| open_private(&path));
@@ -101,7 +126,8 @@ impl Control {
             peer_requests,
             health: health_sender,
             metrics,
-            on_cluster: Box::new(move |cluster| endpoint.set_cluster(cluster)),
+            founding: founding.clone(),
+            endpoint: endpoint.clone(),
         };
         let thread = std::thread::Builder::new()
             .name("control".to_owned())
@@ -117,10 +143,10 @@ impl Control {
             health.clone(),
         ));
         tasks.spawn(report_allowances(links.clone(), calls.clone()));
-        if config.control.len() > 1 && config.control[0].0 == config.node {
-            tasks.spawn(bootstrap(config, links, calls, health.clone()));
+        if founding.memory.is_none() && config.control[0].0 == config.node {
+            tasks.spawn(bootstrap(config, founding.wait, links, calls, health.clone()));
         }
-        let service = Arc::new(ControlService { core: core.clone(), transport });
+        let service = Arc::new(ControlService { core: core.clone(), transport, endpoint });
         Ok(Self { node, core, service, health, thread: Some(thread), _tasks: tasks })
     }
 
@@ -270,6 +296,7 @@ fn check(config: &ControlConfig) -> Result<(), Error> {
 /// cluster, or another one is: then this node waits to be added.
 async fn bootstrap(
     config: ControlConfig,
+    wait: Duration,
     links: Links,
     calls: SyncSender<Call>,
     mut health: watch::Receiver<Health>,
@@ -277,9 +304,17 @@ async fn bootstrap(
     if health.wait_for(|health| health.is_empty || health.member.is_some()).await.is_err() {
         return;
     }
-    let mut every = tokio::time::interval(BOOTSTRAP_INTERVAL);
+    let mut every =
+        tokio::time::interval_at(tokio::time::Instant::now() + wait, BOOTSTRAP_INTERVAL);
+    let mut has_warned = false;
     while health.borrow().is_empty {
         every.tick().await;
+        if let Some((node, cluster)) = links.endpoint().membership().stranger() {
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(%node, %cluster, "a member of an existing cluster has connected; not founding another");
+            }
+            continue;
+        }
         let others = config.control.iter().filter(|(node, _)| *node != config.node);
         let mut probes = JoinSet::new();
         for (node, addr) in others.cloned() {

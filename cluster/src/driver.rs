@@ -8,6 +8,7 @@
 //!
 //! Does not answer what needs no leader: locating and watching read the published view.
 
+mod facts;
 mod io;
 mod leader_transfer;
 mod members;
@@ -35,6 +36,7 @@ use crate::scheduler::{Scheduler, Subject};
 use crate::state::{Changes, State};
 use crate::storage::{Batch, Disk, Identity, Log, StorageError};
 
+use facts::FactKeeper;
 pub use io::Leadership;
 pub(crate) use io::{Input, Now, Outputs, PeerRequest, Published, Stats, Token};
 use leader_transfer::LeaderTransfer;
@@ -86,6 +88,7 @@ pub(crate) struct Driver<D: Disk> {
     replica: Replica,
     leases: Leases,
     clocks: Clocks,
+    facts: FactKeeper,
     scheduler: Scheduler,
     members: Members,
     proposals: Proposals,
@@ -108,16 +111,31 @@ impl<D: Disk> Driver<D> {
     ///
     /// # Errors
     /// [`Fault`] if the disk is not empty or fails.
+    #[cfg(any(test, feature = "sim"))]
     pub(crate) fn bootstrap(
         disk: D,
         cluster: wire::ClusterId,
         initial_members: &[(NodeId, SocketAddr)],
     ) -> Result<(), Fault> {
+        Self::bootstrap_with(disk, cluster, initial_members, |_| {})
+    }
+
+    /// As [`Self::bootstrap`], with the first state as `prepare` leaves it.
+    ///
+    /// # Errors
+    /// As [`Self::bootstrap`].
+    pub(crate) fn bootstrap_with(
+        disk: D,
+        cluster: wire::ClusterId,
+        initial_members: &[(NodeId, SocketAddr)],
+        prepare: impl FnOnce(&mut State),
+    ) -> Result<(), Fault> {
         let mut log = Log::open(disk)?;
         if log.image().identity.is_some() {
             return Err(StorageError::Damaged { what: "emptiness" }.into());
         }
-        let state = State::bootstrap(cluster, initial_members, log.image().disk);
+        let mut state = State::bootstrap(cluster, initial_members, log.image().disk);
+        prepare(&mut state);
         Ok(log.write(bootstrap_batch(&state, 1, 1)?)?)
     }
 
@@ -176,6 +194,7 @@ impl<D: Disk> Driver<D> {
             },
             leases: Leases::default(),
             clocks: Clocks::default(),
+            facts: FactKeeper::default(),
             scheduler: Scheduler::default(),
             members: Members::default(),
             proposals: Proposals::new(seed),
@@ -360,6 +379,7 @@ impl<D: Disk> Driver<D> {
         self.scheduler.clear();
         self.leases.clear();
         self.clocks.clear();
+        self.facts = FactKeeper::default();
         if is_leader {
             self.leases.grant_all(now.mono);
             self.clock = (self.replica.state.clock_s(), now.mono);
@@ -515,7 +535,7 @@ impl<D: Disk> Driver<D> {
         for (subject, command) in due {
             self.propose_scheduled(now, subject, command);
         }
-        count + self.advance_members(now, out)
+        count + self.advance_members(now, out) + self.reconcile_settings(now)
     }
 
     fn propose_scheduled(&mut self, now: Now, subject: Subject, command: Command) {

@@ -23,8 +23,10 @@ pub mod command;
 mod control;
 mod driver;
 mod error;
+pub mod facts;
 mod injected_bugs;
 mod leases;
+mod memory;
 mod metrics;
 pub mod placement;
 mod raft;
@@ -41,17 +43,18 @@ mod transport;
 mod view;
 mod watches;
 
-pub use archive::{EPOCH_JUMP, RestoredCluster, recover, restore};
+pub use archive::{EPOCH_JUMP, RestoredCluster, recover, replace, restore};
 pub use base::clock::unix_ms;
 pub use client::{
     Client, ClientConfig, ConditionTable, LoadCell, NewKey, NodeTable, Registration, RoomWatch,
     Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
 pub use clocks::MAX_CLOCK_OFFSET_MS;
-pub use control::{Backup, Backups, Control, ControlConfig};
+pub use control::{Backup, Backups, Control, ControlConfig, Founding};
 pub use driver::Leadership;
 pub use error::Error;
 pub use leases::{HEARTBEAT_EVERY, LEASE};
+pub use memory::Memory;
 pub use metrics::Metrics;
 pub use raft::ready::Fault;
 pub use runtime::Health;

@@ -21,11 +21,13 @@ use base::Backoff;
 use base::clock::unix_ms;
 use tokio::sync::{mpsc, oneshot, watch};
 use wire::control::{Disk as DiskContent, Refusal, Request, Response};
-use wire::{ClusterId, NodeId};
+use wire::{ClusterId, Endpoint, NodeId};
 
+use crate::Founding;
 use crate::driver::{Driver, Input, Leadership, Now, PeerRequest, Stats, Token};
 use crate::metrics::Metrics;
 use crate::raft::ready::Fault;
+use crate::state::State;
 use crate::storage::redb::RedbDisk;
 use crate::storage::{Disk as _, Identity, StorageError};
 use crate::transport::Transport;
@@ -92,8 +94,9 @@ pub(crate) struct Runtime {
     pub(crate) peer_requests: mpsc::Sender<PeerRequest>,
     pub(crate) health: watch::Sender<Health>,
     pub(crate) metrics: Metrics,
-    /// Called when the member's cluster is known.
-    pub(crate) on_cluster: Box<dyn Fn(ClusterId) + Send>,
+    pub(crate) founding: Founding,
+    /// Told the member's cluster once that is known.
+    pub(crate) endpoint: Endpoint,
 }
 
 /// Reasons why a driver ended without a fault.
@@ -163,7 +166,7 @@ impl Runtime {
         let image = disk.load()?;
         match image.identity {
             Some(identity) => self.drive(disk, identity),
-            None if self.initial_members.len() == 1 && self.initial_members[0].0 == self.me => {
+            None if self.founds_at_once() => {
                 self.bootstrap(disk)?;
                 Ok(Exit::Joined)
             }
@@ -171,9 +174,39 @@ impl Runtime {
         }
     }
 
+    fn founds_at_once(&self) -> bool {
+        let Founding { memory, wait, .. } = &self.founding;
+        self.initial_members.len() == 1 && memory.is_none() && wait.is_zero()
+    }
+
+    /// Whether `peer` is a control node by the configuration or by the memory.
+    fn is_control_node(&self, peer: &NodeId) -> bool {
+        let remembered = self.founding.memory.iter().flat_map(|facts| &facts.voters);
+        self.initial_members.iter().chain(remembered).any(|(node, _)| node == peer)
+    }
+
+    /// Tells the endpoint the lineage of the state, unless the node remembers another.
+    fn announce(&self, state: &State) -> Result<(), Fault> {
+        // A member that waits for its first snapshot has none.
+        if state.revision() == 0 {
+            return Ok(());
+        }
+        let found = state.lineage();
+        let remembered = self.founding.memory.as_ref().map(|facts| facts.lineage);
+        if let Some(remembered) = remembered.filter(|remembered| *remembered != found) {
+            return Err(StorageError::Foreign { found, remembered }.into());
+        }
+        self.endpoint.membership().set_lineage(found);
+        Ok(())
+    }
+
     fn bootstrap(&self, disk: RedbDisk) -> Result<(), Fault> {
         let cluster = ClusterId::random().map_err(|_| StorageError::Stopped("no randomness"))?;
-        Driver::bootstrap(disk, cluster, &self.initial_members)?;
+        Driver::bootstrap_with(disk, cluster, &self.initial_members, |state| {
+            if self.founding.skips_upgrade {
+                state.skip_upgrade();
+            }
+        })?;
         tracing::info!(%cluster, initial_members = self.initial_members.len(), "cluster founded");
         Ok(())
     }
@@ -205,7 +238,7 @@ impl Runtime {
                 Request::Adopt { cluster, raft_id, disk: meant } => {
                     if meant != name {
                         Err(Refusal::Conflict("the raft id is for another disk".to_owned()))
-                    } else if !self.initial_members.iter().any(|(node, _)| *node == peer) {
+                    } else if !self.is_control_node(&peer) {
                         Err(Refusal::WrongNode { peer, claimed: self.me.clone() })
                     } else {
                         Driver::adopt(disk, Identity { cluster, raft_id })?;
@@ -259,7 +292,8 @@ impl Runtime {
         let Identity { cluster, raft_id } = identity;
         let mut driver = Driver::start(self.me.clone(), disk, rand::random())?;
         driver.set_relay_edges(self.hub_edges);
-        (self.on_cluster)(cluster);
+        self.announce(driver.state())?;
+        self.endpoint.set_cluster(cluster);
         self.metrics.empty.set(0);
         self.transport.set_identity(identity);
         self.health.send_modify(|health| {

@@ -51,6 +51,8 @@ pub(crate) enum Subject {
     Relay(RoomId, Region),
     /// The group's membership.
     Members,
+    /// Cluster-wide settings.
+    Facts,
 }
 
 impl Scheduler {
@@ -67,7 +69,7 @@ impl Scheduler {
             Subject::Node(node) => drop(self.nodes.remove(node)),
             Subject::Room(room) => drop(self.rooms.remove(room)),
             Subject::Relay(room, region) => self.relays.ended(room, region),
-            Subject::Members => {}
+            Subject::Members | Subject::Facts => {}
         }
     }
 

@@ -12,8 +12,9 @@ use wire::control::{
     MAX_PAGE, MAX_REQUEST_BYTES, Refusal, Request, RequestFrame, Response, ResponseFrame,
     WatchEvent, WatchRequest,
 };
+use wire::hello::APPS_SINCE;
 use wire::service::Serving;
-use wire::{NodeId, Peer, Service, Stream, StreamKind};
+use wire::{Endpoint, NodeId, Peer, Service, Stream, StreamKind};
 
 use crate::runtime::Call;
 use crate::transport::Transport;
@@ -76,6 +77,7 @@ impl Core {
 pub(crate) struct ControlService {
     pub(crate) core: Core,
     pub(crate) transport: Arc<Transport>,
+    pub(crate) endpoint: Endpoint,
 }
 
 impl Service for ControlService {
@@ -89,7 +91,9 @@ impl Service for ControlService {
                 StreamKind::Control => self.serve_requests(&peer, stream).await,
                 StreamKind::Watch => self.serve_watch(stream).await,
                 StreamKind::Raft => {
-                    self.transport.receive(&peer, stream.receiver).await;
+                    // A voter that cannot keep room records would lose them for all, once it leads.
+                    let may_vote = || peer.version() >= APPS_SINCE || !self.core.view.has_records();
+                    self.transport.receive(&peer, stream.receiver, may_vote).await;
                     Ok(())
                 }
                 _ => Ok(()),
@@ -106,7 +110,14 @@ impl ControlService {
         let (mut sender, mut receiver) = stream.both()?;
         while let Some(request) = receiver.read_message::<RequestFrame>(MAX_REQUEST_BYTES).await? {
             let RequestFrame { id, request } = request;
-            let result = self.core.handle(peer.node(), request).await;
+            let result = match request {
+                request if self.endpoint.membership().admits(peer.version()) => {
+                    self.core.handle(peer.node(), request).await
+                }
+                // Older releases log the reason only if their registration is refused.
+                Request::Heartbeat { .. } => Err(Refusal::Unregistered),
+                _ => Err(Refusal::Conflict(crate::facts::too_old(peer.node()))),
+            };
             sender.write_message(&ResponseFrame { id, result }).await?;
         }
         sender.finish();

@@ -50,6 +50,8 @@ pub const MAX_REMOVED: usize = 65_536;
 pub const MAX_SETTINGS: usize = 256;
 /// Longest name or value of a setting, in bytes.
 pub const MAX_SETTING_BYTES: usize = 1024;
+/// The setting with the lineage of a cluster that was restored.
+pub(crate) const LINEAGE: &str = "fact.lineage";
 /// Most members of the Raft group in any stage, those on their way in and out included.
 pub const MAX_MEMBERS: usize = 32;
 /// Growth of the media sequence numbers of rooms without a past, per second: more than a room uses up, as a segment
@@ -217,6 +219,7 @@ impl State {
     ) -> u64 {
         let raft_id = self.next_raft_id;
         self.next_raft_id += 1;
+        self.settings.insert(LINEAGE.to_owned(), self.lineage().to_string());
         self.cluster = cluster;
         self.revision = self.revision.saturating_add(jump);
         self.removed.remove(&founder.0);
@@ -379,6 +382,17 @@ impl State {
     #[must_use]
     pub const fn cluster(&self) -> ClusterId {
         self.cluster
+    }
+
+    /// The id of the cluster's first incarnation, which a restore keeps.
+    #[must_use]
+    pub fn lineage(&self) -> ClusterId {
+        self.settings.get(LINEAGE).and_then(|id| id.parse().ok()).unwrap_or(self.cluster)
+    }
+
+    /// Marks the first state of a cluster as one that no older release has run.
+    pub(crate) fn skip_upgrade(&mut self) {
+        self.settings.extend([crate::facts::upgraded()]);
     }
 
     /// The index of the last entry applied.

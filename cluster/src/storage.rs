@@ -106,6 +106,17 @@ pub enum StorageError {
         /// This node.
         me: NodeId,
     },
+    /// The store is of another cluster than the one that the node remembers.
+    #[error(
+        "control store is of cluster {found}, but this node belongs to {remembered}; put the right control.redb back, \
+         or stop the node and run: tidewater cluster forget --config FILE"
+    )]
+    Foreign {
+        /// The lineage of the store.
+        found: wire::ClusterId,
+        /// The lineage that the node remembers.
+        remembered: wire::ClusterId,
+    },
     /// A failpoint or the simulation stopped the disk.
     #[error("control store: stopped at {0}")]
     Stopped(&'static str),

@@ -108,7 +108,12 @@ impl Transport {
     }
 
     /// Takes the frames of a stream that a peer opened.
-    pub(crate) async fn receive(&self, peer: &Peer, mut receiver: Receiver) {
+    pub(crate) async fn receive(
+        &self,
+        peer: &Peer,
+        mut receiver: Receiver,
+        may_vote: impl Fn() -> bool,
+    ) {
         if !peer.hello().roles.has(Roles::CONTROL) {
             tracing::debug!(node = %peer.node(), "raft stream of a node without the control role");
             return;
@@ -122,7 +127,7 @@ impl Transport {
                     return;
                 }
             };
-            if !self.is_for_me(peer, &frame) {
+            if !may_vote() || !self.is_for_me(peer, &frame) {
                 tracing::debug!(
                     node = %peer.node(), cluster = %frame.cluster, to = frame.to, from = frame.from,
                     "raft frame refused"

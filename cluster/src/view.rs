@@ -123,6 +123,10 @@ impl View {
         self.inner.lock().revision > 0
     }
 
+    pub(crate) fn has_records(&self) -> bool {
+        !self.inner.lock().records.is_empty()
+    }
+
     pub(crate) fn locate(&self, room: &RoomId) -> Location {
         self.inner.lock().locate(room)
     }

@@ -178,6 +178,12 @@ impl ControlLink {
         self.state.lock().unlisted = unlisted;
     }
 
+    /// Takes note of the voters of an earlier run, until the node table is known.
+    pub(super) fn note_voters(&self, voters: &[Target]) {
+        let is_new = |(node, _): &&Target| !self.control.iter().any(|(listed, _)| listed == node);
+        self.state.lock().unlisted = voters.iter().filter(is_new).cloned().collect();
+    }
+
     /// The control node in this process, if `node` is it.
     pub(crate) fn local(&self, node: &NodeId) -> Option<&Core> {
         self.local.as_ref().filter(|_| *node == self.node_id)

@@ -30,10 +30,7 @@ impl<D: Disk> Driver<D> {
         out: &mut Outputs,
     ) -> Result<(), Refusal> {
         match request {
-            Request::Status => {
-                out.replies.push((token, Ok(Response::Status(self.status()))));
-                return Ok(());
-            }
+            Request::Status => return out.respond(token, Response::Status(self.status())),
             Request::Locate { .. }
             | Request::Rooms { .. }
             | Request::Denylist { .. }
@@ -50,8 +47,7 @@ impl<D: Disk> Driver<D> {
         }
         if let Request::Clock { node, unix_ms, round_trip_ms } = request {
             let response = self.compare_clock(now, peer, node, unix_ms, round_trip_ms)?;
-            out.replies.push((token, Ok(response)));
-            return Ok(());
+            return out.respond(token, response);
         }
         if !self.is_settled() {
             return self.deferred.insert(token, peer.clone(), request, now.mono);
@@ -59,21 +55,21 @@ impl<D: Disk> Driver<D> {
         let command = match request {
             Request::Heartbeat { node, incarnation, load } => {
                 let response = self.renew_lease(now, peer, &node, incarnation, load)?;
-                out.replies.push((token, Ok(response)));
-                return Ok(());
+                return out.respond(token, response);
             }
             Request::Subscribers { node, after, upto, subscribers } => {
                 self.check_speaker(peer, &node)?;
                 return self.report_subscribers(token, &node, after, upto, subscribers, out);
             }
             Request::Loads | Request::Clocks | Request::Transcoders { .. } => {
-                out.replies.push((token, Ok(self.soft_state(now, peer, &request))));
-                return Ok(());
+                return out.respond(token, self.soft_state(now, peer, &request));
             }
             Request::Conditions { conditions } => {
                 let table = self.leases.exchange_conditions(peer, conditions, now.mono);
-                out.replies.push((token, Ok(Response::Conditions(table))));
-                return Ok(());
+                return out.respond(token, Response::Conditions(table));
+            }
+            Request::Facts { .. } | Request::Swap { .. } | Request::Reports => {
+                return self.fact_request(now, token, peer, request, out);
             }
             Request::Register { spec } => return self.register(now, token, peer, spec, out),
             Request::Claim { room, ingest } => return self.claim(now, token, room, ingest),
@@ -292,10 +288,10 @@ impl<D: Disk> Driver<D> {
         if self.state().is_removed(&spec.id) {
             return Err(Refusal::Removed(spec.id));
         }
+        self.check_release(&spec)?;
         self.leases.renew(&spec.id, None, now.mono);
         if same {
-            out.replies.push((token, Ok(Response::Done)));
-            return Ok(());
+            return out.respond(token, Response::Done);
         }
         self.propose(now, Command::Register { spec }, Proposer::Client(token))
     }
@@ -418,5 +414,14 @@ impl<D: Disk> Driver<D> {
         }
         let state = if draining { NodeState::Draining } else { NodeState::Up };
         Ok(Command::SetState { node: node.clone(), incarnation: row.spec.incarnation, state })
+    }
+}
+
+impl Outputs {
+    /// Responds to a request at once.
+    #[expect(clippy::unnecessary_wraps, reason = "ends a branch of a handler")]
+    fn respond(&mut self, token: Token, response: Response) -> Result<(), Refusal> {
+        self.replies.push((token, Ok(response)));
+        Ok(())
     }
 }

@@ -4,8 +4,8 @@
 //! watchers are told. A record that has ended goes with the next command that sets one; until then its reader looks
 //! at its time.
 //!
-//! The release before this one knows no records: it passes over their commands and leaves them out of its snapshots.
-//! So the table is emptied, on every replica at the same entry, when a member of that release registers.
+//! The first release knows no records: it passes over their commands and leaves them out of its snapshots. The table is
+//! emptied when a member of that release registers. Leaders no longer propose that, but existing logs may hold it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,6 +11,7 @@
 //! Does not decide anything: answers are made by the cluster crate.
 
 mod denylist;
+mod facts;
 mod key;
 mod node;
 mod record;
@@ -27,6 +28,9 @@ pub use self::denylist::{
     Denial, DenialTarget, KeyDetails, KeyTerms, KeyVerdict, MAX_DENIAL_BYTES, MAX_KEY_NETWORKS,
     NEVER_EXPIRES, Network,
 };
+pub use self::facts::{
+    FACTS_SINCE, FactSheet, FactsUpdate, NodeReport, ReportGroup, ReportedSetting,
+};
 pub use self::key::{KeyId, KeyInfo, SecretHash};
 pub use self::node::{
     Capacity, Conditions, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
@@ -41,8 +45,8 @@ pub use self::watch::{WatchEvent, WatchRequest};
 use crate::{ClusterId, Epoch, NodeId, RoomId};
 
 /// Version of these messages. 1: first release. 2: denials and the terms of keys. 3: relays. 4: clocks. 5: room
-/// records and transcoders.
-pub const CONTROL_VERSION: u16 = 5;
+/// records and transcoders. 6: facts.
+pub const CONTROL_VERSION: u16 = 6;
 /// From which version on a node knows of relays: before all nodes do, none is named and none is told of.
 pub const RELAYS_SINCE: u16 = 3;
 /// From which version on a control node answers [`Request::Clock`] and [`Request::Clocks`].
@@ -414,6 +418,27 @@ pub enum Request {
         /// Reasons why the sender should get no new work.
         conditions: Conditions,
     },
+    /// The sender's report, for the facts. Leader only, from [`FACTS_SINCE`] on.
+    Facts {
+        /// The sender's incarnation.
+        incarnation: u64,
+        /// Its report, if it has changed or the leader lacks it.
+        report: Option<NodeReport>,
+        /// Digest of the facts that the sender has.
+        digest: u64,
+    },
+    /// As [`Request::Set`], if the value is still the one that the sender has seen; [`Refusal::Conflict`] if not.
+    /// Leader only, from [`FACTS_SINCE`] on.
+    Swap {
+        /// The name.
+        name: String,
+        /// The value that the sender has seen.
+        seen: Option<String>,
+        /// The new value.
+        value: String,
+    },
+    /// The reports of all nodes. Leader only, from [`FACTS_SINCE`] on.
+    Reports,
 }
 
 /// Result of an [`Request::Probe`].
@@ -506,6 +531,10 @@ pub enum Response {
     },
     /// To [`Request::Conditions`]: the nodes that have any.
     Conditions(Vec<(NodeId, Conditions)>),
+    /// To [`Request::Facts`].
+    Facts(FactsUpdate),
+    /// To [`Request::Reports`].
+    Reports(Vec<ReportGroup>),
 }
 
 /// One message between voters. The message itself is the raft crate's protobuf, opaque here.

@@ -10,6 +10,7 @@
 mod accept;
 mod batching;
 mod dispatch;
+mod membership;
 pub mod metrics;
 mod peer;
 pub mod service;
@@ -46,6 +47,7 @@ use crate::{
 };
 
 pub use dispatch::{KIND_TIMEOUT, SERVICE_END_GRACE};
+pub use membership::Membership;
 pub use peer::{OPEN_TIMEOUT, Peer};
 pub use stats::LinkStats;
 pub use transport::{DIALLER_KEEP_ALIVE, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
@@ -96,6 +98,7 @@ pub(crate) struct Shared {
     limits: Limits,
     metrics: Metrics,
     hello: RwLock<Hello>,
+    membership: Membership,
     /// Each accepted connection gets a copy with its own congestion controller.
     server: RwLock<ServerConfig>,
     peers: PeerSet,
@@ -161,6 +164,7 @@ impl Endpoint {
             limits,
             metrics: metrics.clone(),
             hello: RwLock::new(hello),
+            membership: Membership::default(),
             server: RwLock::new(server),
             peers: PeerSet::default(),
             services: RwLock::default(),
@@ -262,6 +266,12 @@ impl Endpoint {
         write(&self.inner.shared.hello).cluster = Some(cluster);
     }
 
+    /// The lineage and the oldest release that it accepts.
+    #[must_use]
+    pub fn membership(&self) -> &Membership {
+        &self.inner.shared.membership
+    }
+
     /// Expiry of the current certificate.
     #[must_use]
     pub fn certificate_expiry(&self) -> SystemTime {
@@ -347,9 +357,11 @@ impl Endpoint {
         let (mut sender, mut receiver) =
             (Sender::new(opened.0, egress), Receiver::new(opened.1, egress));
         sender.write_kind(StreamKind::Hello).await?;
-        sender.write_message(&ours).await?;
+        sender.write_message(&(&ours, self.membership().lineage())).await?;
         sender.finish();
-        ours.negotiate(&read_hello(&mut receiver).await?, &certified)
+        let frame = read_hello(&mut receiver).await?;
+        let negotiated = ours.negotiate(&frame, &certified)?;
+        self.membership().check(&frame).map(|()| negotiated)
     }
 }
 

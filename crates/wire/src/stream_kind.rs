@@ -19,6 +19,7 @@
 /// | 11 NodeRequest | any | both | a request of the HTTP API to another node, and its response |
 /// | 12 Relay | edge | both | as Subscribe, asked of the relay of a region instead of the home |
 /// | 13 Transcode | home | both | a room's video to a transcoder, and one rendition back |
+/// | 14 LedgerCopy | next ledger node | both | a request to seal the SQLite ledger, then a copy of it |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -37,11 +38,12 @@ pub enum StreamKind {
     NodeRequest = 11,
     Relay = 12,
     Transcode = 13,
+    LedgerCopy = 14,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -56,6 +58,7 @@ impl StreamKind {
         Self::NodeRequest,
         Self::Relay,
         Self::Transcode,
+        Self::LedgerCopy,
     ];
 
     /// The byte on the wire.
@@ -94,6 +97,7 @@ impl StreamKind {
             Self::NodeRequest => "node_request",
             Self::Relay => "relay",
             Self::Transcode => "transcode",
+            Self::LedgerCopy => "ledger_copy",
         }
     }
 }
@@ -114,7 +118,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(14), None);
+        assert_eq!(StreamKind::from_byte(15), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

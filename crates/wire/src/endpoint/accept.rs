@@ -140,7 +140,8 @@ async fn exchange_hello(
     let frame = read_hello(&mut receiver).await?;
     let ours = read(&shared.hello).clone();
     let (hello, version) = ours.negotiate(&frame, &certified)?;
-    sender.write_message(&ours).await?;
+    shared.membership.check(&frame)?;
+    sender.write_message(&(&ours, shared.membership.lineage())).await?;
     sender.finish();
     Ok((hello, version, slot))
 }

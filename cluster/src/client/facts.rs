@@ -1,0 +1,280 @@
+//! This node's copy of the cluster's facts, and its report to the leader.
+//!
+//! In: the node's settings and faults. Out: the facts, about a second old, also in the node's [`Memory`]. A leader of an
+//! older release takes no reports; its settings are read instead.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use wire::ClusterId;
+use wire::control::{
+    FACTS_SINCE, FactSheet, NodeReport, Refusal, ReportGroup, ReportedSetting, Request, Response,
+};
+
+use super::link::{Recipient, Target};
+use super::{Client, Shared};
+use crate::facts::{self, Facts, Source};
+use crate::state::LINEAGE;
+use crate::{Error, Memory};
+
+/// Interval of exchanges; a changed report is sent at once.
+const EXCHANGE_EVERY: Duration = Duration::from_secs(1);
+/// Interval until the first exchange has succeeded.
+const FIRST_RETRY: Duration = Duration::from_millis(50);
+/// Interval under a leader of an older release, whose response is large.
+const READ_EVERY: Duration = Duration::from_secs(5);
+/// Age up to which facts may decide on deletions.
+const FRESH_FOR: Duration = Duration::from_secs(10);
+/// Pause after the memory could not be written.
+const SAVE_RETRY: Duration = Duration::from_secs(30);
+/// Longest description of a fault, in bytes.
+const MAX_FAULT_BYTES: usize = 800;
+
+/// The copy and the report.
+#[derive(Default)]
+pub(super) struct Replica {
+    facts: watch::Sender<Option<Arc<Facts>>>,
+    report: watch::Sender<NodeReport>,
+    memory: watch::Sender<Option<Memory>>,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    digest: u64,
+    revision: Option<(ClusterId, u64)>,
+    confirmed: Option<Instant>,
+    differences: Vec<String>,
+}
+
+/// Exchanges and saves for as long as the client lives.
+pub(super) async fn run(shared: Arc<Shared>) {
+    tokio::join!(follow(&shared), save(&shared.facts));
+}
+
+async fn follow(shared: &Shared) {
+    let mut report = shared.facts.report.subscribe();
+    let mut registration = shared.registration.subscribe();
+    let mut is_delivered = false;
+    // The sender lives in `shared`.
+    while registration.wait_for(|registration| registration.sees_leader).await.is_ok() {
+        let leader = shared.link.target(Recipient::Leader);
+        let pause = match is_supported(shared, &leader).await {
+            Ok(true) => {
+                let has_changed = report.has_changed().unwrap_or(false);
+                let own =
+                    (has_changed || !is_delivered).then(|| report.borrow_and_update().clone());
+                is_delivered = exchange(shared, &leader, own).await == Some(true);
+                let is_first = shared.facts.progress.lock().confirmed.is_none();
+                if is_first { FIRST_RETRY } else { EXCHANGE_EVERY }
+            }
+            Ok(false) => {
+                read_settings(shared, &leader).await.map_or(EXCHANGE_EVERY, |()| READ_EVERY)
+            }
+            Err(_) => EXCHANGE_EVERY,
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = report.changed() => is_delivered = false,
+        }
+    }
+}
+
+async fn is_supported(shared: &Shared, (node, address): &Target) -> Result<bool, wire::Error> {
+    let link = &shared.link;
+    Ok(link.local(node).is_some()
+        || link.links().get(node, *address).await?.version() >= FACTS_SINCE)
+}
+
+/// Returns whether the leader has this node's report; none if it did not respond.
+async fn exchange(shared: &Shared, leader: &Target, report: Option<NodeReport>) -> Option<bool> {
+    let digest = shared.facts.progress.lock().digest;
+    let request = Request::Facts { incarnation: shared.spec.incarnation, report, digest };
+    let Response::Facts(update) = shared.link.attempt(leader, request).await.ok()?.ok()? else {
+        return None;
+    };
+    let mut progress = shared.facts.progress.lock();
+    let (cluster, revision) = update.revision;
+    // A response that was overtaken, or one of a deposed leader.
+    if progress.revision.is_some_and(|known| known.0 == cluster && known.1 > revision) {
+        return Some(update.differences.is_some());
+    }
+    if let Some(sheet) = update.sheet {
+        progress.digest = update.digest;
+        publish(shared, Facts::new(sheet, Source::Leader));
+    }
+    (progress.revision, progress.confirmed) = (Some(update.revision), Some(Instant::now()));
+    Some(update.differences.map(|differences| progress.differences = differences).is_some())
+}
+
+async fn read_settings(shared: &Shared, leader: &Target) -> Option<()> {
+    let ask = async |request| shared.link.attempt(leader, request).await.ok()?.ok();
+    let (Response::Settings(values), Response::Status(status)) =
+        (ask(Request::Settings).await?, ask(Request::Status).await?)
+    else {
+        return None;
+    };
+    let restored = values.iter().find(|(name, _)| name == LINEAGE);
+    let lineage = restored.and_then(|(_, id)| id.parse().ok()).unwrap_or(status.cluster);
+    // An older leader names no lineage in its hello.
+    if shared.link.links().endpoint().membership().lineage().is_some_and(|own| own != lineage) {
+        return None;
+    }
+    let voters = status.members.into_iter().map(|member| (member.node, member.addr)).collect();
+    *shared.facts.progress.lock() = Progress::default();
+    publish(shared, Facts::new(FactSheet { lineage, voters, values }, Source::OlderLeader));
+    Some(())
+}
+
+fn publish(shared: &Shared, facts: Facts) {
+    let membership = shared.link.links().endpoint().membership();
+    membership.set_lineage(facts.lineage);
+    membership.set_oldest_version(facts.level());
+    shared.facts.facts.send_if_modified(|known| {
+        let is_new = known.as_deref() != Some(&facts);
+        *known = Some(Arc::new(facts));
+        is_new
+    });
+}
+
+/// Keeps the memory up to date. Beside the exchanges, which a slow disk must not delay.
+async fn save(replica: &Replica) {
+    let memory =
+        replica.memory.subscribe().wait_for(Option::is_some).await.ok().and_then(|m| m.clone());
+    let (Some(memory), mut facts) = (memory, replica.facts.subscribe()) else { return };
+    loop {
+        let current = facts.borrow_and_update().clone();
+        if let Some(current) = current.filter(|facts| facts.source != Source::Memory) {
+            let memory = memory.clone();
+            let saved = tokio::task::spawn_blocking(move || memory.save(Facts::clone(&current)));
+            if let Ok(Err(error)) = saved.await {
+                tracing::warn!(%error, "cannot store the cluster's identity in node.data");
+                sleep(SAVE_RETRY).await;
+                continue;
+            }
+        }
+        if facts.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Client {
+    /// Starts from the facts that `memory` held, and keeps later ones there.
+    pub fn remember(&self, memory: Memory, facts: Option<Facts>) {
+        if let Some(facts) = facts.filter(|_| self.shared.facts.facts.borrow().is_none()) {
+            self.shared.link.note_voters(&facts.voters);
+            publish(&self.shared, facts);
+        }
+        self.shared.facts.memory.send_replace(Some(memory));
+    }
+
+    /// The facts, kept up to date; none until they are known.
+    #[must_use]
+    pub fn facts(&self) -> watch::Receiver<Option<Arc<Facts>>> {
+        self.shared.facts.facts.subscribe()
+    }
+
+    /// Whether a leader has confirmed the facts recently enough to delete data by them.
+    #[must_use]
+    pub fn has_fresh_facts(&self) -> bool {
+        let confirmed = self.shared.facts.progress.lock().confirmed;
+        confirmed.is_some_and(|at| at.elapsed() < FRESH_FOR)
+    }
+
+    /// The facts as the leader has them now.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] without a leader; [`Error::Refused`] with `Conflict` under one of an older release.
+    pub async fn refresh_facts(&self) -> Result<Arc<Facts>, Error> {
+        self.require_facts().await?;
+        // Finds the leader, and confirms that it leads.
+        self.settings().await?;
+        let leader = self.shared.link.target(Recipient::Leader);
+        let facts = exchange(&self.shared, &leader, None).await.and(self.facts().borrow().clone());
+        facts.ok_or_else(|| Refusal::Unavailable("the leader has changed".to_owned()).into())
+    }
+
+    /// Writes a fact, if it is still as in `seen`.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with `Conflict` if it has changed, or under a leader of an older release;
+    /// [`Error::TimedOut`].
+    pub async fn swap_fact(
+        &self,
+        seen: &Facts,
+        name: &str,
+        fact: &impl Serialize,
+    ) -> Result<(), Error> {
+        self.require_facts().await?;
+        let (seen, value) = (seen.text(name).cloned(), facts::encode(fact));
+        let request = Request::Swap { name: facts::setting_name(name), seen, value };
+        let swapped = self.request_done(request, "swap").await;
+        // After a conflict too, so that the caller goes on with the current value.
+        exchange(&self.shared, &self.shared.link.target(Recipient::Leader), None).await;
+        swapped
+    }
+
+    /// The reports of the running nodes.
+    ///
+    /// # Errors
+    /// As [`Self::refresh_facts`].
+    pub async fn reports(&self) -> Result<Vec<ReportGroup>, Error> {
+        self.require_facts().await?;
+        match self.shared.link.request(Request::Reports, Recipient::Leader).await? {
+            Response::Reports(groups) => Ok(groups),
+            _ => Err(Error::Unexpected { request: "reports" }),
+        }
+    }
+
+    /// Reports this node's version and the values of its configuration.
+    pub fn report_settings(&self, version: &str, settings: Vec<ReportedSetting>) {
+        self.shared.facts.report.send_modify(|report| {
+            (report.version, report.settings) = (version.to_owned(), settings);
+        });
+    }
+
+    /// Reports a fault of this node, or its end, and logs the change.
+    pub fn report_fault(&self, subject: &str, fault: Option<&str>) {
+        let fault = fault.map(|fault| &fault[..fault.floor_char_boundary(MAX_FAULT_BYTES)]);
+        self.shared.facts.report.send_if_modified(|report| {
+            let known = report.faults.iter().find(|(known, _)| known == subject);
+            if known.map(|(_, fault)| fault.as_str()) == fault {
+                return false;
+            }
+            report.faults.retain(|(known, _)| known != subject);
+            report.faults.extend(fault.map(|fault| (subject.to_owned(), fault.to_owned())));
+            match fault {
+                Some(fault) => tracing::warn!(subject, "{fault}"),
+                None => tracing::info!(subject, "fault resolved"),
+            }
+            true
+        });
+    }
+
+    /// The faults that this node reports, by subject.
+    #[must_use]
+    pub fn faults(&self) -> Vec<(String, String)> {
+        self.shared.facts.report.borrow().faults.clone()
+    }
+
+    /// The keys on which this node's configuration differs from the cluster.
+    #[must_use]
+    pub fn differences(&self) -> Vec<String> {
+        self.shared.facts.progress.lock().differences.clone()
+    }
+
+    /// A leader of an older release cannot even read the requests about facts.
+    async fn require_facts(&self) -> Result<(), Error> {
+        let leader = self.shared.link.target(Recipient::Leader);
+        if is_supported(&self.shared, &leader).await.unwrap_or(true) {
+            return Ok(());
+        }
+        let why = format!("the leader, {}, runs an older release; upgrade it first", leader.0);
+        Err(Refusal::Conflict(why).into())
+    }
+}

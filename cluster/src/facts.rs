@@ -1,0 +1,178 @@
+//! Facts about the cluster that every node keeps a copy of: its stores, its settings, the state of its upgrade.
+//!
+//! Each fact is one setting of the replicated state, as versioned JSON. Every release keeps settings that it does not
+//! know, so facts need no new log or state format and survive a rollback.
+
+pub(crate) mod agreement;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use wire::control::{FACTS_SINCE, FactSheet};
+use wire::{ClusterId, NodeId};
+
+pub use self::agreement::{MAX_VALUE_BYTES, Setting, bounded};
+
+/// Prefix of the settings that are facts.
+const PREFIX: &str = "fact.";
+/// Version of the JSON of facts.
+const VERSION: u32 = 1;
+
+/// Name of the [`Upgrade`].
+pub const UPGRADE: &str = "upgrade";
+/// The wire and control version that `cluster upgrade finish` requires of all nodes.
+pub const CURRENT_LEVEL: u16 = FACTS_SINCE;
+
+/// The last finished upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgrade {
+    /// Nodes below this wire and control version are refused.
+    pub level: u16,
+}
+
+/// A fact that this build cannot read. It never counts as absent.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster's record of {0} is damaged or was written by a newer release; upgrade this node"
+)]
+pub struct Unreadable(String);
+
+/// A node's copy of the facts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Facts {
+    /// The id of the cluster's first incarnation, which a restore keeps.
+    pub lineage: ClusterId,
+    /// The control nodes.
+    pub voters: Vec<(NodeId, SocketAddr)>,
+    values: BTreeMap<String, String>,
+    /// Where the copy comes from.
+    #[serde(skip)]
+    pub source: Source,
+}
+
+/// Origin of a copy of the facts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Source {
+    /// The node's data folder: no leader has responded since the start.
+    #[default]
+    Memory,
+    /// A leader of an older release, which keeps facts but cannot change them.
+    OlderLeader,
+    /// The leader.
+    Leader,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    version: u32,
+    #[serde(flatten)]
+    fact: T,
+}
+
+impl Facts {
+    pub(crate) fn new(sheet: FactSheet, source: Source) -> Self {
+        let FactSheet { lineage, voters, values } = sheet;
+        let values = values.into_iter().filter(|(name, _)| is_fact(name)).collect();
+        Self { lineage, voters, values, source }
+    }
+
+    /// The fact of this name.
+    ///
+    /// # Errors
+    /// If it exists and cannot be read.
+    pub fn get<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Unreadable> {
+        read(&self.values, name)
+    }
+
+    /// The cluster's value of a configuration key.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub fn setting(&self, key: &str) -> Result<Option<Setting>, Unreadable> {
+        self.get(&Setting::name(key))
+    }
+
+    /// Whether the upgrade to this release is finished, so that formats which older releases cannot read may be
+    /// written. True in clusters that this release founded.
+    #[must_use]
+    pub fn is_upgraded(&self) -> bool {
+        self.level() >= CURRENT_LEVEL
+    }
+
+    pub(crate) fn level(&self) -> u16 {
+        level(&self.values)
+    }
+
+    pub(crate) fn text(&self, name: &str) -> Option<&String> {
+        self.values.get(&setting_name(name))
+    }
+}
+
+/// The lowest version that the cluster with these settings admits. An unreadable record is of a later upgrade.
+pub(crate) fn level(settings: &BTreeMap<String, String>) -> u16 {
+    read(settings, UPGRADE)
+        .map_or(CURRENT_LEVEL, |upgrade| upgrade.map_or(0, |Upgrade { level }| level))
+}
+
+/// The setting that says that the upgrade to this release is finished.
+pub(crate) fn upgraded() -> (String, String) {
+    (setting_name(UPGRADE), encode(&Upgrade { level: CURRENT_LEVEL }))
+}
+
+/// The reason that a node of an older release is given after the upgrade is finished.
+pub(crate) fn too_old(node: &NodeId) -> String {
+    format!(
+        "{node} runs an older release, and this cluster has finished its upgrade to {}; upgrade {node}",
+        env!("CARGO_PKG_VERSION")
+    )
+}
+
+pub(crate) fn is_fact(setting: &str) -> bool {
+    setting.starts_with(PREFIX)
+}
+
+pub(crate) fn setting_name(name: &str) -> String {
+    format!("{PREFIX}{name}")
+}
+
+pub(crate) fn encode(fact: &impl Serialize) -> String {
+    serde_json::to_string(&Versioned { version: VERSION, fact }).expect("facts are plain structs")
+}
+
+fn read<T: DeserializeOwned>(
+    settings: &BTreeMap<String, String>,
+    name: &str,
+) -> Result<Option<T>, Unreadable> {
+    let Some(text) = settings.get(&setting_name(name)) else { return Ok(None) };
+    match serde_json::from_str(text) {
+        Ok(Versioned { version: VERSION, fact }) => Ok(Some(fact)),
+        _ => Err(Unreadable(name.to_owned())),
+    }
+}
+
+/// A digest that is the same in every build.
+pub(crate) fn digest(bytes: &[u8]) -> u64 {
+    let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
+    digest.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_fact_is_not_absent() {
+        assert_eq!(
+            upgraded(),
+            ("fact.upgrade".to_owned(), r#"{"version":1,"level":6}"#.to_owned())
+        );
+        assert_eq!(level(&BTreeMap::new()), 0);
+        for text in [r#"{"version":2,"level":1}"#, r#"{"level":1}"#, ""] {
+            let settings = BTreeMap::from([(setting_name(UPGRADE), text.to_owned())]);
+            assert!(read::<Upgrade>(&settings, UPGRADE).is_err(), "{text}");
+            assert_eq!(level(&settings), CURRENT_LEVEL);
+        }
+    }
+}
