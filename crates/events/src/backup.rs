@@ -22,26 +22,39 @@ const TIMESTAMP_SUFFIX: &str = ".last-backup";
 /// # Errors
 /// [`Error::File`] names the file and what is wrong with it.
 pub fn backup(from: &Path, to: &Path) -> Result<u64, Error> {
+    let began = SystemTime::now();
+    copy(from, to).inspect(|_| note_backup(from, began))
+}
+
+/// As [`backup`], for a copy that does not count as one.
+///
+/// # Errors
+/// As [`backup`].
+pub fn copy(from: &Path, to: &Path) -> Result<u64, Error> {
     let wrong = |path: &Path, why: String| Error::File { path: path.to_owned(), why };
     if to.exists() {
         return Err(wrong(to, "exists already; name a new file".to_owned()));
     }
-    let began = SystemTime::now();
     let partial = with_suffix(to, ".partial");
     // Only the owner may read the gifts. What an interrupted backup has left is replaced.
     let made = remove_stale(&partial)
         .and_then(|()| OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial));
     let file = made.map_err(|error| wrong(&partial, error.to_string()))?;
-    let copied = copy(from, &partial).map_err(|error| wrong(from, error.to_string()));
+    let copied = vacuum(from, &partial).map_err(|error| wrong(from, error.to_string()));
     let length = copied
         .and_then(|()| publish(&file, &partial, to).map_err(|error| wrong(to, error.to_string())));
     if length.is_err() {
         // It may be what has filled the disk.
         let _ = remove_file(&partial);
-    } else if let Err(error) = write_timestamp(&with_suffix(from, TIMESTAMP_SUFFIX), began) {
-        tracing::warn!(%error, "cannot record the time of the backup for the metrics");
     }
     length
+}
+
+/// Records for the metrics that a backup of `store` from the time `began` is safe.
+pub fn note_backup(store: &Path, began: SystemTime) {
+    if let Err(error) = write_timestamp(&with_suffix(store, TIMESTAMP_SUFFIX), began) {
+        tracing::warn!(%error, "cannot record the time of the backup for the metrics");
+    }
 }
 
 /// Begin of the last backup of a store.
@@ -70,7 +83,7 @@ fn remove_stale(path: &Path) -> std::io::Result<()> {
     }
 }
 
-fn copy(from: &Path, to: &Path) -> rusqlite::Result<()> {
+fn vacuum(from: &Path, to: &Path) -> rusqlite::Result<()> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(from, flags)?;
     // Any other database fails here, before it is copied.

@@ -4,7 +4,7 @@
 //! process or over the cluster's QUIC. Retries live here and nowhere else: jittered, within a deadline, at the next
 //! ledger node if there are several. Safe, because every request may be repeated.
 //!
-//! Does not choose the ledger node: [`ClientConfig`] names it.
+//! Does not choose the ledger node: [`ClientConfig`] and [`Client::set_ledger_nodes`] name it.
 
 mod stream;
 
@@ -66,11 +66,23 @@ struct Shared {
     config: ClientConfig,
     links: Links,
     metrics: Metrics,
-    /// The open stream to each ledger node.
-    streams: Vec<tokio::sync::Mutex<Option<Arc<LedgerStream>>>>,
+    routes: Mutex<Arc<[Route]>>,
     /// The ledger node that is asked; moves on when it fails.
     current: AtomicUsize,
     last_failure: Mutex<String>,
+}
+
+/// A ledger node, and the open stream to it.
+struct Route {
+    node: NodeId,
+    stream: tokio::sync::Mutex<Option<Arc<LedgerStream>>>,
+}
+
+fn routes(nodes: &[NodeId]) -> Arc<[Route]> {
+    nodes
+        .iter()
+        .map(|node| Route { node: node.clone(), stream: tokio::sync::Mutex::default() })
+        .collect()
 }
 
 /// A gift that is in the ledger.
@@ -86,10 +98,18 @@ impl Client {
     /// A handle for this node.
     #[must_use]
     pub fn new(config: ClientConfig, links: Links, metrics: Metrics) -> Self {
-        let streams = config.ledger_nodes.iter().map(|_| tokio::sync::Mutex::default()).collect();
+        let routes = Mutex::new(routes(&config.ledger_nodes));
         let current = AtomicUsize::new(0);
         let last_failure = Mutex::default();
-        Self { shared: Arc::new(Shared { config, links, metrics, streams, current, last_failure }) }
+        Self { shared: Arc::new(Shared { config, links, metrics, routes, current, last_failure }) }
+    }
+
+    /// Sends requests to these nodes from now on, retries included.
+    pub fn set_ledger_nodes(&self, nodes: &[NodeId]) {
+        let mut known = self.shared.routes.lock();
+        if !known.iter().map(|route| &route.node).eq(nodes) {
+            *known = routes(nodes);
+        }
     }
 
     /// Writes a gift to the ledger, or finds it there. Returns after the commit has reached the disk.
@@ -329,19 +349,22 @@ impl Client {
     async fn request(&self, request: Request, within: Duration) -> Result<Response, Refusal> {
         request.check()?;
         let shared = &self.shared;
-        let ledger_nodes = shared.config.ledger_nodes.len();
-        if ledger_nodes == 0 {
-            return Err(Refusal::unavailable("no ledger node is configured", RETRY_MS));
-        }
         let deadline = Instant::now() + within;
         let mut backoff = BACKOFF;
         loop {
+            let routes = Arc::clone(&shared.routes.lock());
+            let ledger_nodes = routes.len();
+            if ledger_nodes == 0 {
+                return Err(Refusal::unavailable("no ledger node is configured", RETRY_MS));
+            }
             let current = shared.current.load(Ordering::Relaxed);
             let left = deadline.saturating_duration_since(Instant::now());
             let limit = ATTEMPT_TIMEOUT.max(within / 2).min(left);
-            let node = &shared.config.ledger_nodes[current % ledger_nodes];
-            let attempt =
-                shared.links.within(node, limit, shared.attempt(current, request.clone())).await;
+            let route = &routes[current % ledger_nodes];
+            let attempt = shared
+                .links
+                .within(&route.node, limit, shared.attempt(route, request.clone()))
+                .await;
             let attempt =
                 attempt.unwrap_or_else(|_| Err(AttemptFailed("no response in time".to_owned())));
             let last = match attempt {
@@ -354,7 +377,7 @@ impl Client {
                 }
                 Ok(response) => return response,
                 Err(AttemptFailed(why)) => {
-                    shared.note_failure(current, &why);
+                    shared.note_failure(&route.node, &why);
                     Refusal::unavailable(why, RETRY_MS)
                 }
             };
@@ -382,8 +405,7 @@ impl Client {
 
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let ledger_nodes = &self.shared.config.ledger_nodes;
-        f.debug_struct("Client").field("ledger_nodes", ledger_nodes).finish_non_exhaustive()
+        f.debug_struct("Client").finish_non_exhaustive()
     }
 }
 
@@ -393,29 +415,24 @@ struct AttemptFailed(String);
 impl Shared {
     async fn attempt(
         &self,
-        current: usize,
+        route: &Route,
         request: Request,
     ) -> Result<Result<Response, Refusal>, AttemptFailed> {
-        let at = current % self.config.ledger_nodes.len();
-        let ledger_node = &self.config.ledger_nodes[at];
+        let ledger_node = &route.node;
         if let Some(store) = &self.config.local
             && *ledger_node == self.config.node
         {
             return Ok(store.handle(&self.config.node, request).await);
         }
-        let stream = self.stream(at, ledger_node).await?;
+        let stream = self.stream(route).await?;
         stream
             .request(request)
             .await
             .ok_or_else(|| AttemptFailed(format!("lost the connection to {ledger_node}")))
     }
 
-    async fn stream(
-        &self,
-        at: usize,
-        ledger_node: &NodeId,
-    ) -> Result<Arc<LedgerStream>, AttemptFailed> {
-        let mut open = self.streams[at].lock().await;
+    async fn stream(&self, route: &Route) -> Result<Arc<LedgerStream>, AttemptFailed> {
+        let (ledger_node, mut open) = (&route.node, route.stream.lock().await);
         if let Some(stream) = open.as_ref().filter(|stream| !stream.is_closed()) {
             return Ok(Arc::clone(stream));
         }
@@ -429,8 +446,7 @@ impl Shared {
         Ok(stream)
     }
 
-    fn note_failure(&self, current: usize, why: &str) {
-        let ledger_node = &self.config.ledger_nodes[current % self.config.ledger_nodes.len()];
+    fn note_failure(&self, ledger_node: &NodeId, why: &str) {
         let mut last = self.last_failure.lock();
         if *last != why {
             why.clone_into(&mut last);

@@ -1,13 +1,13 @@
 //! Metrics of the ledger, the event store and their clients.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use meter::Meter as _;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, Registry};
 
-use crate::backup;
+use crate::{Location, backup};
 
 /// The counters of a node. Clones share them.
 #[derive(Debug, Clone)]
@@ -87,18 +87,20 @@ impl Metrics {
         })
     }
 
-    /// Shows whether the store is up: on the nodes that keep it, so that 0 means something.
-    pub(crate) fn show_store(&self) -> Result<(), prometheus::Error> {
-        self.registry.register(Box::new(self.up.clone()))
-    }
-
-    /// Shows when the file `store` was last backed up.
-    pub(crate) fn show_backups(&self, store: &Path) -> Result<(), prometheus::Error> {
+    /// Shows whether the store is up, and when its file was last backed up: only on the nodes that keep it, so that 0
+    /// means something.
+    pub(crate) fn show_store(&self, location: Option<&Location>) -> Result<(), prometheus::Error> {
         let gauge = IntGauge::new(
             "tidewater_events_backup_timestamp_seconds",
             "Unix time at which the last backup of the event store on this node began, 0 for none",
         )?;
-        self.registry.register(Box::new(LastBackup { store: store.to_owned(), gauge }))
+        // They may not have been shown.
+        let _ = self.registry.unregister(Box::new(self.up.clone()));
+        let _ = self.registry.unregister(Box::new(gauge.clone()));
+        if let Some(Location::Sqlite(store)) = location {
+            self.registry.register(Box::new(LastBackup { store: store.clone(), gauge }))?;
+        }
+        location.map_or(Ok(()), |_| self.registry.register(Box::new(self.up.clone())))
     }
 }
 

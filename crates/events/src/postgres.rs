@@ -6,6 +6,7 @@
 
 mod backlog;
 mod conninfo;
+mod import;
 mod migration;
 mod queries;
 mod reader;
@@ -26,6 +27,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::queries::Failure;
 use self::server::Connection;
 pub use self::server::Server;
+use crate::identity::Guard;
 use crate::metrics::Metrics;
 use crate::retention::Retention;
 use crate::rows::Columns;
@@ -33,7 +35,7 @@ use crate::status::Status;
 use crate::write_queue::{Job, WriteQueue};
 
 /// Time limit for a transaction or a query before its connection is given up.
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time for which the next query waits for the connection after a cancelled one.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pauses between attempts to connect.
@@ -45,9 +47,10 @@ pub(crate) fn start(
     write_queue: WriteQueue,
     queries: mpsc::Receiver<Job>,
     retention: Retention,
+    guard: Guard,
     metrics: &Metrics,
 ) -> Vec<JoinHandle<()>> {
-    let status = Status { metrics: metrics.clone(), is_available: true };
+    let status = Status { metrics: metrics.clone(), is_available: true, guard };
     let writing = tokio::spawn(writer::run(
         ManagedConnection::new(server.clone()),
         write_queue,
@@ -123,7 +126,7 @@ impl ManagedConnection {
 }
 
 /// Waits for `work` up to a time limit. After a failure the connection is in an unknown state.
-async fn within<T>(
+pub(crate) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, String> {

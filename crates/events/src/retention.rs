@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::query::{PRUNE_BATCH, Query};
@@ -18,21 +19,25 @@ const BATCH_LIFE: Duration = Duration::from_secs(6 * 3600);
 /// The schedule of deletions.
 pub(crate) struct Retention {
     /// Time for which events are kept; zero is for ever.
-    events: Duration,
-    /// Time of the next pass.
-    pub(crate) due: Instant,
+    events: watch::Receiver<Duration>,
+    due: Instant,
 }
 
 impl Retention {
-    pub(crate) fn new(events: Duration) -> Self {
+    pub(crate) fn new(events: watch::Receiver<Duration>) -> Self {
         Self { events, due: Instant::now() }
     }
 
+    /// Time of the next pass; at once after the retention has changed.
+    pub(crate) fn due(&self) -> Instant {
+        if self.events.has_changed().unwrap_or(false) { Instant::now() } else { self.due }
+    }
+
     /// Statements that each delete a portion of one table.
-    pub(crate) fn pass(&self) -> Vec<Query> {
-        let mut queries = Vec::new();
-        if !self.events.is_zero() {
-            let since_ms = unix_ms_before(self.events);
+    pub(crate) fn pass(&mut self) -> Vec<Query> {
+        let (mut queries, events) = (Vec::new(), *self.events.borrow_and_update());
+        if !events.is_zero() {
+            let since_ms = unix_ms_before(events);
             queries.push(Query::new(schema::PRUNE_EVENTS).number(since_ms).number(PRUNE_BATCH));
             queries.push(Query::new(schema::PRUNE_BROADCASTS).number(since_ms));
             queries.push(history::prune(since_ms));

@@ -206,7 +206,20 @@ CREATE TABLE IF NOT EXISTS room_watch_time (
     ms BIGINT NOT NULL,
     PRIMARY KEY (room, at_ms, protocol),
     UNIQUE (at_ms, room, protocol)
+);
+CREATE TABLE IF NOT EXISTS ledger_identity (
+    one BIGINT PRIMARY KEY,
+    id TEXT NOT NULL,
+    cluster TEXT NOT NULL,
+    writes BIGINT NOT NULL,
+    sealed BIGINT NOT NULL
 )";
+
+/// Whether the schema has a table of this name.
+pub(crate) fn has_table(name: &str) -> bool {
+    MIGRATIONS.iter().any(|sql| sql.contains(&format!("CREATE TABLE {name} (")))
+        || ADDITIONS.contains(&format!("CREATE TABLE IF NOT EXISTS {name} ("))
+}
 
 /// SQL that differs between the engines.
 pub(crate) struct Dialect {

@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 
 use self::queries::Failure;
 use crate::Error;
+use crate::identity::Guard;
 use crate::metrics::Metrics;
 use crate::retention::Retention;
 use crate::rows::Columns;
@@ -46,29 +47,18 @@ pub(crate) fn start(
     write_queue: WriteQueue,
     queries: mpsc::Receiver<Job>,
     retention: Retention,
+    guard: Guard,
     metrics: &Metrics,
 ) -> Result<Vec<JoinHandle<()>>, Error> {
     let file = |why: String| Error::File { path: path.to_owned(), why };
-    if path.is_dir() {
-        return Err(file("is a folder; name a file".to_owned()));
-    }
-    if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        std::fs::create_dir_all(folder).map_err(|e| file(e.to_string()))?;
-    }
+    check(path)?;
+    create_folder(path).map_err(|error| file(error.to_string()))?;
     let connection = match open(path) {
         Ok(connection) => {
             metrics.up.set(1);
             Some(connection)
         }
-        Err(OpenError::Newer(version)) => {
-            let known = schema::VERSION;
-            let why = format!("has schema {version}; this build knows up to {known}, upgrade it");
-            return Err(file(why));
-        }
-        Err(OpenError::Sqlite(error)) if is_for_good(&error) => {
-            return Err(file(error.to_string()));
-        }
-        Err(OpenError::Sqlite(error)) => {
+        Err(error) => {
             tracing::warn!(path = %path.display(), %error, "event store not available");
             None
         }
@@ -77,7 +67,8 @@ pub(crate) fn start(
     let (mut written, read) = (file(), file());
     written.connection = connection;
     let runtime = Handle::current();
-    let status = Status { metrics: metrics.clone(), is_available: written.connection.is_some() };
+    let status =
+        Status { metrics: metrics.clone(), is_available: written.connection.is_some(), guard };
     let metrics = metrics.clone();
     let writing = {
         let runtime = runtime.clone();
@@ -88,6 +79,31 @@ pub(crate) fn start(
     let reading =
         tokio::task::spawn_blocking(move || reader::run(&runtime, read, queries, &metrics));
     Ok(vec![writing, reading])
+}
+
+/// Checks that `path` can be or become a store of this build. Changes nothing.
+///
+/// # Errors
+/// If the configuration names the wrong file, so that trying again cannot help.
+pub fn check(path: &Path) -> Result<(), Error> {
+    let read = |connection: Connection| {
+        connection.query_row(schema::READ_VERSION, [], |row| row.get::<_, i64>(0))
+    };
+    let why = match crate::location::existing(path).map(read) {
+        _ if path.is_dir() => "is a folder; name a file".to_owned(),
+        Ok(Ok(version)) if version > schema::VERSION => {
+            format!("has schema {version}; this build knows up to {}, upgrade it", schema::VERSION)
+        }
+        Ok(Err(error)) if error.sqlite_error_code() == Some(ErrorCode::NotADatabase) => {
+            error.to_string()
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::File { path: path.to_owned(), why })
+}
+
+pub(crate) fn create_folder(path: &Path) -> std::io::Result<()> {
+    path.parent().map_or(Ok(()), std::fs::create_dir_all)
 }
 
 /// The file and, while all is well, its connection.
@@ -129,7 +145,7 @@ impl File {
 }
 
 /// Reasons why a file is not open.
-enum OpenError {
+pub(crate) enum OpenError {
     Sqlite(rusqlite::Error),
     Newer(i64),
 }
@@ -152,7 +168,7 @@ impl Display for OpenError {
 }
 
 /// Opens the file, makes it what it must be, and migrates it.
-fn open(path: &Path) -> Result<Connection, OpenError> {
+pub(crate) fn open(path: &Path) -> Result<Connection, OpenError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
         | OpenFlags::SQLITE_OPEN_CREATE
         | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -198,11 +214,6 @@ fn migrate(connection: &mut Connection) -> Result<(), OpenError> {
         tracing::info!(version, "event store migrated");
     }
     Ok(transaction.commit()?)
-}
-
-/// Whether trying again cannot help: the configuration names the wrong file.
-fn is_for_good(error: &rusqlite::Error) -> bool {
-    error.sqlite_error_code() == Some(ErrorCode::NotADatabase)
 }
 
 impl Columns for Row<'_> {

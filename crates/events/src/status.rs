@@ -1,5 +1,6 @@
 //! Availability of the writer, in metrics and in the log: one line when an outage begins, one when it ends.
 
+use crate::identity::Guard;
 use crate::metrics::Metrics;
 use crate::write_queue::{Batch, events_of};
 
@@ -7,6 +8,7 @@ use crate::write_queue::{Batch, events_of};
 pub(crate) struct Status {
     pub(crate) metrics: Metrics,
     pub(crate) is_available: bool,
+    pub(crate) guard: Guard,
 }
 
 impl Status {

@@ -9,16 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use wire::NodeId;
 use wire::events::{LogRequest, Refusal, Request, Response};
 
+use crate::identity::{Expected, Guard, Progress};
 use crate::metrics::Metrics;
 use crate::retention::Retention;
 use crate::write_queue::{Job, RETRY_MS, WriteSender, queues};
-use crate::{Error, Server, postgres, sqlite};
+use crate::{Error, Location, Server, postgres, sqlite};
 
 /// Queries that wait for the reader; a further one is refused as unavailable.
 const QUERIES: usize = 256;
@@ -32,8 +33,10 @@ pub struct Store {
 }
 
 struct Shared {
-    /// None once closed.
-    queues: RwLock<Option<Queues>>,
+    /// While it is closed, the response to every request.
+    queues: RwLock<Result<Queues, Refusal>>,
+    retention: watch::Sender<Duration>,
+    guard: Guard,
     metrics: Metrics,
     engine: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -52,12 +55,7 @@ impl Store {
     /// If the path can never be one. A disk that cannot be written now is no error: gifts are refused
     /// as unavailable until it can.
     pub fn sqlite(path: &Path, retention: Duration, metrics: Metrics) -> Result<Self, Error> {
-        metrics.show_store()?;
-        metrics.show_backups(path)?;
-        let (write_sender, write_queue) = queues();
-        let (queries, inbox) = mpsc::channel(QUERIES);
-        let engine = sqlite::start(path, write_queue, inbox, Retention::new(retention), &metrics)?;
-        Ok(Self::new(write_sender, queries, metrics, engine))
+        Self::unchecked(&Location::Sqlite(path.to_owned()), retention, metrics)
     }
 
     /// Keeps everything in a PostgreSQL database. Needs a Tokio runtime around it.
@@ -65,23 +63,81 @@ impl Store {
     /// # Errors
     /// If the node keeps a store already: a server that cannot be reached is tried again.
     pub fn postgres(server: Server, retention: Duration, metrics: Metrics) -> Result<Self, Error> {
-        metrics.show_store()?;
-        let (write_sender, write_queue) = queues();
-        let (queries, inbox) = mpsc::channel(QUERIES);
-        let engine =
-            postgres::start(&server, write_queue, inbox, Retention::new(retention), &metrics);
-        Ok(Self::new(write_sender, queries, metrics, engine))
+        Self::unchecked(&Location::Postgres(Box::new(server)), retention, metrics)
     }
 
-    fn new(
-        write_sender: WriteSender,
-        queries: mpsc::Sender<Job>,
+    fn unchecked(
+        location: &Location,
+        retention: Duration,
         metrics: Metrics,
-        engine: Vec<JoinHandle<()>>,
-    ) -> Self {
-        let engine = Mutex::new(engine);
-        let queues = RwLock::new(Some(Queues { write_sender, queries }));
-        Self { shared: Arc::new(Shared { queues, metrics, engine }) }
+    ) -> Result<Self, Error> {
+        let store = Self::closed(metrics);
+        store.set_retention(retention);
+        store.open(location, None).map(|()| store)
+    }
+
+    /// A store that sends callers elsewhere until it is opened, and keeps events for ever until it is told otherwise.
+    #[must_use]
+    pub fn closed(metrics: Metrics) -> Self {
+        let shared = Shared {
+            queues: RwLock::new(Err(Refusal::NotHere)),
+            retention: watch::Sender::default(),
+            guard: Guard::default(),
+            metrics,
+            engine: Mutex::default(),
+        };
+        Self { shared: Arc::new(shared) }
+    }
+
+    /// Opens a closed store. With `expected`, every transaction checks it. Blocks while a file is migrated.
+    ///
+    /// # Errors
+    /// As [`Self::sqlite`].
+    pub fn open(&self, location: &Location, expected: Option<Expected>) -> Result<(), Error> {
+        let Shared { metrics, guard, retention, .. } = &*self.shared;
+        metrics.show_store(Some(location))?;
+        guard.0.send_replace(Progress { expected, is_rejected: false });
+        let (write_sender, write_queue) = queues();
+        let (queries, inbox) = mpsc::channel(QUERIES);
+        let (retention, guard) = (Retention::new(retention.subscribe()), guard.clone());
+        *self.shared.engine.lock() = match location {
+            Location::Sqlite(path) => {
+                sqlite::start(path, write_queue, inbox, retention, guard, metrics)?
+            }
+            Location::Postgres(server) => {
+                postgres::start(server, write_queue, inbox, retention, guard, metrics)
+            }
+        };
+        *self.shared.queues.write() = Ok(Queues { write_sender, queries });
+        Ok(())
+    }
+
+    /// Closes the store. With a `fault`, this node should keep it and cannot; without, it is elsewhere.
+    pub async fn suspend(&self, fault: Option<(&Location, &str)>) {
+        self.stop(fault.map_or(Refusal::NotHere, |(_, why)| Refusal::unavailable(why, RETRY_MS)))
+            .await;
+        self.shared.metrics.up.set(0);
+        if let Err(error) = self.shared.metrics.show_store(fault.map(|(location, _)| location)) {
+            tracing::error!(%error, "cannot register the metrics of the event store");
+        }
+    }
+
+    /// Sets the time for which events are kept; zero is for ever.
+    pub fn set_retention(&self, retention: Duration) {
+        self.shared
+            .retention
+            .send_if_modified(|known| std::mem::replace(known, retention) != retention);
+    }
+
+    /// Has later transactions reject a database with fewer writes: another node has made so many.
+    pub fn expect_writes(&self, writes: u64) {
+        self.shared.guard.note(writes);
+    }
+
+    /// The state of its checks, now and whenever that changes.
+    #[must_use]
+    pub fn progress(&self) -> watch::Receiver<Progress> {
+        self.shared.guard.0.subscribe()
     }
 
     /// Answers a request of node `from`.
@@ -106,8 +162,7 @@ impl Store {
 
     async fn request_engine(&self, from: &NodeId, request: Request) -> Result<Response, Refusal> {
         request.check()?;
-        let closing = || Refusal::unavailable("the store is closing", RETRY_MS);
-        let queues = self.shared.queues.read().clone().ok_or_else(closing)?;
+        let queues = self.shared.queues.read().clone()?;
         let queue = match &request {
             Request::Log(LogRequest::Save { .. }) => queues.write_sender.ledger,
             Request::Export { .. }
@@ -139,13 +194,21 @@ impl Store {
 
     /// Finishes what waits and closes. Other clones get refusals from then on.
     pub async fn close(self) {
+        self.stop(closing()).await;
+    }
+
+    async fn stop(&self, refusal: Refusal) {
         let engine = std::mem::take(&mut *self.shared.engine.lock());
-        *self.shared.queues.write() = None;
+        *self.shared.queues.write() = Err(refusal);
         for task in engine {
             // An error is a panic, which has been reported where it happened.
             let _ = task.await;
         }
     }
+}
+
+fn closing() -> Refusal {
+    Refusal::unavailable("the store is closing", RETRY_MS)
 }
 
 impl std::fmt::Debug for Store {

@@ -97,6 +97,12 @@ impl Exporter {
             self.jobs.spawn(job.run(interval));
         }
     }
+
+    /// Ends all jobs, when the store has moved to another node.
+    pub fn clear(&mut self) {
+        self.jobs = JoinSet::new();
+        self.failing.reset();
+    }
 }
 
 impl Sink {

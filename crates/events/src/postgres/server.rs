@@ -35,7 +35,7 @@ pub struct Server {
 }
 
 /// A connection and the task that drives it.
-pub(super) type Connection = (Client, AbortOnDropHandle<()>);
+pub(crate) type Connection = (Client, AbortOnDropHandle<()>);
 
 impl Server {
     /// Reads `postgres://user:password@host/database?…` as libpq does; `ca` is the file with the
@@ -74,7 +74,7 @@ impl Server {
     }
 
     /// Connects to the first address that answers in time and takes writes, and migrates it.
-    pub(super) async fn connect(&self) -> Result<Connection, String> {
+    pub(crate) async fn connect(&self) -> Result<Connection, String> {
         let mut failures = Vec::new();
         let mut tried = 0;
         for at in self.order() {

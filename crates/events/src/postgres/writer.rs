@@ -15,6 +15,7 @@ use wire::{Epoch, NodeId, RoomId};
 use super::queries::{Failure, IDS_LOCK};
 use super::{ManagedConnection, STATEMENT_TIMEOUT, backlog, statement, within};
 use crate::gifts::{self, Commit};
+use crate::identity::{self, Guard};
 use crate::query::Engine as _;
 use crate::retention::Retention;
 use crate::rows::{unix_ms, unsigned};
@@ -53,7 +54,7 @@ pub(super) async fn run(
                 continue;
             }
             batch = write_queue.next_batch(max_wait) => batch,
-            () = sleep_until(retention.due), if is_connected => {
+            () = sleep_until(retention.due()), if is_connected => {
                 prune(&mut connection, &mut retention).await;
                 continue;
             }
@@ -61,7 +62,7 @@ pub(super) async fn run(
         let Some(batch) = batch else { return };
         if batch.is_empty() {
             if max_wait == IDLE
-                && let Err(error) = ping(&mut connection).await
+                && let Err(error) = ping(&mut connection, &status.guard).await
             {
                 status.set_unavailable(&error);
                 why = error;
@@ -75,7 +76,7 @@ pub(super) async fn run(
             continue;
         };
         let timer = status.metrics.commit_seconds.start_timer();
-        match within(STATEMENT_TIMEOUT, write(client, &batch)).await {
+        match within(STATEMENT_TIMEOUT, write(client, &batch, &status.guard)).await {
             Ok(ledger) => {
                 timer.observe_duration();
                 status.note_commit(&batch);
@@ -92,11 +93,20 @@ pub(super) async fn run(
     }
 }
 
-/// Checks that the server responds; does nothing while there is no connection.
-async fn ping(connection: &mut ManagedConnection) -> Result<(), String> {
+/// Checks that the server responds and still has the ledger; does nothing while there is no connection.
+async fn ping(connection: &mut ManagedConnection, guard: &Guard) -> Result<(), String> {
     let Some(client) = connection.client() else { return Ok(()) };
-    let pinged = within(PING_TIMEOUT, async { Ok(client.batch_execute("SELECT 1").await?) }).await;
+    let pinged = within(PING_TIMEOUT, async {
+        client.batch_execute("SELECT 1").await?;
+        check(guard, client, false).await.map(|writes| guard.note(writes))
+    })
+    .await;
     pinged.inspect_err(|_| connection.reconnect())
+}
+
+/// The last statement of a transaction: counting a change locks a row that all nodes share.
+async fn check(guard: &Guard, engine: &Client, is_change: bool) -> Result<u64, Failure> {
+    guard.check(engine, is_change).await?.ok_or_else(|| Failure::Row(identity::REJECTED.to_owned()))
 }
 
 async fn prune(connection: &mut ManagedConnection, retention: &mut Retention) {
@@ -110,7 +120,7 @@ async fn prune(connection: &mut ManagedConnection, retention: &mut Retention) {
 
 /// Take-overs and counters have transactions of their own, after the commits: a transaction that holds the locks of
 /// several rooms must not wait for an exclusive one, or two could deadlock.
-async fn write(client: &mut Client, batch: &Batch) -> Result<Vec<Outcome>, Failure> {
+async fn write(client: &mut Client, batch: &Batch, guard: &Guard) -> Result<Vec<Outcome>, Failure> {
     let unhandled = Refusal::Invalid("request is not handled by the writer".to_owned());
     let mut ledger = vec![Err(unhandled); batch.ledger.len()];
     let now_ms = unix_ms();
@@ -127,6 +137,7 @@ async fn write(client: &mut Client, batch: &Batch) -> Result<Vec<Outcome>, Failu
             _ => {}
         }
     }
+    let has_gifts = !new_gifts.is_empty();
     commit(engine, new_gifts, now_ms, &mut ledger).await?;
     for (job, outcome) in batch.ledger.iter().zip(&mut ledger) {
         if let Request::Find { room, user, client_id } = &job.request {
@@ -136,13 +147,15 @@ async fn write(client: &mut Client, batch: &Batch) -> Result<Vec<Outcome>, Failu
     let events = requests::store_events(engine, &batch.events).await?;
     let minutes = stats::changes(&events, ledger.iter().flatten());
     backlog::add(&transaction, sums::stored(ledger.iter().flatten()), minutes).await?;
+    let writes = check(guard, engine, has_gifts).await?;
     transaction.commit().await?;
+    guard.note(writes);
     for (job, outcome) in batch.ledger.iter().zip(&mut ledger) {
         if let Some(changes) = requests::changes(&job.request) {
             *outcome = Ok(Response::Changed(client.change(changes).await?));
         }
         if let Request::Counters { room, change } = &job.request {
-            *outcome = Ok(change_counters(client, room, change, now_ms).await?);
+            *outcome = Ok(change_counters(client, guard, room, change, now_ms).await?);
         }
         if let Request::TakeOver { room, epoch, after, limit } = &job.request {
             let transaction = client.transaction().await?;
@@ -197,6 +210,7 @@ async fn commit(
 
 async fn change_counters(
     client: &mut Client,
+    guard: &Guard,
     room: &RoomId,
     change: &CounterChange,
     now_ms: i64,
@@ -210,6 +224,8 @@ async fn change_counters(
     let lock = "SELECT pg_advisory_xact_lock(hashtextextended($1, 1))";
     statement::rows(&transaction, lock, &[&room.as_str()]).await?;
     let response = requests::change_counters(transaction.client(), room, change, now_ms).await?;
+    let writes = check(guard, transaction.client(), true).await?;
     transaction.commit().await?;
+    guard.note(writes);
     Ok(response)
 }

@@ -3,6 +3,8 @@
 //! If a statement or the commit fails, nothing of the batch is written and all its requests are refused. Between
 //! batches it deletes expired rows, and adds up gifts that have no sums yet.
 
+use std::time::Duration;
+
 use rusqlite::{Connection, TransactionBehavior};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -11,6 +13,7 @@ use wire::events::{Refusal, Request, Response};
 use super::File;
 use super::queries::Failure;
 use crate::gifts::{self, Commit};
+use crate::identity::{self, Guard};
 use crate::query::{Engine as _, Query};
 use crate::retention::Retention;
 use crate::rows::unix_ms;
@@ -18,6 +21,9 @@ use crate::status::Status;
 use crate::sums::{self, Backlog};
 use crate::write_queue::{Batch, Outcome, WriteQueue};
 use crate::{requests, schema, stats};
+
+/// Longest wait for a batch: the retention may change meanwhile.
+const IDLE: Duration = Duration::from_secs(3);
 
 /// Writes until there are no senders any more.
 pub(super) fn run(
@@ -32,18 +38,19 @@ pub(super) fn run(
         if backlog.wait().is_some_and(|wait| wait.is_zero()) {
             backlog.note(runtime.block_on(transact(&mut file, sums::add_portion)));
         }
-        let until_prune = retention.due.saturating_duration_since(Instant::now());
-        let max_wait = backlog.wait().map_or(until_prune, |wait| wait.min(until_prune));
+        let until_prune = retention.due().saturating_duration_since(Instant::now());
+        let max_wait = backlog.wait().unwrap_or(IDLE).min(until_prune);
         let Some(batch) = runtime.block_on(write_queue.next_batch(max_wait)) else { break };
         if batch.is_empty() {
-            if Instant::now() >= retention.due {
-                retention.note(runtime.block_on(prune(&mut file, retention.pass())));
+            if retention.due() <= Instant::now() {
+                let pass = retention.pass();
+                retention.note(runtime.block_on(prune(&mut file, pass)));
             }
             continue;
         }
         status.metrics.queue.set(i64::try_from(write_queue.depth()).unwrap_or(i64::MAX));
         let timer = status.metrics.commit_seconds.start_timer();
-        match runtime.block_on(write(&mut file, &batch)) {
+        match runtime.block_on(write(&mut file, &batch, &status.guard)) {
             Ok(ledger) => {
                 timer.observe_duration();
                 status.note_commit(&batch);
@@ -81,8 +88,16 @@ async fn transact<T>(
     })
 }
 
-async fn write(file: &mut File, batch: &Batch) -> Result<Vec<Outcome>, String> {
-    transact(file, async |engine| apply(engine, batch).await).await
+async fn write(file: &mut File, batch: &Batch, guard: &Guard) -> Result<Vec<Outcome>, String> {
+    let is_change = batch.ledger.iter().any(|job| identity::is_change(&job.request));
+    let (writes, outcomes) = transact(file, async |engine| {
+        let writes = guard.check(engine, is_change).await?;
+        let writes = writes.ok_or_else(|| Failure::Row(identity::REJECTED.to_owned()))?;
+        Ok((writes, apply(engine, batch).await?))
+    })
+    .await?;
+    guard.note(writes);
+    Ok(outcomes)
 }
 
 /// Applies ledger requests in the order of their arrival, then events and sums.
@@ -170,7 +185,7 @@ mod tests {
         let mut file = File { path: path.clone(), connection: Some(connection), failed: None };
         let mut written = 0;
         let why = loop {
-            match write(&mut file, &batch(written)).await {
+            match write(&mut file, &batch(written), &Guard::default()).await {
                 Ok(responses) => {
                     assert!(responses.iter().all(Result::is_ok));
                     written += 50;
@@ -179,7 +194,7 @@ mod tests {
             }
         };
         assert!(why.contains("full"), "{why}");
-        let why = write(&mut file, &batch(written)).await.err().unwrap();
+        let why = write(&mut file, &batch(written), &Guard::default()).await.err().unwrap();
         assert!(why.contains("failed a moment ago"), "no hammering: {why}");
         let count = || -> u64 {
             let read = open(&path).ok().unwrap();
@@ -188,7 +203,7 @@ mod tests {
         };
         assert_eq!(count(), written, "all of every batch that was answered, none of the other");
         // There is room again: the file is opened anew and has no such limit.
-        while write(&mut file, &batch(written)).await.is_err() {
+        while write(&mut file, &batch(written), &Guard::default()).await.is_err() {
             std::thread::yield_now();
         }
         assert_eq!(count(), written + 50);
