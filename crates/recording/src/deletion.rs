@@ -68,8 +68,12 @@ pub async fn expire(
         !retention.is_zero() && Duration::from_millis(age_ms) > retention
     };
     let is_over = listing.packs.iter().all(|(name, stat)| is_expired(name, stat, 0));
+    let before = listing.bytes();
     listing.packs.retain(|name, stat| !is_over && !is_expired(name, stat, DAY_MS));
     delete_unlisted(store, id, &listing, now_ms).await?;
+    if let bytes @ 1.. = before - listing.bytes() {
+        tracing::info!(recording = %id, bytes, whole = is_over, retention_s = retention.as_secs(), "recording expired");
+    }
     Ok(listing.bytes())
 }
 

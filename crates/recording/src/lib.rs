@@ -10,6 +10,7 @@
 pub mod cache;
 pub mod chat;
 pub mod deletion;
+pub mod identity;
 pub mod index;
 pub mod library;
 mod metrics;

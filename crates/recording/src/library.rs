@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use media::feed::{Feed, Lookup};
 use media::manifest::{Epoch, Msn};
+use tokio::sync::watch;
 use wire::RoomId;
 
 use self::budget::Budget;
@@ -41,7 +42,8 @@ const MAX_CANDIDATES: usize = 4;
 /// The recordings of a cluster, as one node reads them.
 pub struct Library {
     store: Store,
-    policy: Policy,
+    /// The rules in force, and those by which recordings may be deleted.
+    policies: watch::Sender<(Arc<Policy>, Option<Arc<Policy>>)>,
     events: Arc<dyn Events>,
     broadcasts: Cache<RoomId, Arc<[u64]>>,
     indexes: Cache<RecordingId, Arc<Index>>,
@@ -56,7 +58,7 @@ pub struct Library {
 
 impl std::fmt::Debug for Library {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Library").field("policy", &self.policy).finish_non_exhaustive()
+        f.debug_struct("Library").field("policy", &self.policy()).finish_non_exhaustive()
     }
 }
 
@@ -66,7 +68,7 @@ impl Library {
     pub fn new(store: Store, policy: Policy, events: Arc<dyn Events>) -> Arc<Self> {
         Arc::new(Self {
             store,
-            policy,
+            policies: watch::Sender::new((Arc::new(policy), None)),
             events,
             broadcasts: Cache::new(CACHE_BYTES),
             indexes: Cache::new(CACHE_BYTES),
@@ -84,10 +86,27 @@ impl Library {
         &self.store
     }
 
-    /// The configured rules.
+    /// The rules in force.
     #[must_use]
-    pub fn policy(&self) -> &Policy {
-        &self.policy
+    pub fn policy(&self) -> Arc<Policy> {
+        Arc::clone(&self.policies.borrow().0)
+    }
+
+    /// Changes the rules. Recordings expire by `expiry`, and not at all without it.
+    pub fn set_policy(&self, policy: Policy, expiry: Option<Policy>) {
+        let new = (Arc::new(policy), expiry.map(Arc::new));
+        self.policies.send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
+    }
+
+    /// The rules by which recordings expire; none while the cluster has not agreed on them.
+    pub(crate) fn expiry(&self) -> Option<Arc<Policy>> {
+        self.policies.borrow().1.clone()
+    }
+
+    /// Resolves when the rules change after this call.
+    pub(crate) fn policy_changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut policies = self.policies.subscribe();
+        async move { drop(policies.changed().await) }
     }
 
     /// The broadcasts of a room that may have a recording, newest first.

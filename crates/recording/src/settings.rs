@@ -14,7 +14,7 @@ use crate::Result;
 use crate::store::Store;
 
 /// The configured rules. A retention of zero is for ever.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policy {
     /// Records all rooms.
     pub all: bool,
@@ -48,9 +48,34 @@ impl Policy {
     /// # Errors
     /// If the store fails.
     pub async fn retention(&self, store: &Store, room: &RoomId) -> Result<Duration> {
-        let own = store.get_json(&retention_key(room)).await?.map(Duration::from_secs);
-        Ok(own.or(self.app_retention.get(room.app()).copied()).unwrap_or(self.retention))
+        Ok(self.of_room(room_retention(store, room).await?, room))
     }
+
+    pub(crate) fn of_room(&self, own: Option<Duration>, room: &RoomId) -> Duration {
+        own.unwrap_or_else(|| self.of_app(room.app()))
+    }
+
+    /// These rules, keeping each recording at least as long as `other` does.
+    #[must_use]
+    pub fn extended_by(&self, other: &Self) -> Self {
+        let apps = self.app_retention.keys().chain(other.app_retention.keys());
+        let of_app = |app: &String| (app.clone(), longer(self.of_app(app), other.of_app(app)));
+        Self {
+            retention: longer(self.retention, other.retention),
+            app_retention: apps.map(of_app).collect(),
+            ..self.clone()
+        }
+    }
+
+    fn of_app(&self, app: &str) -> Duration {
+        self.app_retention.get(app).copied().unwrap_or(self.retention)
+    }
+}
+
+/// The longer of two retentions, of which zero is for ever.
+#[must_use]
+pub fn longer(one: Duration, other: Duration) -> Duration {
+    if one.is_zero() || other.is_zero() { Duration::ZERO } else { one.max(other) }
 }
 
 /// Sets or removes the switch of a room.
@@ -77,6 +102,30 @@ pub async fn set_retention(store: &Store, room: &RoomId, seconds: Option<u64>) -
     }
 }
 
+pub(crate) async fn room_retention(store: &Store, room: &RoomId) -> Result<Option<Duration>> {
+    Ok(store.get_json(&retention_key(room)).await?.map(Duration::from_secs))
+}
+
 fn retention_key(room: &RoomId) -> String {
     format!("{room}/retention.json")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extended_policy_keeps_what_either_keeps() {
+        let policy = |default, apps: &[(&str, u64)]| Policy {
+            retention: Duration::from_secs(default),
+            app_retention: apps
+                .iter()
+                .map(|(app, s)| ((*app).to_owned(), Duration::from_secs(*s)))
+                .collect(),
+            ..Policy::default()
+        };
+        let extended =
+            policy(30, &[("shop", 1096), ("tmp", 1)]).extended_by(&policy(7, &[("law", 0)]));
+        assert_eq!(extended, policy(30, &[("shop", 1096), ("tmp", 7), ("law", 0)]));
+    }
 }

@@ -6,10 +6,12 @@
 
 mod client;
 mod error;
+mod files;
 
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +21,7 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 
 pub use self::error::{Error, Result, optional};
 
@@ -28,6 +31,8 @@ const ROOT: &str = "tidewater-v1";
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit of a write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for which an operation waits for the first verification of the store.
+pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests that one task has under way at once.
 pub const PARALLEL_REQUESTS: usize = 8;
 
@@ -59,6 +64,25 @@ pub struct Store {
     prefix: String,
     root: &'static str,
     disk: Option<Disk>,
+    gate: Arc<Gate>,
+}
+
+/// Whether a store may be used.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Access {
+    /// It may.
+    #[default]
+    Open,
+    /// It is being verified; operations wait for [`VERIFY_TIMEOUT`].
+    Pending,
+    /// Operations fail with this reason.
+    Refused(String),
+}
+
+#[derive(Default)]
+struct Gate {
+    access: watch::Sender<Access>,
+    has_changed: AtomicBool,
 }
 
 /// A folder, and the space to leave free on its disk.
@@ -104,7 +128,13 @@ impl Store {
         std::fs::create_dir_all(&disk.folder)?;
         let files = LocalFileSystem::new_with_prefix(&disk.folder)?;
         let objects = Arc::new(files.with_fsync(true).with_automatic_cleanup(true));
-        Ok(Self { objects, prefix: String::new(), root: ROOT, disk: Some(disk) })
+        Ok(Self {
+            objects,
+            prefix: String::new(),
+            root: ROOT,
+            disk: Some(disk),
+            gate: Arc::default(),
+        })
     }
 
     /// Prepares the use of a bucket, without a request.
@@ -128,13 +158,42 @@ impl Store {
             .with_retry(RetryConfig { max_retries: 1, ..RetryConfig::default() })
             .with_http_connector(client::Client::new(bucket.ca))
             .build()?;
-        Ok(Self { objects: Arc::new(objects), prefix: bucket.prefix, root: ROOT, disk: None })
+        Ok(Self {
+            objects: Arc::new(objects),
+            prefix: bucket.prefix,
+            root: ROOT,
+            disk: None,
+            gate: Arc::default(),
+        })
     }
 
     /// The same place under another top folder, for data that are no recordings.
     #[must_use]
     pub fn sibling(&self, root: &'static str) -> Self {
         Self { root, ..self.clone() }
+    }
+
+    /// The same objects, whatever [`Self::set_access`] says.
+    #[must_use]
+    pub fn ungated(&self) -> Self {
+        Self { gate: Arc::default(), ..self.clone() }
+    }
+
+    /// Opens or closes the store for all its handles.
+    pub fn set_access(&self, access: Access) {
+        self.gate.access.send_replace(access);
+    }
+
+    /// Whether an object has been written or deleted since the last call.
+    #[must_use]
+    pub fn take_changed(&self) -> bool {
+        self.gate.has_changed.swap(false, Ordering::Relaxed)
+    }
+
+    /// Whether it is a folder, whose requests cost nothing.
+    #[must_use]
+    pub fn is_folder(&self) -> bool {
+        self.disk.is_some()
     }
 
     /// Checks that a folder's disk has room for so many bytes.
@@ -158,8 +217,10 @@ impl Store {
         let payload = PutPayload::from_iter(pieces);
         let size = payload.content_length() as u64;
         fail::fail_point!("recording::write");
-        let written = limited(WRITE_TIMEOUT, self.objects.put(&self.path(key), payload)).await;
+        let path = self.path(key).await?;
+        let written = limited(WRITE_TIMEOUT, self.objects.put(&path, payload)).await;
         optional(written)?.ok_or_else(|| Error::unavailable("the bucket does not exist"))?;
+        self.gate.has_changed.store(true, Ordering::Relaxed);
         match self.stat(key).await? {
             Some(stat) if stat.size == size => Ok(()),
             _ => Err(Error::unavailable(format!("the store kept only a part of {key}"))),
@@ -186,8 +247,8 @@ impl Store {
     /// # Errors
     /// If the store fails.
     pub async fn get(&self, key: &str) -> Result<Bytes> {
-        limited(READ_TIMEOUT, async { self.objects.get(&self.path(key)).await?.bytes().await })
-            .await
+        let path = self.path(key).await?;
+        limited(READ_TIMEOUT, async { self.objects.get(&path).await?.bytes().await }).await
     }
 
     /// Reads a JSON object; none if it does not exist.
@@ -204,7 +265,8 @@ impl Store {
         if len == 0 {
             return Ok(Bytes::new());
         }
-        let bytes = limited(READ_TIMEOUT, self.objects.get_range(&self.path(key), range)).await?;
+        let path = self.path(key).await?;
+        let bytes = limited(READ_TIMEOUT, self.objects.get_range(&path, range)).await?;
         match bytes.len() as u64 == len {
             true => Ok(bytes),
             false => Err(Error::unavailable(format!("the store sent only a part of {key}"))),
@@ -213,7 +275,8 @@ impl Store {
 
     /// Size and age of an object; none if it does not exist.
     pub async fn stat(&self, key: &str) -> Result<Option<Stat>> {
-        let meta = optional(limited(READ_TIMEOUT, self.objects.head(&self.path(key))).await)?;
+        let path = self.path(key).await?;
+        let meta = optional(limited(READ_TIMEOUT, self.objects.head(&path)).await)?;
         Ok(meta.as_ref().map(Stat::of))
     }
 
@@ -223,7 +286,10 @@ impl Store {
     /// If the store fails.
     pub async fn delete(&self, key: &str) -> Result<()> {
         fail::fail_point!("recording::write");
-        optional(limited(READ_TIMEOUT, self.objects.delete(&self.path(key))).await).map(drop)
+        let path = self.path(key).await?;
+        optional(limited(READ_TIMEOUT, self.objects.delete(&path)).await)?;
+        self.gate.has_changed.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Removes files that interrupted writes of `is_ours` objects left in a folder. Listings do not show them.
@@ -269,11 +335,20 @@ impl Store {
     }
 
     async fn list(&self, folder: &str) -> Result<object_store::ListResult> {
-        limited(READ_TIMEOUT, self.objects.list_with_delimiter(Some(&self.path(folder)))).await
+        let path = self.path(folder).await?;
+        limited(READ_TIMEOUT, self.objects.list_with_delimiter(Some(&path))).await
     }
 
-    fn path(&self, key: &str) -> Path {
-        Path::from(format!("{}/{}/{key}", self.prefix, self.root))
+    /// The path of a key, if the store may be used.
+    async fn path(&self, key: &str) -> Result<Path> {
+        let mut access = self.gate.access.subscribe();
+        let verified = access.wait_for(|access| *access != Access::Pending);
+        let _ = tokio::time::timeout(VERIFY_TIMEOUT, verified).await;
+        match &*access.borrow() {
+            Access::Open => Ok(Path::from(format!("{}/{}/{key}", self.prefix, self.root))),
+            Access::Pending => Err(Error::unavailable("the store has not been verified yet")),
+            Access::Refused(why) => Err(Error::unavailable(why)),
+        }
     }
 }
 

@@ -49,10 +49,14 @@ pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: Cancellation
 async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<bool>) {
     let (mut watch, mut revision) = (shared.client.watch_room(&id.room), 0);
     loop {
+        let policy_changed = shared.library.policy_changed();
         match shared.library.policy().records(&shared.client, &id.room, revision).await {
             Ok(enabled) => {
                 switch.send_replace(enabled);
-                revision = watch.heard().await;
+                tokio::select! {
+                    heard = watch.heard() => revision = heard,
+                    () = policy_changed => {}
+                }
             }
             Err(_) => sleep(POLL).await,
         }

@@ -1,17 +1,19 @@
 //! The periodic pass over the store by one recorder: applies retention, archives chat, and measures the size.
 
+use std::time::Duration;
+
 use tokio::time::{Instant, sleep};
 use wire::RoomId;
 
 use super::Shared;
 use crate::index;
 use crate::names::RecordingId;
-use crate::{Error, Result, deletion};
+use crate::{Error, Result, deletion, settings};
 
 /// An object whose time of modification shows the store's clock.
 const CLOCK_KEY: &str = "_last-sweep.json";
 /// Longest wait for the first sweep: a node that is restarted often sweeps too.
-const FIRST_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
+const FIRST_WAIT: Duration = Duration::from_secs(60);
 
 /// Sweeps until it is dropped.
 pub(super) async fn run(shared: &Shared) {
@@ -47,8 +49,13 @@ async fn sweep(shared: &Shared, now_ms: u64) -> Result<u64> {
 async fn sweep_room(shared: &Shared, room: &RoomId, now_ms: u64) -> Result<u64> {
     let store = shared.library.store();
     let mut bytes = 0;
-    let retention = shared.library.policy().retention(store, room).await?;
+    let own = settings::room_retention(store, room).await?;
     for broadcast in index::broadcasts(store, room).await? {
+        // Read for each recording: a sweep takes long, and the cluster may have extended the retention meanwhile.
+        let retention = match shared.library.expiry().filter(|_| shared.client.has_fresh_facts()) {
+            Some(policy) => policy.of_room(own, room),
+            None => Duration::ZERO,
+        };
         let id = RecordingId::new(room, broadcast);
         let key = id.to_string();
         bytes += report(shared, &key, deletion::expire(store, &id, retention, now_ms).await)
