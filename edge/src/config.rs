@@ -37,7 +37,7 @@ pub struct Config {
     /// Webhooks of the application for viewers that come and leave.
     pub hooks: Option<Hooks>,
     /// Whether viewers without a token may watch and see which rooms there are.
-    pub allow_guests: bool,
+    pub allow_guests: auth::Guests,
     /// Keys and rules by which tokens and signed URLs admit viewers.
     pub access: Arc<Access>,
     /// Origins whose pages may connect to rooms, as `https://example.org`; empty is all. Programs other than
@@ -89,7 +89,7 @@ impl Config {
             max_connections_per_address: *http.max_connections_per_address,
             proxy_protocol: http.proxy_protocol.to_vec(),
             origins: http.origins.to_vec(),
-            allow_guests: settings.auth.allow_guests,
+            allow_guests: auth::Guests::new(settings.auth.allow_guests),
             timeouts: Timeouts {
                 head: Duration::from_secs(5),
                 idle: *http.keep_alive,

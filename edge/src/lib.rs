@@ -265,7 +265,7 @@ fn flv_context(
 fn chat_config(config: &Config, refused: &IntCounterVec, metrics: &Metrics) -> chat::edge::Config {
     let room = &config.settings.room;
     let policy = JoinPolicy {
-        allow_guests: config.allow_guests,
+        allow_guests: config.allow_guests.clone(),
         access: Arc::clone(&config.access),
         guests: ConcurrencyLimits::new(*room.max_guests_per_address),
         limits: Arc::clone(&config.limits),

@@ -145,7 +145,7 @@ impl Sessions {
         credentials: Credentials<'_>,
         address: IpAddr,
     ) -> Result<Option<Claims>, AuthError> {
-        if self.config.allow_guests {
+        if self.config.allow_guests.are_allowed() {
             return Ok(None);
         }
         credentials.verify(&self.config.access, room, address).map(Some)

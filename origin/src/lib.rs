@@ -61,11 +61,14 @@ use crate::tasks::RoomTasks;
 /// Rooms that a node may be the home of.
 const MAX_ROOMS: usize = 10_000;
 
+/// The configuration in force.
+pub type LiveSettings = tokio::sync::watch::Receiver<Arc<config::Config>>;
+
 /// The configuration of an origin, and the parts of its node that it uses.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The node's configuration as it was at the start.
-    pub settings: Arc<config::Config>,
+    /// The configuration in force; cluster-wide settings change while the node runs.
+    pub settings: LiveSettings,
     /// The RTMP listener.
     pub rtmp: rtmp_server::Config,
     /// The image shown while a publisher is away; without one the last frame is held.
@@ -131,7 +134,7 @@ impl Origin {
         let metrics = Arc::new(Metrics::register(registry, refused)?);
         let room_metrics = Arc::new(room::Metrics::register(registry)?);
         let tasks = RoomTasks::new(&config.settings, &client, &links, registry)?;
-        let settings = config.settings;
+        let settings = Arc::clone(&config.settings.borrow());
         let room_config = room::Config {
             segmenter: segmenter_settings(&settings.hls),
             feed: FeedLimits { max_bytes: *settings.room.cache },
@@ -162,7 +165,7 @@ impl Origin {
         let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), room_metrics));
         let publisher = Arc::new(Publisher {
             node,
-            settings,
+            settings: config.settings,
             access: config.access,
             client,
             links,
@@ -236,6 +239,11 @@ impl Rooms {
     #[must_use]
     pub fn get(&self, room: &RoomId) -> Option<RoomReport> {
         self.registry.get(room).map(|room| report(&room))
+    }
+
+    /// Accepts or refuses gifts without a shop order from now on.
+    pub fn set_open_gifts(&self, is_open: bool) {
+        self.sequencers.set_open_gifts(is_open);
     }
 
     /// Properties of the room's stream, if this node is its home and the stream has begun.

@@ -30,7 +30,7 @@ use crate::registry::Registry;
 #[derive(Debug)]
 pub struct Publisher {
     pub(crate) node: NodeId,
-    pub(crate) settings: Arc<config::Config>,
+    pub(crate) settings: crate::LiveSettings,
     pub(crate) access: Arc<Access>,
     pub(crate) client: Client,
     pub(crate) links: Links,
@@ -96,7 +96,7 @@ impl Publisher {
         request: &PublishRequest,
         push: u64,
     ) -> Result<Credential, Refusal> {
-        if self.settings.auth.publish == PublishPolicy::Open {
+        if self.settings.borrow().auth.publish == PublishPolicy::Open {
             return Ok(Credential::Open);
         }
         let room = &request.room;
@@ -160,7 +160,7 @@ impl Publisher {
     /// Creation time of a push's key, where that decides anything. A signed URL has only an end.
     fn priority(&self, credential: &Credential) -> u64 {
         match credential {
-            _ if !self.settings.auth.take_over => 0,
+            _ if !self.settings.borrow().auth.take_over => 0,
             Credential::Token(grant) => {
                 let claims = grant.claims();
                 let ends_s = claims.is_signed_url.then_some(claims.expires_s);

@@ -320,6 +320,7 @@ impl Registry {
         *slot.spent.lock() = grant.epoch;
         let authority = Arc::clone(&self.authority);
         let mut config = self.config.clone();
+        config.segmenter = crate::segmenter_settings(&self.tasks.settings.borrow().hls);
         config.segmenter.render_version = self.render_version();
         let opened = Room::start(grant, past, &config, &self.metrics, authority);
         *slot.room.lock() = Some(Arc::clone(&opened));

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Client;
-use config::Config;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::debug;
@@ -19,6 +18,7 @@ use wire::control::{Record, RecordKind};
 
 use self::restream::Forwarder;
 use self::transcode::Transcoding;
+use crate::LiveSettings;
 use crate::protocols::pull::Puller;
 use crate::room::Room;
 
@@ -29,6 +29,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct RoomTasks {
     client: Client,
+    pub(crate) settings: LiveSettings,
     forwarder: Arc<Forwarder>,
     puller: Puller,
     transcoding: Transcoding,
@@ -36,22 +37,21 @@ pub(crate) struct RoomTasks {
 
 impl RoomTasks {
     pub(crate) fn new(
-        config: &Config,
+        settings: &LiveSettings,
         client: &Client,
         links: &wire::Links,
         registry: &prometheus::Registry,
     ) -> prometheus::Result<Arc<Self>> {
+        let config = Arc::clone(&settings.borrow());
         let outbound = || Outbound::new(config.forward.allow_private, config.forward.ca.clone());
         let forward_metrics = restream::Metrics::register(registry)?;
         Ok(Arc::new(Self {
             client: client.clone(),
+            settings: settings.clone(),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
             puller: Puller::new(client.clone(), outbound(), *config.forward.pull_linger, registry)?,
             transcoding: Transcoding::new(
-                transcode::Settings {
-                    ladder: config.transcode.ladder.to_vec(),
-                    viewers: u64::from(*config.transcode.viewers),
-                },
+                settings.clone(),
                 client.clone(),
                 links.clone(),
                 registry,

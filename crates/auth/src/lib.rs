@@ -22,6 +22,7 @@
 
 mod admin;
 mod denylist;
+mod guests;
 mod keyring;
 pub mod limits;
 mod provider;
@@ -32,6 +33,7 @@ mod verified;
 
 pub use admin::{AdminClaims, AdminScope, sign_admin, verify_admin};
 pub use denylist::{Denylist, SessionGrant, revoked_key};
+pub use guests::Guests;
 pub use keyring::{KeyError, Keyring, MAX_KEYS, MIN_SECRET_BYTES, Requirements, Trust, sign};
 pub use renewal::Renewal;
 pub use token::{Audience, Capability, Claims, MAX_TOKEN_BYTES, Networks, Role, SKEW_S, Scope};

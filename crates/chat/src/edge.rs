@@ -78,7 +78,7 @@ pub trait PresenceLog: Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct JoinPolicy {
     /// Whether they need no token.
-    pub allow_guests: bool,
+    pub allow_guests: auth::Guests,
     /// Keys and rules by which tokens admit members.
     pub access: Arc<Access>,
     /// Connections of guests by their addresses, loopback aside.

@@ -115,6 +115,12 @@ pub struct Sequencers {
 }
 
 impl Sequencers {
+    /// Accepts or refuses gifts without a shop order from now on.
+    pub fn set_open_gifts(&self, is_open: bool) {
+        self.rules
+            .send_if_modified(|rules| std::mem::replace(&mut rules.open_gifts, is_open) != is_open);
+    }
+
     /// Orders the rooms of `host`.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ mod reference;
 mod rules;
 mod schema;
 pub mod sections;
+pub mod shared;
 pub mod timestamp;
 mod traces;
 pub mod types;

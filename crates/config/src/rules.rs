@@ -270,6 +270,10 @@ impl Rules<'_> {
     }
 
     fn events(&mut self) {
+        let Config { backup, record, .. } = self.config;
+        if !backup.interval.is_zero() && record.store == RecordStore::Off {
+            self.report("backup.interval", "needs record.store, which the backups are written to");
+        }
         let events = &self.config.events;
         if let EventStore::Postgres(url) = &events.store
             // With a CA the URL is checked when the store starts, together with the CA's file.

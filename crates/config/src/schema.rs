@@ -128,6 +128,15 @@ macro_rules! sections {
                 config
             }
 
+            /// Replaces the value of `key` by `text`, without the checks across keys.
+            pub(super) fn assign(&mut self, key: &str, text: &str) -> Result<(), String> {
+                let value = Value::Text(text.to_owned());
+                $($(if key == key_name!($section, $field $(, $name)?) {
+                    self.$section.$field = value.read().map_err(|error| format!("{key} {error}"))?;
+                })*)*
+                Ok(())
+            }
+
             pub(super) fn entries(&self) -> Vec<Entry<'_>> {
                 vec![$($(Entry {
                     key: key_name!($section, $field $(, $name)?),

@@ -20,6 +20,7 @@ use super::{
     types::{
         ByteSize, DurationMs, HostPort, List, Listen, Number, OptionalListen, Secret, Setting, Url,
     },
+    value::Value,
 };
 
 const SECOND: u64 = 1000;
@@ -413,12 +414,22 @@ sections! {
         /// `sqlite` (events.db in `node.data`), `sqlite:FILE` or `postgres://…`; never shown, since it may have a
         /// password.
         store: EventStore = "sqlite",
-        /// Node that keeps the store. Default: the first of `cluster.control`, with PostgreSQL each of them.
+        /// Node that keeps the store. Default: the first of `cluster.control`, with PostgreSQL each of them. A SQLite
+        /// store [moves](cluster-state.md#moving-the-ledger) when all control nodes name another.
         node: Option<NodeId> = "",
         /// CA certificate of the PostgreSQL server; with it the connection is encrypted.
         ca: Option<PathBuf> = "",
         /// Time for which events are kept, except gifts; `0s` is for ever.
         retention: DurationMs<0, { 3650 * DAY }> = "90d",
+    }
+
+    /// Scheduled [backups](cluster-state.md#backups) to `record.store`. Used by the control nodes and by the node that
+    /// keeps a SQLite ledger.
+    backup: Backup {
+        /// Interval between backups of the cluster's state and of a SQLite ledger; `0s` makes none.
+        interval: DurationMs<0, { 30 * DAY }> = "0s",
+        /// Number of backups of each kind that are kept.
+        keep: Number<1, 10_000> = "14",
     }
 
     /// Watch time, location and experience of viewers: see [analytics](analytics.md). Used by edges.

@@ -50,6 +50,16 @@ impl Rung {
     }
 }
 
+/// As the configuration writes it.
+impl std::fmt::Display for Rung {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match *self == Self::new(self.lines) {
+            true => write!(f, "{}p", self.lines),
+            false => write!(f, "{}p@{}k", self.lines, self.kbps),
+        }
+    }
+}
+
 impl FromStr for Rung {
     type Err = String;
 

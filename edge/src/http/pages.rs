@@ -143,7 +143,8 @@ fn push_url(app: &App, caller: &Caller<'_>) -> Option<String> {
 }
 
 async fn rooms(app: &App, push: Option<String>) -> Reply {
-    let listed = if app.config.allow_guests { app.rooms.list().await } else { Vec::new() };
+    let listed =
+        if app.config.allow_guests.are_allowed() { app.rooms.list().await } else { Vec::new() };
     let mut rooms: Vec<_> = listed
         .into_iter()
         .take(MAX_LISTED)

@@ -162,7 +162,7 @@ impl Request<'_> {
         }
         let rendering = self.room.playlists().of(self.room.feed());
         let query = self.caller.query.filter(|query| !query::to_playlist(query).is_empty());
-        let is_shared = query.is_none() && self.app.config.allow_guests;
+        let is_shared = query.is_none() && self.app.config.allow_guests.are_allowed();
         Ok(match self.room.playlists().multivariant(&rendering, query) {
             Ok(mut text) => {
                 if self.app.config.settings.route.steering
@@ -201,7 +201,7 @@ impl Request<'_> {
             self.app.metrics.wake_seconds.observe(waited.as_secs_f64());
         }
         let (form, coding) = (query.form(), self.coding());
-        let made = if self.app.config.allow_guests {
+        let made = if self.app.config.allow_guests.are_allowed() {
             playlist::shared(&rendering, form, coding, &self.app.metrics)
         } else {
             let query = query::credentials(self.caller.query.unwrap_or_default());

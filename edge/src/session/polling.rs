@@ -97,7 +97,7 @@ impl Viewer<'_> {
 impl Sessions {
     /// Whether playlist requests need neither credentials nor a webhook, so that [`Self::poll_again`] applies.
     pub(crate) fn is_open_to_all(&self) -> bool {
-        self.config.allow_guests && !self.webhooks.is_on()
+        self.config.allow_guests.are_allowed() && !self.webhooks.is_on()
     }
 
     /// [`Viewer::poll`] and [`Viewer::count`] without waiting, for a guest that has a seat. Returns whether it has one.

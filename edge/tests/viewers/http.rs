@@ -114,7 +114,7 @@ async fn health_is_told() {
 
 #[tokio::test]
 async fn media_needs_a_token_without_guests() {
-    let house = House::with(|config| config.allow_guests = false);
+    let house = House::with(|config| config.allow_guests.set(false));
     house.source.put(demo(), Reel::running(2).feed);
     for path in
         ["/live/demo.m3u8", MAIN, "/live/demo/main/s100-7.m4s", "/live/demo.flv", "/live/no.flv"]

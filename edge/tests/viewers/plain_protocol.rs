@@ -104,7 +104,7 @@ impl Site {
         let (access, webhooks, events) = (Arc::new(access), Arc::default(), Arc::default());
         let (hooks, tracker) = (backend(&webhooks).await, tracker(&events));
         let house = House::with(|config| {
-            config.allow_guests = false;
+            config.allow_guests.set(false);
             config.access = Arc::clone(&access);
             config.hooks = Some(hooks);
             config.audience = Some(Arc::clone(&tracker));

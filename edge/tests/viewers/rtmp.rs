@@ -181,7 +181,7 @@ async fn refused_rtmp_players_are_counted() {
     };
     assert_eq!(refused("unknown_room"), 1.0);
 
-    let house = House::with(|config| config.allow_guests = false);
+    let house = House::with(|config| config.allow_guests.set(false));
     house.source.put(demo(), Reel::running(2).feed);
     let Err(Error::Refused(code)) = play(&house, "demo").await else { panic!("without a token") };
     assert_eq!(code, "NetStream.Play.Failed");

@@ -49,7 +49,7 @@ impl House {
     pub(crate) fn with(change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config {
             listen: ([127, 0, 0, 1], 0).into(),
-            allow_guests: true,
+            allow_guests: auth::Guests::new(true),
             timeouts: QUICK,
             ..Config::default()
         };

@@ -30,15 +30,6 @@ const LINGER: Duration = Duration::from_secs(60);
 /// Assumed for the rate control of a source without a steady frame rate.
 const USUAL_FRAME_RATE_MILLI: u32 = 30_000;
 
-/// Renditions to make, and of which rooms.
-#[derive(Debug, Clone, Default)]
-pub struct Settings {
-    /// The renditions.
-    pub ladder: Vec<Rung>,
-    /// Viewers from which a room without a [`Switch`] is transcoded.
-    pub viewers: u64,
-}
-
 /// A room's own choice for or against transcoding; none leaves it to the number of viewers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Switch(pub Option<bool>);
@@ -78,7 +69,7 @@ enum Failure {
 /// Has the rooms at home here transcoded.
 #[derive(Debug)]
 pub(crate) struct Transcoding {
-    settings: Settings,
+    settings: crate::LiveSettings,
     client: Client,
     links: Links,
     failures: IntCounter,
@@ -86,7 +77,7 @@ pub(crate) struct Transcoding {
 
 impl Transcoding {
     pub(crate) fn new(
-        settings: Settings,
+        settings: crate::LiveSettings,
         client: Client,
         links: Links,
         registry: &Registry,
@@ -105,7 +96,8 @@ impl Transcoding {
             _ = nodes.wait_for(|table| table.up().any(|node| node.spec.roles.has(Roles::TRANSCODE))) => {}
             _ = records.wait_for(|records| Switch::from_records(records).0 == Some(true)) => {}
         }
-        let tasks = self.settings.ladder.iter().map(|&rung| {
+        let ladder = self.settings.borrow().transcode.ladder.to_vec();
+        let tasks = ladder.into_iter().map(|rung| {
             let span = info_span!("transcode", room = %room.id(), rendition = rung.name());
             Task { transcoding: self, room, records: &records, rung, name: rung.name() }
                 .run()
@@ -149,7 +141,8 @@ impl Task<'_> {
     }
 
     fn has_demand(&self) -> bool {
-        self.room.audience_tracker().count() >= self.transcoding.settings.viewers
+        self.room.audience_tracker().count()
+            >= u64::from(*self.transcoding.settings.borrow().transcode.viewers)
             || self.room.renditions().has_subscribers(&self.name)
     }
 

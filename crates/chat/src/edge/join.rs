@@ -148,7 +148,7 @@ async fn authenticate(
     let policy = &rooms.policy;
     let identify = || {
         let now_s = rooms.now_unix_ms() / 1000;
-        identify(&policy.access, policy.allow_guests, room, credentials, now_s)
+        identify(&policy.access, policy.allow_guests.are_allowed(), room, credentials, now_s)
     };
     match identify() {
         Err(IdentityError::Token(AuthError::UnknownKey))

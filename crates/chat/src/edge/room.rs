@@ -326,7 +326,13 @@ impl ChatRoom {
         let from = Some(source.address);
         let credentials = MemberCredentials { token: Some(token), from, ..Default::default() };
         let now_s = self.shared.now_unix_ms() / 1000;
-        let known = identify(&policy.access, policy.allow_guests, &self.id, credentials, now_s);
+        let known = identify(
+            &policy.access,
+            policy.allow_guests.are_allowed(),
+            &self.id,
+            credentials,
+            now_s,
+        );
         let known = known.ok().filter(|known| known.user.id == user.id)?;
         self.core.lock().update_user(&known.user);
         Some(known)

@@ -340,7 +340,7 @@ impl Request<'_> {
             self.recorded.playlists.get((self.room.clone(), resource, form), load).await?;
         let coding =
             if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
-        let reply = if self.app.config.allow_guests {
+        let reply = if self.app.config.allow_guests.are_allowed() {
             hls::playlist::coded(
                 if coding == Coding::Gzip { gzip } else { plain },
                 coding,
@@ -360,7 +360,7 @@ impl Request<'_> {
     }
 
     fn cache(&self) -> HeaderValue {
-        if self.app.config.allow_guests { ONE_SECOND } else { PRIVATE }
+        if self.app.config.allow_guests.are_allowed() { ONE_SECOND } else { PRIVATE }
     }
 
     fn json(&self, value: &Value) -> Reply {

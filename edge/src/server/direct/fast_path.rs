@@ -78,7 +78,7 @@ pub(super) fn answer(
     if matches!(requested, Requested::Playlist(..)) && !app.sessions.is_open_to_all() {
         return FastPath::Fallback;
     }
-    if !app.config.allow_guests && !is_admitted(app, conn, &id.room, request) {
+    if !app.config.allow_guests.are_allowed() && !is_admitted(app, conn, &id.room, request) {
         return FastPath::Fallback;
     }
     let Some(room) = app.rooms.view_open(&id) else { return FastPath::Fallback };
