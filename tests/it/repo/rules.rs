@@ -121,7 +121,7 @@ const LAYERS: [&[&str]; 11] = [
     &["hooks", "store"],
     &["chat", "export", "recording"],
     &["config"],
-    &["credentials", "edge", "origin", "telemetry"],
+    &["credentials", "edge", "ledger", "origin", "telemetry"],
     &["api"],
     &["node"],
 ];

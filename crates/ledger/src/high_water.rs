@@ -1,0 +1,58 @@
+//! The highest number of writes that the ledger is known to have reached, in the replicated state.
+//!
+//! It is written behind the gifts, which never wait for Raft. It is a plain setting and no fact: only the nodes of the
+//! store read it, so the other nodes are not sent every change.
+
+use std::time::Duration;
+
+use cluster::Client;
+use events::{Expected, Progress};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// Name of the setting, with the version of its value: the ledger's id and the number.
+const SETTING: &str = "ledger-writes.1";
+/// Least interval between writes under sustained load.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Writes that may follow each other at once after a pause.
+const BURST: u32 = 20;
+
+/// The number for the ledger `id`.
+pub(crate) async fn read(cluster: &Client, id: &str) -> Result<u64, String> {
+    let settings = cluster
+        .settings()
+        .await
+        .map_err(|error| format!("no leader confirms the ledger: {error}"))?;
+    let Some((_, value)) = settings.iter().find(|(name, _)| name == SETTING) else { return Ok(0) };
+    match value.split_once(' ').map(|(of, writes)| (of, writes.parse())) {
+        Some((of, Ok(writes))) => Ok(if of == id { writes } else { 0 }),
+        _ => Err("the cluster's count of ledger writes is damaged".to_owned()),
+    }
+}
+
+pub(crate) async fn write(cluster: &Client, reached: &Expected) -> Result<(), cluster::Error> {
+    cluster.set(SETTING, Some(&format!("{} {}", reached.id, reached.writes))).await
+}
+
+/// Follows a store until it is dropped.
+pub(crate) async fn follow(cluster: &Client, mut progress: watch::Receiver<Progress>) {
+    let (mut written, mut paid_until) = (None, Instant::now());
+    loop {
+        let reached = progress.borrow_and_update().expected.clone();
+        if let Some(reached) = reached.filter(|now| now.writes > 0 && written.as_ref() != Some(now))
+        {
+            paid_until = paid_until.max(Instant::now()) + INTERVAL;
+            match write(cluster, &reached).await {
+                Ok(()) => written = Some(reached),
+                Err(error) => {
+                    tracing::debug!(%error, "count of ledger writes not stored yet");
+                    sleep(INTERVAL).await;
+                }
+            }
+            sleep_until(paid_until.checked_sub(INTERVAL * BURST).unwrap_or_else(Instant::now))
+                .await;
+        } else if progress.changed().await.is_err() {
+            return;
+        }
+    }
+}

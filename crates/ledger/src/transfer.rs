@@ -1,0 +1,253 @@
+//! Sealing a SQLite ledger for a task, sending it to its next node, and putting files in place.
+//!
+//! On a stream of the kind `LedgerCopy`: one [`Request`]; then [`Reply::Working`] every second until the copy is made,
+//! [`Reply::Sealed`] or [`Reply::Failed`]; then the copy in frames.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use events::{Content, Identity, Location};
+use serde::{Deserialize, Serialize};
+use tokio::fs::{self, File};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{sleep, timeout};
+use wire::service::Serving;
+use wire::{NodeId, Peer, Sender, Service, Stream, StreamKind};
+
+use crate::record::Record;
+use crate::{Keeper, high_water};
+
+/// Size of a frame of the copy.
+const FRAME_BYTES: usize = 256 << 10;
+/// Longest request or reply.
+const MAX_MESSAGE_BYTES: usize = 4096;
+/// Silence after which the other node is given up.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Interval of [`Reply::Working`].
+const WORKING_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Request {
+    /// The generation of the task.
+    generation: u64,
+    wants_copy: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Reply {
+    Working,
+    Sealed { writes: u64, bytes: u64 },
+    Failed(String),
+}
+
+/// A file of work in progress; dropping it removes it.
+pub(crate) struct Staged(pub(crate) PathBuf);
+
+impl Staged {
+    /// A name beside `file`, on its disk. What an interrupted task left there is removed.
+    pub(crate) fn beside(file: &Path, purpose: &str) -> Self {
+        drop(Self(with_suffix(file, purpose)));
+        Self(with_suffix(file, purpose))
+    }
+
+    /// Creates the file, for its owner alone.
+    pub(crate) async fn create(&self) -> Result<File, String> {
+        if let Some(folder) = self.0.parent() {
+            fs::create_dir_all(folder).await.map_err(text)?;
+        }
+        File::options().write(true).create_new(true).mode(0o600).open(&self.0).await.map_err(text)
+    }
+
+    /// Fills it with a consistent copy of a store. Returns its size.
+    pub(crate) async fn copy_from(&self, store: &Path) -> Result<u64, String> {
+        let (from, to) = (store.to_owned(), self.0.clone());
+        tokio::task::spawn_blocking(move || events::copy(&from, &to))
+            .await
+            .map_err(text)?
+            .map_err(text)
+    }
+
+    /// Puts it in the place of `file`. A store that is there is kept under another name.
+    pub(crate) async fn install(self, file: &Path) -> Result<(), String> {
+        set_aside(file, "replaced").await?;
+        fs::rename(&self.0, file).await.map_err(text)?;
+        let folder = file.parent().unwrap_or(Path::new("."));
+        File::open(folder).await.map_err(text)?.sync_all().await.map_err(text)
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        for suffix in ["", "-wal", "-shm"] {
+            // Usually they do not exist.
+            let _ = std::fs::remove_file(with_suffix(&self.0, suffix));
+        }
+    }
+}
+
+/// Closes and seals the ledger on this node, which holds it.
+pub(crate) async fn seal_here(keeper: &Keeper, record: &Record) -> Result<Identity, String> {
+    let location = Location::Sqlite(keeper.file(record));
+    let known = high_water::read(&keeper.parts.cluster, &record.id).await?;
+    if let Some(mismatch) = record.mismatch(&location.inspect().await?, known) {
+        return Err(format!("{location} on {} {mismatch}", keeper.node()));
+    }
+    location.seal(&record.id, record.generation).await?;
+    keeper.pause(&location).await;
+    match location.inspect().await? {
+        Content::Identified(identity) => Ok(identity),
+        _ => Err(format!("{location} has disappeared")),
+    }
+}
+
+/// Has `holder` seal the ledger and, with `copy`, send it. Returns its number of writes.
+pub(crate) async fn seal_at(
+    keeper: &Keeper,
+    record: &Record,
+    holder: &NodeId,
+    copy: Option<&Staged>,
+) -> Result<u64, String> {
+    let address = keeper.parts.cluster.nodes().borrow().get(holder).map(|row| row.spec.addr);
+    let address = address.ok_or_else(|| format!("{holder} is not in the cluster"))?;
+    let lost = |error: wire::Error| format!("cannot reach {holder}: {error}");
+    let peer = keeper.parts.links.get(holder, address).await.map_err(lost)?;
+    let (mut sender, mut receiver) = peer.open_bi(StreamKind::LedgerCopy).await.map_err(lost)?;
+    let request = Request { generation: record.generation, wants_copy: copy.is_some() };
+    sender.write_message(&request).await.map_err(lost)?;
+    let (writes, mut left) = loop {
+        match receiver.read_response(MAX_MESSAGE_BYTES, PATIENCE).await.map_err(lost)? {
+            Reply::Working => {}
+            Reply::Sealed { writes, bytes } => break (writes, bytes),
+            Reply::Failed(why) => return Err(why),
+        }
+    };
+    let Some(copy) = copy else { return Ok(writes) };
+    let mut file = copy.create().await?;
+    while left > 0 {
+        let frame = timeout(PATIENCE, receiver.read_frame(FRAME_BYTES)).await;
+        let frame = frame.ok().transpose().map_err(lost)?.flatten();
+        let frame = frame.ok_or_else(|| format!("{holder} stopped sending the ledger"))?;
+        file.write_all(&frame).await.map_err(text)?;
+        left = left.saturating_sub(frame.len() as u64);
+    }
+    file.flush().await.map_err(text)?;
+    file.sync_all().await.map(|()| writes).map_err(text)
+}
+
+/// Renames the file of a ledger that has moved away, so that backups of it fail instead of growing old.
+pub(crate) async fn retire(file: &Path, record: &Record) {
+    let Ok(Content::Identified(found)) = Location::Sqlite(file.to_owned()).inspect().await else {
+        return;
+    };
+    if found.id == record.id
+        && found.sealed > 0
+        && let Err(why) = set_aside(file, "moved").await
+    {
+        tracing::warn!(file = %file.display(), why, "cannot rename the former ledger");
+    }
+}
+
+/// Renames a store together with its write-ahead log, which must never meet another file.
+pub(crate) async fn set_aside(file: &Path, reason: &str) -> Result<(), String> {
+    let aside = with_suffix(file, &format!(".{reason}-{}", base::clock::unix_ms()));
+    for suffix in ["-shm", "-wal", ""] {
+        match fs::rename(with_suffix(file, suffix), with_suffix(&aside, suffix)).await {
+            Ok(()) if suffix.is_empty() => {
+                tracing::info!(file = %aside.display(), "former ledger kept")
+            }
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(text(error)),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Serves the node that the cluster's record names for a task.
+pub(crate) struct CopyService(pub(crate) Arc<Keeper>);
+
+impl Service for CopyService {
+    fn kinds(&self) -> &'static [StreamKind] {
+        &[StreamKind::LedgerCopy]
+    }
+
+    fn serve(self: Arc<Self>, peer: Arc<Peer>, stream: Stream) -> Serving {
+        Box::pin(async move {
+            if let Err(why) = self.respond(peer.node(), stream).await {
+                tracing::warn!(node = %peer.node(), why, "ledger not sent");
+            }
+        })
+    }
+}
+
+impl CopyService {
+    async fn respond(&self, peer: &NodeId, stream: Stream) -> Result<(), String> {
+        let (mut sender, mut receiver) = stream.both().map_err(text)?;
+        sender.set_timeout(PATIENCE);
+        let request: Request =
+            receiver.read_response(MAX_MESSAGE_BYTES, PATIENCE).await.map_err(text)?;
+        let mut prepared = std::pin::pin!(self.prepare(peer, &request));
+        let prepared = loop {
+            tokio::select! {
+                prepared = &mut prepared => break prepared,
+                () = sleep(WORKING_EVERY) => sender.write_message(&Reply::Working).await.map_err(text)?,
+            }
+        };
+        match prepared {
+            Ok((sealed, copy)) => {
+                sender.write_message(&sealed).await.map_err(text)?;
+                if let Some(copy) = copy {
+                    send(&mut sender, &copy.0).await?;
+                }
+            }
+            Err(why) => sender.write_message(&Reply::Failed(why)).await.map_err(text)?,
+        }
+        sender.finish();
+        Ok(())
+    }
+
+    async fn prepare(
+        &self,
+        peer: &NodeId,
+        request: &Request,
+    ) -> Result<(Reply, Option<Staged>), String> {
+        let keeper = &self.0;
+        keeper.parts.cluster.refresh_facts().await.map_err(text)?;
+        let record = keeper.record().filter(|record| {
+            record.generation == request.generation
+                && record.holder() == Some(keeper.node())
+                && record.task.as_ref().is_some_and(|task| task.node == *peer)
+        });
+        let record = record.ok_or("the task has been replaced")?;
+        let writes = seal_here(keeper, &record).await?.writes;
+        if !request.wants_copy {
+            return Ok((Reply::Sealed { writes, bytes: 0 }, None));
+        }
+        let copy =
+            Staged::beside(&keeper.file(&record), &format!(".outgoing-{}", record.generation));
+        let bytes = copy.copy_from(&keeper.file(&record)).await?;
+        Ok((Reply::Sealed { writes, bytes }, Some(copy)))
+    }
+}
+
+async fn send(sender: &mut Sender, file: &Path) -> Result<(), String> {
+    let mut file = File::open(file).await.map_err(text)?;
+    loop {
+        let mut frame = BytesMut::with_capacity(FRAME_BYTES);
+        if (&mut file).take(FRAME_BYTES as u64).read_buf(&mut frame).await.map_err(text)? == 0 {
+            return Ok(());
+        }
+        sender.write_frame(frame.freeze()).await.map_err(text)?;
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+pub(crate) fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
