@@ -12,6 +12,9 @@ use wire::RoomId;
 /// A role's reason why it should get no new clients now; `None` when it may.
 pub type NotReady = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
+/// Faults that a process is ready with.
+pub type Warnings = Box<dyn Fn() -> Vec<String> + Send + Sync>;
+
 /// Interval at which a process that starts looks whether it is ready.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
@@ -20,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 pub struct Facts {
     origin: Arc<OnceLock<origin::Rooms>>,
     not_ready: Arc<RwLock<Vec<NotReady>>>,
-    warnings: Arc<RwLock<Vec<NotReady>>>,
+    warnings: Arc<RwLock<Vec<Warnings>>>,
 }
 
 impl Facts {
@@ -36,13 +39,18 @@ impl Facts {
 
     /// Asks this for what an operator should know although the process is ready.
     pub fn add_warning(&self, warning: NotReady) {
-        self.warnings.write().push(warning);
+        self.add_warnings(Box::new(move || warning().into_iter().collect()));
+    }
+
+    /// As [`Self::add_warning`], for any number of them.
+    pub fn add_warnings(&self, warnings: Warnings) {
+        self.warnings.write().push(warnings);
     }
 
     /// Warnings that do not stand against being ready.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        self.warnings.read().iter().filter_map(|warning| warning()).collect()
+        self.warnings.read().iter().flat_map(|warnings| warnings()).collect()
     }
 
     /// The home's facts about `room`, if the home is in this process.

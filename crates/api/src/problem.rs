@@ -35,6 +35,7 @@ pub const CODES: &[&str] = &[
     "method_not_allowed",
     "conflict",
     "not_configured",
+    "upgrade_not_finished",
     "node_removed",
     "in_progress",
     "changed",

@@ -7,6 +7,7 @@ pub(crate) mod format;
 mod links;
 mod recordings;
 pub mod schemas;
+mod state;
 mod tasks;
 mod watching;
 
@@ -18,6 +19,10 @@ pub use self::access::{
 pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
+};
+pub use self::state::{
+    ClusterConfig, ClusterSetting, FileValue, Ledger, LedgerLoss, LedgerMove, LedgerRestore,
+    LedgerTask, NewClusterConfig, NodeFault, RecordingStore, Upgrade,
 };
 pub use self::tasks::{
     NewSource, NewTarget, NewTranscoding, Rendition, Source, Target, Targets, TaskState,
@@ -35,7 +40,7 @@ use wire::health::{Health, Severity};
 pub const REVISION_HEADER: HeaderName = HeaderName::from_static("tidewater-revision");
 
 /// Status of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
     /// Cluster ID.
     pub cluster: String,
@@ -56,6 +61,18 @@ pub struct Cluster {
     /// node. Without a leader, node states are stale and `answers` shows reachability.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// The ledger. Absent until the cluster has recorded one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ledger: Option<Ledger>,
+    /// The store of recordings. Absent until the cluster has recorded one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recordings: Option<RecordingStore>,
+    /// State of the upgrade. Absent while it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Upgrade>,
+    /// Faults of the cluster as a whole, with their remedies. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A control node.
@@ -113,6 +130,15 @@ pub struct Node {
     /// Milliseconds by which its clock is ahead of the other nodes; negative if behind. Absent unless measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_offset_ms: Option<i64>,
+    /// Release version. Absent if it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Cluster-wide settings for which its configuration has another value. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<String>,
+    /// Its faults. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<NodeFault>,
 }
 
 /// A page of nodes.

@@ -11,10 +11,13 @@ mod edge_role;
 mod handover;
 mod hooks;
 pub mod ledger;
+mod membership;
 mod origin_role;
 mod players;
 mod readiness;
 mod record;
+mod settings;
+mod stores;
 mod transcode_role;
 
 use std::{
@@ -27,8 +30,8 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, bail};
-use auth::{Access, limits::Limits};
-use cluster::{Client, ClientConfig, Control, ControlConfig};
+use auth::{Access, Guests, limits::Limits};
+use cluster::{Client, Control};
 use edge::{Edge, upstream::Upstreams};
 use media::manifest::{OLDEST_RENDER_VERSION, RENDER_VERSION};
 use origin::{Origin, rtmp_server::Server};
@@ -54,6 +57,7 @@ use self::analytics::Analytics;
 use config::listeners::{certificate, in_use};
 
 use self::ledger::Ledger;
+use self::stores::Stores;
 use crate::{
     config::{Config, ControlNode, Role},
     enrol::{self, Signer},
@@ -97,12 +101,27 @@ pub struct Plan {
     pub rtmp_listen: Option<SocketAddr>,
     /// The port that publishers push to, if another node of this process takes them.
     pub push_port: Option<u16>,
+    /// Whether it is a node of `tidewater dev`, which remembers no cluster and may share stores with another.
+    pub is_dev: bool,
+}
+
+impl Plan {
+    /// `config` as this node's own: the nodes of `dev` share one.
+    fn own(&self, config: &Config) -> Config {
+        let mut own = config.clone();
+        own.node.id = Some(self.id.clone());
+        own.node.data.clone_from(&self.data);
+        own.node.roles = self.roles.iter().copied().collect();
+        own.cluster.control = self.control.iter().cloned().collect();
+        own
+    }
 }
 
 /// Credentials and rate limits that hold here.
 struct Rules {
     access: Arc<Access>,
     limits: Arc<Limits>,
+    guests: Guests,
     hooks: Option<::hooks::Hooks>,
     /// Follows the keys of an issuer of tokens.
     _issuer: Option<AbortOnDropHandle<()>>,
@@ -118,7 +137,14 @@ impl Rules {
         let (access, issuer) =
             access::access(config, client.denylist(), &plan.data, &metrics.registry)?;
         let limits = Arc::new(Limits::new(config.limits.rates()));
-        Ok(Self { access, limits, hooks: hooks::start(plan, config, metrics)?, _issuer: issuer })
+        let guests = Guests::new(config.auth.allow_guests);
+        Ok(Self {
+            access,
+            limits,
+            guests,
+            hooks: hooks::start(plan, config, metrics)?,
+            _issuer: issuer,
+        })
     }
 }
 
@@ -133,6 +159,7 @@ struct RoleParts<'a> {
     library: Option<&'a Arc<Library>>,
     metrics: &'a NodeMetrics,
     admission: &'a Admission,
+    settings: &'a watch::Sender<Arc<Config>>,
 }
 
 /// A running node.
@@ -153,8 +180,9 @@ pub struct Node {
     refused: IntCounterVec,
     rules: Rules,
     traces: Exporter,
-    /// Takes over what the operator changes.
-    follows: Option<AbortOnDropHandle<()>>,
+    /// The configuration in force.
+    settings: watch::Receiver<Arc<Config>>,
+    stores: Stores,
     /// Signs certificates for nodes that have none.
     newcomers: Option<AbortOnDropHandle<()>>,
     /// Tells the control plane how busy the node is.
@@ -180,20 +208,24 @@ impl Node {
         facts: &Facts,
         admission: &Admission,
     ) -> anyhow::Result<Self> {
-        let lock = lock(&plan.data)?;
-        let transcoder = transcode_role::start(&plan, config, &metrics).await?;
+        let (lock, own) = (lock(&plan.data)?, plan.own(config));
+        let transcoder = transcode_role::start(&plan, &own, &metrics).await?;
         let (endpoint, directory, links) = network(&plan, &metrics)?;
         let bound = endpoint.local_addr()?;
-        let (control_nodes, address) = address::find(&plan, bound).await?;
+        let (voters, address) = address::find(&plan, bound).await?;
 
+        let spec = spec(&plan, &own, address);
         let (control, client) =
-            join(&plan, address, config, control_nodes.clone(), &links, &metrics)?;
+            membership::join(&plan, &own, spec, voters.clone(), &links, &metrics)?;
         directory.follow(client.nodes());
-        let (nodes, peers) = (client.nodes(), links.clone());
-        let ledger = Ledger::start(&plan, config, &control_nodes, nodes, peers, &metrics)?;
+        let config = &own.effective(client.facts().borrow().as_deref()).config;
+        let settings = watch::Sender::new(Arc::new(config.clone()));
+        let objects = record::store(config)?;
+        let ledger =
+            Ledger::start(&plan, &own, &voters, &client, &links, objects.clone(), &metrics)?;
         let rules = Rules::new(&plan, config, &client, &metrics)?;
         let traces = Exporter::start(&config.traces, &plan.id, &client, &metrics.registry)?;
-        let library = record::library(config, &ledger)?;
+        let library = objects.map(|store| record::library(store, config, &ledger));
         let analytics = Analytics::start(&plan, config, &ledger, library.as_deref(), &metrics)?;
         let parts = RoleParts {
             client: &client,
@@ -204,9 +236,11 @@ impl Node {
             library: library.as_ref(),
             metrics: &metrics,
             admission,
+            settings: &settings,
         };
         let origin = origin_role::start(&plan, config, parts).await?;
         let origin = origin.inspect(|origin| facts.add_origin(origin.rooms()));
+        let stores = Stores::new(&plan, own, origin.as_ref(), control.as_ref(), parts, facts)?;
         let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts).await?;
@@ -216,13 +250,14 @@ impl Node {
         let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups, thumbnails);
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
-        services.extend(ledger.service().into_iter().chain([node_api.service()]));
+        services.extend(ledger.services().into_iter().chain([node_api.service()]));
         services.extend(transcoder.clone().map(|worker| worker as _));
         endpoint.serve(services)?;
         let newcomers = serve_newcomers(&plan, config, bound, &client).await?;
         let load = report_load(config, roles, transcoder, &endpoint, &client, admission);
         let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
+        membership::add_conditions(&plan, &endpoint, control.as_ref(), &client, facts);
         readiness::add_role_conditions(roles.0, roles.1, facts);
         let roles = role_names(&plan.roles);
         tracing::info!(node = %plan.id, roles, %bound, advertised = %address, "node started");
@@ -242,7 +277,8 @@ impl Node {
             refused: metrics.refused,
             rules,
             traces,
-            follows: None,
+            settings: settings.subscribe(),
+            stores,
             newcomers,
             load,
             drains,
@@ -336,14 +372,20 @@ impl Node {
         &self.refused
     }
 
-    /// Takes over from `live` what may change while it runs.
-    pub fn follow(&mut self, mut live: watch::Receiver<Arc<Config>>) {
-        let limits = Arc::clone(&self.rules.limits);
-        self.follows = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            while live.changed().await.is_ok() {
-                limits.set(live.borrow_and_update().limits.rates());
-            }
-        })));
+    /// The configuration in force: the node's own under the cluster's settings.
+    #[must_use]
+    pub fn settings(&self) -> watch::Receiver<Arc<Config>> {
+        self.settings.clone()
+    }
+
+    /// Opens the stores, and follows the cluster's settings and the reloads in `file`. It is the last step of a start,
+    /// so that a start that fails has migrated nothing. `on_backup` is called after each backup of the cluster's state.
+    pub fn activate(
+        &mut self,
+        file: watch::Receiver<Arc<Config>>,
+        on_backup: impl Fn() + Send + Sync + 'static,
+    ) {
+        self.stores.activate(file, Box::new(on_backup));
     }
 
     /// Resolves when a role has died by itself, with the reason; pending as long as all is well.
@@ -417,6 +459,7 @@ impl Node {
             hooks.finish(deadline.max(Instant::now() + MIN_STEP)).await;
         }
         // Other nodes may still ask: their gifts are refused, and asked again when it is back.
+        self.stores.stop().await;
         tokio::join!(self.ledger.stop(), self.traces.finish());
         drop((self.newcomers, self.load, self.client));
         if let Some(control) = self.control {
@@ -478,28 +521,6 @@ fn bind(plan: &Plan, metrics: &NodeMetrics) -> anyhow::Result<Endpoint> {
     let listen = plan.cluster_listen;
     Endpoint::bind(listen, &plan.identity, hello, wire::Limits::default(), &wire_metrics)
         .with_context(|| in_use("cluster.listen", &listen))
-}
-
-/// Takes part in the control plane: with a control role of its own, or as a client.
-fn join(
-    plan: &Plan,
-    address: SocketAddr,
-    settings: &Config,
-    control: Vec<(NodeId, SocketAddr)>,
-    links: &Links,
-    metrics: &NodeMetrics,
-) -> anyhow::Result<(Option<Control>, Client)> {
-    let metrics = cluster::Metrics::register(&metrics.registry)?;
-    let spec = spec(plan, settings, address);
-    let config = ClientConfig { spec, control: control.clone(), unix_ms: base::clock::unix_ms };
-    if !plan.roles.contains(&Role::Control) {
-        return Ok((None, Client::connect(config, links.clone(), metrics)?));
-    }
-    let hub_edges = *settings.cluster.hub_edges;
-    let own = ControlConfig { node: plan.id.clone(), data: plan.data.clone(), control, hub_edges };
-    let control = Control::start(own, links.clone(), metrics.clone())?;
-    let client = Client::local(&control, config, links.clone(), metrics)?;
-    Ok((Some(control), client))
 }
 
 /// The services that the roles of this node offer to other nodes.

@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use cluster::facts::{CURRENT_LEVEL, UPGRADE, Upgrade};
 use futures_util::future::join_all;
 use overload::{Admission, Monitor};
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
@@ -125,16 +126,21 @@ impl Dev {
         let facts = Facts::default();
         let monitor = crate::overload::start(&config, &metrics, &facts)?;
         launch_nodes(&config, options.edges, &metrics, &facts, monitor.admission(), nodes).await?;
+        let config = watch::Sender::new(Arc::new(config));
+        for node in nodes.iter_mut() {
+            let metrics = metrics.clone();
+            node.activate(config.subscribe(), move || metrics.note_backup());
+        }
         if !facts.ready_within(READY_TIMEOUT).await {
             bail!("the cluster did not get ready: {}", facts.not_ready().join("; "));
         }
+        finish_upgrade(nodes[0].client()).await;
 
         let origin = &nodes[0];
         let rtmp = origin.rtmp().context("the origin has an RTMP listener")?;
-        let (config, live) = watch::channel(Arc::new(config));
         let stop = CancellationToken::new();
         let state = AdminState {
-            config: live,
+            config: origin.settings(),
             client: origin.client().clone(),
             events: origin.events(),
             audit: origin.audit(),
@@ -158,13 +164,12 @@ impl Dev {
             cluster: origin.address(),
             rtmps: origin.rtmps(),
         };
-        let publish_open = config.borrow().auth.publish == PublishPolicy::Open;
+        let publish_open = origin.settings().borrow().auth.publish == PublishPolicy::Open;
         let demo = match options.demo {
             true => Some(Demo::start(origin, rtmp, publish_open).await?),
             false => None,
         };
-        let mut nodes = std::mem::take(nodes);
-        nodes.iter_mut().for_each(|node| node.follow(config.subscribe()));
+        let nodes = std::mem::take(nodes);
         Ok(Self {
             ports,
             facts,
@@ -270,6 +275,17 @@ impl Demo {
     }
 }
 
+/// All nodes of `dev` run one build, so data of an older release needs no further step.
+async fn finish_upgrade(client: &cluster::Client) {
+    let facts = client.facts().borrow().clone();
+    if let Some(facts) = facts.filter(|facts| !facts.is_upgraded())
+        && let Err(error) =
+            client.swap_fact(&facts, UPGRADE, &Upgrade { level: CURRENT_LEVEL }).await
+    {
+        tracing::warn!(%error, "upgrade not finished; run tidewater cluster upgrade finish");
+    }
+}
+
 /// Starts `o1`, then the edges, each into `nodes` as soon as it runs.
 async fn launch_nodes(
     config: &Config,
@@ -320,6 +336,7 @@ fn plan(config: &Config, id: &str, roles: &[Role], authority: &Authority) -> any
         http_listen: *config.http.listen,
         rtmp_listen: None,
         push_port: None,
+        is_dev: true,
         id,
     })
 }

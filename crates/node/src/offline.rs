@@ -1,4 +1,4 @@
-//! Work on a control node's data while the node is stopped: restore, recover.
+//! Work on a control node's data while the node is stopped: restore, recover, reset, forget.
 //!
 //! In: the node's configuration, a backup. Out: a data folder from which the node starts as the only voter of a new
 //! cluster. The lock of the folder is held meanwhile, so that a node that runs is refused and not damaged.
@@ -7,8 +7,8 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use cluster::RestoredCluster;
-use wire::NodeId;
+use cluster::{Memory, RestoredCluster};
+use wire::{ClusterId, NodeId};
 
 use crate::{
     assemble,
@@ -25,7 +25,43 @@ pub(crate) fn restore(config: &Config, file: &Path) -> anyhow::Result<(NodeId, R
     let (node, address) = member(config)?;
     let _lock = assemble::lock(&config.node.data)?;
     let restored = cluster::restore(&backup, &config.node.data, &node, address)?;
+    Memory::of(&config.node.data).forget()?;
     Ok((node, restored))
+}
+
+/// Founds an empty cluster in place of the lost cluster `id`, or of the one that this node remembers.
+///
+/// # Errors
+/// As [`restore`].
+pub(crate) fn reset(
+    config: &Config,
+    id: Option<ClusterId>,
+) -> anyhow::Result<(NodeId, RestoredCluster)> {
+    let (node, address) = member(config)?;
+    let (_lock, memory) = (assemble::lock(&config.node.data)?, Memory::of(&config.node.data));
+    let id = match id {
+        Some(id) => id,
+        None => {
+            memory
+                .load()?
+                .context("this node remembers no cluster; give the --id that its /readyz names")?
+                .lineage
+        }
+    };
+    let founded = cluster::replace(id, &config.node.data, &node, address)?;
+    memory.forget()?;
+    Ok((node, founded))
+}
+
+/// Has this node forget its cluster. Returns whether it remembered one.
+///
+/// # Errors
+/// The process that uses the folder, or why the file cannot be removed.
+pub(crate) fn forget(config: &Config) -> anyhow::Result<bool> {
+    let data = &config.node.data;
+    ensure!(data.is_dir(), "node.data: {} is no folder; nothing to forget", data.display());
+    let _lock = assemble::lock(data)?;
+    Ok(Memory::of(data).forget()?)
 }
 
 /// Founds a cluster from this node's own store, the other ones being lost for good.

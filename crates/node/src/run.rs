@@ -85,9 +85,8 @@ impl Running {
         restart::note_start(&config.node.data, metrics.process())?;
         disk::register(&config, metrics.process())?;
         let (live, current) = watch::channel(Arc::new(config));
-        node.follow(current.clone());
         let state = AdminState {
-            config: current,
+            config: node.settings(),
             client: node.client().clone(),
             events: node.events(),
             audit: node.audit(),
@@ -103,6 +102,7 @@ impl Running {
         };
         let closed = CancellationToken::new();
         let (admin, api) = sockets.serve(&state, &closed)?;
+        node.activate(current, move || state.metrics.note_backup());
         tracing::info!(
             node = %node.id(),
             cluster = %node.address(),
@@ -230,6 +230,7 @@ fn plan(config: &Config) -> anyhow::Result<Plan> {
         http_listen: *config.http.listen,
         rtmp_listen: Some(*config.rtmp.listen),
         push_port: None,
+        is_dev: false,
         id,
     })
 }

@@ -3,7 +3,10 @@
 //! In: requests that the guard let through. Out: what the control plane says; changes go to its leader. A backup is
 //! taken by the leader.
 
+mod ledger;
+mod settings;
 mod status;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -37,6 +40,9 @@ const MAX_JOIN_TTL_S: u32 = 7 * 86_400;
 pub(super) fn routes() -> Routes {
     router!("Cluster":
         status, links, nodes, transfer_leader, add_member, backup, create_token, remove_node, drain, undo_drain)
+        .merge(ledger::routes())
+        .merge(settings::routes())
+        .merge(upgrade::routes())
 }
 
 /// Options of the cluster status.
@@ -209,6 +215,7 @@ async fn remove_node(
     let id = node_id(&id)?;
     control(state.client.remove_node(&id)).await?;
     tracing::info!(node = %id, "node removed");
+    ledger::warn_if_holder(&state, &id);
     Ok(StatusCode::NO_CONTENT)
 }
 

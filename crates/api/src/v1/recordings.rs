@@ -198,7 +198,7 @@ async fn is_live(state: &AdminState, id: &RecordingId) -> ApiResult<bool> {
     Ok(reports.iter().flatten().any(|report| report.facts.state != RoomState::Idle))
 }
 
-fn library(state: &AdminState) -> ApiResult<&Arc<Library>> {
+pub(super) fn library(state: &AdminState) -> ApiResult<&Arc<Library>> {
     state.library.as_ref().ok_or_else(|| {
         Problem::new(StatusCode::CONFLICT, "recording is off on this node; set record.store")
             .with_code("not_configured")

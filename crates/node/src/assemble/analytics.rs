@@ -6,14 +6,13 @@ use anyhow::Context as _;
 use audience::{Locator, Tracker};
 use events::{Recorder, RecorderTask};
 use export::{Exporter, ParquetFiles, Sink};
-use prometheus::Registry;
 use recording::{chat::Message, library::Library, store::Store};
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 
 use super::Plan;
 use super::ledger::Ledger;
 use crate::{
-    config::{Config, Role},
+    config::{Config, Role, sections::Export},
     telemetry::NodeMetrics,
 };
 
@@ -27,7 +26,6 @@ pub(super) struct Analytics {
     pub(super) tracker: Option<Arc<Tracker>>,
     delivery: RecorderTask,
     tasks: JoinSet<()>,
-    _exporter: Option<Exporter>,
 }
 
 impl Analytics {
@@ -59,9 +57,13 @@ impl Analytics {
             tracker = Some(Tracker::new(settings, &metrics.registry)?);
             tasks.extend(tracker.clone().map(Tracker::run));
         }
-        let exporter =
-            ledger.store().map(|store| exporter(plan, config, store, library, &metrics.registry));
-        Ok(Self { tracker, delivery, tasks, _exporter: exporter.transpose()? })
+        let exporter = Exporter::new(ledger.store(), plan.id.clone(), &metrics.registry)?;
+        let objects = library.map(|library| library.store().clone());
+        if config.names_itself_for_ledger() {
+            config.export.clickhouse().context("export.clickhouse.url")?;
+        }
+        tasks.spawn(export(exporter, config.export.clone(), objects, ledger.keeper().is_open()));
+        Ok(Self { tracker, delivery, tasks })
     }
 
     /// Sends the last sessions and sums. The export goes on from its cursors at the next start.
@@ -74,29 +76,37 @@ impl Analytics {
     }
 }
 
-fn exporter(
-    plan: &Plan,
-    config: &Config,
-    store: events::Store,
-    library: Option<&Library>,
-    registry: &Registry,
-) -> anyhow::Result<Exporter> {
-    let (export, mut exporter) = (&config.export, Exporter::new(store, plan.id.clone(), registry)?);
+/// Exports while the store is open on this node.
+async fn export(
+    mut exporter: Exporter,
+    export: Export,
+    objects: Option<Store>,
+    mut is_open: watch::Receiver<Option<bool>>,
+) {
     let erase_every = *export.erasure_interval;
-    if let Some(store) = library.map(Library::store) {
-        exporter.add(replays(store.clone()), None, erase_every);
-        if export.parquet {
-            exporter.add(
-                Sink::Parquet(ParquetFiles::new(store)),
-                Some(*export.parquet_interval),
-                erase_every,
-            );
+    while is_open.wait_for(|is_open| *is_open == Some(true)).await.is_ok() {
+        if let Some(store) = &objects {
+            exporter.add(replays(store.clone()), None, erase_every);
+            if export.parquet {
+                let files = Sink::Parquet(ParquetFiles::new(store));
+                exporter.add(files, Some(*export.parquet_interval), erase_every);
+            }
         }
+        match export.clickhouse() {
+            Ok(Some(table)) => {
+                exporter.add(
+                    Sink::ClickHouse(table),
+                    Some(*export.clickhouse_interval),
+                    erase_every,
+                );
+            }
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "export.clickhouse.url cannot be used"),
+        }
+        // An error ends the loop too.
+        let _ = is_open.wait_for(|is_open| *is_open != Some(true)).await;
+        exporter.clear();
     }
-    if let Some(table) = export.clickhouse().context("export.clickhouse.url")? {
-        exporter.add(Sink::ClickHouse(table), Some(*export.clickhouse_interval), erase_every);
-    }
-    Ok(exporter)
 }
 
 fn replays(store: Store) -> Sink {

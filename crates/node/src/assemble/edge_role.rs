@@ -35,7 +35,7 @@ pub(super) fn start(
     if !plan.roles.contains(&Role::Edge) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, tracer, ledger, library, metrics, admission } = parts;
+    let RoleParts { client, rules, links, tracer, ledger, library, metrics, admission, .. } = parts;
     let limits = feed::Limits { max_bytes: *config.room.cache };
     let homes = Arc::new(ClusterHomes::new(client.clone(), links.clone()));
     let router = cluster::Router::new(client.clone(), config.route.distances());
@@ -56,6 +56,7 @@ pub(super) fn start(
         library: library.cloned(),
         admission: admission.clone(),
         router: Some(router),
+        allow_guests: rules.guests.clone(),
         ..edge::Config::new(config.clone())
     };
     let source = Arc::clone(&upstreams) as Arc<dyn edge::room::Source>;

@@ -1,8 +1,8 @@
 //! The ledger's part of a node: the store, if it is kept here, and the handles that roles use.
 //!
-//! In: `[events]`, the control nodes, the cluster's node table. Out: a service for other nodes, a handle for gifts
+//! In: `[events]`, the control nodes, the cluster's node table. Out: services for other nodes, a handle for gifts
 //! and events in the words of the origin ([`Origin`] takes a [`ledger::Handle`]), and a client for the API. The
-//! node of the store is chosen here, from the configuration alone: the same on every node.
+//! [`Keeper`] decides whether the store is open here.
 //!
 //! [`Origin`]: origin::Origin
 
@@ -10,15 +10,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::ledger::{Keeper, Parts};
 use anyhow::Context as _;
 use chat::home::ledger::{
     self, Answer, AudienceStats, Committed, EventKind as Kind, Gift, LedgerError, MAX_UNMARKED,
     Paid, Place, Shop,
 };
 use events::order::{ExpectedGift, ShopKey};
-use events::{Client, ClientConfig, LedgerService, Metrics, Recorder, RecorderTask, Server, Store};
+use events::{Client, ClientConfig, LedgerService, Metrics, Recorder, RecorderTask, Store};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 use wire::events::{
     AddressClass, BroadcastShare, ClientInfo, ClientKind, CounterChange, CounterResults, Detail,
     Event, EventKind, GiftRow, HistoryCursor, Id, MAX_PAGE, Name, Position, PositionUpdate,
@@ -28,13 +28,13 @@ use wire::room::model::json_text;
 use wire::{Epoch, Links, NodeId, Region, RoomId, Service};
 
 use super::Plan;
-use crate::config::{Config, EventStore, Events};
+use crate::config::Config;
 use crate::telemetry::NodeMetrics;
 
 /// The ledger as one node has it.
-#[derive(Debug)]
 pub struct Ledger {
-    store: Option<Store>,
+    store: Store,
+    keeper: Arc<Keeper>,
     client: Client,
     recorder: Recorder,
     sending: RecorderTask,
@@ -42,7 +42,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Opens the store if it is kept here, and the handle on it wherever it is kept.
+    /// Prepares the handle on the ledger. The store stays closed until the [`Keeper`] runs.
     ///
     /// # Errors
     /// If the store can never be opened; names the key to change.
@@ -50,17 +50,13 @@ impl Ledger {
         plan: &Plan,
         config: &Config,
         control: &[(NodeId, SocketAddr)],
-        nodes: watch::Receiver<Arc<cluster::NodeTable>>,
-        links: Links,
+        cluster: &cluster::Client,
+        links: &Links,
+        objects: Option<store::Store>,
         metrics: &NodeMetrics,
     ) -> anyhow::Result<Self> {
         let metrics = Metrics::register(&metrics.registry)?;
-        let control_ids: Vec<_> = control.iter().map(|(node, _)| node.clone()).collect();
-        let ledger_nodes = ledger_nodes(&config.events, &control_ids);
-        let store = match ledger_nodes.contains(&plan.id) {
-            true => Some(open(plan, &config.events, metrics.clone())?),
-            false => None,
-        };
+        let (store, nodes) = (Store::closed(metrics.clone()), cluster.nodes());
         let known = control.to_vec();
         let directory = move |node: &NodeId| {
             let listed = nodes.borrow().get(node).map(|info| info.spec.addr);
@@ -69,26 +65,41 @@ impl Ledger {
         };
         let client = ClientConfig {
             node: plan.id.clone(),
-            ledger_nodes,
-            local: store.clone(),
+            ledger_nodes: config.ledger_nodes(),
+            local: Some(store.clone()),
             directory: Arc::new(directory),
         };
-        let client = Client::new(client, links, metrics);
+        let client = Client::new(client, links.clone(), metrics);
+        let keeper = Keeper::new(Parts {
+            config: config.clone(),
+            cluster: cluster.clone(),
+            links: links.clone(),
+            store: store.clone(),
+            client: client.clone(),
+            objects,
+            shares_stores: plan.is_dev,
+        });
+        let keeper = keeper.context("events.store: cannot keep events there")?;
         let (recorder, sending) = Recorder::new(client.clone());
-        Ok(Self { store, client, recorder, sending, region: plan.region.clone() })
+        Ok(Self { store, keeper, client, recorder, sending, region: plan.region.clone() })
     }
 
-    /// The service for other nodes, if the store is kept here.
+    /// The services for other nodes.
     #[must_use]
-    pub fn service(&self) -> Option<Arc<dyn Service>> {
-        let store = self.store.clone()?;
-        Some(Arc::new(LedgerService::new(store)) as Arc<dyn Service>)
+    pub fn services(&self) -> [Arc<dyn Service>; 2] {
+        [Arc::new(LedgerService::new(self.store.clone())), self.keeper.service()]
     }
 
-    /// The store, if it is kept here.
+    /// The node's store, which is open while the ledger is kept here.
     #[must_use]
-    pub fn store(&self) -> Option<Store> {
+    pub fn store(&self) -> Store {
         self.store.clone()
+    }
+
+    /// Opens and closes the store.
+    #[must_use]
+    pub fn keeper(&self) -> Arc<Keeper> {
+        Arc::clone(&self.keeper)
     }
 
     /// The handle for queries.
@@ -126,32 +137,8 @@ impl Ledger {
     pub async fn stop(self) {
         drop(self.recorder);
         self.sending.finish().await;
-        if let Some(store) = self.store {
-            store.close().await;
-        }
+        self.keeper.stop().await;
     }
-}
-
-/// Nodes of the store. With SQLite one node, which never changes by itself: the file does not move. With
-/// PostgreSQL every control node may, and if one is down the next is asked.
-fn ledger_nodes(events: &Events, control: &[NodeId]) -> Vec<NodeId> {
-    match (&events.node, &events.store) {
-        (Some(node), _) => vec![node.clone()],
-        (None, EventStore::Postgres(_)) => control.to_vec(),
-        (None, EventStore::Sqlite(_)) => control.first().cloned().into_iter().collect(),
-    }
-}
-
-fn open(plan: &Plan, events: &Events, metrics: Metrics) -> anyhow::Result<Store> {
-    let opened = match &events.store {
-        EventStore::Sqlite(path) => {
-            let path = path.clone().unwrap_or_else(|| plan.data.join("events.db"));
-            Store::sqlite(&path, *events.retention, metrics)
-        }
-        EventStore::Postgres(url) => Server::new(url.reveal(), events.ca.as_deref())
-            .and_then(|server| Store::postgres(server, *events.retention, metrics)),
-    };
-    opened.context("events.store: cannot keep events there")
 }
 
 /// The verifier of a shop's orders, if one has a key.
@@ -382,22 +369,6 @@ fn ledger_error(refusal: Refusal) -> LedgerError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Sources;
-
-    #[test]
-    fn store_nodes_depend_on_store_kind() {
-        let nodes = ["o1", "o2"].map(|id| NodeId::new(id).unwrap());
-        let events = |store, node: Option<&str>| Events {
-            store,
-            node: node.map(|id| NodeId::new(id).unwrap()),
-            ..Config::load(&Sources::default()).unwrap().events
-        };
-        let postgres = || EventStore::Postgres(crate::config::Secret::new(String::new()));
-        assert_eq!(ledger_nodes(&events(EventStore::Sqlite(None), None), &nodes), nodes[..1]);
-        assert_eq!(ledger_nodes(&events(postgres(), None), &nodes), nodes);
-        let named = ledger_nodes(&events(postgres(), Some("e9")), &nodes);
-        assert_eq!(named, [NodeId::new("e9").unwrap()]);
-    }
 
     #[test]
     fn gift_survives_its_row() {

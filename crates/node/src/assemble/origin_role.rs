@@ -29,7 +29,7 @@ pub(super) async fn start(
     let RoleParts { client, rules, links, tracer, ledger, metrics, admission, .. } = parts;
     let origin = origin::Config {
         rtmp: rtmp_config(config, *config.rtmp.listen, parts)?,
-        settings: Arc::new(config.clone()),
+        settings: parts.settings.subscribe(),
         slate: config.slate().map_err(|problem| Problems(vec![problem]))?,
         access: Arc::clone(&rules.access),
         limits: Arc::clone(&rules.limits),

@@ -7,6 +7,7 @@ use edge::{Edge, upstream::Upstreams};
 use futures_util::future::BoxFuture;
 use origin::Origin;
 use recording::{
+    identity::{Claim, Verifier},
     library::Library,
     recorder::Recorder,
     spool::Spool,
@@ -36,7 +37,7 @@ pub(super) fn is_recorder(plan: &Plan, config: &Config) -> bool {
 }
 
 /// Opens the store, if there is one. A bucket need not be reachable.
-pub(super) fn library(config: &Config, ledger: &Ledger) -> anyhow::Result<Option<Arc<Library>>> {
+pub(super) fn store(config: &Config) -> anyhow::Result<Option<Store>> {
     let record = &config.record;
     let store = match &record.store {
         RecordStore::Off => return Ok(None),
@@ -64,8 +65,27 @@ pub(super) fn library(config: &Config, ledger: &Ledger) -> anyhow::Result<Option
             ca: record.s3_ca.clone(),
         }),
     };
-    let store = store.context("record.store cannot be used")?;
-    Ok(Some(Library::new(store, record.policy(), Arc::new(Events(ledger.client())))))
+    store.map(Some).context("record.store cannot be used")
+}
+
+/// The recordings in `store`.
+pub(super) fn library(store: Store, config: &Config, ledger: &Ledger) -> Arc<Library> {
+    Library::new(store, config.record.policy(), Arc::new(Events(ledger.client())))
+}
+
+/// Closes the store until the returned verifier has found it to be the cluster's.
+pub(super) fn verifier(
+    plan: &Plan,
+    config: &Config,
+    client: &cluster::Client,
+    store: Store,
+) -> Verifier {
+    let claim = match (plan.is_dev, is_recorder(plan, config)) {
+        (true, _) => Claim::Any,
+        (false, true) => Claim::Free,
+        (false, false) => Claim::None,
+    };
+    Verifier::new(client.clone(), store, claim)
 }
 
 /// Starts the recorder of an edge and the thumbnails of an origin.

@@ -1,8 +1,11 @@
 //! `tidewater cluster …`: commands to a running cluster. Those to a stopped node are in
 //! [`super::disaster`].
 
+mod ledger;
 mod links;
+mod settings;
 mod status;
+mod upgrade;
 
 use std::{
     path::PathBuf,
@@ -11,7 +14,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
-use wire::NodeId;
+use wire::{ClusterId, NodeId};
 
 use super::{Ask, client::Client, disaster, room};
 use crate::{
@@ -100,6 +103,18 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+    /// Show and change cluster-wide settings
+    #[command(subcommand)]
+    Config(settings::Command),
+    /// Show, move, restore and migrate the ledger of gifts and events
+    #[command(subcommand)]
+    Ledger(ledger::Command),
+    /// Manage the identity of the recording store
+    #[command(subcommand)]
+    Recordings(Recordings),
+    /// Show and finish the upgrade to this release
+    #[command(subcommand)]
+    Upgrade(upgrade::Command),
     /// Write a backup of placement, settings and keys to a file
     Backup {
         /// The file; it must not exist
@@ -122,6 +137,30 @@ pub(super) enum Command {
         #[command(flatten)]
         node: disaster::Stopped,
     },
+    /// Found an empty cluster in place of one that is lost without a backup, on a stopped control node without a
+    /// control.redb. Publish keys, revocations and bans are lost
+    Reset {
+        /// The lost cluster, as /readyz names it; by default the one that this node remembers
+        #[arg(long, value_name = "ID")]
+        id: Option<ClusterId>,
+        #[command(flatten)]
+        node: disaster::Stopped,
+    },
+    /// Make a stopped node forget its cluster, so that it can join another
+    Forget {
+        #[command(flatten)]
+        node: disaster::Stopped,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Recordings {
+    /// Make this node's record.store the cluster's, even if it is empty or older. Nodes with another store stop
+    /// using theirs
+    Accept {
+        #[command(flatten)]
+        ask: Ask,
+    },
 }
 
 pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
@@ -130,7 +169,12 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Links { node, limit, ask } => links::show(node.as_ref(), limit, &ask, sources),
         Command::Add { node, address, ask } => add(&node, address, &ask, sources),
         Command::Remove { node, ask } => {
-            Client::new(&ask, sources)?.delete(&format!("/api/v1/cluster/nodes/{node}"))?;
+            let client = Client::new(&ask, sources)?;
+            let has_ledger = ledger::is_holder(&client, &node);
+            client.delete(&format!("/api/v1/cluster/nodes/{node}"))?;
+            if has_ledger {
+                ledger::warn(&node, ledger::REMOVED);
+            }
             let text = format!(
                 "{node} is removed. To take a control node back, delete control.redb alone in its data folder, \
                  start it, and cluster add it"
@@ -156,6 +200,9 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
                 return done(&ask, &json, &format!("{node} takes rooms and viewers again"));
             }
             client.act(&path, &serde_json::json!({}))?;
+            if ledger::is_holder(&client, &node) {
+                ledger::warn(&node, ledger::DRAINED);
+            }
             if no_wait {
                 let json = serde_json::json!({ "node": node, "state": "draining" });
                 return done(&ask, &json, &format!("{node} is draining"));
@@ -166,6 +213,21 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Backup { file, ask } => backup(&file, &ask, sources),
         Command::Restore { file, node } => disaster::restore(&file, &node, sources),
         Command::Recover { sole_survivor: _, node } => disaster::recover(&node, sources),
+        Command::Reset { id, node } => disaster::reset(id, &node, sources),
+        Command::Forget { node } => disaster::forget(&node, sources),
+        Command::Config(command) => settings::execute(command, sources),
+        Command::Ledger(command) => ledger::execute(command, sources),
+        Command::Upgrade(command) => upgrade::execute(command, sources),
+        Command::Recordings(Recordings::Accept { ask }) => {
+            let client = Client::new(&ask, sources)?;
+            let store: view::RecordingStore =
+                client.post("/api/v1/cluster/recordings/accept", &serde_json::json!({}))?;
+            done(
+                &ask,
+                &store,
+                &format!("this node's record.store is the cluster's, as {}", store.id),
+            )
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `tidewater cluster restore` and `recover`: works on the data folder of a stopped node.
+//! `tidewater cluster restore`, `recover`, `reset` and `forget`: work on the data folder of a stopped node.
 //!
 //! In: the node's configuration file. Out: a store from which it starts as the only voter of a new
 //! cluster, and in words what to do next. No node is asked.
@@ -13,7 +13,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use cluster::RestoredCluster;
-use wire::NodeId;
+use wire::{ClusterId, NodeId};
 
 use crate::{
     config::{Config, Sources},
@@ -43,6 +43,26 @@ pub(super) fn recover(stopped: &Stopped, sources: Sources) -> anyhow::Result<()>
     stopped.say(&node, &restored, "recovered")
 }
 
+pub(super) fn reset(
+    id: Option<ClusterId>,
+    stopped: &Stopped,
+    sources: Sources,
+) -> anyhow::Result<()> {
+    let (node, founded) = offline::reset(&stopped.load(sources)?, id)?;
+    stopped.say(&node, &founded, "reset")
+}
+
+pub(super) fn forget(stopped: &Stopped, sources: Sources) -> anyhow::Result<()> {
+    match (offline::forget(&stopped.load(sources)?)?, stopped.json) {
+        (forgotten, true) => println!("{}", serde_json::json!({ "forgotten": forgotten })),
+        (true, false) => {
+            println!("this node has forgotten its cluster, and joins that of cluster.control")
+        }
+        (false, false) => println!("this node remembers no cluster"),
+    }
+    Ok(())
+}
+
 impl Stopped {
     fn load(&self, sources: Sources) -> anyhow::Result<Config> {
         Ok(Config::load(&Sources { file: Some(self.config.clone()), ..sources })?)
@@ -59,16 +79,25 @@ impl Stopped {
             return Ok(());
         }
         println!("{what}: {node} is the only voter of the new cluster {cluster}");
-        println!("  from revision {from_revision}, {rooms} rooms; epochs go on above {revision}");
+        if what != "reset" {
+            println!(
+                "  from revision {from_revision}, {rooms} rooms; epochs go on above {revision}"
+            );
+        }
         println!("Now:");
         println!("  1. start {node}; edges and origins find it by themselves once restarted");
         println!(
             "  2. on all other control nodes delete control.redb, nothing else, and start them"
         );
         println!("  3. tidewater cluster add ID HOST:PORT, for each of them");
-        println!(
-            "Whatever the former cluster changed after revision {from_revision} is forgotten."
-        );
+        match what {
+            "reset" => println!(
+                "Publish keys, revocations, bans and settings of the former cluster are lost."
+            ),
+            _ => println!(
+                "Whatever the former cluster changed after revision {from_revision} is forgotten."
+            ),
+        }
         Ok(())
     }
 }

@@ -5,10 +5,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use recording::identity;
 use tokio::time::timeout;
 use wire::{
     NodeId,
-    control::{ClusterStatus, Disk, MemberInfo, NodeState, NodeStatus, RaftRole, Roles},
+    control::{
+        ClusterStatus, Disk, FACTS_SINCE, MemberInfo, NodeState, NodeStatus, RaftRole, ReportGroup,
+        Roles,
+    },
 };
 
 use crate::node_api::probe::{Reachability, Target};
@@ -16,7 +20,9 @@ use crate::{AdminState, view};
 
 type NodeReachability = BTreeMap<NodeId, Reachability>;
 
-/// Time for the leader to compare the clocks.
+/// The version of all releases whose nodes do not report theirs.
+const VERSION_BEFORE_REPORTS: &str = "0.1.0";
+/// Time for the leader to return clock offsets or reports.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The cluster by the `status` of a control node.
@@ -38,13 +44,43 @@ pub(super) async fn from_status(state: &AdminState, status: &ClusterStatus) -> v
     if source == "leader" {
         let clocks = timeout(client.patience(CLOCKS_TIMEOUT), client.clocks()).await;
         show_clocks(&mut cluster, &clocks.ok().and_then(Result::ok).unwrap_or_default());
+        let reports = timeout(client.patience(CLOCKS_TIMEOUT), client.reports()).await;
+        show_reports(&mut cluster, &reports.ok().and_then(Result::ok).unwrap_or_default());
         for (id, conditions) in client.conditions().iter() {
             for node in cluster.nodes.iter_mut().filter(|node| node.id == id.as_str()) {
                 node.conditions = conditions.names().map(str::to_owned).collect();
             }
         }
     }
-    cluster
+    with_facts(state, cluster, &status.nodes)
+}
+
+fn show_reports(cluster: &mut view::Cluster, groups: &[ReportGroup]) {
+    let of_node: BTreeMap<_, _> = groups
+        .iter()
+        .flat_map(|group| group.nodes.iter().map(move |node| (node.as_str(), group)))
+        .collect();
+    for node in &mut cluster.nodes {
+        let Some(ReportGroup { report, differences, .. }) = of_node.get(node.id.as_str()) else {
+            continue;
+        };
+        let faults = report.faults.iter().cloned();
+        node.version = Some(report.version.clone());
+        node.differences.clone_from(differences);
+        node.faults = faults.map(|(subject, detail)| view::NodeFault { subject, detail }).collect();
+    }
+}
+
+fn with_facts(state: &AdminState, cluster: view::Cluster, nodes: &[NodeStatus]) -> view::Cluster {
+    let Some(facts) = state.client.facts().borrow().clone() else { return cluster };
+    let recordings: Option<identity::Identity> = facts.get(identity::NAME).ok().flatten();
+    view::Cluster {
+        ledger: super::ledger::record(&facts).as_ref().map(super::ledger::ledger_view),
+        recordings: recordings.map(|store| view::RecordingStore { id: store.id }),
+        upgrade: Some(super::upgrade::upgrade_view(&facts, nodes)),
+        warnings: super::ledger::warnings(&facts, nodes),
+        ..cluster
+    }
 }
 
 fn show_clocks(cluster: &mut view::Cluster, clocks: &BTreeMap<NodeId, i64>) {
@@ -62,16 +98,13 @@ pub(super) async fn last_known(state: &AdminState) -> view::Cluster {
         nodes.map(|info| NodeStatus { info: info.clone(), load: None, homes: 0 }).collect();
     let targets = nodes.iter().map(|node| target(node, &[])).collect();
     let reachability = state.node_api.probe_nodes(&state.client, targets).await;
-    view::Cluster {
-        cluster: String::new(),
-        leader: None,
-        term: 0,
+    let cluster = view::Cluster {
         revision: table.revision,
-        members: Vec::new(),
         nodes: nodes.iter().map(|node| probed_node_view(node, &reachability)).collect(),
-        rooms: 0,
         source: Some("memory".to_owned()),
-    }
+        ..view::Cluster::default()
+    };
+    with_facts(state, cluster, &nodes)
 }
 
 /// The control nodes, but for those that the leader calls down.
@@ -122,6 +155,7 @@ fn cluster_view(
         nodes: status.nodes.iter().map(|node| probed_node_view(node, reachability)).collect(),
         rooms: status.rooms,
         source: Some(source.to_owned()),
+        ..view::Cluster::default()
     }
 }
 
@@ -165,5 +199,8 @@ pub(super) fn node_view(node: &NodeStatus) -> view::Node {
         conditions: Vec::new(),
         answers: None,
         clock_offset_ms: None,
+        version: (spec.versions.control < FACTS_SINCE).then(|| VERSION_BEFORE_REPORTS.to_owned()),
+        differences: Vec::new(),
+        faults: Vec::new(),
     }
 }

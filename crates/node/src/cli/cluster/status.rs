@@ -37,8 +37,14 @@ fn text(cluster: &Cluster) -> String {
         format!("revision  {}", cluster.revision),
         format!("voters    {}", voters(cluster)),
         format!("rooms     {}", known(cluster.rooms.to_string())),
-        String::new(),
     ];
+    lines.extend(
+        cluster.ledger.iter().map(|ledger| format!("ledger    {}", super::ledger::text(ledger))),
+    );
+    lines.extend(
+        cluster.recordings.iter().map(|store| format!("store     {} for recordings", store.id)),
+    );
+    lines.push(String::new());
     let row = |node: &Node| {
         [
             node.id.clone(),
@@ -50,10 +56,13 @@ fn text(cluster: &Cluster) -> String {
             or_dash(node.viewers),
             or_dash(node.cpu_permille.map(|permille| format!("{}%", permille / 10))),
             node.address.clone(),
+            or_dash(node.version.as_ref()),
         ]
     };
     let rows: Vec<_> = cluster.nodes.iter().map(row).collect();
-    let head = ["NODE", "STATE", "RAFT", "ROLES", "REGION", "ROOMS", "VIEWERS", "CPU", "ADDRESS"];
+    let head = [
+        "NODE", "STATE", "RAFT", "ROLES", "REGION", "ROOMS", "VIEWERS", "CPU", "ADDRESS", "VERSION",
+    ];
     lines.push(table(head, &rows).trim_end().to_owned());
     // Members that have not joined have no row of their own yet.
     let is_listed = |member: &&Member| cluster.nodes.iter().any(|node| node.id == member.id);
@@ -64,6 +73,11 @@ fn text(cluster: &Cluster) -> String {
     lines.extend(cluster.members.iter().filter(|m| is_latest(cluster, m)).filter_map(advice));
     lines.extend(cluster.nodes.iter().filter_map(clock));
     lines.extend(cluster.nodes.iter().flat_map(conditions));
+    lines.extend(cluster.nodes.iter().flat_map(faults));
+    lines.extend(cluster.warnings.iter().cloned());
+    lines.extend(
+        cluster.upgrade.iter().filter(|upgrade| !upgrade.finished).map(super::upgrade::text),
+    );
     lines.join("\n") + "\n"
 }
 
@@ -122,6 +136,18 @@ fn clock(node: &Node) -> Option<String> {
         "{}: the clock is {seconds:.1} s {side} the other nodes; check its time synchronisation",
         node.id
     ))
+}
+
+/// Faults of a node, and the settings on which it differs.
+fn faults(node: &Node) -> impl Iterator<Item = String> {
+    let differences = (!node.differences.is_empty()).then(|| {
+        format!(
+            "differs from the cluster in {}; see tidewater cluster config diff",
+            node.differences.join(", ")
+        )
+    });
+    let faults = node.faults.iter().map(|fault| fault.detail.clone()).chain(differences);
+    faults.map(|fault| format!("{}: {fault}", node.id))
 }
 
 /// Reasons why a node gets no new work.
@@ -211,6 +237,7 @@ mod tests {
             nodes: ids.iter().enumerate().map(node).collect(),
             rooms: 0,
             source: source.map(str::to_owned),
+            ..Cluster::default()
         }
     }
 

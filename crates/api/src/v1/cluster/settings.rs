@@ -1,0 +1,112 @@
+//! `/api/v1/cluster/config`: cluster-wide settings, and the files that differ from them.
+
+use std::collections::BTreeMap;
+
+use auth::AdminScope::{Cluster, Read};
+use axum::{
+    Extension, Json,
+    body::Bytes,
+    extract::State,
+    response::{IntoResponse, Response},
+};
+use cluster::facts::{Facts, Setting, Source};
+use config::shared::{KEYS, Key};
+use http::HeaderMap;
+use wire::control::ReportGroup;
+
+use super::upgrade::require_finished;
+use crate::v1::{ApiResult, Routes, control, json, router};
+use crate::{AdminState, audit::Subject, problem::Problem, view};
+
+pub(super) fn routes() -> Routes {
+    router!("Cluster": cluster_config, set_cluster_config)
+}
+
+/// List the cluster-wide settings, and the nodes whose configuration has other values.
+#[utoipa::path(get, path = "/cluster/config", security(("bearer" = [Read])),
+    responses((status = 200, body = view::ClusterConfig)))]
+async fn cluster_config(State(state): State<AdminState>) -> ApiResult<Json<view::ClusterConfig>> {
+    let groups = control(state.client.reports()).await?;
+    let facts = control(state.client.refresh_facts()).await?;
+    let settings = KEYS.iter().map(|key| setting_view(key, &facts, &groups));
+    let mut settings = settings.collect::<ApiResult<Vec<_>>>()?;
+    settings.retain(|setting| setting.value.is_some() || !setting.files.is_empty());
+    Ok(Json(view::ClusterConfig { settings }))
+}
+
+/// Set cluster-wide settings. They take effect on all nodes within seconds, and override the nodes' files.
+#[utoipa::path(put, path = "/cluster/config", security(("bearer" = [Cluster])),
+    request_body = view::NewClusterConfig, responses((status = 200, body = view::ClusterConfig)))]
+async fn set_cluster_config(
+    State(state): State<AdminState>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Response> {
+    let new: view::NewClusterConfig = json(&headers, &body)?;
+    if let Some(facts) =
+        state.client.facts().borrow().as_ref().filter(|facts| facts.source == Source::OlderLeader)
+    {
+        require_finished(facts)?;
+    }
+    let facts = control(state.client.refresh_facts()).await?;
+    require_finished(&facts)?;
+    let config = state.config.borrow().clone();
+    let values = config.check_settings(&facts, &new.settings).map_err(Problem::unprocessable)?;
+    let (mut changes, mut result) = (Vec::new(), Ok(()));
+    for (key, value) in values {
+        let setting = facts.setting(key.name).ok().flatten().unwrap_or_default();
+        let before = setting.value.clone();
+        let (name, setting) = (Setting::name(key.name), setting.set(value));
+        result = control(state.client.swap_fact(&facts, &name, &setting)).await;
+        if result.is_err() {
+            break;
+        }
+        tracing::info!(
+            key = key.name,
+            before,
+            value = setting.value,
+            "cluster-wide setting changed"
+        );
+        changes.push(format!("{}={}", key.name, setting.value));
+    }
+    // The audit has what was changed also if a later key failed.
+    let subject = Extension(Subject(changes.join(" ")));
+    Ok(match result {
+        Ok(()) => (subject, cluster_config(State(state)).await).into_response(),
+        Err(problem) => (subject, problem).into_response(),
+    })
+}
+
+fn setting_view(
+    key: &Key,
+    facts: &Facts,
+    groups: &[ReportGroup],
+) -> ApiResult<view::ClusterSetting> {
+    let setting =
+        facts.setting(key.name).map_err(|error| Problem::unavailable(error.to_string()))?;
+    let mut files: BTreeMap<&str, view::FileValue> = BTreeMap::new();
+    for group in groups {
+        let own = group.report.settings.iter().find(|own| own.key == key.name);
+        let Some(own) = own.filter(|own| setting.as_ref().is_none_or(|it| it.value != own.value))
+        else {
+            continue;
+        };
+        let differs = setting.as_ref().is_none_or(|setting| !setting.accepts(&own.value));
+        let file = files.entry(&own.value).or_insert_with(|| view::FileValue {
+            value: own.value.clone(),
+            nodes: Vec::new(),
+            differs,
+        });
+        file.nodes.extend(group.nodes.iter().map(ToString::to_string));
+        file.nodes.sort();
+    }
+    Ok(view::ClusterSetting {
+        key: key.name.to_owned(),
+        source: setting
+            .as_ref()
+            .map(|setting| if setting.is_set { "set" } else { "files" }.to_owned()),
+        overrides: setting.as_ref().is_some_and(|setting| key.overrides(setting)),
+        value: setting.map(|setting| setting.value),
+        files: files.into_values().collect(),
+    })
+}

@@ -1,0 +1,143 @@
+//! JSON of the cluster's state: settings, the ledger, the recording store, the upgrade.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::format;
+
+/// The cluster-wide settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterConfig {
+    /// The settings that a running node uses or that have a value.
+    pub settings: Vec<ClusterSetting>,
+}
+
+/// A cluster-wide setting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterSetting {
+    /// Configuration key.
+    pub key: String,
+    /// The cluster's value; null while the nodes' files have never agreed on one.
+    #[schema(required)]
+    pub value: Option<String>,
+    /// Origin of the value: the nodes' `files`, or an operator who `set` it. Null without a value.
+    #[schema(required)]
+    pub source: Option<String>,
+    /// Whether the value is in force also on nodes whose files have another.
+    pub overrides: bool,
+    /// Other values in the files of running nodes.
+    pub files: Vec<FileValue>,
+}
+
+/// A value in the configuration files of some nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FileValue {
+    /// The value.
+    pub value: String,
+    /// IDs of the nodes.
+    pub nodes: Vec<String>,
+    /// Whether this is reported as a difference. False for a value that an operator has overridden.
+    pub differs: bool,
+}
+
+/// New values of cluster-wide settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewClusterConfig {
+    /// Values by configuration key, written as for `--set`. Other keys keep their values.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// The ledger of gifts, counters and events.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Ledger {
+    /// Ledger ID. It changes only when a loss is accepted.
+    pub id: String,
+    /// `sqlite` or `postgres`.
+    pub engine: String,
+    /// The node that keeps a SQLite ledger; null with PostgreSQL.
+    #[schema(required)]
+    pub node: Option<String>,
+    /// Whether gifts, counters and history depend on that one node.
+    pub single_point_of_failure: bool,
+    /// Increases when a task begins and when it ends.
+    pub generation: u64,
+    /// The task under way; null if there is none.
+    #[schema(required)]
+    pub task: Option<LedgerTask>,
+    /// Reason why the last task failed; null if it succeeded.
+    #[schema(required)]
+    pub failure: Option<String>,
+}
+
+/// A running task on the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LedgerTask {
+    /// `move`, `restore`, `migrate` or `accept`.
+    pub action: String,
+    /// The node that performs it.
+    pub node: String,
+}
+
+/// A request to move a SQLite ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LedgerMove {
+    /// Destination. Naming the ledger's own node cancels a running task.
+    #[schema(value_type = format::NodeId)]
+    pub node: String,
+}
+
+/// A request to restore a SQLite ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LedgerRestore {
+    /// The node that keeps the ledger afterwards. By default its present node if that is up, else the responding node.
+    #[schema(value_type = Option<format::NodeId>)]
+    pub node: Option<String>,
+    /// Absolute path of a backup on that node. By default the newest scheduled backup in `record.store`.
+    pub file: Option<String>,
+    /// Restore the backup even if it lacks acknowledged gifts.
+    #[serde(default)]
+    pub accept_loss: bool,
+}
+
+/// A request to go on without the lost ledger.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LedgerLoss {
+    /// The node whose `events.store` becomes the ledger. By default as for a restore.
+    #[schema(value_type = Option<format::NodeId>)]
+    pub node: Option<String>,
+}
+
+/// The store of recordings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordingStore {
+    /// Store ID.
+    pub id: String,
+}
+
+/// State of the upgrade to the responding node's release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Upgrade {
+    /// Version of the responding node.
+    pub version: String,
+    /// Whether the upgrade is finished. Until then the cluster can go back to the previous release.
+    pub finished: bool,
+    /// Nodes that must run this release before the upgrade can be finished.
+    pub older_nodes: Vec<String>,
+    /// Features that wait for the upgrade to be finished.
+    pub waiting: Vec<String>,
+}
+
+/// A fault of a node that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeFault {
+    /// `ledger`, `recordings`, `backup` or `config`.
+    pub subject: String,
+    /// Description and remedy. The wording may change.
+    pub detail: String,
+}

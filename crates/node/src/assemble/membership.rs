@@ -1,0 +1,126 @@
+//! A node's entry into its cluster: what it remembers, whether it may found one, and what `/readyz` says about that.
+
+use std::{net::SocketAddr, time::Duration};
+
+use anyhow::Context as _;
+use cluster::{
+    Client, ClientConfig, Control, ControlConfig, Founding, Memory, facts::Facts as ClusterFacts,
+};
+use wire::{Endpoint, Links, NodeId, control::NodeSpec, control::NodeState};
+
+use super::Plan;
+use crate::{
+    config::{Config, Role},
+    facts::Facts,
+    telemetry::NodeMetrics,
+};
+
+/// Time for which a node with an empty disk waits for members of an existing cluster before it founds one. They redial
+/// a lost control node more often.
+const FOUNDING_WAIT: Duration = Duration::from_millis(2500);
+
+/// Takes part in the control plane: with a control role of its own, or as a client.
+pub(super) fn join(
+    plan: &Plan,
+    config: &Config,
+    spec: NodeSpec,
+    control: Vec<(NodeId, SocketAddr)>,
+    links: &Links,
+    metrics: &NodeMetrics,
+) -> anyhow::Result<(Option<Control>, Client)> {
+    let metrics = cluster::Metrics::register(&metrics.registry)?;
+    let memory = (!plan.is_dev).then(|| Memory::of(&plan.data));
+    let remembered = memory.as_ref().map(Memory::load).transpose();
+    let remembered = remembered
+        .context("node.data: to go on without this file, run: tidewater cluster forget")?
+        .flatten();
+    if let Some(facts) = &remembered {
+        links.endpoint().membership().set_lineage(facts.lineage);
+    }
+    let client = ClientConfig { spec, control: control.clone(), unix_ms: base::clock::unix_ms };
+    let (control, client) = if plan.roles.contains(&Role::Control) {
+        let hub_edges = *config.cluster.hub_edges;
+        let own =
+            ControlConfig { node: plan.id.clone(), data: plan.data.clone(), control, hub_edges };
+        // Nobody can know a port that was just chosen.
+        let is_known = !plan.is_dev && plan.cluster_listen.port() != 0;
+        let wait = if is_known { FOUNDING_WAIT } else { Duration::ZERO };
+        let founding = Founding { memory: remembered.clone(), wait, skips_upgrade: true };
+        let control = Control::start_with(own, founding, links.clone(), metrics.clone())?;
+        let client = Client::local(&control, client, links.clone(), metrics)?;
+        (Some(control), client)
+    } else {
+        (None, Client::connect(client, links.clone(), metrics)?)
+    };
+    client.report_settings(env!("CARGO_PKG_VERSION"), config.reported_settings());
+    if let Some(memory) = memory {
+        client.remember(memory, remembered);
+    }
+    Ok((control, client))
+}
+
+/// Adds the conditions and warnings that follow from the cluster's facts.
+pub(super) fn add_conditions(
+    plan: &Plan,
+    endpoint: &Endpoint,
+    control: Option<&Control>,
+    client: &Client,
+    facts: &Facts,
+) {
+    let (known, registration, id) = (client.facts(), client.registration(), plan.id.clone());
+    let (endpoint, health) = (endpoint.clone(), control.map(Control::health));
+    let stranger = endpoint.clone();
+    facts.add_condition(Box::new(move || {
+        let membership = endpoint.membership();
+        let lineage = membership.lineage().or_else(|| membership.stranger().map(|(_, lineage)| lineage));
+        if registration.borrow().is_registered {
+            return known.borrow().is_none().then(|| format!("{id} has not received the cluster's settings yet"));
+        }
+        let lineage = lineage?;
+        match &health {
+            Some(health) if health.borrow().is_empty => Some(format!(
+                "{id} founds no cluster, because {lineage} exists. If a control node of it runs, list that one in \
+                 cluster.control and add {id} there; otherwise stop {id} and run tidewater cluster restore, or without \
+                 a backup tidewater cluster reset --id {lineage}"
+            )),
+            Some(_) => None,
+            None => Some(format!(
+                "{id} joins only the cluster {lineage}; to move it to another, stop it and run tidewater cluster forget"
+            )),
+        }
+    }));
+    facts.add_warning(Box::new(move || {
+        let (node, lineage) = stranger.membership().stranger()?;
+        Some(format!("{node} has connected, and belongs to another cluster, {lineage}"))
+    }));
+    let listed: Vec<_> = plan.control.iter().map(|node| node.id.clone()).collect();
+    let (client, id) = (client.clone(), plan.id.clone());
+    facts.add_warnings(Box::new(move || warnings(&client, &id, &listed)));
+}
+
+fn warnings(client: &Client, id: &NodeId, listed: &[NodeId]) -> Vec<String> {
+    let mut warnings: Vec<_> = client.faults().into_iter().map(|(_, fault)| fault).collect();
+    let differences = client.differences();
+    if !differences.is_empty() {
+        let keys = differences.join(", ");
+        warnings.push(format!(
+            "{id} differs from the cluster in {keys}; see tidewater cluster config diff"
+        ));
+    }
+    let Some(facts) = client.facts().borrow().clone() else { return warnings };
+    warnings.extend(lost_ledger(client, &facts));
+    let is_listed = |node: &NodeId| listed.contains(node) || listed.is_empty() && node == id;
+    let unlisted: Vec<_> = facts.voters.iter().filter(|(node, _)| !is_listed(node)).collect();
+    if let Some((node, _)) = unlisted.first() {
+        warnings.push(format!("cluster.control of {id} lacks the control node {node}, which it needs after a disk loss"));
+    }
+    warnings
+}
+
+fn lost_ledger(client: &Client, facts: &ClusterFacts) -> Option<String> {
+    let record: ledger::Record = facts.get(ledger::NAME).ok()??;
+    let (holder, table) = (record.holder()?, client.nodes().borrow().clone());
+    let is_lost =
+        table.get(holder).map_or(!table.nodes.is_empty(), |row| row.state == NodeState::Down);
+    is_lost.then(|| format!("gifts, counters and history are unavailable: the ledger's node, {holder}, is down or removed"))
+}

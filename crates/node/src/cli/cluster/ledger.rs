@@ -1,0 +1,155 @@
+//! `tidewater cluster ledger`: starts a task on the ledger, and waits for its end.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use wire::NodeId;
+
+use super::{Ask, LOOK_EVERY, done};
+use crate::{
+    admin::view::{Cluster, Ledger, LedgerLoss, LedgerMove, LedgerRestore},
+    cli::client::Client,
+    config::{
+        Sources,
+        types::{duration, show},
+    },
+};
+
+const PATH: &str = "/api/v1/cluster/ledger";
+/// Consequence of draining the ledger's node.
+pub(super) const DRAINED: &str = "A drain does not move it: gifts, counters and history stop with the node. Move it first: tidewater cluster ledger \
+     move NODE";
+/// Consequence of removing it.
+pub(super) const REMOVED: &str = "Gifts, counters and history are unavailable now. Stop the node, copy its events.db with tidewater events backup, \
+     and on another node run: tidewater cluster ledger restore FILE";
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum Command {
+    /// Show the ledger's id, its place and a running task
+    Status {
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Move a SQLite ledger to another node; gifts are refused while it is copied
+    Move {
+        /// The destination; the ledger's own node cancels a running task
+        #[arg(value_parser = NodeId::new)]
+        node: NodeId,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Restore a SQLite ledger from a backup
+    Restore {
+        /// The backup, as a path on the node
+        #[arg(required_unless_present = "from_store")]
+        file: Option<PathBuf>,
+        /// Use the newest scheduled backup in record.store
+        #[arg(long, conflicts_with = "file")]
+        from_store: bool,
+        /// Restore the backup even if it lacks acknowledged gifts; their orders can then pay again
+        #[arg(long)]
+        accept_loss: bool,
+        /// The node that keeps the ledger afterwards; by default its present node if that is up, else this one
+        #[arg(long, value_name = "ID", value_parser = NodeId::new)]
+        node: Option<NodeId>,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Copy a SQLite ledger into the PostgreSQL database that events.store names on all control nodes
+    Migrate {
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Give up a lost ledger and go on with a node's events.store as it is; lost orders can pay again
+    AcceptLoss {
+        /// That node; by default the ledger's node if that is up, else this one
+        #[arg(long, value_name = "ID", value_parser = NodeId::new)]
+        node: Option<NodeId>,
+        #[command(flatten)]
+        wait: Wait,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Wait {
+    /// Time to wait for the task; it goes on afterwards
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    ask: Ask,
+}
+
+pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
+    let name = |node: Option<NodeId>| node.map(|node| node.to_string());
+    match command {
+        Command::Status { ask } => {
+            let ledger: Ledger = Client::new(&ask, sources)?.get(PATH)?;
+            let failure = ledger.failure.iter().map(|why| format!("\nthe last task failed: {why}"));
+            done(&ask, &ledger, &(text(&ledger) + &failure.collect::<String>()))
+        }
+        Command::Move { node, wait } => {
+            wait.run("move", &LedgerMove { node: node.to_string() }, sources)
+        }
+        Command::Restore { file, accept_loss, node, wait, .. } => {
+            let file =
+                file.map(std::path::absolute).transpose()?.map(|file| file.display().to_string());
+            wait.run("restore", &LedgerRestore { node: name(node), file, accept_loss }, sources)
+        }
+        Command::Migrate { wait } => wait.run("migrate", &serde_json::json!({}), sources),
+        Command::AcceptLoss { node, wait } => {
+            wait.run("accept-loss", &LedgerLoss { node: name(node) }, sources)
+        }
+    }
+}
+
+impl Wait {
+    fn run(&self, task: &str, body: &impl Serialize, sources: Sources) -> anyhow::Result<()> {
+        let (client, deadline) = (Client::new(&self.ask, sources)?, Instant::now() + self.timeout);
+        let begun: Ledger = client.post(&format!("{PATH}/{task}"), body)?;
+        if !self.ask.json {
+            eprintln!("{}", text(&begun));
+        }
+        while Instant::now() < deadline {
+            client.pause(LOOK_EVERY);
+            // The task outlives a change of the leader and a restart of this node.
+            let Ok(ledger) = client.get::<Ledger>(PATH) else { continue };
+            if ledger.generation > begun.generation {
+                ensure!(
+                    ledger.generation == begun.generation + 1 && ledger.task.is_none(),
+                    "another task has replaced this one"
+                );
+                return match &ledger.failure {
+                    Some(why) => bail!("the ledger is unchanged: {why}"),
+                    None => done(&self.ask, &ledger, &text(&ledger)),
+                };
+            }
+        }
+        bail!(
+            "the task has not ended after {}; it goes on: tidewater cluster ledger status",
+            show(self.timeout)
+        )
+    }
+}
+
+/// One line about the ledger.
+pub(super) fn text(ledger: &Ledger) -> String {
+    let place = ledger.node.as_ref().map_or("in PostgreSQL".to_owned(), |node| {
+        format!("in SQLite on {node}, a single point of failure for gifts, counters and history")
+    });
+    let task =
+        ledger.task.as_ref().map(|task| format!("; {} on {} is under way", task.action, task.node));
+    format!("{} {place}{}", ledger.id, task.unwrap_or_default())
+}
+
+/// Whether `node` has a SQLite ledger, as far as the cluster says.
+pub(super) fn is_holder(client: &Client, node: &NodeId) -> bool {
+    let ledger = client.get::<Cluster>("/api/v1/cluster").ok().and_then(|cluster| cluster.ledger);
+    ledger.is_some_and(|ledger| ledger.node.as_deref() == Some(node.as_str()))
+}
+
+pub(super) fn warn(node: &NodeId, consequence: &str) {
+    eprintln!("warning: {node} has the SQLite ledger, a single point of failure. {consequence}");
+}

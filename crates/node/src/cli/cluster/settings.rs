@@ -1,0 +1,128 @@
+//! `tidewater cluster config`: cluster-wide settings.
+
+use anyhow::Context as _;
+use clap::Subcommand;
+
+use super::{Ask, done};
+use crate::{
+    admin::view::{ClusterConfig, ClusterSetting, NewClusterConfig},
+    cli::{
+        client::Client,
+        table::{or_dash, table},
+    },
+    config::{Sources, shared::Key},
+};
+
+const PATH: &str = "/api/v1/cluster/config";
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum Command {
+    /// Show the cluster's values
+    Get {
+        /// Print only the value of this key
+        key: Option<String>,
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Set values for all nodes; they override the files until all files are changed alike
+    Set {
+        /// KEY=VALUE, as in record.retention=90d, or KEY and VALUE
+        #[arg(value_name = "KEY=VALUE", required = true)]
+        values: Vec<String>,
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Show the nodes whose files have other values than the cluster
+    Diff {
+        #[command(flatten)]
+        ask: Ask,
+    },
+}
+
+pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
+    let (Command::Get { ask, .. } | Command::Set { ask, .. } | Command::Diff { ask }) = &command;
+    let client = Client::new(ask, sources)?;
+    match &command {
+        Command::Get { key: None, .. } => {
+            let config: ClusterConfig = client.get(PATH)?;
+            done(ask, &config, &values(&config))
+        }
+        Command::Get { key: Some(key), .. } => {
+            Key::find(key).map_err(anyhow::Error::msg)?;
+            let setting = client
+                .get::<ClusterConfig>(PATH)?
+                .settings
+                .into_iter()
+                .find(|setting| setting.key == *key);
+            let setting = setting.with_context(|| format!("no running node uses {key}"))?;
+            let value = setting.value.as_ref();
+            let value = value
+                .with_context(|| format!("the files disagree on {key}; see cluster config diff"))?;
+            done(ask, &setting, value)
+        }
+        Command::Set { values: arguments, .. } => {
+            let new = NewClusterConfig { settings: pairs(arguments)?.into_iter().collect() };
+            let mut config: ClusterConfig = client.put(PATH, &new)?;
+            config.settings.retain(|setting| new.settings.contains_key(&setting.key));
+            done(ask, &config, &values(&config))
+        }
+        Command::Diff { .. } => {
+            let mut config: ClusterConfig = client.get(PATH)?;
+            config.settings.retain(|setting| !setting.files.is_empty());
+            done(ask, &config, &differences(&config))
+        }
+    }
+}
+
+fn pairs(arguments: &[String]) -> anyhow::Result<Vec<(String, String)>> {
+    if let [key, value] = arguments
+        && !key.contains('=')
+    {
+        return Ok(vec![(key.clone(), value.clone())]);
+    }
+    let pair = |argument: &String| {
+        let (key, value) =
+            argument.split_once('=').with_context(|| format!("{argument:?}: write KEY=VALUE"))?;
+        Ok((key.trim().to_owned(), value.to_owned()))
+    };
+    arguments.iter().map(pair).collect()
+}
+
+fn shown(value: &str) -> String {
+    if value.is_empty() { "(empty)" } else { value }.to_owned()
+}
+
+fn value(setting: &ClusterSetting) -> String {
+    setting.value.as_deref().map_or("(files disagree)".to_owned(), shown)
+}
+
+fn values(config: &ClusterConfig) -> String {
+    let row = |setting: &ClusterSetting| {
+        [setting.key.clone(), value(setting), or_dash(setting.source.as_ref())]
+    };
+    let rows: Vec<_> = config.settings.iter().map(row).collect();
+    table(["KEY", "VALUE", "SOURCE"], &rows).trim_end().to_owned()
+}
+
+fn differences(config: &ClusterConfig) -> String {
+    let files = config
+        .settings
+        .iter()
+        .flat_map(|setting| setting.files.iter().map(move |file| (setting, file)));
+    let rows = files.map(|(setting, file)| {
+        let in_force = if setting.overrides { "cluster" } else { "file" };
+        [
+            setting.key.clone(),
+            value(setting),
+            shown(&file.value),
+            in_force.to_owned(),
+            file.nodes.join(","),
+        ]
+    });
+    match rows.collect::<Vec<_>>() {
+        rows if rows.is_empty() => {
+            "the files of all running nodes have the cluster's values".to_owned()
+        }
+        rows => table(["KEY", "CLUSTER", "FILE", "IN FORCE", "NODES"], &rows).trim_end().to_owned(),
+    }
+}
