@@ -169,6 +169,10 @@ soak: ## changing loads for SOAK_SECONDS (an hour); fails if memory or open file
 upgrade: ## upgrade a cluster of the latest release under load, and roll it back; builds the release once
 	@scripts/upgrade.sh
 
+.PHONY: state-audit
+state-audit: ## wipe disks, change one file and mix builds under gifts, bans and recording (STATE_SEED, STATE_STEPS: 40)
+	@STATE_STEPS=$${STATE_STEPS:-40} scripts/upgrade.sh state::seeded
+
 .PHONY: faults
 faults: ## break a cluster in network namespaces (root) and print what viewers saw; half an hour
 	@scripts/faults.sh $(FAULTS)

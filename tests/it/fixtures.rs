@@ -2,4 +2,5 @@
 
 pub(crate) mod crowd;
 pub(crate) mod places;
+pub(crate) mod postgres;
 pub(crate) mod wan;

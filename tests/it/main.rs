@@ -11,3 +11,4 @@ mod ingest;
 mod playback;
 mod recordings;
 mod repo;
+mod state;

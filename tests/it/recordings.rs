@@ -1,7 +1,7 @@
 //! Recording, DVR, replays, clips, thumbnails and deletion. This file has what their tests share.
 
 mod faults;
-mod s3;
+pub(crate) mod s3;
 mod thumbnails;
 mod viewing;
 

@@ -1,16 +1,16 @@
-//! A cluster of the released build is upgraded under load, one node after the other, and taken back again.
+//! A cluster of the released build is upgraded under load, one node after the other, and taken back again with the
+//! gifts and bans made meanwhile. Then the upgrade is finished, and the release is refused.
 //!
 //! `make upgrade` builds the release and names its binary in `TIDEWATER_RELEASED`.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use testkit::member::Member;
+use serde_json::json;
+use testkit::member::{Closed, Member};
 use testkit::process::{self, Tidewater};
 use testkit::publisher::Publisher;
 use testkit::{eventually, http};
@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::fixtures::places::{Place, lay_out};
+use crate::state::{Gift, gift};
 
 /// What a viewer met that asks for the playlist all the time, at the next edge when one does not answer.
 #[derive(Debug, Default)]
@@ -84,8 +85,8 @@ fn encoder(origins: [SocketAddr; 3]) -> JoinHandle<()> {
 struct Cluster {
     places: [Place; 5],
     nodes: [Option<Tidewater>; 5],
-    /// Backup of the ledger from before the upgrade.
-    ledger: PathBuf,
+    /// Steps after each of which an order was paid and a guest was banned.
+    steps: Vec<String>,
 }
 
 impl Cluster {
@@ -96,14 +97,57 @@ impl Cluster {
         Ok(())
     }
 
-    /// The first node keeps the ledger, whose file an older build does not open once it was migrated.
-    fn restore_ledger(&self) -> Result<()> {
-        let data = self.places[0].data();
-        for name in ["events.db", "events.db-wal", "events.db-shm"] {
-            let _ = fs::remove_file(data.join(name));
+    /// Pays an order and bans a guest, and checks that those of all earlier steps still hold.
+    async fn add_state(&mut self, step: String) -> Result<()> {
+        let (admin, edge) = (self.places[1].at(8081), self.places[3].at(8080));
+        let pay = async |client_id: &str, order: &str| {
+            let sent = async || {
+                Some(gift(admin, client_id, order).await).filter(|it| *it != Gift::Unavailable)
+            };
+            eventually("a response to a gift", sent).await
+        };
+        let join = async |step: &str| {
+            Member::join(edge, "live/a", &format!("banned after step {step}"), None).await
+        };
+        for earlier in &self.steps {
+            ensure!(
+                pay(&format!("{step}-{earlier}"), earlier).await? == Gift::OrderUsed,
+                "{earlier}"
+            );
+            let closed =
+                join(earlier).await.err().and_then(|error| error.downcast::<Closed>().ok());
+            ensure!(
+                closed.as_ref().is_some_and(|closed| closed.0 == 4005),
+                "{earlier}: {closed:?}"
+            );
         }
-        fs::copy(&self.ledger, data.join("events.db"))?;
+        ensure!(matches!(pay(&step, &step).await?, Gift::Paid(_)));
+        let ban = json!({"action": "ban", "user": join(&step).await?.welcome["uid"]});
+        let response = http::post(admin, "/api/v1/rooms/live/a/moderation", &ban).await?;
+        ensure!(response.status == 204, "{response:?}");
+        self.steps.push(step);
         Ok(())
+    }
+
+    /// Finishes the upgrade; an edge and a voter of the release are then refused, and say why.
+    async fn finish(&mut self, released: &str) -> Result<()> {
+        let set = ["cluster", "config", "set", "record.retention=90d"];
+        let waits = self.places[0].command(&set).await?;
+        ensure!(waits.0 == Some(1) && waits.2.contains("cluster upgrade finish"), "{waits:?}");
+        let finish = async || self.places[0].json(&["cluster", "upgrade", "finish"]).await.ok();
+        eventually("the upgrade is finished", finish).await?;
+        self.places[0].json(&set).await?;
+        for at in [4, 2] {
+            self.nodes[at].take().context("it runs")?.terminate().await?;
+            let mut older = Command::new(released);
+            older.args(["run", "--config"]).arg(&self.places[at].config);
+            let older = Tidewater::spawn(older, [""; 0])?;
+            older.log().says(&["has finished its upgrade"]).await?;
+            ensure!(http::get(self.places[at].at(8081), "/readyz").await?.status == 503);
+            older.kill().await?;
+            self.start(at, &process::binary().to_string_lossy()).await?;
+        }
+        self.add_state("finished".to_owned()).await
     }
 
     /// Restarts each node as docs/operations.md says: edges, origins, the leader last.
@@ -116,9 +160,6 @@ impl Cluster {
             asked.json(&["cluster", "drain", id]).await?;
             let node = self.nodes[at].take().context("it runs")?;
             ensure!(node.terminate().await? == Some(0), "{id} did not stop in order");
-            if at == 0 && is_older {
-                self.restore_ledger()?;
-            }
             self.start(at, binary).await?;
             let asked = &self.places[(at + 1) % 3];
             eventually(&format!("{id} is up again"), async || {
@@ -133,9 +174,18 @@ impl Cluster {
             if !is_older {
                 self.links(at, upgraded).await?;
             }
-            self.chat(&format!("{id}-{is_older}"))
+            self.chat(&format!("{id}-{}", self.steps.len()))
                 .await
                 .with_context(|| format!("chat after {id}"))?;
+            let step = format!("{id}-{}", self.steps.len());
+            self.add_state(step).await.with_context(|| format!("state after {id}"))?;
+            if !is_older && upgraded < 5 {
+                let early = self.places[at].command(&["cluster", "upgrade", "finish"]).await?;
+                ensure!(
+                    early.0 == Some(1) && early.2.contains("upgrade these nodes first"),
+                    "{early:?}"
+                );
+            }
         }
         Ok(())
     }
@@ -176,15 +226,9 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
     let current = process::binary().to_string_lossy().into_owned();
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
-    for place in &places {
-        // A key of this build; what the release knows must do for both.
-        let text = fs::read_to_string(&place.config)?.replace("drain_delay = \"0s\"\n", "");
-        fs::write(&place.config, text)?;
-    }
     let origins = [0, 1, 2].map(|at| places[at].at(1935));
     let edges = [3, 4].map(|at| places[at].at(8080));
-    let ledger = dir.path().join("ledger.db");
-    let mut cluster = Cluster { places, nodes: Default::default(), ledger };
+    let mut cluster = Cluster { places, nodes: Default::default(), steps: Vec::new() };
     // A majority of the voters must start together.
     let [o1, o2, o3, ..] = &cluster.places;
     let start = |place: &Place| {
@@ -202,11 +246,8 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
         http::get(edges[0], "/live/a/main.m3u8").await.ok().filter(|answer| answer.status == 200)
     })
     .await?;
-    let store = cluster.places[0].data().join("events.db");
-    let (store, copy) = (store.to_string_lossy(), cluster.ledger.to_string_lossy());
-    let backup = Tidewater::command(&["events", "backup", "--store", &store, &copy]).await?;
-    ensure!(backup.0 == Some(0), "{backup:?}");
-    for (binary, is_older) in [(&current, false), (&released, true)] {
+    cluster.add_state("released".to_owned()).await?;
+    for (binary, is_older) in [(&current, false), (&released, true), (&current, false)] {
         let is_over = Arc::new(AtomicBool::new(false));
         let viewer = tokio::spawn(watch(edges, Arc::clone(&is_over)));
         let changed = cluster.change_to(binary, is_older).await;
@@ -216,6 +257,7 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
         changed.with_context(|| format!("to {binary}: {seen:?}"))?;
         ensure!(seen.lost == 0 && seen.status_5xx == 0 && seen.playlists > 100, "{seen:?}");
     }
+    cluster.finish(&released).await?;
     pushing.abort();
     Ok(())
 }

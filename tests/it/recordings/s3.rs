@@ -24,9 +24,9 @@ pub(super) enum Fault {
     Partial,
 }
 
-pub(super) struct S3 {
+pub(crate) struct S3 {
     /// The server itself.
-    pub(super) direct: SocketAddr,
+    pub(crate) direct: SocketAddr,
     proxy: SocketAddr,
     fault: watch::Sender<Fault>,
     _server: Child,
@@ -34,7 +34,7 @@ pub(super) struct S3 {
 
 impl S3 {
     /// With the bucket `media`.
-    pub(super) async fn start() -> Result<Self> {
+    pub(crate) async fn start() -> Result<Self> {
         let direct = SocketAddr::from((addr::fresh(), 9000));
         let server = Command::new("python3")
             .args(["-m", "moto.server", "-H", &direct.ip().to_string(), "-p", "9000"])
@@ -72,7 +72,7 @@ impl S3 {
         self.fault.send_replace(fault);
     }
 
-    pub(super) fn settings(&self) -> [String; 5] {
+    pub(crate) fn settings(&self) -> [String; 5] {
         let endpoint = format!("s3.endpoint=http://{}", self.proxy);
         [
             "store=s3://media/tv",

@@ -110,7 +110,11 @@ impl Tidewater {
         Self::spawn(command, args)
     }
 
-    fn spawn<S: AsRef<OsStr>>(
+    /// As [`Tidewater::start`], by `command`.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn spawn<S: AsRef<OsStr>>(
         mut command: Command,
         args: impl IntoIterator<Item = S>,
     ) -> Result<Self> {

@@ -1,0 +1,85 @@
+//! Nodes remember their cluster: a lost disk founds no second one.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+
+use super::Cluster;
+
+async fn id_at(cluster: &Cluster, node: &str) -> Result<String> {
+    let status = cluster.place(node).json(&["cluster", "status"]).await?;
+    Ok(status["cluster"].as_str().context("an id")?.to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_node_and_edge_that_list_one_node_stay_in_the_grown_cluster() -> Result<()> {
+    let mut cluster = Cluster::new(["o1", "o2", "o3", "e1"], "").await?;
+    for id in ["o1", "e1"] {
+        cluster.place(id).listing(&[cluster.place("o1")])?;
+    }
+    cluster.start(&["o1", "e1"]).await?;
+    for id in ["o2", "o3"] {
+        cluster.spawn(id)?;
+        cluster.place("o1").json(&["cluster", "add", id, &cluster.place(id).quic()]).await?;
+    }
+    cluster.status_says("o2", &["voters", "3, 3 up"]).await?;
+    cluster.shows("e1", "/readyz", "lacks the control node o2").await?;
+    let (id, memory) =
+        (id_at(&cluster, "o2").await?, cluster.place("e1").data().join("cluster.json"));
+    testkit::eventually("e1 remembers", async || {
+        fs::read_to_string(&memory).ok().filter(|it| it.contains("o3"))
+    })
+    .await?;
+    cluster.kill("o1").await?;
+    cluster.kill("e1").await?;
+    cluster.start(&["e1"]).await?;
+
+    fs::remove_dir_all(cluster.place("o1").data())?;
+    cluster.spawn("o1")?;
+    cluster.log("o1").says(&["not founding another"]).await?;
+    cluster.shows("o1", "/readyz", &format!("founds no cluster, because {id} exists")).await?;
+    ensure!(!cluster.log("o1").has(&["cluster founded"]) && id_at(&cluster, "e1").await? == id);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_cluster_is_replaced_only_by_command() -> Result<()> {
+    let mut cluster = Cluster::running(["o1", "e1"], "").await?;
+    let _push = cluster.push("a");
+    cluster.pay("o1", &["A-1"]).await?;
+    let id = id_at(&cluster, "o1").await?;
+    cluster.stop("o1").await?;
+    fs::remove_file(cluster.place("o1").data().join("control.redb"))?;
+    cluster.spawn("o1")?;
+    cluster.shows("o1", "/readyz", &format!("tidewater cluster reset --id {id}")).await?;
+    cluster.kill("o1").await?;
+    fs::remove_file(cluster.place("o1").data().join("control.redb"))?;
+
+    cluster.offline("o1", &["cluster", "reset"]).await?;
+    cluster.start(&["o1"]).await?;
+    cluster.status_says("o1", &["e1", "up"]).await?;
+    cluster.plays("e1").await?;
+    cluster.ensure_used("o1", &["A-1"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edge_joins_another_cluster_only_after_forgetting_its_own() -> Result<()> {
+    let mut cluster = Cluster::running(["o1", "e1"], "").await?;
+    let id = id_at(&cluster, "o1").await?;
+    cluster.stop("e1").await?;
+    cluster.stop("o1").await?;
+    fs::remove_dir_all(cluster.place("o1").data())?;
+    cluster.start(&["o1"]).await?;
+    cluster.spawn("e1")?;
+    cluster
+        .shows("o1", "/readyz", &format!("e1 has connected, and belongs to another cluster, {id}"))
+        .await?;
+    cluster.shows("e1", "/readyz", "tidewater cluster forget").await?;
+    cluster.kill("e1").await?;
+    cluster.offline("e1", &["cluster", "forget"]).await?;
+    cluster.start(&["e1"]).await?;
+    ensure!(id_at(&cluster, "e1").await? != id);
+    let upgrade = cluster.place("e1").json(&["cluster", "upgrade", "status"]).await?;
+    ensure!(upgrade["finished"] == true, "a new cluster needs no final step: {upgrade}");
+    Ok(())
+}
