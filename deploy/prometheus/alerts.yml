@@ -89,6 +89,33 @@ groups:
           summary: "Nodes have run {{ $value }} different versions for a day."
           action: "Finish the upgrade: what is new is used once all nodes have it."
 
+      - alert: TidewaterStoreRefused
+        expr: tidewater_cluster_fault{subject=~"ledger|recordings"} == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterstorerefused
+          summary: "{{ $labels.instance }} cannot use its store for the {{ $labels.subject }}."
+          action: "Run tidewater cluster status: it names the cause and the remedy."
+
+      - alert: TidewaterConfigDiffers
+        expr: tidewater_cluster_config_differences > 0 or tidewater_cluster_fault{subject="config"} == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterconfigdiffers
+          summary: "The configuration of {{ $labels.instance }} differs from the cluster-wide settings."
+          action: "Run tidewater cluster config diff, then correct the file or set the value."
+
+      - alert: TidewaterBackupFailing
+        expr: tidewater_cluster_fault{subject="backup"} == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterbackupfailing
+          summary: "Scheduled backups of {{ $labels.instance }} fail."
+          action: "Run tidewater cluster status: it names the cause."
+
       - alert: TidewaterBug
         expr: >-
           increase(tidewater_wire_services_failed_total[10m]) > 0

@@ -1,0 +1,27 @@
+# promtool test rules state_alerts_test.yml
+
+rule_files:
+  - alerts.yml
+
+evaluation_interval: 1m
+
+tests:
+  - name: a refused store pages, a differing file and a failing backup open tickets
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_cluster_fault{instance="o1",subject="ledger"}', values: "1x20" }
+      - { series: 'tidewater_cluster_fault{instance="o1",subject="recordings"}', values: "0x20" }
+      - { series: 'tidewater_cluster_fault{instance="o2",subject="backup"}', values: "1x20" }
+      - { series: 'tidewater_cluster_config_differences{instance="e1"}', values: "2x20" }
+      # A rolling change of all files.
+      - { series: 'tidewater_cluster_config_differences{instance="e2"}', values: "1x10 0x10" }
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"Tidewater(StoreRefused|ConfigDiffers|BackupFailing)",alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="TidewaterStoreRefused",alertstate="firing",instance="o1",severity="page",subject="ledger"}', value: 1 }
+      - expr: ALERTS{alertname=~"Tidewater(ConfigDiffers|BackupFailing)",alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="TidewaterConfigDiffers",alertstate="firing",instance="e1",severity="ticket"}', value: 1 }
+          - { labels: 'ALERTS{alertname="TidewaterBackupFailing",alertstate="firing",instance="o2",severity="ticket",subject="backup"}', value: 1 }
