@@ -6,14 +6,18 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use base::RoomId;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 use wire::control::{Denial, DenialTarget, KeyId, KeyInfo};
 
-use crate::{Access, Claims};
+use crate::{Access, AuthError, Claims};
+
+/// Time for which a client waits for the denylist of a node that has just started.
+const SYNC_WAIT: Duration = Duration::from_secs(2);
 
 /// The denials in force, by subject.
 #[derive(Debug, Default)]
@@ -21,6 +25,8 @@ pub struct Denylist {
     table: RwLock<Table>,
     /// Counts changes; read without waiting.
     changed: watch::Sender<u64>,
+    /// No control node has sent the table yet, so its being empty means nothing.
+    is_unknown: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +59,48 @@ impl Table {
 }
 
 impl Denylist {
+    /// The denylist of a node that has yet to receive it: nothing may be admitted before [`Self::mark_known`].
+    #[must_use]
+    pub fn unknown() -> Self {
+        Self { is_unknown: AtomicBool::new(true), ..Self::default() }
+    }
+
+    /// Notes that the table is complete. It stays so without a control node, with the last known denials.
+    pub fn mark_known(&self) {
+        if self.is_unknown.swap(false, Ordering::AcqRel) {
+            self.changed.send_modify(|count| *count = count.wrapping_add(1));
+        }
+    }
+
+    /// Whether the table has been received.
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        !self.is_unknown.load(Ordering::Acquire)
+    }
+
+    /// Waits briefly for the table, if it has not been received.
+    ///
+    /// # Errors
+    /// [`AuthError::Unchecked`] if it does not come.
+    pub async fn known(&self) -> Result<(), AuthError> {
+        if !self.is_known() {
+            // Boxed, so that the futures of all admissions do not grow by a timer.
+            let received = Box::pin(async {
+                let mut changes = self.changes();
+                let known = changes.wait_for(|_| self.is_known());
+                tokio::time::timeout(SYNC_WAIT, known).await.is_ok()
+            });
+            return received.await.then_some(()).ok_or(AuthError::Unchecked);
+        }
+        Ok(())
+    }
+
+    /// Whether `room` must be treated as forbidden: it is, or the table is unknown.
+    #[must_use]
+    pub fn may_forbid(&self, room: &RoomId, now_s: u64) -> bool {
+        !self.is_known() || self.push(room, now_s).is_some()
+    }
+
     /// Takes over one change, as known at `revision`.
     pub fn set(&self, revision: u64, on: DenialTarget, denial: Option<Denial>) {
         let mut table = self.table.write();
@@ -188,10 +236,18 @@ impl Denylist {
 pub fn revoked_key(id: KeyId) -> (DenialTarget, Denial) {
     let set_unix_s = base::clock::unix_s();
     let until_unix_s = set_unix_s + KEY_DENIAL_S;
-    let reason = "publish key revoked".to_owned();
+    let reason = KEY_REASON.to_owned();
     let denial = Denial { before_unix_s: 0, until_unix_s, set_unix_s, reason };
     (DenialTarget::Token(format!("key:{id}")), denial)
 }
+
+/// Whether a denial is one of [`revoked_key`].
+#[must_use]
+pub fn is_revoked_key(on: &DenialTarget, denial: &Denial) -> bool {
+    matches!(on, DenialTarget::Token(id) if id.starts_with("key:")) && denial.reason == KEY_REASON
+}
+
+const KEY_REASON: &str = "publish key revoked";
 
 /// Time for nodes that are cut off to hear of a revoked key: a day.
 const KEY_DENIAL_S: u64 = 86_400;

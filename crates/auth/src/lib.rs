@@ -31,7 +31,7 @@ mod tx_secret;
 mod verified;
 
 pub use admin::{AdminClaims, AdminScope, sign_admin, verify_admin};
-pub use denylist::{Denylist, SessionGrant, revoked_key};
+pub use denylist::{Denylist, SessionGrant, is_revoked_key, revoked_key};
 pub use keyring::{KeyError, Keyring, MAX_KEYS, MIN_SECRET_BYTES, Requirements, Trust, sign};
 pub use renewal::Renewal;
 pub use token::{Audience, Capability, Claims, MAX_TOKEN_BYTES, Networks, Role, SKEW_S, Scope};
@@ -80,6 +80,9 @@ pub enum AuthError {
     /// It was taken back.
     #[error("the token has been revoked")]
     Revoked,
+    /// This node does not know yet what is revoked or forbidden. Temporary.
+    #[error("this node has not received the denylist from a control node yet; try again")]
+    Unchecked,
 }
 
 impl AuthError {
@@ -98,6 +101,7 @@ impl AuthError {
             Self::OtherAddress => "other_address",
             Self::NotAllowed(_) => "not_allowed",
             Self::Revoked => "revoked",
+            Self::Unchecked => "unchecked",
         }
     }
 }
@@ -175,6 +179,9 @@ impl Access {
         let claims = self.keyring.verify(token, now_s)?;
         claims.allows(capability, room)?;
         claims.may_come_from(credentials.from)?;
+        if !self.denylist.is_known() {
+            return Err(AuthError::Unchecked);
+        }
         if self.denylist.revokes(&claims, room, now_s) {
             return Err(AuthError::Revoked);
         }
