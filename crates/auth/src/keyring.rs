@@ -35,7 +35,7 @@ pub enum KeyError {
     },
     /// A shared secret of a JWK set is too short to be one.
     #[error(
-        "JWK set: the HS256 key {id} has {found} bytes, at least {MIN_SECRET_BYTES} are needed; make a longer one"
+        "JWK set: the HS256 key {id} has {found} bytes and is not used; replace it with one of at least {MIN_SECRET_BYTES}"
     )]
     ShortKey {
         /// Its `kid`, quoted, or its place in the set.
@@ -114,44 +114,23 @@ impl Keyring {
     }
 
     /// Takes the keys of a JWK set for the issuer's, in place of those it had; how many. Keys for other
-    /// algorithms and uses are passed over, as an issuer may have some.
+    /// algorithms and uses are passed over, as an issuer may have some, and so are [short ones](Self::short_keys).
     ///
     /// # Errors
-    /// When it cannot be read, a shared secret is too short, or none of its keys is of use. Then the ring is
-    /// as it was.
+    /// When it cannot be read, or has no key of a known kind. Then the ring is as it was.
     pub fn replace(&self, json: &[u8], trust: Trust) -> Result<usize, KeyError> {
-        // Key by key, so that one of an unknown kind does not cost the rest.
-        provider::install();
-        let json =
-            text_file::decode(json).map_err(|error| KeyError::Malformed(error.to_string()))?;
-        let set: serde_json::Value =
-            serde_json::from_str(&json).map_err(|error| KeyError::Malformed(error.to_string()))?;
-        let listed = set.get("keys").and_then(serde_json::Value::as_array);
-        let listed = listed.ok_or_else(|| KeyError::Malformed("it has no \"keys\"".to_owned()))?;
-        if listed.len() > MAX_KEYS {
-            return Err(KeyError::TooMany);
-        }
-        let mut keys = Vec::new();
-        for (at, listed) in listed.iter().enumerate() {
-            let Some(key) = Jwk::deserialize(listed).ok().and_then(|key| usable(&key)) else {
-                continue;
-            };
-            if key.algorithm == Algorithm::HS256 {
-                if trust == Trust::Public {
-                    continue;
-                }
-                key.long_enough(at)?;
-            }
-            keys.push(key);
-        }
+        let (keys, _) = read_set(json, trust)?;
         let count = keys.len();
-        if count == 0 {
-            return Err(KeyError::NoneUsable(listed.len()));
-        }
         self.issued.store(Arc::new(keys));
         // Tokens signed by the old keys are no longer known to be good.
         self.verified.clear();
         Ok(count)
+    }
+
+    /// The shared secrets of a JWK set that are too short to be used.
+    #[must_use]
+    pub fn short_keys(json: &[u8]) -> Vec<KeyError> {
+        read_set(json, Trust::All).map(|(_, short)| short).unwrap_or_default()
     }
 
     /// Whether there is no key.
@@ -248,6 +227,35 @@ impl Keyring {
             _ => Err(AuthError::BadSignature),
         }
     }
+}
+
+/// The usable keys of a JWK set, and its short secrets.
+fn read_set(json: &[u8], trust: Trust) -> Result<(Vec<Key>, Vec<KeyError>), KeyError> {
+    provider::install();
+    let json = text_file::decode(json).map_err(|error| KeyError::Malformed(error.to_string()))?;
+    let set: serde_json::Value =
+        serde_json::from_str(&json).map_err(|error| KeyError::Malformed(error.to_string()))?;
+    let listed = set.get("keys").and_then(serde_json::Value::as_array);
+    let listed = listed.ok_or_else(|| KeyError::Malformed("it has no \"keys\"".to_owned()))?;
+    if listed.len() > MAX_KEYS {
+        return Err(KeyError::TooMany);
+    }
+    let (mut keys, mut short) = (Vec::new(), Vec::new());
+    // Key by key, so that one of an unknown kind does not cost the rest.
+    for (at, listed) in listed.iter().enumerate() {
+        let Some(key) = Jwk::deserialize(listed).ok().and_then(|key| usable(&key)) else {
+            continue;
+        };
+        match (key.algorithm, trust) {
+            (Algorithm::HS256, Trust::Public) => {}
+            (Algorithm::HS256, _) if let Err(error) = key.long_enough(at) => short.push(error),
+            _ => keys.push(key),
+        }
+    }
+    if keys.is_empty() && short.is_empty() {
+        return Err(KeyError::NoneUsable(listed.len()));
+    }
+    Ok((keys, short))
 }
 
 /// The key, if it verifies signatures of an algorithm that is accepted.

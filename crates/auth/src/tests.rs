@@ -301,11 +301,14 @@ fn short_secrets_of_a_jwk_set_are_named() {
     let good = key("long", SECRET);
     let set = |second: Value| json!({"keys": [good, second]}).to_string();
     let short = set(key("short", b"abc"));
-    let refused = keyring.replace(short.as_bytes(), Trust::All).unwrap_err();
-    assert_eq!(refused, KeyError::ShortKey { id: "\"short\"".to_owned(), found: 3 });
-    assert!(keyring.is_empty(), "nothing of a refused set is used");
+    let named = KeyError::ShortKey { id: "\"short\"".to_owned(), found: 3 };
+    assert_eq!(Keyring::short_keys(short.as_bytes()), [named]);
+    assert_eq!(keyring.replace(short.as_bytes(), Trust::All), Ok(1));
+    let alone = json!({"keys": [key("short", b"abc")]}).to_string();
+    assert_eq!(keyring.replace(alone.as_bytes(), Trust::All), Ok(0));
+    assert!(keyring.is_empty());
     let unnamed = set(json!({"kty": "oct", "k": base64(&[7; 31])}));
-    let refused = keyring.replace(unnamed.as_bytes(), Trust::All).unwrap_err();
+    let refused = Keyring::short_keys(unnamed.as_bytes()).remove(0);
     assert!(refused.to_string().contains("number 2"), "{refused}");
     let other_use = set(json!({"kty": "oct", "use": "enc", "k": base64(b"abc")}));
     assert_eq!(keyring.replace(other_use.as_bytes(), Trust::All), Ok(1), "signs nothing");
@@ -415,4 +418,19 @@ fn no_key_is_shown() {
     assert!(
         !shown.contains("e12c46f2") && !shown.contains("backup") && !shown.contains("0123456789")
     );
+}
+
+#[tokio::test]
+async fn tokens_wait_for_the_denylist() {
+    let access = Access { denylist: Arc::new(Denylist::unknown()), ..access() };
+    let room = RoomId::parse("live/c").unwrap();
+    let token =
+        sign(&Claims::of_signed_url(&room, Capability::Watch, 2_000), None, SECRET).unwrap();
+    let credentials = Credentials { token: Some(&token), ..Credentials::default() };
+    assert_eq!(access.watch(&room, credentials, 1_000), Err(AuthError::Unchecked));
+    assert!(access.denylist.may_forbid(&room, 1_000));
+    let (known, ()) = tokio::join!(access.denylist.known(), async { access.denylist.mark_known() });
+    assert_eq!(known, Ok(()));
+    assert!(access.watch(&room, credentials, 1_000).is_ok());
+    assert!(!access.denylist.may_forbid(&room, 1_000));
 }

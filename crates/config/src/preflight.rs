@@ -23,21 +23,57 @@ impl Config {
         let mut problems = self.unreadable_files();
         if problems.is_empty() {
             problems.extend(self.identity_problem());
-            problems.extend(self.slate().err());
-            problems.extend(
-                self.analytics.locator().err().map(|why| self.problem("analytics.mmdb", why)),
-            );
+            if self.reads("room.slate") {
+                problems.extend(self.slate().err());
+            }
+            if self.reads("analytics.mmdb") {
+                let why = self.analytics.locator().err();
+                problems.extend(why.map(|why| self.problem("analytics.mmdb", why)));
+            }
         }
         problems.extend(self.filter_problem());
         problems.extend(self.jwks_problem());
-        problems.extend(self.shared_ports());
-        problems.extend(self.advertise_conflict());
+        problems.extend(self.conflicts());
         problems
+    }
+
+    /// The problems of [`Self::preflight`] that are found without reading a file.
+    #[must_use]
+    pub fn conflicts(&self) -> Vec<Problem> {
+        self.shared_ports().into_iter().chain(self.advertise_conflict()).collect()
+    }
+
+    /// Keys of `auth.jwks` that are too short to be used. The node starts without them.
+    #[must_use]
+    pub fn ignored_keys(&self) -> Vec<Problem> {
+        let json = self.auth.jwks.as_ref().and_then(|file| std::fs::read(file).ok());
+        let short = Keyring::short_keys(&json.unwrap_or_default());
+        short.iter().map(|key| self.problem("auth.jwks", key.to_string())).collect()
+    }
+
+    /// Whether this node uses the file of a key. All nodes may share a configuration without sharing its files.
+    fn reads(&self, key: &str) -> bool {
+        match key {
+            "room.slate" | "room.filter" | "forward.ca" => self.has(Role::Origin),
+            "http.tls.cert" | "http.tls.key" | "analytics.mmdb" => self.has(Role::Edge),
+            "rtmp.tls.cert" | "rtmp.tls.key" => self.serves_rtmp(),
+            "events.ca" | "export.clickhouse.ca" => match &self.events.node {
+                Some(node) => self.node.id.as_ref().is_none_or(|id| id == node),
+                None => self.has(Role::Control),
+            },
+            "auth.jwks_ca" => self.auth.jwks_url.is_some(),
+            "hooks.ca" => self.hooks.url.is_some(),
+            _ => true,
+        }
+    }
+
+    fn serves_rtmp(&self) -> bool {
+        self.has(Role::Origin) || self.has(Role::Edge) && self.rtmp.play
     }
 
     fn unreadable_files(&self) -> Vec<Problem> {
         let files = self.entries().into_iter().filter_map(|entry| Some((entry.key, entry.file?)));
-        let unreadable = files.filter_map(|(key, file)| {
+        let unreadable = files.filter(|(key, _)| self.reads(key)).filter_map(|(key, file)| {
             let error = File::open(file).err()?;
             Some(self.problem(key, format!("cannot be read: {}: {error}", file.display())))
         });
@@ -96,7 +132,7 @@ impl Config {
             Err(_) => None,
         };
         let signs = self.cluster.ca_key.is_some();
-        let serves_rtmp = self.has(Role::Origin) || self.has(Role::Edge) && self.rtmp.play;
+        let serves_rtmp = self.serves_rtmp();
         let listeners = [
             ("cluster.listen", signs.then_some(*self.cluster.listen)),
             ("rtmp.listen", serves_rtmp.then_some(*self.rtmp.listen)),

@@ -403,6 +403,20 @@ fn preflight_finds_missing_files() {
 }
 
 #[test]
+fn preflight_reads_only_the_files_of_its_roles() {
+    let (_dir, sources) = file(
+        "[http]\ntls.cert = \"no\"\ntls.key = \"no\"\n[room]\nfilter = \"no\"\nslate = \"no\"\n\
+         [analytics]\nmmdb = \"no\"\n",
+    );
+    for (role, missing) in [("control", 0), ("origin", 2), ("edge", 3)] {
+        let sources = Sources { roles: Some(role.to_owned()), ..sources.clone() };
+        let config = Config::load(&sources).unwrap();
+        assert_eq!(config.preflight().len(), missing, "{role}: {:?}", config.preflight());
+        assert_eq!(config.conflicts(), []);
+    }
+}
+
+#[test]
 fn preflight_finds_unusable_files() {
     let (dir, sources) = file("[room]\nfilter = \"WORDS\"\n[auth]\njwks = \"KEYS\"\n");
     let (words, keys) = (dir.path().join("words.txt"), dir.path().join("keys.json"));
@@ -417,12 +431,12 @@ fn preflight_finds_unusable_files() {
         found.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     let wrong = found();
-    assert_eq!(wrong.len(), 2, "{wrong:?}");
+    assert_eq!(wrong.len(), 1, "{wrong:?}");
     assert!(wrong[0].contains("room.filter") && wrong[0].contains("UTF-8"), "{wrong:?}");
-    assert!(
-        wrong[1].contains("auth.jwks") && wrong[1].contains("\"app\" has 3 bytes"),
-        "{wrong:?}"
-    );
+    let short = Config::load(&sources).unwrap().ignored_keys()[0].to_string();
+    assert!(short.contains("auth.jwks") && short.contains("\"app\" has 3 bytes"), "{short}");
+    std::fs::write(&keys, "{").unwrap();
+    assert!(found()[1].contains("auth.jwks"));
     std::fs::write(&words, "\u{574f}\u{8bcd}\n").unwrap();
     std::fs::remove_file(&keys).unwrap();
     assert!(found().iter().all(|problem| !problem.contains("room.filter")));

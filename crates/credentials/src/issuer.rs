@@ -121,6 +121,9 @@ pub fn follow(
 fn take_file(path: &Path, access: &Access) -> anyhow::Result<usize> {
     let named = || format!("auth.jwks: {}", path.display());
     let json = std::fs::read(path).with_context(named)?;
+    for why in auth::Keyring::short_keys(&json) {
+        tracing::warn!(file = %path.display(), %why, "key of auth.jwks ignored");
+    }
     access.keyring.replace(&json, Trust::All).with_context(named)
 }
 

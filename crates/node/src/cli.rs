@@ -58,6 +58,9 @@ enum Command {
     CheckConfig {
         /// The file
         file: PathBuf,
+        /// Do not read the certificates and other files that it names, as on a machine without them
+        #[arg(long)]
+        no_files: bool,
     },
     /// Look at the cluster and change its members
     #[command(subcommand)]
@@ -169,14 +172,8 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::Run(args) => {
             node::run(Sources { file: Some(args.config), roles: args.roles, ..sources })
         }
-        Command::CheckConfig { file } => {
-            let config = Config::load(&Sources { file: Some(file), ..sources })?;
-            let found = config.preflight();
-            if !found.is_empty() {
-                return Err(Problems(found).into());
-            }
-            println!("ok");
-            Ok(())
+        Command::CheckConfig { file, no_files } => {
+            check_config(&Sources { file: Some(file), ..sources }, no_files)
         }
         Command::Cluster(command) => cluster::execute(command, sources),
         Command::Room(command) => room::execute(command, sources),
@@ -191,6 +188,19 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::Certs(command) => certs::execute(command),
         Command::Shell(command) => shell::execute(&command),
     }
+}
+
+fn check_config(sources: &Sources, no_files: bool) -> anyhow::Result<()> {
+    let config = Config::load(sources)?;
+    let found = if no_files { config.conflicts() } else { config.preflight() };
+    if !no_files {
+        config.ignored_keys().iter().for_each(|key| eprintln!("warning: {key}"));
+    }
+    if !found.is_empty() {
+        return Err(Problems(found).into());
+    }
+    println!("ok");
+    Ok(())
 }
 
 /// The environment, without variables that are not valid text.
