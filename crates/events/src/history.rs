@@ -2,6 +2,9 @@
 //!
 //! In: events as they are stored. Out: statements that keep the table `messages`, and pages of it. The events
 //! themselves stay as they are, for audits.
+//!
+//! A deletion may arrive before its message, so it leaves a tombstone in `message_deletions`: the id of a message, or
+//! a user whose messages are deleted up to its time.
 
 use serde_json::{Map, Value};
 use wire::RoomId;
@@ -11,11 +14,39 @@ use wire::room::{Body, Item};
 use crate::query::{PRUNE_BATCH, Query};
 use crate::rows::{BadRow, Columns};
 
-const INSERT: &str = "INSERT INTO messages VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING";
+/// Time by which tombstones outlive the messages of their age, which are pruned in portions.
+const TOMBSTONE_MARGIN_MS: i64 = 86_400_000;
+
+/// The condition that the message `m` has no tombstone.
+macro_rules! is_not_deleted {
+    () => {
+        "NOT EXISTS (SELECT 1 FROM message_deletions d WHERE d.room = m.room AND d.is_user = 0 AND d.target = m.item_id)
+         AND NOT EXISTS (SELECT 1 FROM message_deletions d
+             WHERE d.room = m.room AND d.is_user = 1 AND d.target = m.user_id AND d.at_ms >= m.at_ms)"
+    };
+}
+
+const INSERT: &str = concat!(
+    "INSERT INTO messages SELECT * FROM (
+         SELECT CAST($1 AS TEXT) AS room, CAST($2 AS BIGINT) AS at_ms, CAST($3 AS BIGINT) AS pos,
+             CAST($4 AS TEXT) AS item_id, CAST($5 AS TEXT) AS user_id, CAST($6 AS TEXT) AS item
+     ) AS m WHERE ",
+    is_not_deleted!(),
+    " ON CONFLICT DO NOTHING"
+);
+const TOMBSTONE: &str =
+    "INSERT INTO message_deletions VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
 const DELETE: &str = "DELETE FROM messages WHERE room = $1 AND item_id = $2";
 const CLEAR: &str = "DELETE FROM messages WHERE room = $1 AND user_id = $2 AND +at_ms <= $3";
-const PAGE: &str = "
-SELECT item FROM messages WHERE room = $1 AND (at_ms, pos) < ($2, $3) ORDER BY at_ms DESC, pos DESC LIMIT $4";
+// In PostgreSQL, concurrent transactions with a message and its deletion do not see each other.
+const PAGE: &str = concat!(
+    "SELECT item FROM messages m WHERE room = $1 AND (at_ms, pos) < ($2, $3) AND ",
+    is_not_deleted!(),
+    " ORDER BY at_ms DESC, pos DESC LIMIT $4"
+);
+const PRUNE_TOMBSTONES: &str = "
+DELETE FROM message_deletions WHERE (at_ms, room, is_user, target) IN
+    (SELECT at_ms, room, is_user, target FROM message_deletions WHERE at_ms < $1 LIMIT $2)";
 const PRUNE: &str = "
 DELETE FROM messages WHERE (room, at_ms, pos) IN
     (SELECT room, at_ms, pos FROM messages WHERE at_ms < $1 LIMIT $2)";
@@ -63,12 +94,18 @@ fn insertion(event: &Event) -> Option<Query> {
 fn deletions(event: &Event) -> Option<Vec<Query>> {
     let detail: Value = serde_json::from_str(event.detail.as_str()).ok()?;
     let (room, target) = (event.room.as_ref()?.as_str(), detail["target"].as_str()?);
+    let tombstone = |is_user: bool, target| {
+        let query = Query::new(TOMBSTONE).text(room).number(is_user.into());
+        query.text(target).unsigned(event.at_unix_ms)
+    };
     match detail["action"].as_str()? {
         "delete" => {
             let ids = target.split(' ').filter_map(storable);
-            Some(ids.map(|id| Query::new(DELETE).text(room).text(id)).collect())
+            let delete = |id| [tombstone(false, id), Query::new(DELETE).text(room).text(id)];
+            Some(ids.flat_map(delete).collect())
         }
         "clear" => Some(vec![
+            tombstone(true, storable(target)?),
             Query::new(CLEAR).text(room).text(storable(target)?).unsigned(event.at_unix_ms),
         ]),
         _ => None,
@@ -108,7 +145,8 @@ pub(crate) fn page(items: &[Item], limit: u16) -> StoredMessages {
     StoredMessages { items: items.iter().rev().map(Item::encode_shared).collect(), next }
 }
 
-/// Deletes a portion of the items from before a time.
-pub(crate) fn prune(since_ms: i64) -> Query {
-    Query::new(PRUNE).number(since_ms).number(PRUNE_BATCH)
+/// Deletes a portion of the items and tombstones from before a time.
+pub(crate) fn prune(since_ms: i64) -> [Query; 2] {
+    [(PRUNE, since_ms), (PRUNE_TOMBSTONES, since_ms.saturating_sub(TOMBSTONE_MARGIN_MS))]
+        .map(|(sql, since_ms)| Query::new(sql).number(since_ms).number(PRUNE_BATCH))
 }

@@ -8,7 +8,8 @@
 //!
 //! [`Store`] is the keeping side: one writer that puts everything waiting into one transaction and
 //! answers after its commit, one reader that never stands in its way. [`Client`] is the handle of all
-//! roles, with the retries; [`Recorder`] takes events that may be dropped, and counts those that are.
+//! roles, with the retries; [`Recorder`] takes events: moderation and audit through an outbox on disk, the rest
+//! through a queue that drops and counts what it cannot deliver.
 //! [`order`] checks what a shop has signed. Messages are in [`wire::events`].
 //!
 //! A store that cannot be written answers gifts with "unavailable" at once and comes back by itself.

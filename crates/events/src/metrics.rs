@@ -19,6 +19,10 @@ pub struct Metrics {
     pub(crate) stored: IntCounterVec,
     /// Events given up, by reason.
     pub(crate) dropped: IntCounterVec,
+    /// Size of the events in the outbox.
+    pub(crate) outbox_bytes: IntGauge,
+    /// Events that the outbox could not take.
+    pub(crate) outbox_overflow: IntCounter,
     /// From taking a batch to its commit.
     pub(crate) commit_seconds: Histogram,
     /// Gifts and marks of one transaction.
@@ -45,7 +49,7 @@ impl Metrics {
             &["reason"],
         )?;
         // An alert sees an increase only where there was a value before.
-        for reason in ["queue_full", "unavailable"] {
+        for reason in ["queue_full", "unavailable", "rejected"] {
             dropped.with_label_values(&[reason]).inc_by(0);
         }
         Ok(Self {
@@ -61,6 +65,14 @@ impl Metrics {
                 &["kind"],
             )?,
             dropped,
+            outbox_bytes: registry.gauge(
+                "tidewater_events_outbox_bytes",
+                "Size of the moderation and audit events that wait on this node's disk",
+            )?,
+            outbox_overflow: registry.counter(
+                "tidewater_events_outbox_overflow_total",
+                "Moderation and audit events that the outbox could not take, and that may be lost",
+            )?,
             commit_seconds: registry.histogram(
                 "tidewater_events_commit_seconds",
                 "From taking a batch to its commit",

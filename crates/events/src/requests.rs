@@ -127,6 +127,11 @@ pub(crate) async fn store_events<'a, E: Engine>(
 ) -> Result<Vec<&'a Event>, E::Failure> {
     let mut stored = Vec::new();
     for job in jobs {
+        if let Some(find) = batches::find_old(job, base::clock::unix_ms())
+            && !engine.select(&find, |_| Ok(())).await?.is_empty()
+        {
+            continue;
+        }
         if engine.change(vec![batches::claim(job)]).await? > 0 {
             engine.change(insertions(&job.from, events_of(job))).await?;
             stored.extend(events_of(job));

@@ -35,7 +35,7 @@ impl Retention {
             let since_ms = unix_ms_before(self.events);
             queries.push(Query::new(schema::PRUNE_EVENTS).number(since_ms).number(PRUNE_BATCH));
             queries.push(Query::new(schema::PRUNE_BROADCASTS).number(since_ms));
-            queries.push(history::prune(since_ms));
+            queries.extend(history::prune(since_ms));
             queries.extend(stats::prune(since_ms));
         }
         queries.push(Query::new(schema::PRUNE_FENCES).number(unix_ms_before(FENCE_LIFE)));

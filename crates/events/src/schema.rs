@@ -206,6 +206,14 @@ CREATE TABLE IF NOT EXISTS room_watch_time (
     ms BIGINT NOT NULL,
     PRIMARY KEY (room, at_ms, protocol),
     UNIQUE (at_ms, room, protocol)
+);
+CREATE TABLE IF NOT EXISTS message_deletions (
+    room TEXT NOT NULL,
+    is_user BIGINT NOT NULL,
+    target TEXT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    PRIMARY KEY (room, is_user, target, at_ms),
+    UNIQUE (at_ms, room, is_user, target)
 )";
 
 /// SQL that differs between the engines.

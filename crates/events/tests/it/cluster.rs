@@ -192,3 +192,35 @@ async fn statistics_suit_the_version_of_the_ledger_node() {
         assert_eq!(stats.unwrap().totals.watched_ms(), watched_ms, "version {newest}");
     }
 }
+
+#[tokio::test]
+async fn old_audit_batch_is_stored_once_without_its_digest() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, path) = (Cluster::new(), dir.path().join("events.db"));
+    let (_ledger_node, _store) = cluster.ledger_node(&path);
+    let (_endpoint, client) = cluster.client(&Registry::new());
+    let last_week = base::clock::unix_ms() - 7 * 86_400_000;
+    for at in [last_week, last_week, last_week + 1] {
+        client.store_events(vec![event(EventKind::AUDIT, at)]).await.unwrap();
+        // As retention does.
+        let file = rusqlite::Connection::open(&path).unwrap();
+        file.execute("DELETE FROM event_batches", []).unwrap();
+    }
+    assert_eq!(client.export(&all(), None, 9).await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn unwritable_outbox_falls_back_to_the_queue() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, registry) = (Cluster::new(), Registry::new());
+    let (_ledger_node, _store) = cluster.ledger_node(&dir.path().join("events.db"));
+    let (_endpoint, client) = cluster.client(&Registry::new());
+    let (missing, metrics) = (dir.path().join("missing"), Metrics::register(&registry).unwrap());
+    let (recorder, sending) = Recorder::with_outbox(client.clone(), &missing, metrics);
+    recorder.emit(event(EventKind::AUDIT, 1));
+    recorder.sync().await;
+    let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
+    assert!(text.contains("tidewater_events_outbox_overflow_total 1"), "{text}");
+    sending.finish().await;
+    assert_eq!(client.export(&all(), None, 9).await.unwrap().len(), 1);
+}

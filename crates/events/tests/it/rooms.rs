@@ -13,6 +13,7 @@ use crate::contract::{commit, event, gift, node, room};
 pub(crate) async fn check(store: &Store) {
     counters(store).await;
     history(store).await;
+    deletions_before_their_messages(store).await;
     orders(store).await;
 }
 
@@ -107,6 +108,28 @@ async fn history(store: &Store) {
         before = page.next;
     }
     assert_eq!(before, None);
+}
+
+async fn deletions_before_their_messages(store: &Store) {
+    let an_hour_ago = base::clock::unix_ms() - 3_700_000;
+    let of = |kind, at, user, detail: serde_json::Value| Event {
+        room: Some(room("late")),
+        user: Id::clip(user),
+        detail: Detail::clip(&detail.to_string()),
+        ..event(kind, an_hour_ago + at)
+    };
+    let said =
+        |o, user| of(EventKind::CHAT, o, user, json!({"id": format!("m{o}"), "o": o, "text": "x"}));
+    let act = |action, target| {
+        of(EventKind::MODERATION, 4, "m", json!({"action": action, "target": target}))
+    };
+    ask(store, Request::StoreEvents(vec![act("delete", "m1"), act("clear", "b")])).await;
+    let messages = vec![said(1, "a"), said(2, "a"), said(3, "b"), said(5, "b")];
+    ask(store, Request::StoreEvents(messages)).await;
+    let page = ask(store, Request::History { room: room("late"), before: None, limit: 9 }).await;
+    let Response::History(page) = page else { panic!("{page:?}") };
+    let ids = page.items.iter().map(|item| Item::decode_shared(item).unwrap().id);
+    assert_eq!(Vec::from_iter(ids), ["m2", "m5"]);
 }
 
 async fn orders(store: &Store) {
