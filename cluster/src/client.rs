@@ -91,6 +91,7 @@ pub(crate) struct Shared {
     leader_revision: AtomicU64,
     registration: tokio::sync::watch::Sender<Registration>,
     denylist: Arc<auth::Denylist>,
+    record_support: records::SupportCache,
     subscribers: SubscriberCounts,
     /// Time of the last message from a control node elsewhere.
     last_contact: parking_lot::Mutex<Instant>,
@@ -171,7 +172,8 @@ impl Client {
             nodes: tokio::sync::watch::Sender::default(),
             leader_revision: AtomicU64::new(0),
             registration: tokio::sync::watch::Sender::default(),
-            denylist: Arc::default(),
+            denylist: Arc::new(auth::Denylist::unknown()),
+            record_support: records::SupportCache::default(),
             subscribers: SubscriberCounts::default(),
             last_contact: parking_lot::Mutex::new(Instant::now()),
         });
@@ -179,6 +181,7 @@ impl Client {
         tasks.spawn(heartbeat::run(Arc::clone(&shared)));
         tasks.spawn(watch::run(Arc::clone(&shared)));
         tasks.spawn(subscribers::run(Arc::clone(&shared)));
+        tasks.spawn(records::report_space(Arc::clone(&shared)));
         tasks.spawn(clock::run(Arc::clone(&shared)));
         tasks.spawn(conditions::run(Arc::clone(&shared)));
         tasks.spawn(membership::run(Arc::clone(&shared)));

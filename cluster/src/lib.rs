@@ -28,6 +28,7 @@ mod leases;
 mod metrics;
 pub mod placement;
 mod raft;
+mod record_space;
 mod relays;
 mod runtime;
 mod scheduler;

@@ -24,6 +24,9 @@ pub struct Metrics {
     watchers: IntGauge,
     /// Whether the control store is in no cluster.
     pub(crate) empty: IntGauge,
+    pub(crate) room_state_bytes: IntGauge,
+    pub(crate) room_state_limit_bytes: IntGauge,
+    pub(crate) full_rooms: IntGauge,
     proposals: IntCounter,
     snapshots: IntCounter,
     pub(crate) restarts: IntCounter,
@@ -65,6 +68,18 @@ impl Metrics {
                 "Nodes that watch placement at this control node.",
             )?,
             empty: registry.gauge("tidewater_control_empty", "1 while its store is in no cluster.")?,
+            room_state_bytes: registry.gauge(
+                "tidewater_control_room_state_bytes",
+                "Size of the records of all rooms; 0 without the control role.",
+            )?,
+            room_state_limit_bytes: registry.gauge(
+                "tidewater_control_room_state_limit_bytes",
+                "Size at which new room records are refused; 0 without the control role.",
+            )?,
+            full_rooms: registry.gauge(
+                "tidewater_control_full_rooms",
+                "Rooms whose records take 90% or more of a room's limit.",
+            )?,
             proposals: registry.counter(
                 "tidewater_raft_proposals_total",
                 "Commands proposed by this node.",

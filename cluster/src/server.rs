@@ -38,6 +38,7 @@ impl Core {
             | Request::Rooms { .. }
             | Request::Denylist { .. }
             | Request::Records { .. }
+            | Request::RecordUsage { .. }
             | Request::Sources { .. }
                 if !self.view.is_ready() =>
             {
@@ -53,6 +54,10 @@ impl Core {
             Request::Records { room } => {
                 let (revision, records) = self.view.records(&room);
                 Ok(Response::Records { revision, records })
+            }
+            Request::RecordUsage { after, limit } => {
+                let limit = usize::from(limit.min(MAX_PAGE));
+                Ok(Response::RecordUsage(self.view.record_usage(after.as_ref(), limit)))
             }
             Request::Denylist { after, limit } => {
                 let limit = usize::from(limit.min(MAX_PAGE));

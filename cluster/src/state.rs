@@ -28,7 +28,7 @@ pub use self::denylist::MAX_DENIALS;
 pub use self::keys::KeyCheck;
 use self::keys::{Key, Terms};
 use self::records::Records;
-pub use self::records::{MAX_RECORDS_BYTES, MAX_ROOM_RECORD_BYTES};
+pub use self::records::{MAX_RECORDS_BYTES, MAX_ROOM_RECORD_BYTES, record_bytes};
 
 /// The format of an encoded state. 1: first release. 2: denials, the terms of keys and join tokens at its
 /// end. A state without any of them is written as format 1. Room records follow the end of format 2, where a build that

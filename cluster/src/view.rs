@@ -14,13 +14,14 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use wire::control::{
-    Denial, DenialTarget, Grant, Location, NodeInfo, Record, Response, WATCH_PROGRESS_MS,
-    WatchEvent,
+    Denial, DenialTarget, Grant, Location, NodeInfo, Record, RecordUsage, Response,
+    WATCH_PROGRESS_MS, WatchEvent,
 };
 use wire::{NodeId, Region, RoomId};
 
 use crate::driver::Published;
 use crate::injected_bugs::{Bug, is_injected};
+use crate::record_space::{self, RecordSpace};
 use crate::sources::SourceIndex;
 use crate::watches::{Change, WatcherId, Watches};
 
@@ -43,6 +44,7 @@ struct Inner {
     relays: BTreeMap<RoomId, Vec<(Region, NodeId)>>,
     /// The records of the rooms that have any.
     records: BTreeMap<RoomId, Vec<Record>>,
+    record_space: RecordSpace,
     sources: SourceIndex,
     nodes: BTreeMap<NodeId, NodeInfo>,
     denylist: BTreeMap<DenialTarget, Denial>,
@@ -62,7 +64,11 @@ impl View {
             inner.relays = published.relays.into_iter().collect();
             inner.records = published.records.into_iter().collect();
             inner.sources = SourceIndex::default();
-            inner.records.iter().for_each(|(room, records)| inner.sources.update(room, records));
+            inner.record_space = RecordSpace::default();
+            for (room, records) in &inner.records {
+                inner.sources.update(room, records);
+                inner.record_space.update(room, &[], records);
+            }
             let nodes = published.nodes.into_iter();
             inner.nodes = nodes.filter_map(|(id, row)| Some((id, row?))).collect();
             let denylist = published.denylist.into_iter();
@@ -90,11 +96,7 @@ impl View {
         }
         inner.relays.extend(published.relays);
         for (room, records) in published.records {
-            inner.sources.update(&room, &records);
-            match records.is_empty() {
-                true => drop(inner.records.remove(&room)),
-                false => drop(inner.records.insert(room, records)),
-            }
+            inner.set_records(room, records);
         }
         if !published.nodes.is_empty() {
             for (id, row) in published.nodes {
@@ -146,6 +148,19 @@ impl View {
         (inner.revision, inner.records.get(room).cloned().unwrap_or_default())
     }
 
+    /// Up to `limit` rooms after `after` that have records.
+    pub(crate) fn record_usage(&self, after: Option<&RoomId>, limit: usize) -> Vec<RecordUsage> {
+        let inner = self.inner.lock();
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let page = inner.records.range::<RoomId, _>((from, Bound::Unbounded)).take(limit);
+        page.map(|(room, records)| record_space::usage(room, records)).collect()
+    }
+
+    /// Reads the totals over all records.
+    pub(crate) fn record_space<T>(&self, read: impl FnOnce(&RecordSpace) -> T) -> T {
+        read(&self.inner.lock().record_space)
+    }
+
     /// Up to `limit` denials on what comes after `after`.
     pub(crate) fn denylist(
         &self,
@@ -175,6 +190,15 @@ impl View {
 }
 
 impl Inner {
+    fn set_records(&mut self, room: RoomId, records: Vec<Record>) {
+        self.sources.update(&room, &records);
+        let before = self.records.remove(&room).unwrap_or_default();
+        self.record_space.update(&room, &before, &records);
+        if !records.is_empty() {
+            self.records.insert(room, records);
+        }
+    }
+
     fn locate(&self, room: &RoomId) -> Location {
         Location { revision: self.revision, placement: self.rooms.get(room).cloned() }
     }

@@ -130,6 +130,9 @@ impl Sessions {
         &'a self,
         request: ViewRequest<'a>,
     ) -> Result<Viewer<'a>, ViewError> {
+        // Guests too: the room may be forbidden, and its recordings need no control node.
+        let known = self.config.access.denylist.known().await;
+        known.map_err(|unknown| ViewError::unavailable(1, unknown.to_string()))?;
         let verify = || self.verify(&request.feed.room, request.credentials, request.peer.ip());
         let claims = match verify() {
             Err(AuthError::UnknownKey) if self.config.access.keyring.renewed().await => verify(),
@@ -153,7 +156,7 @@ impl Sessions {
 
     /// Whether the room is forbidden, which hides its recordings too.
     pub(crate) fn is_forbidden(&self, room: &RoomId) -> bool {
-        self.config.access.denylist.push(room, base::clock::unix_s()).is_some()
+        self.config.access.denylist.may_forbid(room, base::clock::unix_s())
     }
 
     /// Takes one of the viewer connections for a client of another port. HTTP clients wait for one in the kernel's

@@ -250,6 +250,8 @@ impl Publisher {
             let why = "this is the cluster that the stream comes from; it cannot be its own target";
             return Err(Refusal::denied(why));
         }
+        let known = self.access.denylist.known().await;
+        known.map_err(|unknown| Refusal::unavailable(unknown.to_string()))?;
         self.screen(&request)?;
         let ticket = self.rooms.admit_push(&request.room).await?;
         let publish = rand::random::<u64>().max(1);

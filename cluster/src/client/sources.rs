@@ -47,7 +47,7 @@ impl Client {
 
     async fn changed_sources(&self, digest: u64) -> Result<Option<SourceList>, Error> {
         let knows_nodes = !self.shared.nodes.borrow().nodes.is_empty();
-        if !knows_nodes || self.node_without_records().is_some() {
+        if !knows_nodes || self.node_without_records().await?.is_some() {
             return Ok(Some(SourceList::default()));
         }
         match self.shared.link.request(Request::Sources { digest }, Recipient::Any).await? {

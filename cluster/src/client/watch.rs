@@ -389,6 +389,10 @@ impl<'a> Session<'a> {
                         is_changed
                     });
                 }
+                // A control node without state reports revision 0 and no denials.
+                if revision > 0 {
+                    self.shared.denylist.mark_known();
+                }
             }
             WatchEvent::Denial { revision, on, denial } => match (&mut self.incoming, denial) {
                 (Some((_, denylist)), Some(denial)) => denylist.push((on, denial)),

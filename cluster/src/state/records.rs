@@ -21,7 +21,7 @@ use crate::command::{CLOCK_START_UNIX_S, RECORDS_FORMAT};
 
 /// Most bytes in the records of one room; a further record is refused.
 pub const MAX_ROOM_RECORD_BYTES: usize = 3 * 1024 * 1024;
-/// Most bytes in all records; a further one is refused as overloaded. Every control node holds them.
+/// Most bytes in all records; a further one is refused. Every control node holds them.
 pub const MAX_RECORDS_BYTES: usize = 64 * 1024 * 1024;
 /// Memory that a record takes besides its id and value, in bytes.
 const OVERHEAD_BYTES: usize = 64;
@@ -48,6 +48,12 @@ struct Kept {
 
 fn size(name: &Name, kept: &Kept) -> usize {
     OVERHEAD_BYTES + name.1.len() + kept.value.0.len()
+}
+
+/// Bytes of a record that count against the limits.
+#[must_use]
+pub fn record_bytes(record: &Record) -> usize {
+    OVERHEAD_BYTES + record.id.len() + record.value.0.len()
 }
 
 impl Records {
@@ -150,12 +156,14 @@ impl State {
         let added = size(&name, &kept);
         if room_bytes - old + added > MAX_ROOM_RECORD_BYTES {
             return Err(Refusal::Conflict(format!(
-                "the records of room {room} are at their limit of {MAX_ROOM_RECORD_BYTES} bytes"
+                "the records of room {room} are at their limit of {MAX_ROOM_RECORD_BYTES} bytes; remove some \
+                 (tidewater room records {room})"
             )));
         }
         if self.records.bytes - old + added > MAX_RECORDS_BYTES {
-            return Err(Refusal::Overloaded(format!(
-                "the room records of the cluster are at their limit of {MAX_RECORDS_BYTES} bytes"
+            return Err(Refusal::Conflict(format!(
+                "the room records of the cluster are at their limit of {MAX_RECORDS_BYTES} bytes; remove some \
+                 (tidewater room records)"
             )));
         }
         self.records.insert(&room, name, kept);

@@ -566,3 +566,18 @@ proptest! {
         let _ = Stamped::decode(&bytes);
     }
 }
+
+#[test]
+fn full_table_is_a_permanent_refusal() {
+    let mut machine = StateMachine::new();
+    let value = RecordValue(vec![0; 4096].into());
+    let refusal = (0..u16::MAX).find_map(|number| {
+        let (room, id) = (room((number % 200) as u8), number.to_string());
+        let (kind, value, until_unix_s) = (RecordKind::CHAT, Some(value.clone()), NEVER_EXPIRES);
+        machine
+            .run(Command::SetRecord { room, kind, id, value, until_unix_s, most: u16::MAX })
+            .err()
+    });
+    let refusal = refusal.unwrap();
+    assert!(!refusal.is_retryable() && refusal.to_string().contains("of the cluster"), "{refusal}");
+}

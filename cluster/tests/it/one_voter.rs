@@ -189,3 +189,15 @@ async fn request_times_out_without_a_control_node() {
     let error = within(e1.client.locate(&room("demo"))).await.unwrap_err();
     assert!(matches!(error, Error::TimedOut { .. }) && error.is_retryable(), "{error}");
 }
+
+/// The nodes of the harness register with the log format of the first release.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voters_without_records_have_none() {
+    let site = Site::new();
+    let (_o1, o2) = both(&site).await;
+    within(o2.client.nodes().wait_for(|table| table.get(&id("o1")).is_some())).await.unwrap();
+    assert_eq!(o2.client.all_records(&room("a"), 0).await.unwrap(), []);
+    let kind = wire::control::RecordKind::CHAT;
+    let refused = o2.client.set_record(&room("a"), kind, "k", None, 1).await;
+    assert!(matches!(refused, Err(Error::Refused(Refusal::Conflict(_)))), "{refused:?}");
+}

@@ -21,7 +21,7 @@ use super::{AdminState, guard::Principal};
 #[derive(Debug, Clone)]
 pub(super) struct Subject(pub(super) String);
 
-/// Keeps a call.
+/// Keeps a call. The future resolves when its event is on disk.
 pub(super) fn record(
     state: &AdminState,
     principal: &Principal,
@@ -29,9 +29,9 @@ pub(super) fn record(
     method: &Method,
     path: &str,
     answer: &Response,
-) {
+) -> Option<impl Future<Output = ()> + use<>> {
     if method == Method::GET || method == Method::HEAD {
-        return;
+        return None;
     }
     let subject = answer.extensions().get::<Subject>().map(|subject| subject.0.as_str());
     let detail = json!({
@@ -50,6 +50,8 @@ pub(super) fn record(
         client_info: ClientInfo::new(region, ClientKind::SERVER, from),
         detail: Detail::clip(&detail.to_string()),
     });
+    let recorder = state.audit.clone();
+    Some(async move { recorder.sync().await })
 }
 
 /// The room that a path names.

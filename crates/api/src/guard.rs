@@ -109,6 +109,9 @@ fn verify_scoped_token(
         }
         _ => wrong("the bearer token is wrong"),
     })?;
+    if !denylist.is_known() {
+        return Err(("token", Problem::unavailable(auth::AuthError::Unchecked.to_string())));
+    }
     if denylist.revokes_id(&claims.id, now_s) {
         let revoked = unauthorized("the bearer token has been revoked").with_code("token_revoked");
         return Err(("token", revoked));
@@ -260,6 +263,9 @@ mod tests {
         assert_eq!((principal.name.as_str(), principal.token.as_deref()), ("shop", Some("j1")));
         assert!(principal.has_scope(AdminScope::Read) && !principal.has_scope(AdminScope::Keys));
         assert_eq!(at(NOW_S + 3600).unwrap_err().1.status(), StatusCode::UNAUTHORIZED);
+        let unknown = Denylist::unknown();
+        let early = authenticate(ListenerKind::Api, &admin, &unknown, caller(REMOTE), &sent, NOW_S);
+        assert_eq!(early.unwrap_err().1.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert!(Principal::unlimited("admin").has_scope(AdminScope::Cluster));
     }
 

@@ -278,7 +278,10 @@ async fn authorize(
         Problem::new(StatusCode::FORBIDDEN, what).with_code("scope_missing").into_response()
     };
     response = ensure_problem(response);
-    audit::record(&state, &principal, caller.peer.ip(), &method, &path, &response);
+    let audit = audit::record(&state, &principal, caller.peer.ip(), &method, &path, &response);
+    if let Some(written) = audit {
+        written.await;
+    }
     let no_store = HeaderValue::from_static("no-store");
     response.headers_mut().insert(header::CACHE_CONTROL, no_store);
     response

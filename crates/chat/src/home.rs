@@ -47,11 +47,12 @@ use wire::stream::{Receiver, Sender};
 use wire::{NodeId, RoomId};
 
 pub use self::core::RoomActivity;
-use self::core::{ModerationError, Rules};
+use self::core::{ModerationError, Rules, STATE_FULL};
 pub use self::core::{RetainedState, StreamState};
 pub use self::emotes::EmotePattern;
 pub use self::host::{HomeRoom, Placement, RoomHost};
 use self::metrics::Metrics;
+pub use self::records::RecordStatus;
 use self::task::{EDGE_QUEUE, EdgeLink, INBOX, Input, Task};
 pub use self::word_list::{ListError, ListStatus, read_list};
 
@@ -196,6 +197,7 @@ impl Sequencers {
         })?;
         match stored.await {
             Ok(Verdict::Done) => Ok(()),
+            Ok(Verdict::Invalid { .. }) => Err(ChatError::Refused(STATE_FULL)),
             Ok(_) => Err(ChatError::NotStored),
             Err(_) => Err(ChatError::Unavailable),
         }

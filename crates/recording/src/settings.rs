@@ -53,6 +53,12 @@ impl Policy {
     }
 }
 
+/// Whether a value is that of a switch. Any other turns recording off.
+#[must_use]
+pub fn is_switch(value: &RecordValue) -> bool {
+    matches!(value.0[..], [0 | 1])
+}
+
 /// Sets or removes the switch of a room.
 ///
 /// # Errors

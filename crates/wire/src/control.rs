@@ -32,8 +32,8 @@ pub use self::node::{
     Capacity, Conditions, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
 };
 pub use self::record::{
-    MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordValue,
-    Source,
+    MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordUsage,
+    RecordValue, Source,
 };
 pub use self::refusal::{JoinTokenError, Refusal};
 pub use self::status::{ClusterStatus, MemberInfo, NodeStatus, RaftRole};
@@ -414,6 +414,13 @@ pub enum Request {
         /// Reasons why the sender should get no new work.
         conditions: Conditions,
     },
+    /// One page of the rooms that have records, by name. Any node, from wire version [`RecordUsage::SINCE`] on.
+    RecordUsage {
+        /// Only rooms after this one.
+        after: Option<RoomId>,
+        /// Most rooms to return, at most [`MAX_PAGE`].
+        limit: u16,
+    },
 }
 
 /// Result of an [`Request::Probe`].
@@ -506,6 +513,8 @@ pub enum Response {
     },
     /// To [`Request::Conditions`]: the nodes that have any.
     Conditions(Vec<(NodeId, Conditions)>),
+    /// To [`Request::RecordUsage`]; fewer than asked for means no more.
+    RecordUsage(Vec<RecordUsage>),
 }
 
 /// One message between voters. The message itself is the raft crate's protobuf, opaque here.

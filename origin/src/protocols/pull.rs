@@ -208,5 +208,5 @@ async fn deliver(publication: &mut Publication, message: IngestMessage) -> Resul
 
 /// A room that may not be pushed to is not pulled either.
 pub(crate) fn is_forbidden(client: &Client, room: &RoomId) -> bool {
-    client.denylist().push(room, base::clock::unix_s()).is_some()
+    client.denylist().may_forbid(room, base::clock::unix_s())
 }

@@ -170,6 +170,10 @@ mod tests {
             unreachable!("a witness gives nothing")
         }
 
+        fn sync(&self) -> std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+            unreachable!("a witness moderates nothing")
+        }
+
         fn note(&self, event: Event) {
             let kind = match event.kind {
                 EventKind::Broadcast { generation, epoch, .. } => {

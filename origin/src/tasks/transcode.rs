@@ -207,7 +207,7 @@ impl Task<'_> {
     ) -> Result<(NodeId, Job), Failure> {
         let (Transcoding { client, links, .. }, feed) = (self.transcoding, self.room.feed());
         if feed.manifest().header().render_version < RENDITIONS_SINCE
-            || client.node_without_records().is_some()
+            || client.node_without_records().await?.is_some()
         {
             return Err(Failure::OlderNodes);
         }

@@ -87,6 +87,9 @@ pub(super) async fn join(
         Err(error @ IdentityError::BadSecret) => {
             return rejected(CloseReason::BadFrame, &error.to_string());
         }
+        Err(error @ IdentityError::Token(AuthError::Unchecked)) => {
+            return rejected(CloseReason::Overloaded, &error.to_string());
+        }
         Err(error) => return rejected(CloseReason::Unauthorised, &error.to_string()),
     };
     if stays {
@@ -146,6 +149,7 @@ async fn authenticate(
     credentials: MemberCredentials<'_>,
 ) -> Result<Known, IdentityError> {
     let policy = &rooms.policy;
+    policy.access.denylist.known().await?;
     let identify = || {
         let now_s = rooms.now_unix_ms() / 1000;
         identify(&policy.access, policy.allow_guests, room, credentials, now_s)

@@ -15,6 +15,7 @@ mod moderation;
 mod persistence;
 mod recovery;
 mod reports;
+mod restored;
 mod review;
 #[cfg(test)]
 mod tests;
@@ -40,8 +41,10 @@ pub use self::counts::RoomActivity;
 use self::gifts::Gifts;
 pub(crate) use self::moderation::ModerationError;
 use self::persistence::Persistence;
+pub(crate) use self::persistence::STATE_FULL;
 use self::recovery::Recovery;
 use self::reports::Reports;
+use self::restored::Restored;
 pub(crate) use self::review::AuthoredMessage;
 use self::review::Reviews;
 use super::EmotePattern;
@@ -107,6 +110,8 @@ pub(crate) enum Output {
     Counters(CounterChange),
     /// Answer a request with a page of history.
     History { edge: EdgeId, request: u64, before: Option<HistoryCursor>, limit: u16 },
+    /// Read the history before this place again, and report it to [`Core::history_checked`].
+    CheckHistory(HistoryCursor),
     /// Tell the application's back-end of a gift, by its item's id.
     Given(String, Gift),
 }
@@ -174,6 +179,7 @@ pub struct RetainedState {
     tally: Vec<(u64, u64)>,
     persistence: Persistence,
     backlog: Backlog,
+    restored: Restored,
 }
 
 /// One room's order.
@@ -206,6 +212,7 @@ pub(crate) struct Core {
     cids: Recent<(String, String), (u64, Verdict)>,
     persistence: Persistence,
     backlog: Backlog,
+    restored: Restored,
     counters: NamedCounters,
 }
 
@@ -235,6 +242,7 @@ impl Core {
             history_pages: SecondCount::default(),
             persistence: Persistence::default(),
             backlog: Backlog::default(),
+            restored: Restored::default(),
             counters: NamedCounters::default(),
             cids: Recent::new(MAX_CIDS),
         }
@@ -250,6 +258,7 @@ impl Core {
             tally: self.counts.reported().tally,
             persistence: self.persistence.retained(),
             backlog: self.backlog.clone(),
+            restored: self.restored.retained(),
         }
     }
 
@@ -258,14 +267,17 @@ impl Core {
         self.ring = Ring::starting_at(retained.head);
         (self.lineage, self.state) = (retained.lineage, retained.state);
         (self.persistence, self.backlog) = (retained.persistence, retained.backlog);
+        self.restored = retained.restored;
         self.counts.unite(&retained.tally);
         self.counts.begin_above(now.unix_ms / 1000);
     }
 
     /// Takes the newest page of the stored history.
     pub(crate) fn load_history(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
+        let stored: Vec<_> = backlog::decode(items).collect();
+        self.restored.add(&stored);
         // The ring has deletions that may not be stored yet.
-        self.backlog.merge(backlog::decode(items).chain(self.ring.all()));
+        self.backlog.merge(stored.into_iter().chain(self.ring.all()));
         if self.recovery.is_none() {
             out.push(Output::All(FromHome::Backlog(self.backlog.encode())));
         }
@@ -310,11 +322,8 @@ impl Core {
         self.edges.insert(edge, ());
         self.counts.enter(edge, enter.incarnation);
         let is_new = self.ring.head() == 0 && self.lineage.is_empty();
-        if let Some(past) = &enter.past
-            && self.recovery.is_none()
-            && is_new
-            && past.epoch != self.epoch
-        {
+        let has_past = is_new && enter.past.as_ref().is_some_and(|past| past.epoch != self.epoch);
+        if self.recovery.is_none() && (has_past || !self.knows_state()) {
             self.recovery = Some(Recovery::new(now));
         }
         if let Some(recovery) = &mut self.recovery {
@@ -361,7 +370,10 @@ impl Core {
             ToHome::Members { users } => self.counts.named(edge, users),
             ToHome::Likes { total } => self.counts.likes(edge, total),
             ToHome::Presence { census, .. } => self.counts.present(now, edge, census),
-            ToHome::MemberJoined { user } => self.counts.member_joined(now, &user, out),
+            ToHome::MemberJoined { user } => {
+                self.restored.note_reader();
+                self.counts.member_joined(now, &user, out);
+            }
             ToHome::Backlog(items) => {
                 if let Some(recovery) = &mut self.recovery {
                     recovery.backlog(edge, &items);
@@ -377,7 +389,7 @@ impl Core {
 
     /// Decisions that depend on time alone; to be called at [`Self::deadline_ms`].
     pub(crate) fn poll(&mut self, now: Now, out: &mut Vec<Output>) {
-        if self.recovery.as_ref().is_some_and(|recovery| recovery.is_over(now)) {
+        if self.recovery_ends_ms().is_some_and(|end_ms| now.ms >= end_ms) {
             self.finish_recovery(now, out);
         }
         self.ring.expire(now.ms);
@@ -392,14 +404,15 @@ impl Core {
         if self.recovery.is_none() {
             self.expire_keys(now, out);
             self.counters.poll(now, out);
+            self.check_restored(now, out);
         }
         self.save(now, out);
         self.counts.poll(now, out);
     }
 
-    /// Time at which the room stops waiting for its past.
+    /// Time at which the room stops waiting for its past; none while it waits for its records too.
     pub(crate) fn recovery_ends_ms(&self) -> Option<u64> {
-        self.recovery.as_ref().map(Recovery::until_ms)
+        self.recovery.as_ref().filter(|_| self.knows_state()).map(Recovery::until_ms)
     }
 
     /// Figures of the room for the API.
@@ -417,6 +430,9 @@ impl Core {
         out: &mut Vec<Output>,
     ) {
         let request = message.request;
+        if !self.knows_state() {
+            return out.push(answer(edge, request, refused(Code::Unavailable, Some(1000))));
+        }
         if let Some(recovery) = &mut self.recovery {
             if !recovery.keep(edge, message, client_info) {
                 out.push(answer(edge, request, refused(Code::Unavailable, Some(500))));

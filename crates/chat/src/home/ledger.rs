@@ -53,6 +53,9 @@ pub trait Ledger: Debug + Send + Sync + 'static {
 
     /// Keeps an event if there is room for it; never waits. What is dropped is counted by the ledger.
     fn note(&self, event: Event);
+
+    /// Resolves when the moderation events noted so far will survive a crash of this node.
+    fn sync(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }
 
 /// Store of the named counters and the history of rooms.

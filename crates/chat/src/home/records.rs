@@ -3,7 +3,7 @@
 use cluster::Client;
 use serde::{Deserialize, Serialize};
 use tracing::{debug, warn};
-use wire::control::{NEVER_EXPIRES, RecordKind, RecordValue};
+use wire::control::{NEVER_EXPIRES, Record, RecordKind, RecordValue};
 use wire::room::relay::{ModerationTarget, Sanction};
 use wire::{Epoch, RoomId};
 
@@ -42,9 +42,50 @@ pub(crate) enum Written {
     Stored,
     /// A control node runs a release without records.
     Unsupported,
-    /// The cluster's records are at their limit.
+    /// The records of the room or of the cluster are at their limit.
     Refused,
     Unavailable,
+}
+
+/// Keys that restrict who may talk.
+const RESTRICTIONS: [&str; 3] = ["mode", "level", "delay_s"];
+
+/// The way in which a home treats a chat record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RecordStatus {
+    /// It is applied.
+    Readable,
+    /// A ban or mute that cannot be read. It counts as a ban until a pardon.
+    Ban(ModerationTarget),
+    /// It cannot be read and restricts nobody.
+    Ignored,
+    /// It cannot be read and may restrict members. The room's chat is closed until it is removed.
+    Blocking,
+}
+
+impl RecordStatus {
+    /// The status of a record of the kind [`RecordKind::CHAT`].
+    #[must_use]
+    pub fn of(record: &Record) -> Self {
+        if Entry::decode(record).is_some() {
+            return Self::Readable;
+        }
+        match Name::parse(&record.id) {
+            Some(Name::Sanction(target)) => Self::Ban(target),
+            Some(Name::Key(key)) if RESTRICTIONS.contains(&key.as_str()) => Self::Blocking,
+            Some(Name::Key(_) | Name::LastRemoval) => Self::Ignored,
+            None => Self::Blocking,
+        }
+    }
+}
+
+/// Reasons why the state of a room is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error(transparent)]
+    Control(#[from] cluster::Error),
+    #[error("the record {0:?} is unreadable; remove it with tidewater room records")]
+    Unreadable(String),
 }
 
 /// The records of a room, as of its grant under `epoch` or later.
@@ -52,9 +93,32 @@ pub(super) async fn read(
     client: &Client,
     room: &RoomId,
     epoch: Epoch,
-) -> Result<Vec<Entry>, cluster::Error> {
-    let records = client.records(room, RecordKind::CHAT, epoch.0).await?;
-    Ok(records.iter().filter_map(|record| postcard::from_bytes(&record.value.0).ok()).collect())
+) -> Result<Vec<Entry>, ReadError> {
+    entries(room, &client.records(room, RecordKind::CHAT, epoch.0).await?)
+}
+
+fn entries(room: &RoomId, records: &[Record]) -> Result<Vec<Entry>, ReadError> {
+    let (mut entries, mut unreadable) = (Vec::new(), 0);
+    let now_s = base::clock::unix_s();
+    for record in records {
+        if let Some(entry) = Entry::decode(record) {
+            entries.push(entry);
+        } else if record.until_unix_s >= now_s {
+            unreadable += 1;
+            match RecordStatus::of(record) {
+                RecordStatus::Blocking => return Err(ReadError::Unreadable(record.id.clone())),
+                RecordStatus::Ban(target) => {
+                    let until_unix_ms = record.until_unix_s.checked_mul(1000);
+                    entries.push(Entry::Sanction(Sanction { target, ban: true, until_unix_ms }));
+                }
+                RecordStatus::Readable | RecordStatus::Ignored => {}
+            }
+        }
+    }
+    if unreadable > 0 {
+        warn!(%room, unreadable, "room has unreadable records; see tidewater room records");
+    }
+    Ok(entries)
 }
 
 /// Sets or removes a record for the home under `epoch`.
@@ -65,8 +129,10 @@ pub(super) async fn write(
     name: &Name,
     entry: Option<Entry>,
 ) -> Written {
-    if client.node_without_records().is_some() {
-        return Written::Unsupported;
+    match client.node_without_records().await {
+        Ok(None) => {}
+        Ok(Some(_)) => return Written::Unsupported,
+        Err(_) => return Written::Unavailable,
     }
     let until_s = entry.as_ref().and_then(Entry::until_unix_s).unwrap_or(NEVER_EXPIRES);
     let value = entry.map(|entry| RecordValue(entry.encode().into()));
@@ -81,7 +147,7 @@ pub(super) async fn write(
         Ok(Some(grant)) if grant.epoch > epoch => Written::Unavailable,
         Ok(_) => Written::Stored,
         Err(error @ cluster::Error::Refused(_)) => {
-            warn!(%room, %error, "room state not stored");
+            debug!(%room, %error, "room record refused");
             Written::Refused
         }
         Err(error) => {
@@ -92,6 +158,16 @@ pub(super) async fn write(
 }
 
 impl Name {
+    fn parse(id: &str) -> Option<Self> {
+        Some(match id.split_once(':') {
+            Some(("key", key)) => Self::Key(key.to_owned()),
+            Some(("user", uid)) => Self::Sanction(ModerationTarget::User(uid.to_owned())),
+            Some(("address", ip)) => Self::Sanction(ModerationTarget::Address(ip.parse().ok()?)),
+            None if id == "removal" => Self::LastRemoval,
+            _ => return None,
+        })
+    }
+
     fn id(&self) -> String {
         match self {
             Self::Key(key) => format!("key:{key}"),
@@ -103,6 +179,10 @@ impl Name {
 }
 
 impl Entry {
+    fn decode(record: &Record) -> Option<Self> {
+        postcard::from_bytes(&record.value.0).ok()
+    }
+
     fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("strings and numbers always serialise")
     }
@@ -119,6 +199,29 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unreadable_records_fail_closed() {
+        let read = |id: &str, until_unix_s| {
+            let value = RecordValue(vec![0x7f].into());
+            let record = Record { kind: RecordKind::CHAT, id: id.to_owned(), value, until_unix_s };
+            entries(&RoomId::parse("live/a").unwrap(), &[record]).ok()
+        };
+        let ban = |target| {
+            Some(vec![Entry::Sanction(Sanction { target, ban: true, until_unix_ms: None })])
+        };
+        for (id, expected) in [
+            ("user:a:b", ban(ModerationTarget::User("a:b".into()))),
+            ("address:::1", ban(ModerationTarget::Address("::1".parse().unwrap()))),
+            ("key:pin", Some(Vec::new())),
+            ("removal", Some(Vec::new())),
+            ("key:mode", None),
+            ("network:10.0.0.0/8", None),
+        ] {
+            assert_eq!(read(id, NEVER_EXPIRES), expected, "{id}");
+            assert_eq!(read(id, 1), Some(Vec::new()), "{id} has expired");
+        }
+    }
 
     #[test]
     fn entries_have_these_bytes() {

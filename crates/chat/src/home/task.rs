@@ -20,11 +20,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use tracing::{debug, info, warn};
 use wire::RoomId;
-use wire::events::{ClientInfo, CounterResults};
-use wire::room::Code;
+use wire::events::{ClientInfo, CounterResults, StoredMessages};
 use wire::room::relay::{
     APPS_SINCE, EnterRoom, FromHome, MemberMessage, ModerationAction, ToHome, Verdict,
 };
+use wire::room::{Code, text};
 
 use super::StreamState;
 use super::core::{
@@ -83,6 +83,8 @@ enum Answered {
     Counted(Result<CounterResults, LedgerError>),
     /// The newest page of history.
     Backlog(Vec<Bytes>),
+    /// The history once more, if it could be read.
+    HistoryChecked(Option<StoredMessages>),
     /// The answer to a request of an edge.
     Request(EdgeId, u64, Verdict),
 }
@@ -104,6 +106,8 @@ pub(super) struct Task {
     empty_since: Option<Instant>,
     out: Vec<Output>,
     logged_orders: SecondCount,
+    /// Time of the last warning about a full room state.
+    warned_full: Option<Instant>,
 }
 
 impl Task {
@@ -138,13 +142,16 @@ impl Task {
             empty_since: Some(started),
             out: Vec::new(),
             logged_orders: SecondCount::default(),
+            warned_full: None,
         }
     }
 
     pub(super) async fn run(mut self) {
         self.room.hold(true).await;
+        if self.core.knows_state() {
+            self.recover_gifts();
+        }
         self.load().await;
-        self.recover_gifts();
         let mut changes = self.room.stream_changes();
         self.follow_stream();
         let mut poll = interval(POLL_EVERY);
@@ -206,14 +213,44 @@ impl Task {
             Answered::Committed(gift, result) => self.core.committed(now, &gift, result, out),
             Answered::Found(gift, result) => self.core.found(now, &gift, result, out),
             Answered::Reviewed(number, word) => self.core.reviewed(now, number, word, out),
-            Answered::Records(entries) => self.core.load(now, entries, out),
-            Answered::Written(written) => self.core.written(now, written, out),
+            Answered::Records(entries) => {
+                let was_known = self.core.knows_state();
+                self.core.load(now, entries, out);
+                // They take the path of all gifts, which is closed until now.
+                if !was_known {
+                    self.recover_gifts();
+                }
+            }
+            Answered::Written(written) => {
+                self.core.written(now, written, out);
+                if written == Written::Refused {
+                    self.warn_full();
+                }
+            }
+            Answered::HistoryChecked(page) => self.core.history_checked(now, page, out),
             Answered::Counted(result) => self.core.counted(now, result, out),
             Answered::Backlog(items) => self.core.load_history(&items, out),
-            Answered::Request(edge, request, verdict) => {
-                out.push(Output::To(edge, FromHome::Result { request, verdict }));
-            }
+            Answered::Request(edge, request, verdict) => self.respond(edge, request, verdict),
         }
+    }
+
+    fn respond(&mut self, edge: EdgeId, request: u64, verdict: Verdict) {
+        if edge != API {
+            self.send(&[edge], &FromHome::Result { request, verdict });
+        } else if let Some(answer) = self.posts.remove(&request) {
+            let _ = answer.send(verdict);
+        }
+    }
+
+    /// Confirms an act once its event is on disk: a confirmed deletion must survive a crash.
+    fn confirm(&mut self, edge: EdgeId, request: u64) {
+        let ledger = self.shared.ledger.clone();
+        self.commits.spawn(async move {
+            if let Some(ledger) = ledger {
+                ledger.sync().await;
+            }
+            Some(Answered::Request(edge, request, Verdict::Done))
+        });
     }
 
     /// Numbers a request of the API, which keeps a room without members open.
@@ -268,11 +305,10 @@ impl Task {
         for output in std::mem::take(&mut self.out) {
             self.log_refused_order(&output);
             match output {
-                Output::To(API, FromHome::Result { request, verdict }) => {
-                    if let Some(answer) = self.posts.remove(&request) {
-                        let _ = answer.send(verdict);
-                    }
-                }
+                Output::To(edge, FromHome::Result { request, verdict }) => match verdict {
+                    Verdict::Done => self.confirm(edge, request),
+                    verdict => self.respond(edge, request, verdict),
+                },
                 Output::To(edge, message) => self.send(&[edge], &message),
                 Output::All(message) => {
                     self.send(&Vec::from_iter(self.edges.keys().copied()), &message);
@@ -282,6 +318,7 @@ impl Task {
                 Output::History { edge, request, before, limit } => {
                     self.read_page(edge, request, before, limit);
                 }
+                Output::CheckHistory(before) => self.check_history(before),
                 Output::Given(id, Gift { uid, cid, gift, count, value, order, .. }) => {
                     let detail = || json!({"id": id, "gift": gift, "count": count, "value": value, "order": order, "client_id": cid});
                     self.notify(hooks::Kind::Gift, &uid, detail);
@@ -426,7 +463,10 @@ impl Task {
         let is_known = client_info.region != wire::Region::default();
         let region = if is_known { client_info.region.as_str().to_owned() } else { String::new() };
         let (client, address) = (client_info.client.name(), client_info.address.name());
-        ledger.note(Event { at_unix_ms, room, uid, region, client, address, kind });
+        for kind in split_deletion(kind) {
+            let (room, uid, region) = (room.clone(), uid.clone(), region.clone());
+            ledger.note(Event { at_unix_ms, room, uid, region, client, address, kind });
+        }
     }
 
     /// Tells of the stream's life.
@@ -482,6 +522,28 @@ impl Sequencers {
     }
 }
 
+/// Splits a deletion whose ids do not fit into the detail of one event, which would be stored without them.
+fn split_deletion(kind: EventKind) -> Vec<EventKind> {
+    match kind {
+        EventKind::Moderation { by, action, target }
+            if action == "delete" && (target.len() > 2_000 || target.contains(needs_escape)) =>
+        {
+            let ids = Vec::from_iter(target.split(' ').filter(|id| text::is_identifier(id)));
+            let part = |ids: &[&str]| {
+                let (by, action) = (by.clone(), action.clone());
+                EventKind::Moderation { by, action, target: ids.join(" ") }
+            };
+            ids.chunks(30).map(part).collect()
+        }
+        kind => vec![kind],
+    }
+}
+
+/// Whether a character takes more space in JSON than in the text.
+fn needs_escape(c: char) -> bool {
+    c.is_control() || matches!(c, '"' | '\\')
+}
+
 fn encode(message: &FromHome) -> Bytes {
     match wire::frame::encode_body("FromHome", message) {
         Ok(bytes) => bytes,
@@ -503,5 +565,23 @@ async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(at) => sleep_until(at).await,
         None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_deletions_are_split() {
+        let ids = Vec::from_iter((0..100).map(|number| format!("{number:064}")));
+        let (by, action) = ("m".to_owned(), "delete".to_owned());
+        let mut found = Vec::new();
+        for part in split_deletion(EventKind::Moderation { by, action, target: ids.join(" ") }) {
+            let EventKind::Moderation { target, .. } = part else { panic!("{part:?}") };
+            assert!(target.len() <= 2_000);
+            found.extend(target.split(' ').map(str::to_owned));
+        }
+        assert_eq!(found, ids);
     }
 }

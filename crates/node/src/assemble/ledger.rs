@@ -73,8 +73,8 @@ impl Ledger {
             local: store.clone(),
             directory: Arc::new(directory),
         };
-        let client = Client::new(client, links, metrics);
-        let (recorder, sending) = Recorder::new(client.clone());
+        let client = Client::new(client, links, metrics.clone());
+        let (recorder, sending) = Recorder::with_outbox(client.clone(), &plan.data, metrics);
         Ok(Self { store, client, recorder, sending, region: plan.region.clone() })
     }
 
@@ -284,6 +284,10 @@ impl ledger::Ledger for LedgerAdapter {
             }
             Ok(found)
         })
+    }
+
+    fn sync(&self) -> std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(self.recorder.sync())
     }
 
     fn note(&self, event: ledger::Event) {

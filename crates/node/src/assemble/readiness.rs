@@ -79,13 +79,15 @@ pub(super) fn add_conditions(
             is_alone.then(|| warning.clone())
         }));
     }
-    let registration = client.registration();
+    let (registration, denylist) = (client.registration(), client.denylist());
     facts.add_condition(Box::new(move || {
         let registration = *registration.borrow();
         if registration.is_removed {
             Some(format!("{id} was removed from the cluster"))
         } else if !registration.is_registered {
             Some(format!("{id} has not joined the cluster yet"))
+        } else if !denylist.is_known() {
+            Some(format!("{id} has not received the denylist yet"))
         } else if !without_leader.is_ready() && !registration.sees_leader {
             Some(fault.clone())
         } else if is_draining(&nodes, &id) {
@@ -95,6 +97,7 @@ pub(super) fn add_conditions(
         }
     }));
     if let Some(control) = control {
+        facts.add_warning(Box::new(client.record_space_check()));
         let (registration, id) = (client.registration(), plan.id.clone());
         facts.add_condition(Box::new(move || {
             let has_stale_store = registration.borrow().has_stale_store;

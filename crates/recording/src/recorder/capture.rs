@@ -47,7 +47,9 @@ pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: Cancellation
 }
 
 async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<bool>) {
-    let (mut watch, mut revision) = (shared.client.watch_room(&id.room), 0);
+    let mut watch = shared.client.watch_room(&id.room);
+    // A control node that has not seen the broadcast begin may lack a switch that was set before it.
+    let mut revision = watch.heard().await.max(id.broadcast);
     loop {
         match shared.library.policy().records(&shared.client, &id.room, revision).await {
             Ok(enabled) => {

@@ -8,6 +8,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::RoomId;
+
 /// Longest id of a record, in bytes.
 pub const MAX_RECORD_ID_BYTES: usize = 160;
 /// Longest value of a record, in bytes.
@@ -53,6 +55,22 @@ pub struct Record {
     pub value: RecordValue,
     /// Its last second, since 1970; [`NEVER_EXPIRES`](super::NEVER_EXPIRES) if it stays.
     pub until_unix_s: u64,
+}
+
+/// The space that the records of a room take.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordUsage {
+    /// The room.
+    pub room: RoomId,
+    /// Bytes that count against the limits.
+    pub bytes: u64,
+    /// Number of records of each kind.
+    pub counts: Vec<(RecordKind, u32)>,
+}
+
+impl RecordUsage {
+    /// The first wire version in which control nodes report it.
+    pub const SINCE: u16 = 6;
 }
 
 /// Most rooms with a [`Source`]; origins and edges hold their names.

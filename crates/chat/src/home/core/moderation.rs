@@ -86,12 +86,13 @@ impl Core {
     ) -> Result<(), ModerationError> {
         // Before its past is found the room's order does not go on.
         if self.recovery.is_some()
+            || !self.knows_state()
             || self.persistence.is_full()
             || !self.acts.take(MAX_ACTS_PER_SECOND, now.ms)
         {
             return Err(ModerationError::Busy);
         }
-        self.persistence.has_changed = false;
+        self.persistence.changed.clear();
         let (action, target) =
             self.perform(now, moderate, out).map_err(ModerationError::Invalid)?;
         let kind = EventKind::Moderation { by: by.to_owned(), action: action.to_owned(), target };
@@ -212,8 +213,9 @@ impl Core {
     /// Takes the new state of the stream.
     pub(crate) fn stream(&mut self, now: Now, state: StreamState, out: &mut Vec<Output>) {
         self.state.live = state != StreamState::Ended;
-        out.push(Output::All(FromHome::State(self.state.clone())));
+        // A state that lacks the room's past would lift the bans at the edges.
         if self.recovery.is_none() {
+            out.push(Output::All(FromHome::State(self.state.clone())));
             self.place(now, None, Body::Stream(Stream { s: state.as_str().to_owned() }), out);
         }
     }

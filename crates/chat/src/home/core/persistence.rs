@@ -1,7 +1,8 @@
 //! Keeps the room's state and its records alike.
 //!
 //! A change is in force at once, is written one record at a time, and is acknowledged when it is stored. A new home
-//! begins with the records and adds what only edges have: changes that an earlier home could not store.
+//! begins with the records and adds what only edges have: changes that an earlier home could not store. Until it has
+//! the records it admits no edge and accepts no message, because it does not know who is banned.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -15,6 +16,8 @@ use crate::home::records::{Entry, LastRemoval, Name, Written};
 
 /// Time for which an act waits for its records; then it is answered `unavailable`, and stays in force.
 pub(super) const STORE_TIMEOUT_MS: u64 = 5_000;
+/// The answer to an act whose records are refused.
+pub(crate) const STATE_FULL: &str = "in force at this home only: room state is full; remove bans or keys, see tidewater room records";
 /// Pause after a failed write.
 const RETRY_MS: u32 = 1_000;
 /// Records that wait to be written; beyond, acts are refused.
@@ -25,9 +28,12 @@ pub(super) struct Persistence {
     pub(super) last_removal: LastRemoval,
     /// Ends of keys, in milliseconds since 1970.
     pub(super) key_ends: BTreeMap<String, u64>,
-    /// Whether the current act has changed a record.
-    pub(super) has_changed: bool,
+    /// The records that the current act has changed.
+    pub(super) changed: Vec<Name>,
+    /// Whether this task has read the records.
     is_loaded: bool,
+    /// Whether this home has read them, for this task or an earlier one.
+    is_known: bool,
     is_unsupported: bool,
     /// The epoch of the edges' state, if it came before the records.
     inherited: Option<Epoch>,
@@ -42,6 +48,7 @@ pub(super) struct Persistence {
 struct Waiter {
     edge: EdgeId,
     request: u64,
+    changed: Vec<Name>,
     writes_left: usize,
     until_ms: u64,
 }
@@ -49,7 +56,7 @@ struct Waiter {
 impl Persistence {
     /// Notes that a record has to be written.
     pub(super) fn mark(&mut self, name: Name) {
-        self.has_changed = true;
+        self.changed.push(name.clone());
         if !self.unsaved.iter().skip(usize::from(self.is_writing)).any(|known| *known == name) {
             self.unsaved.push_back(name);
         }
@@ -72,6 +79,11 @@ impl Persistence {
 }
 
 impl Core {
+    /// Whether the room's bans and restrictions are known.
+    pub(crate) fn knows_state(&self) -> bool {
+        self.persistence.is_known
+    }
+
     /// Whether changes would be lost if the room closed now.
     pub(crate) fn has_unsaved(&self) -> bool {
         !self.persistence.unsaved.is_empty() && !self.persistence.is_unsupported
@@ -101,7 +113,7 @@ impl Core {
                 _ => {}
             }
         }
-        self.persistence.is_loaded = true;
+        (self.persistence.is_loaded, self.persistence.is_known) = (true, true);
         if let Some(epoch) = self.persistence.inherited.take() {
             self.inherit(epoch, &before);
         }
@@ -156,17 +168,20 @@ impl Core {
         request: u64,
         out: &mut Vec<Output>,
     ) {
-        if !self.persistence.has_changed || !self.has_unsaved() {
+        let changed = std::mem::take(&mut self.persistence.changed);
+        if changed.is_empty() || !self.has_unsaved() {
             return out.push(answer(edge, request, Verdict::Done));
         }
         let (writes_left, until_ms) = (self.persistence.unsaved.len(), now.ms + STORE_TIMEOUT_MS);
-        self.persistence.waiters.push(Waiter { edge, request, writes_left, until_ms });
+        self.persistence.waiters.push(Waiter { edge, request, changed, writes_left, until_ms });
         self.save(now, out);
     }
 
     /// Begins the next write, and answers acts that have waited too long.
     pub(super) fn save(&mut self, now: Now, out: &mut Vec<Output>) {
         let persistence = &mut self.persistence;
+        // Keys that expire are changes without an act.
+        persistence.changed.clear();
         for late in persistence.waiters.extract_if(.., |waiter| waiter.until_ms <= now.ms) {
             out.push(answer(late.edge, late.request, refused(Code::Unavailable, Some(RETRY_MS))));
         }
@@ -183,6 +198,9 @@ impl Core {
 
     /// Takes the result of a write.
     pub(crate) fn written(&mut self, now: Now, written: Written, out: &mut Vec<Output>) {
+        // A removal that was marked during the write needs no space, and its tombstone is only a safeguard.
+        let needs_space = |name: &Name| *name != Name::LastRemoval && self.entry(name).is_some();
+        let first = self.persistence.unsaved.front().filter(|name| needs_space(name)).cloned();
         let persistence = &mut self.persistence;
         let Persistence { unsaved, waiters, .. } = persistence;
         match written {
@@ -194,7 +212,14 @@ impl Core {
             Written::Refused => {
                 // Removals behind it make room.
                 unsaved.rotate_left(1);
-                waiters.iter_mut().for_each(|waiter| waiter.until_ms = 0);
+                let is_refused = |waiter: &mut Waiter| {
+                    first.as_ref().is_some_and(|name| waiter.changed.contains(name))
+                };
+                for waiter in waiters.extract_if(.., is_refused) {
+                    let verdict = Verdict::invalid(Code::BadRequest, STATE_FULL);
+                    out.push(answer(waiter.edge, waiter.request, verdict));
+                }
+                waiters.iter_mut().for_each(|waiter| waiter.writes_left -= 1);
             }
             Written::Unavailable => {}
         }
@@ -202,7 +227,8 @@ impl Core {
         out.extend(done.map(|waiter| answer(waiter.edge, waiter.request, Verdict::Done)));
         persistence.is_writing = false;
         persistence.is_unsupported = written == Written::Unsupported;
-        if written != Written::Stored {
+        let has_urgent = written == Written::Refused && !persistence.waiters.is_empty();
+        if written != Written::Stored && !has_urgent {
             persistence.next_write_ms = now.ms + u64::from(RETRY_MS);
         }
         self.save(now, out);

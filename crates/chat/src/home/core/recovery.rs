@@ -47,10 +47,6 @@ impl Recovery {
         self.until_ms + asked.map(|found| found.allowance_ms).max().unwrap_or(0)
     }
 
-    pub(super) fn is_over(&self, now: Now) -> bool {
-        now.ms >= self.until_ms()
-    }
-
     /// Whether the edge is to be asked for its ring.
     pub(super) fn enter(&mut self, edge: EdgeId, past: Option<EdgePast>) -> bool {
         let recalled = past.is_some();

@@ -440,6 +440,7 @@ fn a_new_home_goes_on_where_the_edges_rings_end() {
     let behind: Vec<Bytes> = old.ring.since(0).iter().take(6).map(|i| i.encode_shared()).collect();
     let ahead: Vec<Bytes> = old.ring.since(4).iter().map(|i| i.encode_shared()).collect();
     let mut new = Core::new(at(0), room(), Epoch(9), true, Rules::default());
+    new.load(at(0), Vec::new(), &mut Vec::new());
     let mut out = Vec::new();
     let short = EdgePast { head: 6, floor: 0, ..past_of(&old, 0) };
     new.enter(at(0), 1, enter(Some(short)), &mut out);
@@ -472,6 +473,7 @@ fn a_new_home_waits_for_the_ring_of_a_distant_edge() {
     (0..10).for_each(|n| drop(send(&mut old, n, chat(n, &format!("u{n}"), "c", "x"))));
     let items: Vec<Bytes> = old.ring.since(0).iter().map(|i| i.encode_shared()).collect();
     let mut new = Core::new(at(0), room(), Epoch(9), true, Rules::default());
+    new.load(at(0), Vec::new(), &mut Vec::new());
     let mut out = Vec::new();
     new.enter(at(300), 1, enter(Some(past_of(&old, 0))), &mut out);
     new.allow_for_distance(1, 1_000);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
-use tracing::debug;
+use tracing::{debug, warn};
 use wire::events::{CounterChange, HistoryCursor, StoredMessages};
 use wire::room::Code;
 use wire::room::relay::Verdict;
@@ -11,13 +11,15 @@ use wire::room::relay::Verdict;
 use super::{Answered, EdgeId, LedgerError, NO_LEDGER_RETRY, Task, now};
 use crate::home::records::{self, Entry, Name};
 
-/// Time for which a room waits for its bans and keys; then it opens, and they follow.
+/// Time for which inputs wait for the bans and keys of a room; later ones are refused until these are read.
 const RECORDS_WAIT: Duration = Duration::from_secs(3);
-/// The same for its counters and last messages.
+/// Time for which a room waits for its counters and last messages; then it opens, and they follow.
 const LEDGER_WAIT: Duration = Duration::from_millis(300);
 /// Pause after a failed read.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Attempts to read the last messages. Later ones could bring back what was deleted meanwhile.
+/// Interval between warnings about a state that cannot be read or stored.
+const WARN_INTERVAL: Duration = Duration::from_secs(600);
+/// Attempts to read the last messages.
 const BACKLOG_ATTEMPTS: usize = 10;
 /// Stored items among which the backlog is looked for.
 const BACKLOG_ITEMS: u16 = 300;
@@ -47,9 +49,13 @@ impl Task {
         let (client, room, epoch) =
             (self.shared.cluster.clone(), self.id.clone(), self.room.epoch());
         self.commits.spawn(async move {
+            let mut warned = None;
             loop {
                 match records::read(&client, &room, epoch).await {
                     Ok(entries) => return Some(Answered::Records(entries)),
+                    Err(error) if is_warning_due(&mut warned) => {
+                        warn!(%room, %error, "cannot read the room's state");
+                    }
                     Err(error) => debug!(%room, %error, "room state not read yet"),
                 }
                 sleep(RETRY_PAUSE).await;
@@ -69,6 +75,20 @@ impl Task {
             }
             None
         });
+    }
+
+    pub(super) fn check_history(&mut self, before: HistoryCursor) {
+        let (data, room) = (self.shared.data.clone(), self.id.clone());
+        self.commits.spawn(async move {
+            let page = data?.history(room, Some(before), BACKLOG_ITEMS).await;
+            Some(Answered::HistoryChecked(page.ok()))
+        });
+    }
+
+    pub(super) fn warn_full(&mut self) {
+        if is_warning_due(&mut self.warned_full) {
+            warn!(room = %self.id, "room state is full, changes are not stored; see tidewater room records");
+        }
     }
 
     pub(super) fn store(&mut self, name: Name, entry: Option<Entry>) {
@@ -109,4 +129,12 @@ impl Task {
             Some(Answered::Request(edge, request, verdict))
         });
     }
+}
+
+fn is_warning_due(last: &mut Option<Instant>) -> bool {
+    let is_due = last.is_none_or(|last| last.elapsed() >= WARN_INTERVAL);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
 }

@@ -100,3 +100,77 @@ fn removed_keys_free_their_place() {
         assert_eq!(refusal(key, value), None, "{key}");
     }
 }
+
+#[test]
+fn room_is_closed_until_its_records_are_read() {
+    let (mut home, mut out) = (Core::new(at(0), room(), Epoch(9), false, Rules::default()), vec![]);
+    assert_eq!(code(&send(&mut home, 0, chat(1, "a", "c", "hi"))), Some(Code::Unavailable));
+    assert_eq!(code(&send(&mut home, 0, gift(2, "g", 1))), Some(Code::Unavailable));
+    let pardon = ModerationAction::Pardon(ban("a").target);
+    assert_eq!(home.moderate(at(0), "m", pardon, &mut out), Err(ModerationError::Busy));
+    let states = |out: &[Output]| {
+        Vec::from_iter(out.iter().filter_map(|output| match output {
+            Output::To(_, FromHome::Entered { state, .. }) => Some(state.sanctions.clone()),
+            Output::All(FromHome::State(state)) => Some(state.sanctions.clone()),
+            _ => None,
+        }))
+    };
+    home.enter(at(0), 1, enter(None), &mut out);
+    home.stream(at(0), StreamState::Live, &mut out);
+    home.poll(at(60_000), &mut out);
+    assert!(states(&out).is_empty(), "edges would admit banned members");
+    home.load(at(60_000), vec![Entry::Sanction(ban("a"))], &mut out);
+    home.poll(at(60_001), &mut out);
+    assert_eq!(states(&out), [[ban("a")]]);
+    assert_eq!(code(&send(&mut home, 60_002, chat(3, "a", "c", "hi"))), Some(Code::Forbidden));
+
+    let mut next_task = Core::new(at(0), room(), Epoch(9), false, Rules::default());
+    next_task.restore(at(0), home.retained());
+    let said = send(&mut next_task, 0, chat(4, "b", "c", "hi"));
+    assert!(matches!(verdicts(&said)[..], [Verdict::Placed { .. }]), "needs no control node");
+}
+
+#[test]
+fn full_state_fails_additions_but_not_removals() {
+    let (mut core, mut records) = (core(Rules::default()), Records::new());
+    act(&mut core, &mut records, ModerationAction::Sanction(ban("a")));
+    let mut act_when_full = |ms, action| {
+        let mut out = Vec::new();
+        core.handle(at(ms), 1, request(action), &mut out);
+        while let Some(index) = out.iter().position(|output| matches!(output, Output::Store(..))) {
+            let is_removal = matches!(out.remove(index), Output::Store(_, None));
+            let written = if is_removal { Written::Stored } else { Written::Refused };
+            core.written(at(ms), written, &mut out);
+        }
+        verdicts(&out).into_iter().cloned().collect::<Vec<_>>()
+    };
+    let full = Verdict::invalid(Code::BadRequest, STATE_FULL);
+    assert_eq!(act_when_full(0, ModerationAction::Sanction(ban("b"))), [full]);
+    assert_eq!(act_when_full(2_000, ModerationAction::Pardon(ban("a").target)), [Verdict::Done]);
+    assert_eq!(core.state.sanctions, [ban("b")]);
+}
+
+#[test]
+fn late_deletions_leave_the_restored_backlog() {
+    let mut old = core(Rules::default());
+    (1..=2).for_each(|n| drop(send(&mut old, n, chat(n, "u", &n.to_string(), "x"))));
+    let mut items = old.backlog.encode();
+    let mut next = next_home(&Records::new(), &RoomState::default(), true);
+    let mut out = Vec::new();
+    next.load_history(&items, &mut out);
+    next.enter(at(0), 1, enter(None), &mut out);
+    send(&mut next, 5, chat(3, "v", "c", "not stored yet"));
+    next.poll(at(1_000), &mut out);
+    let before = HistoryCursor { at_unix_ms: at(2).unix_ms, offset: 3 };
+    assert!(out.contains(&Output::CheckHistory(before)), "{out:?}");
+    items.remove(0);
+    out.clear();
+    next.history_checked(
+        at(1_001),
+        Some(wire::events::StoredMessages { items, next: None }),
+        &mut out,
+    );
+    let deletion = Body::Del(wire::room::model::Del { ids: vec!["5-1".into()] });
+    assert_eq!(super::items(&out)[0].body, Some(deletion));
+    assert_eq!(Vec::from_iter(next.backlog.all().map(|item| &item.id)), ["5-2", "9-1"]);
+}
