@@ -17,6 +17,7 @@ mod obs;
 mod opening;
 mod pushes;
 mod recordings;
+mod records;
 mod revocations;
 mod source;
 mod talk;
@@ -96,6 +97,7 @@ pub(crate) fn routes() -> Routes {
         .merge(opening::routes())
         .merge(pushes::routes())
         .merge(recordings::routes())
+        .merge(records::routes())
         .merge(revocations::routes())
         .merge(source::routes())
         .merge(talk::routes())

@@ -6,6 +6,7 @@ mod access;
 pub(crate) mod format;
 mod links;
 mod recordings;
+mod records;
 pub mod schemas;
 mod tasks;
 mod watching;
@@ -19,6 +20,7 @@ pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };
+pub use self::records::{RecordUsage, RoomRecord, RoomRecords, RoomUsage};
 pub use self::tasks::{
     NewSource, NewTarget, NewTranscoding, Rendition, Source, Target, Targets, TaskState,
     TaskStatus, Transcoding,

@@ -15,6 +15,7 @@ mod key;
 mod node;
 mod pull;
 mod recording;
+mod records;
 mod room;
 mod shell;
 mod table;

@@ -241,7 +241,9 @@ async fn call_media(api: &mut Caller, rtmp: SocketAddr) -> Result<()> {
     ] {
         api.call(request, body).await?;
     }
-    for path in ["rooms", "~/viewers", "~/targets", "cluster", "cluster/links", "nodes"] {
+    for path in
+        "rooms room-records ~/records ~/viewers ~/targets cluster cluster/links nodes".split(' ')
+    {
         api.list(path).await?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use wire::{NodeId, RoomId};
 use super::{
     Ask,
     client::Client,
-    forward, pull,
+    forward, pull, records,
     table::{or_dash, table},
     transcode,
 };
@@ -88,6 +88,8 @@ pub(super) enum Command {
     Pull(pull::Pull),
     /// Switch transcoding of a room on or off, or show its renditions
     Transcode(transcode::Transcode),
+    /// List the bans, keys, switches, targets and sources that are stored for rooms, and the space that they take
+    Records(records::Records),
     /// Move a room to another origin; its viewers go on
     Place {
         /// The room, as app/name
@@ -182,6 +184,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         }
         Command::Forbidden { ask } => forbidden(&ask, sources),
         Command::Transcode(command) => transcode::execute(command, sources),
+        Command::Records(command) => records::execute(command, sources),
         Command::Pull(command) => pull::execute(command, sources),
         Command::Forward(command) => forward::execute(command, sources),
         Command::Place { room, node, ask } => {
