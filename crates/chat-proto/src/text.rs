@@ -33,8 +33,21 @@ pub enum BadText {
 /// # Errors
 /// [`BadText`].
 pub fn normalise(text: &str) -> Result<String, BadText> {
+    normalise_with(text, ' ')
+}
+
+/// As [`normalise`], but line breaks stay, as `\n`.
+///
+/// # Errors
+/// [`BadText`].
+pub fn normalise_lines(text: &str) -> Result<String, BadText> {
+    normalise_with(text, '\n')
+}
+
+fn normalise_with(text: &str, line_break: char) -> Result<String, BadText> {
     let kept = text.chars().filter_map(|c| match c {
-        '\t' | '\n' | '\u{85}' | '\u{2028}' | '\u{2029}' => Some(' '),
+        '\t' => Some(' '),
+        '\n' | '\u{85}' | '\u{2028}' | '\u{2029}' => Some(line_break),
         c if is_stripped(c) => None,
         c => Some(c),
     });
@@ -87,7 +100,7 @@ pub fn is_identifier(text: &str) -> bool {
 /// A text to pin, of up to [`MAX_PINNED`] code points; empty unpins, none if it cannot be shown.
 #[must_use]
 pub fn pinned(text: &str) -> Option<String> {
-    match normalise(text) {
+    match normalise_lines(text) {
         Err(BadText::Empty) => Some(String::new()),
         Err(BadText::Marks) => None,
         Ok(text) => (text.chars().count() <= MAX_PINNED).then_some(text),

@@ -27,7 +27,9 @@ impl Credentials<'_> {
             let credentials = auth::Credentials { token, query, from: Some(address) };
             access.watch(room, credentials, base::clock::unix_s())
         };
-        match (verify(Query::new(Some(self.query)).get("token"), self.query), self.fallback) {
+        // Some players append `?token=…` to each URL of a playlist, although it has a query already.
+        let token = Query::new(Some(self.query)).get("token").and_then(|it| it.split('?').next());
+        match (verify(token, self.query), self.fallback) {
             (Err(AuthError::Missing), Some(other)) => {
                 verify((!other.contains('=')).then_some(other), other)
             }

@@ -17,6 +17,8 @@ const ABOUT: &str = "Manages rooms, streams, keys, tokens and the cluster. Serve
     for back-ends. Lists are paginated: pass `next` as `after` until it is null. Errors are problem documents \
     (RFC 9457). Later releases may add fields to any response.";
 const SCHEMAS: &str = "#/components/schemas/";
+/// Requests whose unknown fields are ignored.
+const OPEN_REQUESTS: [&str; 2] = ["ChatMessage", "GiftMessage"];
 
 type Schemas = Map<String, Value>;
 
@@ -51,6 +53,9 @@ pub(super) fn complete(derived: &OpenApi) -> Value {
     components.retain(|name, _| requests.contains(name) || responses.contains(name));
     for (name, schema) in &mut components {
         complete_object(schema, requests.contains(name), responses.contains(name));
+        if OPEN_REQUESTS.contains(&name.as_str()) {
+            remove(schema, "additionalProperties");
+        }
     }
     json!({
         "openapi": "3.1.0",

@@ -48,7 +48,10 @@ async fn keys(
     let limit = limit(&page)?;
     let keys = control(state.client.key_details(room.as_ref(), after, limit)).await?;
     let next = next_page(&keys, limit, |key| key.info.id.to_string());
-    Ok(Json(view::Keys { keys: keys.into_iter().map(key_view).collect(), next }))
+    let denylist = state.client.denylist();
+    denylist.known().await.map_err(|unknown| Problem::unavailable(unknown.to_string()))?;
+    let keys = keys.into_iter().map(|key| key_view(key, &denylist)).collect();
+    Ok(Json(view::Keys { keys, next }))
 }
 
 /// Create a publish key. Only this response contains its secret.
@@ -133,7 +136,7 @@ fn terms(new: &view::KeyTerms) -> ApiResult<KeyTerms> {
     Ok(terms)
 }
 
-fn key_view(key: KeyDetails) -> view::Key {
+fn key_view(key: KeyDetails, denylist: &auth::Denylist) -> view::Key {
     let KeyDetails { info, terms, is_used } = key;
     view::Key {
         id: info.id.to_string(),
@@ -146,6 +149,7 @@ fn key_view(key: KeyDetails) -> view::Key {
             allow: terms.networks.iter().map(ToString::to_string).collect(),
         },
         used: is_used,
+        blocked: denylist.revokes_key(&info, base::clock::unix_s()),
     }
 }
 

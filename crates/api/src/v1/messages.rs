@@ -14,7 +14,7 @@ use axum::{
 use http::{HeaderMap, StatusCode};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 use wire::{
     RoomId,
@@ -191,7 +191,7 @@ async fn post_message(
     body: Bytes,
 ) -> ApiResult<Response> {
     let room = RoomId::new(&app, &name).map_err(|e| Problem::bad_request(e.to_string()))?;
-    let what: Message = json(&headers, &body)?;
+    let what = message(json(&headers, &body)?)?;
     let (Message::Chat { c, u, .. }
     | Message::Gift { c, u, .. }
     | Message::App { c, u, .. }
@@ -219,6 +219,19 @@ async fn post_message(
         // Held for a moderator, or shown without a place: taken, and nothing to refer to.
         _ => (StatusCode::ACCEPTED, Json(MessageResult { t: "held", ..ok })).into_response(),
     })
+}
+
+/// Reads a message. Shops send fields of their own with chat and gifts, which the first release ignored. Events stay
+/// strict: a misspelt `to` would show a private one to the whole room.
+fn message(mut body: Map<String, Value>) -> ApiResult<Message> {
+    let known: &[&str] = match body.get("t").and_then(Value::as_str) {
+        // `to` stays, to be refused: chat is always public.
+        Some("chat") => &["t", "c", "u", "x", "pts", "re", "to"],
+        Some("gift") => &["t", "c", "u", "g", "n", "order"],
+        _ => &[],
+    };
+    body.retain(|name, _| known.is_empty() || known.contains(&name.as_str()));
+    serde_json::from_value(body.into()).map_err(|e| Problem::bad_request(format!("body: {e}")))
 }
 
 fn checked(user: User) -> ApiResult<User> {

@@ -63,6 +63,9 @@ async fn open(
     if wanted.role.as_deref() == Some("host") || wanted.push_ttl_s.is_some() {
         let push = format!("rtmp://{}/{room}", push_host(&state, &headers).await?);
         add_push(&mut opened, &config, &room, &push, &base, &wanted, push_until_s)?;
+    } else {
+        let what = "no push_url: for a streamer, send \"role\":\"host\" with a user, or push_ttl_s";
+        opened.advice.push(what.to_owned());
     }
     add_play(&mut opened, &config, &room, &base, wanted.clone(), until_s)?;
     opened.home = home(&state, &room, wanted.open).await?;

@@ -113,6 +113,7 @@ async fn list(
     let next = next_page(&denylist, limit, |(on, _)| cursor_text(on));
     let now_s = clock::unix_s();
     let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
+    let active = active.filter(|(on, denial)| !auth::is_revoked_key(on, denial));
     let revocations = active.map(|(on, denial)| revocation(on, denial)).collect();
     Ok(Json(view::Revocations { revocations, next }))
 }

@@ -274,7 +274,7 @@ fn act(moderation: Moderation) -> ApiResult<ModerationAction> {
         Moderation::Pardon { user, address } => ModerationAction::Pardon(target(user, address)?),
         Moderation::Kick { user, address } => ModerationAction::Kick(target(user, address)?),
         Moderation::Mode(mode) => ModerationAction::Mode(mode),
-        Moderation::Pin { text, ttl } => match text::normalise(&text) {
+        Moderation::Pin { text, ttl } => match text::normalise_lines(&text) {
             Ok(text) => ModerationAction::set("pin".to_owned(), text, ttl),
             Err(BadText::Empty) => ModerationAction::Set("pin".to_owned(), String::new()),
             Err(bad) => return Err(Problem::unprocessable(format!("bad_request: {bad}"))),

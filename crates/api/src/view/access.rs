@@ -77,6 +77,9 @@ pub struct Key {
     /// Whether a single-use key has been used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used: bool,
+    /// Whether a revocation of its room or application blocks the key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocked: bool,
 }
 
 /// A page of publish keys.

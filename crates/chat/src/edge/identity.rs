@@ -67,8 +67,6 @@ pub(crate) enum IdentityError {
     NoGuests,
     #[error("the token's sub must have 1 to {MAX_USER} bytes and not begin with {GUEST_MARK}")]
     BadUser,
-    #[error("the token's profile must have at most {MAX_PROFILE_BYTES} bytes")]
-    BadProfile,
     #[error("guest: a secret has {MIN_SECRET} to {MAX_SECRET} bytes")]
     BadSecret,
 }
@@ -131,9 +129,6 @@ pub(crate) fn identify(
         Credentials { token: Some(token), query: "", from: credentials.from },
         now_s,
     )?;
-    if claims.profile.len() > MAX_PROFILE_BYTES {
-        return Err(IdentityError::BadProfile);
-    }
     let permissions = Permissions::of(&claims, room, allow_guests);
     let name = claims.name.as_deref().and_then(text::name);
     let user = match &claims.user {
@@ -149,10 +144,17 @@ pub(crate) fn identify(
     };
     let (r, lv, follows) = (role(claims.role).into(), claims.level, claims.follows);
     Ok(Known {
-        user: User { r, lv, follows, p: claims.profile.clone(), ..user },
+        user: User { r, lv, follows, p: shown_profile(&claims.profile), ..user },
         permissions,
         claims: Some(claims),
     })
+}
+
+/// The profile that the room is shown. OpenID Connect has a claim of the same name, the URL of the user's profile page
+/// (Core 1.0, section 5.1), which issuers add without meaning to publish it.
+fn shown_profile(json: &str) -> String {
+    let is_url = json.starts_with('"') && json.contains("://");
+    if is_url || json.len() > MAX_PROFILE_BYTES { String::new() } else { json.to_owned() }
 }
 
 /// The id of a guest is derived from its secret, so that no other client can take it.
@@ -250,6 +252,22 @@ mod tests {
         );
         let (_, permissions) = with(&claims(TokenRole::Guest, None), true).unwrap();
         assert_eq!(permissions.names(), ["chat", "gift"], "as anybody there");
+    }
+
+    #[test]
+    fn openid_and_oversized_profiles_are_left_out() {
+        let long = format!(r#"{{"bio":"{}"}}"#, "x".repeat(MAX_PROFILE_BYTES));
+        for (profile, is_shown) in [
+            (r#"{"avatar":"https://example.org/u7.png"}"#, true),
+            (r#""gold""#, true),
+            (r#""https://example.org/u7""#, false),
+            (&long, false),
+        ] {
+            let claims =
+                Claims { profile: profile.to_owned(), ..claims(TokenRole::Member, Some("u7")) };
+            let (user, _) = with(&claims, false).unwrap();
+            assert_eq!(user.p, if is_shown { profile } else { "" });
+        }
     }
 
     #[test]

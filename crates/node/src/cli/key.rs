@@ -134,6 +134,9 @@ fn list(room: Option<&RoomId>, ask: &Ask, sources: Sources) -> anyhow::Result<()
 
 /// Times and networks in which a key opens, in a few words.
 fn opens(key: &view::Key) -> String {
+    if key.blocked {
+        return "blocked by a revocation of its room; create a new key".to_owned();
+    }
     let now_s = crate::timestamp::now_ms() / 1000;
     let terms = &key.terms;
     let mut words = Vec::new();
