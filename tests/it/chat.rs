@@ -8,6 +8,7 @@ mod frames;
 mod hostile_members;
 pub(crate) mod members;
 mod moderation;
+mod protections;
 mod reconnects;
 mod room_state;
 mod rooms;

@@ -14,11 +14,11 @@ use crate::chat::members::{ROOM, refused};
 use crate::fixtures::crowd::settle_at;
 use crate::fixtures::places::{Place, lay_out};
 
-fn secret(number: usize) -> String {
+pub(super) fn secret(number: usize) -> String {
     format!("the secret of guest {number}")
 }
 
-async fn join(edge: &Place, number: usize) -> Result<Member> {
+pub(super) async fn join(edge: &Place, number: usize) -> Result<Member> {
     eventually("a member joins", async || {
         Member::join(edge.at(8080), ROOM, &secret(number), None).await.ok()
     })
