@@ -157,6 +157,17 @@ groups:
             A new node, or a disk that was lost: `tidewater cluster add ID HOST:PORT` takes it in. Until then one
             more failure may cost the majority.
 
+      - alert: TidewaterRoomStateFull
+        expr: >-
+          max by (cluster) (tidewater_control_room_state_bytes / (tidewater_control_room_state_limit_bytes > 0)) >= 0.9
+          or max by (cluster) (tidewater_control_full_rooms) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterroomstatefull
+          summary: "Room state is at 90% of a limit or more. At the limit, new bans and settings are not stored."
+          action: "Run tidewater room records, and remove keys, bans or targets that are no longer needed."
+
       - alert: TidewaterControlStoreLarge
         # A snapshot of the state may have 512 MiB; most clusters need a few.
         expr: tidewater_disk_store_bytes{store="control"} > 256 * 1024 * 1024
@@ -352,6 +363,17 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatereventsdropped
           summary: "{{ $labels.instance }} has given up events: {{ $labels.reason }}. Gifts are not among them."
           action: "Look at the event store: it is away, or too slow."
+
+      - alert: TidewaterOutboxStuck
+        # A busy node rarely has an empty outbox, but it keeps a small one.
+        expr: >-
+          min_over_time(tidewater_events_outbox_bytes[30m]) > 1024 * 1024
+          or increase(tidewater_events_outbox_overflow_total[15m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateroutboxstuck
+          summary: "Moderation and audit events pile up on {{ $labels.instance }}, or do not fit into its outbox."
+          action: "Restore the event store, and check the disk of node.data."
 
       - alert: TidewaterLedgerBackupOld
         expr: >-
