@@ -30,6 +30,7 @@ mod memory;
 mod metrics;
 pub mod placement;
 mod raft;
+mod record_space;
 mod relays;
 mod runtime;
 mod scheduler;

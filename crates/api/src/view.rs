@@ -6,6 +6,7 @@ mod access;
 pub(crate) mod format;
 mod links;
 mod recordings;
+mod records;
 pub mod schemas;
 mod state;
 mod tasks;
@@ -20,6 +21,7 @@ pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };
+pub use self::records::{RecordUsage, RoomRecord, RoomRecords, RoomUsage};
 pub use self::state::{
     ClusterConfig, ClusterSetting, FileValue, Ledger, LedgerLoss, LedgerMove, LedgerRestore,
     LedgerTask, NewClusterConfig, NodeFault, RecordingStore, Upgrade,

@@ -213,6 +213,14 @@ CREATE TABLE IF NOT EXISTS ledger_identity (
     cluster TEXT NOT NULL,
     writes BIGINT NOT NULL,
     sealed BIGINT NOT NULL
+);
+CREATE TABLE IF NOT EXISTS message_deletions (
+    room TEXT NOT NULL,
+    is_user BIGINT NOT NULL,
+    target TEXT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    PRIMARY KEY (room, is_user, target, at_ms),
+    UNIQUE (at_ms, room, is_user, target)
 )";
 
 /// Whether the schema has a table of this name.

@@ -155,7 +155,7 @@ pub(crate) async fn set_aside(file: &Path, reason: &str) -> Result<(), String> {
     for suffix in ["-shm", "-wal", ""] {
         match fs::rename(with_suffix(file, suffix), with_suffix(&aside, suffix)).await {
             Ok(()) if suffix.is_empty() => {
-                tracing::info!(file = %aside.display(), "former ledger kept")
+                tracing::info!(file = %aside.display(), "former ledger kept");
             }
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(text(error)),
             _ => {}

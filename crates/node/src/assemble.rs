@@ -201,6 +201,7 @@ impl Node {
     ///
     /// # Errors
     /// What could not be started, with the key to change.
+    #[expect(clippy::too_many_lines, reason = "the steps of a start, in their order")]
     pub async fn start(
         plan: Plan,
         config: &Config,

@@ -78,6 +78,12 @@ pub fn longer(one: Duration, other: Duration) -> Duration {
     if one.is_zero() || other.is_zero() { Duration::ZERO } else { one.max(other) }
 }
 
+/// Whether a value is that of a switch. Any other turns recording off.
+#[must_use]
+pub fn is_switch(value: &RecordValue) -> bool {
+    matches!(value.0[..], [0 | 1])
+}
+
 /// Sets or removes the switch of a room.
 ///
 /// # Errors

@@ -36,8 +36,8 @@ pub use self::node::{
     Capacity, Conditions, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
 };
 pub use self::record::{
-    MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordValue,
-    Source,
+    MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordUsage,
+    RecordValue, Source,
 };
 pub use self::refusal::{JoinTokenError, Refusal};
 pub use self::status::{ClusterStatus, MemberInfo, NodeStatus, RaftRole};
@@ -439,6 +439,13 @@ pub enum Request {
     },
     /// The reports of all nodes. Leader only, from [`FACTS_SINCE`] on.
     Reports,
+    /// One page of the rooms that have records, by name. Any node, from wire version [`RecordUsage::SINCE`] on.
+    RecordUsage {
+        /// Only rooms after this one.
+        after: Option<RoomId>,
+        /// Most rooms to return, at most [`MAX_PAGE`].
+        limit: u16,
+    },
 }
 
 /// Result of an [`Request::Probe`].
@@ -535,6 +542,8 @@ pub enum Response {
     Facts(FactsUpdate),
     /// To [`Request::Reports`].
     Reports(Vec<ReportGroup>),
+    /// To [`Request::RecordUsage`]; fewer than asked for means no more.
+    RecordUsage(Vec<RecordUsage>),
 }
 
 /// One message between voters. The message itself is the raft crate's protobuf, opaque here.

@@ -59,7 +59,7 @@ fn shop(cluster: &Cluster, seed: u64) -> (watch::Receiver<Payments>, AbortOnDrop
                 (admins[random.random_range(0..admins.len())], format!("A-{order}"));
             if let Gift::Paid(id) = gift(admin, &format!("c{number}"), &order).await {
                 payments.send_modify(|payments| {
-                    _ = payments.entry(order).or_default().insert(format!("{id} c{number}"))
+                    _ = payments.entry(order).or_default().insert(format!("{id} c{number}"));
                 });
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

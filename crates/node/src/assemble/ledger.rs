@@ -69,7 +69,7 @@ impl Ledger {
             local: Some(store.clone()),
             directory: Arc::new(directory),
         };
-        let client = Client::new(client, links.clone(), metrics);
+        let client = Client::new(client, links.clone(), metrics.clone());
         let keeper = Keeper::new(Parts {
             config: config.clone(),
             cluster: cluster.clone(),
@@ -80,7 +80,7 @@ impl Ledger {
             shares_stores: plan.is_dev,
         });
         let keeper = keeper.context("events.store: cannot keep events there")?;
-        let (recorder, sending) = Recorder::new(client.clone());
+        let (recorder, sending) = Recorder::with_outbox(client.clone(), &plan.data, metrics);
         Ok(Self { store, keeper, client, recorder, sending, region: plan.region.clone() })
     }
 
@@ -271,6 +271,10 @@ impl ledger::Ledger for LedgerAdapter {
             }
             Ok(found)
         })
+    }
+
+    fn sync(&self) -> std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(self.recorder.sync())
     }
 
     fn note(&self, event: ledger::Event) {

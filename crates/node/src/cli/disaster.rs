@@ -56,7 +56,7 @@ pub(super) fn forget(stopped: &Stopped, sources: Sources) -> anyhow::Result<()> 
     match (offline::forget(&stopped.load(sources)?)?, stopped.json) {
         (forgotten, true) => println!("{}", serde_json::json!({ "forgotten": forgotten })),
         (true, false) => {
-            println!("this node has forgotten its cluster, and joins that of cluster.control")
+            println!("this node has forgotten its cluster, and joins that of cluster.control");
         }
         (false, false) => println!("this node remembers no cluster"),
     }
