@@ -15,14 +15,15 @@ use std::path::Path;
 use ring::digest::{SHA256, digest};
 use wire::{ClusterId, NodeId};
 
-use crate::Error;
 use crate::command::Stamped;
 use crate::driver::bootstrap_batch;
+use crate::facts::{self, RESTORE, Restore};
 use crate::raft::ready::Fault;
 use crate::state::{Changes, State};
 use crate::storage::STORE_FILE;
 use crate::storage::redb::RedbDisk;
 use crate::storage::{Disk as _, Image, StorageError};
+use crate::{Error, Memory};
 
 /// Distance by which epochs jump when a cluster is founded anew from an old state: more entries than a cluster
 /// writes between two backups, at a thousand a second for a month.
@@ -72,7 +73,9 @@ pub fn restore(
     node: &NodeId,
     addr: SocketAddr,
 ) -> Result<RestoredCluster, Error> {
-    create(decode(backup)?, data, node, addr)
+    let state = decode(backup)?;
+    let revision = state.revision();
+    create(state, revision, data, node, addr)
 }
 
 /// Founds an empty cluster in place of the one with this lineage, whose state is lost. Its nodes join the new one.
@@ -88,12 +91,15 @@ pub fn replace(
     let mut state = State::blank(lineage);
     // The lost cluster's epochs are unknown. It wrote fewer entries than there were milliseconds.
     state.skip(base::clock::unix_ms());
-    state.skip_upgrade();
-    create(state, data, node, addr)
+    state.preset([facts::upgraded()]);
+    create(state, 0, data, node, addr)
 }
 
+/// Writes the store. Facts that the node remembers from after `revision` replace those of `state`: outdated ones would
+/// name a former ledger, or delete by a former retention.
 fn create(
-    state: State,
+    mut state: State,
+    revision: u64,
     data: &Path,
     node: &NodeId,
     addr: SocketAddr,
@@ -105,6 +111,19 @@ fn create(
             store.display()
         );
         return Err(Error::Backup(why));
+    }
+    let memory = Memory::of(data);
+    match memory.load().ok().flatten().filter(|facts| facts.lineage == state.lineage()) {
+        Some(remembered) if remembered.revision > revision => state.preset(remembered.values),
+        Some(_) => {}
+        None => {
+            memory.forget().map_err(|error| Error::Backup(error.to_string()))?;
+            if state.settings().keys().any(|name| name.starts_with(&facts::setting_name("config.")))
+            {
+                let unconfirmed = facts::encode(&Restore { is_confirmed: false });
+                state.preset([(facts::setting_name(RESTORE), unconfirmed)]);
+            }
+        }
     }
     write(&store, state, 1, node, addr)
 }

@@ -26,10 +26,9 @@ use crate::archive;
 use crate::client::link::request_once;
 use crate::client::{Client, ClientConfig};
 use crate::driver::{Input, PeerRequest};
-use crate::facts::Facts;
 use crate::leases::Allowances;
 use crate::metrics::Metrics;
-use crate::runtime::{Call, Health, QUEUE, Runtime};
+use crate::runtime::{Call, Founding, Health, QUEUE, Runtime};
 use crate::server::{ControlService, Core};
 use crate::storage::{STORE_FILE, open_private};
 use crate::transport::Transport;
@@ -59,17 +58,6 @@ pub struct ControlConfig {
     pub control: Vec<(NodeId, SocketAddr)>,
     /// So many edges of a region that receive a room get a relay there; 0 is never. The leader's counts.
     pub hub_edges: u32,
-}
-
-/// Conditions under which a node with an empty control store founds a cluster.
-#[derive(Debug, Clone, Default)]
-pub struct Founding {
-    /// What the node remembers. With a memory it founds nothing, and runs no store of another cluster.
-    pub memory: Option<Facts>,
-    /// Time for which it first waits for members of an existing cluster to dial it: its disk may have been replaced.
-    pub wait: Duration,
-    /// Whether the cluster starts with its upgrade finished.
-    pub skips_upgrade: bool,
 }
 
 /// A running control node.

@@ -22,6 +22,8 @@ const VERSION: u32 = 1;
 
 /// Name of the [`Upgrade`].
 pub const UPGRADE: &str = "upgrade";
+/// Name of the [`Restore`].
+pub const RESTORE: &str = "restore";
 /// The wire and control version that `cluster upgrade finish` requires of all nodes.
 pub const CURRENT_LEVEL: u16 = FACTS_SINCE;
 
@@ -30,6 +32,13 @@ pub const CURRENT_LEVEL: u16 = FACTS_SINCE;
 pub struct Upgrade {
     /// Nodes below this wire and control version are refused.
     pub level: u16,
+}
+
+/// State of the settings after a restore by a node that did not remember them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    /// Whether an operator has confirmed them. Until then a retention may be one that was extended after the backup.
+    pub is_confirmed: bool,
 }
 
 /// A fact that this build cannot read. It never counts as absent.
@@ -46,7 +55,9 @@ pub struct Facts {
     pub lineage: ClusterId,
     /// The control nodes.
     pub voters: Vec<(NodeId, SocketAddr)>,
-    values: BTreeMap<String, String>,
+    pub(crate) values: BTreeMap<String, String>,
+    /// The log index at which the node received them.
+    pub(crate) revision: u64,
     /// Where the copy comes from.
     #[serde(skip)]
     pub source: Source,
@@ -72,10 +83,10 @@ struct Versioned<T> {
 }
 
 impl Facts {
-    pub(crate) fn new(sheet: FactSheet, source: Source) -> Self {
+    pub(crate) fn new(sheet: FactSheet, revision: u64, source: Source) -> Self {
         let FactSheet { lineage, voters, values } = sheet;
         let values = values.into_iter().filter(|(name, _)| is_fact(name)).collect();
-        Self { lineage, voters, values, source }
+        Self { lineage, voters, values, revision, source }
     }
 
     /// The fact of this name.
@@ -99,6 +110,12 @@ impl Facts {
     #[must_use]
     pub fn is_upgraded(&self) -> bool {
         self.level() >= CURRENT_LEVEL
+    }
+
+    /// Whether the settings come from a backup and may be outdated; see [`Restore`].
+    #[must_use]
+    pub fn is_unconfirmed(&self) -> bool {
+        !matches!(self.get(RESTORE), Ok(None | Some(Restore { is_confirmed: true })))
     }
 
     pub(crate) fn level(&self) -> u16 {

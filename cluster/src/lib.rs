@@ -51,14 +51,14 @@ pub use client::{
     Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
 pub use clocks::MAX_CLOCK_OFFSET_MS;
-pub use control::{Backup, Backups, Control, ControlConfig, Founding};
+pub use control::{Backup, Backups, Control, ControlConfig};
 pub use driver::Leadership;
 pub use error::Error;
 pub use leases::{HEARTBEAT_EVERY, LEASE};
 pub use memory::Memory;
 pub use metrics::Metrics;
 pub use raft::ready::Fault;
-pub use runtime::Health;
+pub use runtime::{Founding, Health};
 pub use storage::{StorageError, open_private};
 pub use wire::control::{
     Capacity, ClusterStatus, Grant, KeyId, KeyInfo, Load, Location, NodeInfo, NodeSpec, NodeState,

@@ -23,8 +23,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use wire::control::{Disk as DiskContent, Refusal, Request, Response};
 use wire::{ClusterId, Endpoint, NodeId};
 
-use crate::Founding;
 use crate::driver::{Driver, Input, Leadership, Now, PeerRequest, Stats, Token};
+use crate::facts::{self, Facts};
 use crate::metrics::Metrics;
 use crate::raft::ready::Fault;
 use crate::state::State;
@@ -80,6 +80,17 @@ pub struct Health {
     pub fault: Option<String>,
     /// Whether it has been given up: the process should end.
     pub failed: bool,
+}
+
+/// Conditions under which a node with an empty control store founds a cluster.
+#[derive(Debug, Clone, Default)]
+pub struct Founding {
+    /// What the node remembers. With a memory it founds nothing, and runs no store of another cluster.
+    pub memory: Option<Facts>,
+    /// Time for which it first waits for members of an existing cluster to dial it: its disk may have been replaced.
+    pub wait: Duration,
+    /// Whether the cluster starts with its upgrade finished.
+    pub skips_upgrade: bool,
 }
 
 /// State of the thread.
@@ -204,7 +215,7 @@ impl Runtime {
         let cluster = ClusterId::random().map_err(|_| StorageError::Stopped("no randomness"))?;
         Driver::bootstrap_with(disk, cluster, &self.initial_members, |state| {
             if self.founding.skips_upgrade {
-                state.skip_upgrade();
+                state.preset([facts::upgraded()]);
             }
         })?;
         tracing::info!(%cluster, initial_members = self.initial_members.len(), "cluster founded");

@@ -390,9 +390,9 @@ impl State {
         self.settings.get(LINEAGE).and_then(|id| id.parse().ok()).unwrap_or(self.cluster)
     }
 
-    /// Marks the first state of a cluster as one that no older release has run.
-    pub(crate) fn skip_upgrade(&mut self) {
-        self.settings.extend([crate::facts::upgraded()]);
+    /// Adds settings to the first state of a cluster, before it has a log.
+    pub(crate) fn preset(&mut self, settings: impl IntoIterator<Item = (String, String)>) {
+        self.settings.extend(settings);
     }
 
     /// The index of the last entry applied.

@@ -8,7 +8,7 @@ mod frames;
 mod hostile_members;
 pub(crate) mod members;
 mod moderation;
-mod protections;
+pub(crate) mod protections;
 mod reconnects;
 mod room_state;
 mod rooms;

@@ -5,6 +5,7 @@ mod ledger;
 mod recordings;
 mod seeded;
 mod settings;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -23,8 +23,9 @@ use crate::{Error, Memory};
 
 /// Interval of exchanges; a changed report is sent at once.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(1);
-/// Interval until the first exchange has succeeded.
-const FIRST_RETRY: Duration = Duration::from_millis(50);
+/// Interval until the first exchange has succeeded, and for [`QUICK_ROUNDS`] after a report: it may change a setting.
+const QUICK_INTERVAL: Duration = Duration::from_millis(100);
+const QUICK_ROUNDS: u32 = 4;
 /// Interval under a leader of an older release, whose response is large.
 const READ_EVERY: Duration = Duration::from_secs(5);
 /// Age up to which facts may decide on deletions.
@@ -59,7 +60,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn follow(shared: &Shared) {
     let mut report = shared.facts.report.subscribe();
     let mut registration = shared.registration.subscribe();
-    let mut is_delivered = false;
+    let (mut is_delivered, mut quick_rounds) = (false, 0_u32);
     // The sender lives in `shared`.
     while registration.wait_for(|registration| registration.sees_leader).await.is_ok() {
         let leader = shared.link.target(Recipient::Leader);
@@ -68,9 +69,14 @@ async fn follow(shared: &Shared) {
                 let has_changed = report.has_changed().unwrap_or(false);
                 let own =
                     (has_changed || !is_delivered).then(|| report.borrow_and_update().clone());
+                let is_report = own.is_some();
                 is_delivered = exchange(shared, &leader, own).await == Some(true);
+                if is_report && is_delivered {
+                    quick_rounds = QUICK_ROUNDS;
+                }
+                quick_rounds = quick_rounds.saturating_sub(1);
                 let is_first = shared.facts.progress.lock().confirmed.is_none();
-                if is_first { FIRST_RETRY } else { EXCHANGE_EVERY }
+                if is_first || quick_rounds > 0 { QUICK_INTERVAL } else { EXCHANGE_EVERY }
             }
             Ok(false) => {
                 read_settings(shared, &leader).await.map_or(EXCHANGE_EVERY, |()| READ_EVERY)
@@ -105,7 +111,7 @@ async fn exchange(shared: &Shared, leader: &Target, report: Option<NodeReport>) 
     }
     if let Some(sheet) = update.sheet {
         progress.digest = update.digest;
-        publish(shared, Facts::new(sheet, Source::Leader));
+        publish(shared, Facts::new(sheet, revision, Source::Leader));
     }
     (progress.revision, progress.confirmed) = (Some(update.revision), Some(Instant::now()));
     Some(update.differences.map(|differences| progress.differences = differences).is_some())
@@ -126,7 +132,10 @@ async fn read_settings(shared: &Shared, leader: &Target) -> Option<()> {
     }
     let voters = status.members.into_iter().map(|member| (member.node, member.addr)).collect();
     *shared.facts.progress.lock() = Progress::default();
-    publish(shared, Facts::new(FactSheet { lineage, voters, values }, Source::OlderLeader));
+    publish(
+        shared,
+        Facts::new(FactSheet { lineage, voters, values }, status.revision, Source::OlderLeader),
+    );
     Some(())
 }
 
@@ -135,7 +144,8 @@ fn publish(shared: &Shared, facts: Facts) {
     membership.set_lineage(facts.lineage);
     membership.set_oldest_version(facts.level());
     shared.facts.facts.send_if_modified(|known| {
-        let is_new = known.as_deref() != Some(&facts);
+        let is_same = |known: &Facts| *known == Facts { revision: known.revision, ..facts.clone() };
+        let is_new = !known.as_deref().is_some_and(is_same);
         *known = Some(Arc::new(facts));
         is_new
     });

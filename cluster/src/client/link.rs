@@ -169,6 +169,10 @@ impl ControlLink {
 
     /// Takes note of the control nodes in the node table: the configured ones may all have been replaced.
     pub(super) fn note_table(&self, table: &NodeTable) {
+        // Before the table has been received, the remembered voters stay.
+        if table.nodes.is_empty() {
+            return;
+        }
         let is_new = |row: &&NodeInfo| {
             row.spec.roles.has(Roles::CONTROL)
                 && !self.control.iter().any(|(listed, _)| *listed == row.spec.id)

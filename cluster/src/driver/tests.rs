@@ -386,3 +386,68 @@ fn member_without_a_leader_gives_no_hint() {
     let out = driver.step(now, [Input::Request { token: 1, peer: id("o4"), request }]).unwrap();
     assert_eq!(out.replies, [(1, Err(Refusal::NotLeader { hint: None }))]);
 }
+
+#[test]
+fn only_one_of_two_swaps_from_the_same_value_is_written() {
+    let mut cluster = SingleNode::new();
+    let swap = |value: &str| Request::Swap {
+        name: "fact.a".to_owned(),
+        seen: None,
+        value: value.to_owned(),
+    };
+    let both = [(1, "one"), (2, "two")].map(|(token, value)| Input::Request {
+        token,
+        peer: id("o1"),
+        request: swap(value),
+    });
+    let mut replies = cluster.step(both.into()).replies;
+    replies.sort_by_key(|(token, _)| *token);
+    assert!(
+        matches!(&replies[..], [(1, Ok(Response::Done)), (2, Err(Refusal::Overloaded(_)))]),
+        "{replies:?}"
+    );
+    assert!(matches!(cluster.request_as("o1", swap("two")), Err(Refusal::Conflict(_))));
+    assert_eq!(cluster.request_as("o1", swap("one")), Ok(Response::Done), "a repetition");
+}
+
+#[test]
+fn older_release_is_refused_where_it_would_do_harm() {
+    let mut cluster = SingleNode::new();
+    let register = |cluster: &mut SingleNode, node: &str, (control, log, render)| {
+        let spec = NodeSpec {
+            versions: Versions { control, log, render },
+            ..spec(node, u64::from(control))
+        };
+        cluster
+            .request_as(node, Request::Register { spec })
+            .err()
+            .map(|refusal| refusal.to_string())
+    };
+    let (first, previous, current) = ((4, 2, 1), (5, 3, 3), (6, 3, 3));
+    for node in ["o1", "o2"] {
+        assert_eq!(register(&mut cluster, node, current), None);
+    }
+    cluster.claim(0, "o1");
+    assert!(register(&mut cluster, "o2", first).unwrap().contains("cannot serve the rooms"));
+    let value = Some(wire::control::RecordValue("ban".into()));
+    let (kind, until_unix_s) = (wire::control::RecordKind::CHAT, wire::control::NEVER_EXPIRES);
+    let ban = Request::SetRecord {
+        room: room(0),
+        kind,
+        id: "u".to_owned(),
+        value,
+        until_unix_s,
+        most: 1,
+    };
+    cluster.request_as("o1", ban).unwrap();
+    assert!(register(&mut cluster, "o1", first).unwrap().contains("cannot keep the bans"));
+    assert_eq!(cluster.driver.state().records(&room(0)).len(), 1);
+
+    let (name, value) = crate::facts::upgraded();
+    let finish = Request::Swap { name, seen: None, value };
+    assert_eq!(register(&mut cluster, "o2", previous), None);
+    assert!(matches!(cluster.request_as("o1", finish.clone()), Err(Refusal::Conflict(_))));
+    assert_eq!(register(&mut cluster, "o2", current), None);
+    cluster.request_as("o1", finish).unwrap();
+    assert!(register(&mut cluster, "o2", previous).unwrap().contains("has finished its upgrade"));
+}

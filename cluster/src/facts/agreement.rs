@@ -178,8 +178,12 @@ fn agreed(current: Option<&Setting>, votes: &Votes<'_>, silent: &[&NodeInfo]) ->
     if is_edit && (silent.iter().any(|row| counts(row)) || is_guarded && !is_witnessed) {
         return None;
     }
-    // Control nodes stay longest.
-    counted.sort_by_key(|(row, _)| (!row.spec.roles.has(Roles::CONTROL), row.state));
+    // Other nodes come and go, and one that is gone would hold changes up.
+    let is_control = |row: &NodeInfo| row.spec.roles.has(Roles::CONTROL);
+    if counted.iter().any(|(row, _)| is_control(row)) {
+        counted.retain(|(row, _)| is_control(row));
+    }
+    counted.sort_by_key(|(row, _)| row.state);
     let witnesses = counted.iter().take(WITNESSES).map(|(row, _)| row.spec.id.clone()).collect();
     Some(match current {
         // A witness that is silent stays one.

@@ -236,18 +236,10 @@ impl Denylist {
 pub fn revoked_key(id: KeyId) -> (DenialTarget, Denial) {
     let set_unix_s = base::clock::unix_s();
     let until_unix_s = set_unix_s + KEY_DENIAL_S;
-    let reason = KEY_REASON.to_owned();
+    let reason = "publish key revoked".to_owned();
     let denial = Denial { before_unix_s: 0, until_unix_s, set_unix_s, reason };
     (DenialTarget::Token(format!("key:{id}")), denial)
 }
-
-/// Whether a denial is one of [`revoked_key`].
-#[must_use]
-pub fn is_revoked_key(on: &DenialTarget, denial: &Denial) -> bool {
-    matches!(on, DenialTarget::Token(id) if id.starts_with("key:")) && denial.reason == KEY_REASON
-}
-
-const KEY_REASON: &str = "publish key revoked";
 
 /// Time for nodes that are cut off to hear of a revoked key: a day.
 const KEY_DENIAL_S: u64 = 86_400;

@@ -32,7 +32,7 @@ mod tx_secret;
 mod verified;
 
 pub use admin::{AdminClaims, AdminScope, sign_admin, verify_admin};
-pub use denylist::{Denylist, SessionGrant, is_revoked_key, revoked_key};
+pub use denylist::{Denylist, SessionGrant, revoked_key};
 pub use guests::Guests;
 pub use keyring::{KeyError, Keyring, MAX_KEYS, MIN_SECRET_BYTES, Requirements, Trust, sign};
 pub use renewal::Renewal;

@@ -171,9 +171,16 @@ impl Config {
     /// This configuration under the cluster's settings.
     #[must_use]
     pub fn effective(&self, facts: Option<&Facts>) -> Effective {
-        self.under(|key| {
+        let effective = self.under(|key| {
             facts.map_or(Ok(None), |facts| facts.setting(key).map_err(|e| e.to_string()))
-        })
+        });
+        if !facts.is_some_and(Facts::is_unconfirmed) {
+            return effective;
+        }
+        let fault = "nothing expires, because the settings come from a backup; check them with tidewater cluster config \
+                     get, then run: tidewater cluster config confirm";
+        let fault = effective.fault.or(self.has(Role::Control).then(|| fault.to_owned()));
+        Effective { record_expiry: None, event_expiry: Duration::ZERO, fault, ..effective }
     }
 
     /// Checks values that an operator wants to set, together and with the cluster's other values. Returns them in their

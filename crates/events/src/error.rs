@@ -33,3 +33,8 @@ pub enum Error {
     #[error("thread of the event store: {0}")]
     Thread(std::io::Error),
 }
+
+/// A failure as the reason that an operator reads.
+pub(crate) fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

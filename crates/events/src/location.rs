@@ -3,8 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use rusqlite::{Connection, OpenFlags};
-
+use crate::error::text;
 use crate::identity::{self, Identity};
 use crate::query::{Engine, Query};
 use crate::rows::unix_ms;
@@ -15,6 +14,7 @@ const RELEASE: &str = "DELETE FROM ledger_identity";
 /// Epochs of another cluster would lock this one's homes out.
 const CLEAR_FENCES: &str = "DELETE FROM fences";
 const SEAL: &str = "UPDATE ledger_identity SET sealed = $1 WHERE id = $2 AND sealed < $1";
+const UNSEAL: &str = "UPDATE ledger_identity SET sealed = 0";
 const SQLITE_NEW_IDS: &str = "
 INSERT INTO sqlite_sequence SELECT $1, 0 WHERE NOT EXISTS (SELECT 1 FROM sqlite_sequence WHERE name = $1)";
 const SQLITE_SKIP_IDS: &str = "UPDATE sqlite_sequence SET seq = MAX(seq, $1) WHERE name = $2";
@@ -42,6 +42,15 @@ pub enum Content {
 }
 
 impl Location {
+    /// The file, if it is one.
+    #[must_use]
+    pub fn file(&self) -> Option<&Path> {
+        match self {
+            Self::Sqlite(path) => Some(path),
+            Self::Postgres(_) => None,
+        }
+    }
+
     /// Reads the identity. Neither creates nor migrates a file.
     ///
     /// # Errors
@@ -51,7 +60,7 @@ impl Location {
             Self::Sqlite(path) if !path.try_exists().map_err(text)? => return Ok(Content::Missing),
             Self::Sqlite(path) => {
                 on_file(path, async |path| {
-                    let connection = existing(path)?;
+                    let connection = sqlite::existing(path)?;
                     match connection.table_exists(None, "ledger_identity").map_err(text)? {
                         true => identity::read(&connection).await.map_err(text),
                         false => Ok(None),
@@ -97,6 +106,11 @@ impl Location {
         self.change(vec![Query::new(SEAL).unsigned(generation).text(id)]).await
     }
 
+    /// Lifts the seal of a copy that becomes the ledger.
+    pub async fn unseal(&self) -> Result<(), String> {
+        self.change(vec![Query::new(UNSEAL)]).await
+    }
+
     async fn change(&self, queries: Vec<Query>) -> Result<(), String> {
         match self {
             Self::Sqlite(path) => {
@@ -132,20 +146,10 @@ impl fmt::Display for Location {
     }
 }
 
-/// Opens a file as it is. Read-only access would fail where the write-ahead log needs recovery.
-pub(crate) fn existing(path: &Path) -> Result<Connection, String> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    Connection::open_with_flags(path, flags).map_err(text)
-}
-
 async fn on_file<T: Send + 'static>(
     path: &Path,
     work: impl AsyncFnOnce(&Path) -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     let (path, runtime) = (path.to_owned(), tokio::runtime::Handle::current());
     tokio::task::spawn_blocking(move || runtime.block_on(work(&path))).await.map_err(text)?
-}
-
-pub(crate) fn text(error: impl fmt::Display) -> String {
-    error.to_string()
 }

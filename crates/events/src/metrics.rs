@@ -1,13 +1,13 @@
 //! Metrics of the ledger, the event store and their clients.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use meter::Meter as _;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, Registry};
 
-use crate::{Location, backup};
+use crate::backup;
 
 /// The counters of a node. Clones share them.
 #[derive(Debug, Clone)]
@@ -101,7 +101,11 @@ impl Metrics {
 
     /// Shows whether the store is up, and when its file was last backed up: only on the nodes that keep it, so that 0
     /// means something.
-    pub(crate) fn show_store(&self, location: Option<&Location>) -> Result<(), prometheus::Error> {
+    pub(crate) fn show_store(
+        &self,
+        is_kept: bool,
+        file: Option<&Path>,
+    ) -> Result<(), prometheus::Error> {
         let gauge = IntGauge::new(
             "tidewater_events_backup_timestamp_seconds",
             "Unix time at which the last backup of the event store on this node began, 0 for none",
@@ -109,10 +113,10 @@ impl Metrics {
         // They may not have been shown.
         let _ = self.registry.unregister(Box::new(self.up.clone()));
         let _ = self.registry.unregister(Box::new(gauge.clone()));
-        if let Some(Location::Sqlite(store)) = location {
-            self.registry.register(Box::new(LastBackup { store: store.clone(), gauge }))?;
+        if let Some(store) = file {
+            self.registry.register(Box::new(LastBackup { store: store.to_owned(), gauge }))?;
         }
-        location.map_or(Ok(()), |_| self.registry.register(Box::new(self.up.clone())))
+        if is_kept { self.registry.register(Box::new(self.up.clone())) } else { Ok(()) }
     }
 }
 

@@ -89,7 +89,7 @@ pub fn check(path: &Path) -> Result<(), Error> {
     let read = |connection: Connection| {
         connection.query_row(schema::READ_VERSION, [], |row| row.get::<_, i64>(0))
     };
-    let why = match crate::location::existing(path).map(read) {
+    let why = match existing(path).map(read) {
         _ if path.is_dir() => "is a folder; name a file".to_owned(),
         Ok(Ok(version)) if version > schema::VERSION => {
             format!("has schema {version}; this build knows up to {}, upgrade it", schema::VERSION)
@@ -100,6 +100,12 @@ pub fn check(path: &Path) -> Result<(), Error> {
         _ => return Ok(()),
     };
     Err(Error::File { path: path.to_owned(), why })
+}
+
+/// Opens a file as it is. Read-only access would fail where the write-ahead log needs recovery.
+pub(crate) fn existing(path: &Path) -> Result<Connection, String> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    Connection::open_with_flags(path, flags).map_err(|error| error.to_string())
 }
 
 pub(crate) fn create_folder(path: &Path) -> std::io::Result<()> {

@@ -95,7 +95,7 @@ impl Store {
     /// As [`Self::sqlite`].
     pub fn open(&self, location: &Location, expected: Option<Expected>) -> Result<(), Error> {
         let Shared { metrics, guard, retention, .. } = &*self.shared;
-        metrics.show_store(Some(location))?;
+        metrics.show_store(true, location.file())?;
         guard.0.send_replace(Progress { expected, is_rejected: false });
         let (write_sender, write_queue) = queues();
         let (queries, inbox) = mpsc::channel(QUERIES);
@@ -117,7 +117,11 @@ impl Store {
         self.stop(fault.map_or(Refusal::NotHere, |(_, why)| Refusal::unavailable(why, RETRY_MS)))
             .await;
         self.shared.metrics.up.set(0);
-        if let Err(error) = self.shared.metrics.show_store(fault.map(|(location, _)| location)) {
+        if let Err(error) = self
+            .shared
+            .metrics
+            .show_store(fault.is_some(), fault.and_then(|(location, _)| location.file()))
+        {
             tracing::error!(%error, "cannot register the metrics of the event store");
         }
     }

@@ -95,7 +95,7 @@ impl Schedule {
     async fn ledger(&self, keeper: &Keeper, record: &Record) -> Result<(), String> {
         let file = keeper.file(record);
         self.make(&format!("ledger-{}", record.id), "db", async |key| {
-            let (began, staged) = (SystemTime::now(), Staged::beside(&file, ".backup"));
+            let (began, staged) = (SystemTime::now(), Staged::beside(&file, "backup"));
             staged.copy_from(&file).await?;
             self.store.upload(&key, &staged.0).await.map_err(text)?;
             events::note_backup(&file, began);

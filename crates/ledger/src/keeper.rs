@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::{Links, NodeId, Service};
 
 use crate::record::{Action, NAME, Place, Record, Task, new_id};
-use crate::transfer::{self, CopyService};
+use crate::transfer::{self, CopyService, Staged};
 use crate::{high_water, tasks};
 
 /// Interval at which a store that is closed is inspected again, and an open file is looked for.
@@ -51,6 +51,8 @@ pub struct Keeper {
     pub(crate) parts: Parts,
     /// The store that the configuration names.
     pub(crate) configured: Location,
+    /// The record as the node knew it at its start.
+    remembered: Option<Record>,
     /// Whether the store is open; none before the first decision.
     open: watch::Sender<Option<bool>>,
     /// Held while the store is opened or closed.
@@ -94,7 +96,9 @@ impl Keeper {
             events::check_file(file)?;
         }
         let (open, state) = (watch::Sender::default(), tokio::sync::Mutex::default());
-        Ok(Arc::new(Self { parts, configured, open, state }))
+        let remembered =
+            parts.cluster.facts().borrow().as_ref().and_then(|facts| facts.get(NAME).ok()?);
+        Ok(Arc::new(Self { parts, configured, remembered, open, state }))
     }
 
     /// Sends copies of the ledger to its next node.
@@ -113,6 +117,11 @@ impl Keeper {
     pub async fn run(self: Arc<Self>) {
         let Parts { cluster, store, .. } = &self.parts;
         let progress = store.progress();
+        Staged::remove_all(&match &self.configured {
+            Location::Sqlite(file) => file.clone(),
+            Location::Postgres(_) => self.parts.config.node.data.join(DEFAULT_FILE),
+        })
+        .await;
         tokio::join!(self.route(), self.keep(), high_water::follow(cluster, progress));
     }
 
@@ -186,8 +195,7 @@ impl Keeper {
 
     async fn keep(&self) {
         let (mut facts, mut next_move) = (self.parts.cluster.facts(), Instant::now());
-        // The generation in which a file that has moved away was last looked for.
-        let mut retired = 0;
+        let mut last = self.remembered.clone();
         loop {
             let known = facts.borrow_and_update().clone();
             if let Some(known) = known.filter(|known| known.source != facts::Source::Memory) {
@@ -201,14 +209,7 @@ impl Keeper {
                         self.decide(&known, record.clone()).await;
                         if let Ok(Some(record)) = record {
                             self.follow_files(&known, &record, &mut next_move).await;
-                            let is_elsewhere =
-                                record.holder() != Some(self.node()) && record.task.is_none();
-                            if is_elsewhere
-                                && std::mem::replace(&mut retired, record.generation)
-                                    != record.generation
-                            {
-                                transfer::retire(&self.file(&record), &record).await;
-                            }
+                            self.retire(&record, &mut last).await;
                         }
                     }
                 }
@@ -375,6 +376,23 @@ impl Keeper {
             Closed::Fault(_, why) => cluster.report_fault(NAME, Some(&why)),
             Closed::Elsewhere => cluster.report_fault(NAME, None),
             Closed::Waiting(..) => {}
+        }
+    }
+
+    /// Renames the file of a ledger that has left this node since the `last` record, so that backups of it fail instead
+    /// of growing old, and a restored cluster cannot return to it.
+    async fn retire(&self, record: &Record, last: &mut Option<Record>) {
+        if record.task.is_some() {
+            return;
+        }
+        let Some(last) = last.replace(record.clone()) else { return };
+        let has_left = last.holder() == Some(self.node()) && record.holder() != Some(self.node());
+        // A lower generation is that of a restored cluster, and this file the current one.
+        if has_left
+            && record.generation > last.generation
+            && let Err(why) = transfer::set_aside(&self.file(&last), "moved").await
+        {
+            tracing::warn!(why, "cannot rename the file of the former ledger");
         }
     }
 

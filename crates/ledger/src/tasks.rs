@@ -59,7 +59,7 @@ async fn move_here(keeper: &Keeper, record: &Record) -> Outcome {
         return Ok((record.id.clone(), record.place.clone()));
     }
     let file = keeper.file(record);
-    let (location, staged) = (Location::Sqlite(file.clone()), Staged::beside(&file, ".incoming"));
+    let (location, staged) = (Location::Sqlite(file.clone()), Staged::beside(&file, "in"));
     match transfer::seal_at(keeper, record, holder, Some(&staged)).await {
         Ok(writes) => {
             if let Some(mismatch) =
@@ -77,6 +77,7 @@ async fn move_here(keeper: &Keeper, record: &Record) -> Outcome {
             }
         }
     }
+    location.unseal().await?;
     Ok((record.id.clone(), keeper.place(&location)))
 }
 
@@ -91,7 +92,7 @@ async fn restore(
         return Err("the ledger is in PostgreSQL; restore it with pg_restore".to_owned());
     }
     let file = keeper.file(record);
-    let (location, staged) = (Location::Sqlite(file.clone()), Staged::beside(&file, ".incoming"));
+    let (location, staged) = (Location::Sqlite(file.clone()), Staged::beside(&file, "in"));
     match from {
         Source::File(backup) => drop(staged.copy_from(backup).await?),
         Source::Store => backups::download(keeper, record, &staged).await?,
@@ -100,17 +101,14 @@ async fn restore(
     let backup = Location::Sqlite(staged.0.clone());
     let known = high_water::read(&keeper.parts.cluster, &record.id).await?;
     let writes = known.max(seal(keeper, record).await);
-    let found = backup.inspect().await?;
-    let id = match record.mismatch(&found, writes) {
-        None if matches!(found, Content::Identified(found) if found.sealed <= record.generation) => {
-            record.id.clone()
-        }
+    let id = match record.mismatch(&backup.inspect().await?, writes) {
+        None => backup.unseal().await.map(|()| record.id.clone())?,
         Some(mismatch) if !accepts_loss => {
             return Err(format!(
                 "the backup {mismatch}; to restore it all the same, add --accept-loss"
             ));
         }
-        _ => reidentify(&backup, facts).await?,
+        Some(_) => reidentify(&backup, facts).await?,
     };
     keeper.pause(&location).await;
     staged.install(&file).await?;

@@ -19,6 +19,8 @@ use wire::{NodeId, Peer, Sender, Service, Stream, StreamKind};
 use crate::record::Record;
 use crate::{Keeper, high_water};
 
+/// Follows the name of the store in those of files in progress.
+const STAGED: &str = ".staged-";
 /// Size of a frame of the copy.
 const FRAME_BYTES: usize = 256 << 10;
 /// Longest request or reply.
@@ -48,8 +50,21 @@ pub(crate) struct Staged(pub(crate) PathBuf);
 impl Staged {
     /// A name beside `file`, on its disk. What an interrupted task left there is removed.
     pub(crate) fn beside(file: &Path, purpose: &str) -> Self {
-        drop(Self(with_suffix(file, purpose)));
-        Self(with_suffix(file, purpose))
+        let path = with_suffix(file, &format!("{STAGED}{purpose}"));
+        drop(Self(path.clone()));
+        Self(path)
+    }
+
+    /// Removes what a killed process has left beside `file`; each may be as large as the ledger.
+    pub(crate) async fn remove_all(file: &Path) {
+        let (prefix, folder) = (with_suffix(file, STAGED), file.parent().unwrap_or(Path::new(".")));
+        let Ok(mut entries) = fs::read_dir(folder).await else { return };
+        while let Ok(Some(entry)) = entries.next_entry().await {
+            if entry.path().to_string_lossy().starts_with(&*prefix.to_string_lossy()) {
+                // It is tried again at the next start.
+                let _ = fs::remove_file(entry.path()).await;
+            }
+        }
     }
 
     /// Creates the file, for its owner alone.
@@ -136,19 +151,6 @@ pub(crate) async fn seal_at(
     file.sync_all().await.map(|()| writes).map_err(text)
 }
 
-/// Renames the file of a ledger that has moved away, so that backups of it fail instead of growing old.
-pub(crate) async fn retire(file: &Path, record: &Record) {
-    let Ok(Content::Identified(found)) = Location::Sqlite(file.to_owned()).inspect().await else {
-        return;
-    };
-    if found.id == record.id
-        && found.sealed > 0
-        && let Err(why) = set_aside(file, "moved").await
-    {
-        tracing::warn!(file = %file.display(), why, "cannot rename the former ledger");
-    }
-}
-
 /// Renames a store together with its write-ahead log, which must never meet another file.
 pub(crate) async fn set_aside(file: &Path, reason: &str) -> Result<(), String> {
     let aside = with_suffix(file, &format!(".{reason}-{}", base::clock::unix_ms()));
@@ -224,8 +226,7 @@ impl CopyService {
         if !request.wants_copy {
             return Ok((Reply::Sealed { writes, bytes: 0 }, None));
         }
-        let copy =
-            Staged::beside(&keeper.file(&record), &format!(".outgoing-{}", record.generation));
+        let copy = Staged::beside(&keeper.file(&record), &format!("out-{}", record.generation));
         let bytes = copy.copy_from(&keeper.file(&record)).await?;
         Ok((Reply::Sealed { writes, bytes }, Some(copy)))
     }

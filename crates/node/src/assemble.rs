@@ -219,9 +219,10 @@ impl Node {
         let (control, client) =
             membership::join(&plan, &own, spec, voters.clone(), &links, &metrics)?;
         directory.follow(client.nodes());
+        // The nodes of `dev` share the folder of `record.store = "file"`.
+        let objects = record::store(config)?;
         let config = &own.effective(client.facts().borrow().as_deref()).config;
         let settings = watch::Sender::new(Arc::new(config.clone()));
-        let objects = record::store(config)?;
         let ledger =
             Ledger::start(&plan, &own, &voters, &client, &links, objects.clone(), &metrics)?;
         let rules = Rules::new(&plan, config, &client, &metrics)?;

@@ -22,7 +22,7 @@ mod table;
 mod token;
 mod transcode;
 
-use std::{path::PathBuf, process::ExitCode, sync::LazyLock};
+use std::{io, path::PathBuf, process::ExitCode, sync::LazyLock};
 
 use clap::{Args, Parser, Subcommand};
 
@@ -144,6 +144,14 @@ pub fn main() -> ExitCode {
     exit_quietly_on_closed_stdout();
     match execute(cli) {
         Ok(()) => ExitCode::SUCCESS,
+        // The reader of the output has left. Errors of connections are not of this type.
+        Err(error)
+            if error
+                .downcast_ref()
+                .is_some_and(|error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe) =>
+        {
+            ExitCode::SUCCESS
+        }
         Err(error) => {
             // One line an error: problems of a configuration are several errors.
             for line in format!("{error:#}").lines() {

@@ -25,7 +25,6 @@ pub(crate) fn restore(config: &Config, file: &Path) -> anyhow::Result<(NodeId, R
     let (node, address) = member(config)?;
     let _lock = assemble::lock(&config.node.data)?;
     let restored = cluster::restore(&backup, &config.node.data, &node, address)?;
-    Memory::of(&config.node.data).forget()?;
     Ok((node, restored))
 }
 
@@ -49,7 +48,6 @@ pub(crate) fn reset(
         }
     };
     let founded = cluster::replace(id, &config.node.data, &node, address)?;
-    memory.forget()?;
     Ok((node, founded))
 }
 

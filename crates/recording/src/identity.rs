@@ -76,6 +76,8 @@ pub struct Verifier {
     markers: Store,
     claim: Claim,
     is_open: bool,
+    /// The newest marker that this node has listed while the store has been open.
+    listed: Option<Identity>,
     has_changed: bool,
     /// The last identity seen, and since when.
     seen: Option<(Identity, Instant)>,
@@ -87,7 +89,16 @@ impl Verifier {
     pub fn new(client: Client, store: Store, claim: Claim) -> Self {
         store.set_access(Access::Pending);
         let markers = markers(&store);
-        Self { client, store, markers, claim, is_open: false, has_changed: false, seen: None }
+        Self {
+            client,
+            store,
+            markers,
+            claim,
+            is_open: false,
+            listed: None,
+            has_changed: false,
+            seen: None,
+        }
     }
 
     /// Verifies until it is dropped.
@@ -111,7 +122,10 @@ impl Verifier {
                     tracing::debug!(%error, "sequence of the recording store not raised");
                 }
             }
-            let _ = timeout(CHECK_EVERY, facts.changed()).await;
+            tokio::select! {
+                _ = timeout(CHECK_EVERY, facts.changed()) => {}
+                () = self.store.wanted() => {}
+            }
         }
     }
 
@@ -130,18 +144,24 @@ impl Verifier {
             }
             // An outage says nothing about the identity.
             Err(_) if self.is_open => {}
-            Err(error) => self.store.set_access(Access::Refused(error.to_string())),
+            Err(error) => self.store.set_access(Access::Unreachable(error.to_string())),
         }
     }
 
     /// What is wrong with the store.
-    async fn fault(&self, facts: &Facts) -> Result<Option<&'static str>> {
+    async fn fault(&mut self, facts: &Facts) -> Result<Option<&'static str>> {
         let expected = facts.get::<Identity>(NAME).map_err(Error::unavailable)?;
         let found = list(&self.markers).await?;
         let Some(expected) = expected else { return Ok(self.claim(facts, found).await) };
         let own = found.iter().filter(|marker| marker.identity.id == expected.id);
-        Ok(match own.map(|marker| marker.identity.sequence).max() {
-            Some(sequence) if sequence >= expected.sequence => None,
+        let newest = own.map(|marker| marker.identity.sequence).max();
+        // The listing of a network file system may lag behind the fact; it never goes back.
+        let listed = self.listed.take().filter(|listed| listed.id == expected.id);
+        Ok(match newest {
+            Some(sequence) if sequence >= listed.as_ref().unwrap_or(&expected).sequence => {
+                self.listed = Some(Identity { sequence, ..expected });
+                None
+            }
             Some(_) => Some("is an older copy of the cluster's store"),
             None if found.is_empty() => {
                 Some("is empty, not mounted, or not the store that the cluster uses")

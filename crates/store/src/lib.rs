@@ -21,7 +21,7 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub use self::error::{Error, Result, optional};
 
@@ -31,7 +31,7 @@ const ROOT: &str = "tidewater-v1";
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit of a write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time for which an operation waits for the first verification of the store.
+/// Time for which an operation waits for the verification of the store.
 pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests that one task has under way at once.
 pub const PARALLEL_REQUESTS: usize = 8;
@@ -75,6 +75,8 @@ pub enum Access {
     Open,
     /// It is being verified; operations wait for [`VERIFY_TIMEOUT`].
     Pending,
+    /// It could not be verified, for this reason; operations wait for another attempt.
+    Unreachable(String),
     /// Operations fail with this reason.
     Refused(String),
 }
@@ -83,6 +85,7 @@ pub enum Access {
 struct Gate {
     access: watch::Sender<Access>,
     has_changed: AtomicBool,
+    wanted: Notify,
 }
 
 /// A folder, and the space to leave free on its disk.
@@ -182,6 +185,11 @@ impl Store {
     /// Opens or closes the store for all its handles.
     pub fn set_access(&self, access: Access) {
         self.gate.access.send_replace(access);
+    }
+
+    /// Resolves when an operation waits for a store that is [`Access::Unreachable`].
+    pub async fn wanted(&self) {
+        self.gate.wanted.notified().await;
     }
 
     /// Whether an object has been written or deleted since the last call.
@@ -342,12 +350,14 @@ impl Store {
     /// The path of a key, if the store may be used.
     async fn path(&self, key: &str) -> Result<Path> {
         let mut access = self.gate.access.subscribe();
-        let verified = access.wait_for(|access| *access != Access::Pending);
-        let _ = tokio::time::timeout(VERIFY_TIMEOUT, verified).await;
+        if matches!(*access.borrow(), Access::Pending | Access::Unreachable(_)) {
+            self.gate.wanted.notify_one();
+            let _ = tokio::time::timeout(VERIFY_TIMEOUT, access.changed()).await;
+        }
         match &*access.borrow() {
             Access::Open => Ok(Path::from(format!("{}/{}/{key}", self.prefix, self.root))),
             Access::Pending => Err(Error::unavailable("the store has not been verified yet")),
-            Access::Refused(why) => Err(Error::unavailable(why)),
+            Access::Unreachable(why) | Access::Refused(why) => Err(Error::unavailable(why)),
         }
     }
 }

@@ -112,8 +112,18 @@ impl Links {
     ///
     /// # Errors
     /// Those of [`Endpoint::connect`]; the same error again within [`FAILURE_MEMORY`]; [`Error::Full`]
-    /// beyond [`MAX_LINKS`].
+    /// beyond [`MAX_LINKS`]; [`Error::Refused`] for a release that the cluster no longer admits.
     pub async fn get(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
+        let peer = self.get_or_dial(node, address).await?;
+        // Such a node may serve an empty ledger under the name of the ledger's node.
+        if !self.endpoint.membership().admits(peer.version()) {
+            let reason = format!("{node} runs an older release, which this cluster refuses");
+            return Err(Error::Refused { code: CloseCode::Incompatible, reason });
+        }
+        Ok(peer)
+    }
+
+    async fn get_or_dial(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
         let link = self.link(node)?;
         let mut state = Arc::clone(&link.state).lock_owned().await;
         match &mut *state {

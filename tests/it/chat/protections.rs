@@ -15,7 +15,8 @@ use crate::chat::room_state::{join, secret};
 use crate::fixtures::places::{Place, lay_out};
 
 /// Registers `place` as a control node of the first release does that was never added to the Raft group.
-async fn older_control_node(place: &Place, control: &Place) -> Result<Client> {
+/// The cluster becomes one whose upgrade is not finished.
+pub(crate) async fn older_control_node(place: &Place, control: &Place) -> Result<Client> {
     let (id, certs) = (NodeId::new(place.id)?, place.config.with_file_name("certs"));
     let (cert, key) = (certs.join(format!("{id}.pem")), certs.join(format!("{id}.key")));
     let identity = IdentityFiles { ca: certs.join("ca.pem"), cert, key }.load(&id)?;
@@ -46,6 +47,7 @@ async fn older_control_node(place: &Place, control: &Place) -> Result<Client> {
     let config = ClientConfig { spec, control, unix_ms: cluster::unix_ms };
     let metrics = cluster::Metrics::register(&Default::default())?;
     let client = Client::connect(config, Links::new(endpoint), metrics)?;
+    client.set("fact.upgrade", None).await?;
     eventually("it registers", async || client.nodes().borrow().get(&id).map(drop)).await?;
     Ok(client)
 }

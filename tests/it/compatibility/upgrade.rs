@@ -3,6 +3,7 @@
 //!
 //! `make upgrade` builds the release and names its binary in `TIDEWATER_RELEASED`.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -137,14 +138,30 @@ impl Cluster {
         let finish = async || self.places[0].json(&["cluster", "upgrade", "finish"]).await.ok();
         eventually("the upgrade is finished", finish).await?;
         self.places[0].json(&set).await?;
-        for at in [4, 2] {
+        for at in [4, 0] {
             self.nodes[at].take().context("it runs")?.terminate().await?;
+            // As on a machine that was replaced from an old image.
+            let (ledger, aside) =
+                (self.places[at].data().join("events.db"), self.places[at].data().join("aside"));
+            let has_ledger = fs::rename(&ledger, &aside).is_ok();
             let mut older = Command::new(released);
             older.args(["run", "--config"]).arg(&self.places[at].config);
             let older = Tidewater::spawn(older, [""; 0])?;
             older.log().says(&["has finished its upgrade"]).await?;
             ensure!(http::get(self.places[at].at(8081), "/readyz").await?.status == 503);
-            older.kill().await?;
+            if has_ledger {
+                let until = Instant::now() + Duration::from_secs(10);
+                while Instant::now() < until {
+                    ensure!(
+                        gift(self.places[1].at(8081), "empty", "released").await
+                            == Gift::Unavailable
+                    );
+                }
+            }
+            older.terminate().await?;
+            if has_ledger {
+                fs::rename(aside, ledger)?;
+            }
             self.start(at, &process::binary().to_string_lossy()).await?;
         }
         self.add_state("finished".to_owned()).await

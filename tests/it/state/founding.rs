@@ -83,3 +83,43 @@ async fn edge_joins_another_cluster_only_after_forgetting_its_own() -> Result<()
     ensure!(upgrade["finished"] == true, "a new cluster needs no final step: {upgrade}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_cluster_returns_to_no_former_ledger_or_retention() -> Result<()> {
+    let mut cluster = Cluster::running(["o1", "e1"], "").await?;
+    let (_push, data) = (cluster.push("a"), cluster.place("o1").data());
+    let backup = cluster.path("control.backup").display().to_string();
+    let o1 = async |cluster: &Cluster, args: &[&str]| {
+        cluster.place("o1").json(&[&["cluster"], args].concat()).await
+    };
+    o1(&cluster, &["ledger", "move", "e1"]).await?;
+    o1(&cluster, &["config", "set", "events.retention=1h"]).await?;
+    cluster.pay("o1", &["A-1"]).await?;
+    o1(&cluster, &["backup", &backup]).await?;
+    cluster.stop("e1").await?;
+    let ledger = cluster.back_up("e1", "ledger.db").await?;
+    o1(&cluster, &["ledger", "restore", &ledger, "--node", "o1"]).await?;
+    o1(&cluster, &["config", "set", "events.retention=365d"]).await?;
+    cluster.start(&["e1"]).await?;
+    cluster.pay("o1", &["A-2"]).await?;
+
+    for remembers in [true, false] {
+        cluster.stop("o1").await?;
+        fs::remove_file(data.join("control.redb"))?;
+        if !remembers {
+            fs::remove_file(data.join("cluster.json"))?;
+        }
+        cluster.offline("o1", &["cluster", "restore", &backup]).await?;
+        cluster.start(&["o1"]).await?;
+        if remembers {
+            ensure!(o1(&cluster, &["config", "get", "events.retention"]).await?["value"] == "365d");
+        } else {
+            cluster.status_says("o1", &["nothing expires", "cluster config confirm"]).await?;
+            cluster.status_says("o1", &["e1: ", "events.db is missing"]).await?;
+            o1(&cluster, &["ledger", "move", "o1"]).await?;
+        }
+        cluster.ensure_used("o1", &["A-1", "A-2"]).await?;
+    }
+    o1(&cluster, &["config", "confirm"]).await?;
+    cluster.shows("o1", "/metrics", "tidewater_cluster_fault{subject=\"config\"} 0").await
+}

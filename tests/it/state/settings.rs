@@ -58,7 +58,13 @@ async fn set_values_take_effect_on_running_nodes_and_outlast_restarts() -> Resul
     cluster.stop("e1").await?;
     cluster.stop("o1").await?;
     cluster.spawn("e1")?;
-    playlist(&cluster, "/live/a/main.m3u8", 401).await.map(drop)
+    cluster.shows("e1", "/readyz", "has not joined").await?;
+    let ready = http::get(cluster.admin("e1"), "/readyz").await?.text();
+    ensure!(
+        !ready.contains("allow_guests=true"),
+        "the value is remembered without a leader: {ready}"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -57,7 +57,8 @@ async fn revoke(
 ) -> ApiResult<Response> {
     let new: view::Revocation = json(&headers, &body)?;
     // It would revoke nothing, and a valid token would appear in the log and in the list of revocations.
-    if new.token.as_ref().is_some_and(|id| id.starts_with("eyJ") && id.split('.').count() == 3) {
+    let is_jwt = |word: &str| word.starts_with("eyJ") && word.split('.').count() == 3;
+    if new.token.as_ref().is_some_and(|id| id.split([' ', '=', '"']).any(is_jwt)) {
         return Err(Problem::unprocessable("token is a whole JWT; give its id, the jti claim"));
     }
     let on = denial_target(new.token, new.user, new.room)?;
@@ -113,7 +114,6 @@ async fn list(
     let next = next_page(&denylist, limit, |(on, _)| cursor_text(on));
     let now_s = clock::unix_s();
     let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
-    let active = active.filter(|(on, denial)| !auth::is_revoked_key(on, denial));
     let revocations = active.map(|(on, denial)| revocation(on, denial)).collect();
     Ok(Json(view::Revocations { revocations, next }))
 }

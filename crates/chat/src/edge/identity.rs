@@ -144,7 +144,7 @@ pub(crate) fn identify(
     };
     let (r, lv, follows) = (role(claims.role).into(), claims.level, claims.follows);
     Ok(Known {
-        user: User { r, lv, follows, p: shown_profile(&claims.profile), ..user },
+        user: User { r, lv, follows, p: shown_profile(&claims), ..user },
         permissions,
         claims: Some(claims),
     })
@@ -152,8 +152,14 @@ pub(crate) fn identify(
 
 /// The profile that the room is shown. OpenID Connect has a claim of the same name, the URL of the user's profile page
 /// (Core 1.0, section 5.1), which issuers add without meaning to publish it.
-fn shown_profile(json: &str) -> String {
-    let is_url = json.starts_with('"') && json.contains("://");
+fn shown_profile(claims: &Claims) -> String {
+    let json = &claims.profile;
+    // The API's own tokens have such an id, and a profile only on request.
+    let is_own = claims
+        .id
+        .as_ref()
+        .is_some_and(|id| id.len() == 32 && id.bytes().all(|b| b.is_ascii_hexdigit()));
+    let is_url = !is_own && json.starts_with('"') && json.contains("://");
     if is_url || json.len() > MAX_PROFILE_BYTES { String::new() } else { json.to_owned() }
 }
 
@@ -267,6 +273,8 @@ mod tests {
                 Claims { profile: profile.to_owned(), ..claims(TokenRole::Member, Some("u7")) };
             let (user, _) = with(&claims, false).unwrap();
             assert_eq!(user.p, if is_shown { profile } else { "" });
+            let (user, _) = with(&Claims { id: Some("0f".repeat(16)), ..claims }, false).unwrap();
+            assert_eq!(user.p == profile, profile != long, "in a token of the API");
         }
     }
 

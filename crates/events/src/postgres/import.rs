@@ -10,8 +10,9 @@ use tokio::sync::mpsc;
 use tokio_postgres::{Client, Transaction};
 
 use super::{Server, chain, statement};
+use crate::error::text;
 use crate::identity::{self, Identity};
-use crate::location::{existing, text};
+use crate::sqlite::existing;
 
 const TABLES: &str = "
 SELECT name, (SELECT group_concat(name) FROM pragma_table_info(tables.name)),

@@ -76,7 +76,7 @@ pub(super) fn add_conditions(
         if registration.borrow().is_registered {
             return known.borrow().is_none().then(|| format!("{id} has not received the cluster's settings yet"));
         }
-        let lineage = lineage?;
+        let lineage = lineage.filter(|_| !registration.borrow().is_removed)?;
         match &health {
             Some(health) if health.borrow().is_empty => Some(format!(
                 "{id} founds no cluster, because {lineage} exists. If a control node of it runs, list that one in \

@@ -85,17 +85,18 @@ impl Stopped {
             );
         }
         println!("Now:");
-        println!("  1. start {node}; edges and origins find it by themselves once restarted");
+        println!("  1. start {node}; edges and origins find it by themselves");
         println!(
             "  2. on all other control nodes delete control.redb, nothing else, and start them"
         );
         println!("  3. tidewater cluster add ID HOST:PORT, for each of them");
         match what {
             "reset" => println!(
-                "Publish keys, revocations, bans and settings of the former cluster are lost."
+                "Publish keys, revocations, bans and room settings of the former cluster are lost."
             ),
             _ => println!(
-                "Whatever the former cluster changed after revision {from_revision} is forgotten."
+                "Whatever the former cluster changed after revision {from_revision} is forgotten: repeat later bans, \
+                 revocations and room settings, and check tidewater cluster status."
             ),
         }
         Ok(())

@@ -16,8 +16,9 @@ use cluster::facts::Facts;
 use config::shared::{LEDGER_ENGINE, LEDGER_NODE};
 use http::{HeaderMap, StatusCode};
 use ledger::{Action, NAME, Place, Record, Source, Task};
+use recording::identity;
 use wire::NodeId;
-use wire::control::{NodeState, NodeStatus};
+use wire::control::{FACTS_SINCE, NodeState, NodeStatus};
 
 use super::{node_id, upgrade::require_finished};
 use crate::v1::{ApiResult, Routes, control, json, optional_json, router};
@@ -118,8 +119,14 @@ async fn accept_recordings(
     State(state): State<AdminState>,
 ) -> ApiResult<Json<view::RecordingStore>> {
     let store = crate::v1::recordings::library(&state)?.store();
-    control(state.client.refresh_facts()).await?;
-    let id = recording::identity::accept(&state.client, store).await?.id;
+    let facts = control(state.client.refresh_facts()).await?;
+    let is_refused = state.client.faults().iter().any(|(subject, _)| subject == identity::NAME);
+    if let (false, Ok(Some(identity::Identity { id, .. }))) =
+        (is_refused, facts.get(identity::NAME))
+    {
+        return Ok(Json(view::RecordingStore { id }));
+    }
+    let id = identity::accept(&state.client, store).await?.id;
     tracing::info!(id, "recording store accepted by the operator");
     Ok(Json(view::RecordingStore { id }))
 }
@@ -154,12 +161,18 @@ async fn begin(
     task: Task,
 ) -> ApiResult<Response> {
     let Task { node, action } = &task;
-    if record.holder().is_some_and(|holder| holder != node) {
+    // Nodes of the previous release look for the ledger where their files name it.
+    let is_named = state.config.borrow().ledger_nodes().contains(node);
+    if record.holder().is_some_and(|holder| holder != node) && !is_named {
         require_finished(facts)?;
     }
-    if state.client.nodes().borrow().get(node).is_none() {
+    let Some(versions) = state.client.nodes().borrow().get(node).map(|row| row.spec.versions)
+    else {
         return Err(Problem::not_found(format!("node {node} is not in the cluster"))
             .with_code("unknown_node"));
+    };
+    if versions.control < FACTS_SINCE {
+        return Err(conflict(format!("node {node} runs an older release; upgrade it first")));
     }
     if !is_running(state, node) {
         return Err(conflict(format!("node {node} is down")));
@@ -197,7 +210,7 @@ pub(super) fn warnings(facts: &Facts, nodes: &[NodeStatus]) -> Vec<String> {
     let Some(record) = record(facts) else { return Vec::new() };
     let Some(holder) = record.holder() else { return Vec::new() };
     let lost = match nodes.iter().find(|node| node.info.spec.id == *holder) {
-        None => Some("was removed"),
+        None => (!nodes.is_empty()).then_some("was removed"),
         Some(node) => (node.info.state == NodeState::Down).then_some("is down"),
     };
     let lost = lost.map(|state| format!(
@@ -213,7 +226,14 @@ pub(super) fn warnings(facts: &Facts, nodes: &[NodeStatus]) -> Vec<String> {
     let unmigrated = names_postgres(facts).then(|| {
         "events.store names PostgreSQL, but the ledger is still in SQLite: tidewater cluster ledger migrate".to_owned()
     });
-    [lost, stuck, unmigrated].into_iter().flatten().collect()
+    let is_down = |task: &&Task| {
+        nodes.iter().any(|it| it.info.spec.id == task.node && it.info.state == NodeState::Down)
+    };
+    let stalled = record.task.as_ref().filter(is_down).filter(|task| task.node != *holder).map(|task| format!(
+        "gifts may be refused: the ledger's task waits for {}, which is down. To cancel it: tidewater cluster ledger \
+         move {holder}", task.node
+    ));
+    [lost, stalled, stuck, unmigrated].into_iter().flatten().collect()
 }
 
 /// Logs that a removed node has taken the ledger with it.

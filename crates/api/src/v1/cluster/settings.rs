@@ -9,7 +9,7 @@ use axum::{
     extract::State,
     response::{IntoResponse, Response},
 };
-use cluster::facts::{Facts, Setting, Source};
+use cluster::facts::{Facts, RESTORE, Restore, Setting, Source};
 use config::shared::{KEYS, Key};
 use http::HeaderMap;
 use wire::control::ReportGroup;
@@ -19,7 +19,7 @@ use crate::v1::{ApiResult, Routes, control, json, router};
 use crate::{AdminState, audit::Subject, problem::Problem, view};
 
 pub(super) fn routes() -> Routes {
-    router!("Cluster": cluster_config, set_cluster_config)
+    router!("Cluster": cluster_config, set_cluster_config, confirm_cluster_config)
 }
 
 /// List the cluster-wide settings, and the nodes whose configuration has other values.
@@ -75,6 +75,20 @@ async fn set_cluster_config(
         Ok(()) => (subject, cluster_config(State(state)).await).into_response(),
         Err(problem) => (subject, problem).into_response(),
     })
+}
+
+/// Confirm settings that were restored from a backup, so that recordings and events expire again.
+#[utoipa::path(post, path = "/cluster/config/confirm", security(("bearer" = [Cluster])),
+    responses((status = 200, body = view::ClusterConfig)))]
+async fn confirm_cluster_config(
+    State(state): State<AdminState>,
+) -> ApiResult<Json<view::ClusterConfig>> {
+    let facts = control(state.client.refresh_facts()).await?;
+    if facts.is_unconfirmed() {
+        control(state.client.swap_fact(&facts, RESTORE, &Restore { is_confirmed: true })).await?;
+        tracing::info!("restored settings confirmed");
+    }
+    cluster_config(State(state)).await
 }
 
 fn setting_view(

@@ -37,10 +37,18 @@ pub(in crate::cli) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+    /// Confirm settings that were restored from a backup, so that recordings and events expire again
+    Confirm {
+        #[command(flatten)]
+        ask: Ask,
+    },
 }
 
 pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
-    let (Command::Get { ask, .. } | Command::Set { ask, .. } | Command::Diff { ask }) = &command;
+    let (Command::Get { ask, .. }
+    | Command::Set { ask, .. }
+    | Command::Diff { ask }
+    | Command::Confirm { ask }) = &command;
     let client = Client::new(ask, sources)?;
     match &command {
         Command::Get { key: None, .. } => {
@@ -56,14 +64,20 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
                 .find(|setting| setting.key == *key);
             let setting = setting.with_context(|| format!("no running node uses {key}"))?;
             let value = setting.value.as_ref();
-            let value = value
-                .with_context(|| format!("the files disagree on {key}; see cluster config diff"))?;
+            let value = value.with_context(|| {
+                format!("the nodes have not agreed on {key} yet; see cluster config diff")
+            })?;
             done(ask, &setting, value)
         }
         Command::Set { values: arguments, .. } => {
             let new = NewClusterConfig { settings: pairs(arguments)?.into_iter().collect() };
             let mut config: ClusterConfig = client.put(PATH, &new)?;
             config.settings.retain(|setting| new.settings.contains_key(&setting.key));
+            done(ask, &config, &values(&config))
+        }
+        Command::Confirm { .. } => {
+            let config: ClusterConfig =
+                client.post(&format!("{PATH}/confirm"), &serde_json::json!({}))?;
             done(ask, &config, &values(&config))
         }
         Command::Diff { .. } => {
@@ -93,7 +107,7 @@ fn shown(value: &str) -> String {
 }
 
 fn value(setting: &ClusterSetting) -> String {
-    setting.value.as_deref().map_or("(files disagree)".to_owned(), shown)
+    setting.value.as_deref().map_or("(not agreed yet)".to_owned(), shown)
 }
 
 fn values(config: &ClusterConfig) -> String {
