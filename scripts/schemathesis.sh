@@ -60,14 +60,15 @@ ignored_auth.enabled = false
 TOML
 { cat "$work/all.toml"; printf '[parameters]\n"path.app" = "live"\n"path.name" = "demo"\n'; } >"$work/live.toml"
 
-# Targets and sources are not set: the node would connect to the made-up hosts.
+# Targets and sources are not set: the node would connect to the made-up hosts. Nor does it read made-up files as
+# backups of its ledger.
 round() {
   local config=$1
   shift
   PYTHONPATH=target/schemathesis "$tool" --config-file "$config" run "http://$admin/api/v1/openapi.json" --no-color --continue-on-failure \
     --exclude-operation-id delete_cluster_nodes_id --exclude-operation-id post_cluster_nodes_id_drain \
     --exclude-operation-id put_rooms_app_name_targets_id --exclude-operation-id put_rooms_app_name_source \
-    --exclude-operation-id post_cluster_members "$@" || failed=1
+    --exclude-operation-id post_cluster_members --exclude-operation-id post_cluster_ledger_restore "$@" || failed=1
 }
 failed=0
 round "$work/all.toml"

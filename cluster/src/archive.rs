@@ -95,8 +95,6 @@ pub fn replace(
     create(state, 0, data, node, addr)
 }
 
-/// Writes the store. Facts that the node remembers from after `revision` replace those of `state`: outdated ones would
-/// name a former ledger, or delete by a former retention.
 fn create(
     mut state: State,
     revision: u64,
@@ -112,6 +110,13 @@ fn create(
         );
         return Err(Error::Backup(why));
     }
+    keep_remembered(&mut state, revision, data)?;
+    write(&store, state, 1, node, addr)
+}
+
+/// Replaces the facts of `state` by those that the node remembers from after `revision`: outdated ones would name a
+/// former ledger, or delete by a former retention.
+fn keep_remembered(state: &mut State, revision: u64, data: &Path) -> Result<(), Error> {
     let memory = Memory::of(data);
     match memory.load().ok().flatten().filter(|facts| facts.lineage == state.lineage()) {
         Some(remembered) if remembered.revision > revision => state.preset(remembered.values),
@@ -125,7 +130,7 @@ fn create(
             }
         }
     }
-    write(&store, state, 1, node, addr)
+    Ok(())
 }
 
 /// Founds a cluster from the store of the last control node, when a majority of the voters is lost
@@ -143,7 +148,11 @@ pub fn recover(data: &Path, node: &NodeId, addr: SocketAddr) -> Result<RestoredC
         return Err(Error::Backup(why));
     }
     let image = disk(&store)?.load()?;
-    let (state, term) = replay(image)?;
+    let (mut state, term) = replay(image)?;
+    let revision = state.revision();
+    if Memory::of(data).load().is_ok_and(|facts| facts.is_some()) {
+        keep_remembered(&mut state, revision, data)?;
+    }
     let fresh = data.join(format!("{STORE_FILE}.recovered"));
     // Left behind by a recovery that did not end.
     let _ = fs::remove_file(&fresh);
@@ -192,7 +201,12 @@ fn write(
     let mut disk = disk(store)?;
     let name = disk.load()?.disk;
     let from_revision = state.revision();
-    let raft_id = state.start_new_cluster(cluster, (node.clone(), addr), name, EPOCH_JUMP);
+    // The same backup may have been restored before.
+    let remembered = store.parent().and_then(|data| Memory::of(data).load().ok()?);
+    let jumps = remembered
+        .map_or(0, |facts| facts.revision.saturating_sub(from_revision) / (EPOCH_JUMP / 2));
+    let raft_id =
+        state.start_new_cluster(cluster, (node.clone(), addr), name, EPOCH_JUMP * (1 + jumps));
     disk.write(&bootstrap_batch(&state, raft_id, term)?)?;
     let (revision, rooms) = (state.revision(), state.room_count());
     Ok(RestoredCluster { cluster, from_revision, revision, rooms })

@@ -262,6 +262,11 @@ impl<D: Disk> Driver<D> {
         &self.replica.state
     }
 
+    /// The index of the last entry of the log.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.node.last_index()
+    }
+
     /// Names relays for rooms with `edges` subscribers or more in a region; 0 is never.
     pub(crate) fn set_relay_edges(&mut self, edges: u32) {
         self.scheduler.relays = RelayScheduler::new(edges);

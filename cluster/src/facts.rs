@@ -56,7 +56,7 @@ pub struct Facts {
     /// The control nodes.
     pub voters: Vec<(NodeId, SocketAddr)>,
     pub(crate) values: BTreeMap<String, String>,
-    /// The log index at which the node received them.
+    /// A log index at which they were current.
     pub(crate) revision: u64,
     /// Where the copy comes from.
     #[serde(skip)]
@@ -116,6 +116,10 @@ impl Facts {
     #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
         !matches!(self.get(RESTORE), Ok(None | Some(Restore { is_confirmed: true })))
+    }
+
+    pub(crate) fn is_only_voter(&self, node: &NodeId) -> bool {
+        matches!(&self.voters[..], [(only, _)] if only == node)
     }
 
     pub(crate) fn level(&self) -> u16 {

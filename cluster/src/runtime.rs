@@ -27,7 +27,6 @@ use crate::driver::{Driver, Input, Leadership, Now, PeerRequest, Stats, Token};
 use crate::facts::{self, Facts};
 use crate::metrics::Metrics;
 use crate::raft::ready::Fault;
-use crate::state::State;
 use crate::storage::redb::RedbDisk;
 use crate::storage::{Disk as _, Identity, StorageError};
 use crate::transport::Transport;
@@ -196,8 +195,9 @@ impl Runtime {
         self.initial_members.iter().chain(remembered).any(|(node, _)| node == peer)
     }
 
-    /// Tells the endpoint the lineage of the state, unless the node remembers another.
-    fn announce(&self, state: &State) -> Result<(), Fault> {
+    /// Tells the endpoint the lineage of the state, unless the node remembers another, or a later state.
+    fn announce(&self, driver: &Driver<RedbDisk>) -> Result<(), Fault> {
+        let state = driver.state();
         // A member that waits for its first snapshot has none.
         if state.revision() == 0 {
             return Ok(());
@@ -206,6 +206,17 @@ impl Runtime {
         let remembered = self.founding.memory.as_ref().map(|facts| facts.lineage);
         if let Some(remembered) = remembered.filter(|remembered| *remembered != found) {
             return Err(StorageError::Foreign { found, remembered }.into());
+        }
+        // One of several voters may lag, and catches up from the others.
+        if let Some(memory) =
+            self.founding.memory.as_ref().filter(|facts| facts.is_only_voter(&self.me))
+            && driver.last_index() < memory.revision
+        {
+            return Err(StorageError::Older {
+                found: driver.last_index(),
+                remembered: memory.revision,
+            }
+            .into());
         }
         self.endpoint.membership().set_lineage(found);
         Ok(())
@@ -303,7 +314,7 @@ impl Runtime {
         let Identity { cluster, raft_id } = identity;
         let mut driver = Driver::start(self.me.clone(), disk, rand::random())?;
         driver.set_relay_edges(self.hub_edges);
-        self.announce(driver.state())?;
+        self.announce(&driver)?;
         self.endpoint.set_cluster(cluster);
         self.metrics.empty.set(0);
         self.transport.set_identity(identity);

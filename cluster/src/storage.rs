@@ -117,6 +117,18 @@ pub enum StorageError {
         /// The lineage that the node remembers.
         remembered: wire::ClusterId,
     },
+    /// The store of the only voter lacks entries that the node remembers.
+    #[error(
+        "control store is an older copy: it ends at revision {found}, and this node has seen {remembered}; put the \
+         current control.redb back, or to go on without the later keys, revocations and bans, stop the node and run: \
+         tidewater cluster recover --sole-survivor --config FILE"
+    )]
+    Older {
+        /// The last index of its log.
+        found: u64,
+        /// The revision that the node remembers.
+        remembered: u64,
+    },
     /// A failpoint or the simulation stopped the disk.
     #[error("control store: stopped at {0}")]
     Stopped(&'static str),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use wire::ClusterId;
 use wire::control::{
     FACTS_SINCE, FactSheet, NodeReport, Refusal, ReportGroup, ReportedSetting, Request, Response,
@@ -54,7 +54,7 @@ struct Progress {
 
 /// Exchanges and saves for as long as the client lives.
 pub(super) async fn run(shared: Arc<Shared>) {
-    tokio::join!(follow(&shared), save(&shared.facts));
+    tokio::join!(follow(&shared), save(&shared));
 }
 
 async fn follow(shared: &Shared) {
@@ -152,24 +152,32 @@ fn publish(shared: &Shared, facts: Facts) {
 }
 
 /// Keeps the memory up to date. Beside the exchanges, which a slow disk must not delay.
-async fn save(replica: &Replica) {
+async fn save(shared: &Shared) {
+    let (replica, mut saved_revision) = (&shared.facts, 0);
     let memory =
         replica.memory.subscribe().wait_for(Option::is_some).await.ok().and_then(|m| m.clone());
     let (Some(memory), mut facts) = (memory, replica.facts.subscribe()) else { return };
+    let mut is_due = true;
     loop {
         let current = facts.borrow_and_update().clone();
         if let Some(current) = current.filter(|facts| facts.source != Source::Memory) {
-            let memory = memory.clone();
-            let saved = tokio::task::spawn_blocking(move || memory.save(Facts::clone(&current)));
-            if let Ok(Err(error)) = saved.await {
-                tracing::warn!(%error, "cannot store the cluster's identity in node.data");
-                sleep(SAVE_RETRY).await;
-                continue;
+            let revision =
+                replica.progress.lock().revision.map_or(current.revision, |(_, revision)| revision);
+            // The only voter has nothing else to tell an older copy of its store by.
+            if is_due || current.is_only_voter(&shared.spec.id) && revision != saved_revision {
+                let (memory, current) =
+                    (memory.clone(), Facts { revision, ..Facts::clone(&current) });
+                if let Ok(Err(error)) =
+                    tokio::task::spawn_blocking(move || memory.save(current)).await
+                {
+                    tracing::warn!(%error, "cannot store the cluster's identity in node.data");
+                    sleep(SAVE_RETRY).await;
+                    continue;
+                }
+                saved_revision = revision;
             }
         }
-        if facts.changed().await.is_err() {
-            return;
-        }
+        is_due = timeout(EXCHANGE_EVERY, facts.changed()).await.is_ok();
     }
 }
 

@@ -395,8 +395,14 @@ async fn single_use_key_is_spent_only_on_acceptance() -> Result<()> {
 async fn whole_token_is_refused_as_the_id_of_a_revocation() -> Result<()> {
     let (_data, node, ready) = closed().await?;
     let whole = token(&ready, &["live/c", "--user", "u7"]).await?;
-    let response = http::post(ready.admin, "/api/v1/revocations", &json!({"token": whole})).await?;
-    ensure!(response.status == 422 && response.text().contains("jti"), "{response:?}");
-    ensure!(!response.text().contains(&whole) && !node.log().has(&[&whole]), "the token is shown");
+    for pasted in [whole.clone(), format!("Bearer {whole}")] {
+        let response =
+            http::post(ready.admin, "/api/v1/revocations", &json!({"token": pasted})).await?;
+        ensure!(response.status == 422 && response.text().contains("jti"), "{response:?}");
+        ensure!(
+            !response.text().contains(&whole) && !node.log().has(&[&whole]),
+            "the token is shown"
+        );
+    }
     node.kill().await
 }

@@ -249,6 +249,24 @@ async fn call_media(api: &mut Caller, rtmp: SocketAddr) -> Result<()> {
     Ok(())
 }
 
+async fn call_cluster(api: &mut Caller) -> Result<()> {
+    for (request, body) in [
+        ("PUT cluster/config", json!({"settings": {"hls.window": "9"}})),
+        ("GET cluster/config", Value::Null),
+        ("POST cluster/config/confirm", Value::Null),
+        ("GET cluster/upgrade", Value::Null),
+        ("POST cluster/upgrade/finish", Value::Null),
+        ("POST cluster/recordings/accept", Value::Null),
+        ("POST cluster/ledger/move", json!({"node": "o1"})),
+        ("POST cluster/ledger/restore", json!({})),
+    ] {
+        api.call(request, body).await?;
+    }
+    api.until("GET cluster/ledger", Value::Null, |ledger| ledger["failure"].is_string())
+        .await
+        .map(drop)
+}
+
 /// Response schemas are open, so a validator would not notice a field that the document lacks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_hold_only_documented_fields() -> Result<()> {
@@ -273,12 +291,18 @@ async fn responses_hold_only_documented_fields() -> Result<()> {
     call_media(&mut api, ready.rtmp).await?;
     http::post(ready.admin, "/api/v1/rooms/live/a/push/stop", &json!({})).await?;
     api.list("broadcasts").await?;
+    call_cluster(&mut api).await?;
     let problem = serde_json::from_slice(&http::get(ready.admin, "/api/v1/none").await?.body)?;
     check(&api.document, &api.document["components"]["schemas"]["Problem"], &problem)?;
 
-    // These need a second origin, a second control node or a CA in files.
-    let need_a_cluster =
-        ["post_cluster_members", "post_cluster_tokens", "post_rooms_app_name_place"];
+    // These need a second origin, a second control node, a CA in files, a lost ledger or PostgreSQL.
+    let need_a_cluster = [
+        "post_cluster_ledger_accept_loss",
+        "post_cluster_ledger_migrate",
+        "post_cluster_members",
+        "post_cluster_tokens",
+        "post_rooms_app_name_place",
+    ];
     ensure!(api.unchecked.iter().eq(need_a_cluster), "add calls of {:?}", api.unchecked);
     pushing.abort();
     watching.abort();

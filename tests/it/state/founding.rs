@@ -123,3 +123,31 @@ async fn restored_cluster_returns_to_no_former_ledger_or_retention() -> Result<(
     o1(&cluster, &["config", "confirm"]).await?;
     cluster.shows("o1", "/metrics", "tidewater_cluster_fault{subject=\"config\"} 0").await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_control_store_of_the_only_voter_is_refused() -> Result<()> {
+    let mut cluster = Cluster::running(["o1"], "").await?;
+    let (store, copy) =
+        (cluster.place("o1").data().join("control.redb"), cluster.path("older.redb"));
+    cluster.stop("o1").await?;
+    fs::copy(&store, &copy)?;
+    cluster.start(&["o1"]).await?;
+    cluster.place("o1").json(&["cluster", "config", "set", "events.retention=365d"]).await?;
+    let memory = store.with_file_name("cluster.json");
+    testkit::eventually("it is remembered", async || {
+        fs::read_to_string(&memory).ok().filter(|it| it.contains("365d"))
+    })
+    .await?;
+    cluster.stop("o1").await?;
+    fs::copy(copy, store)?;
+    cluster.spawn("o1")?;
+    cluster.shows("o1", "/readyz", "control store is an older copy").await?;
+    cluster.kill("o1").await?;
+    cluster.offline("o1", &["cluster", "recover", "--sole-survivor"]).await?;
+    cluster.start(&["o1"]).await?;
+    ensure!(
+        cluster.place("o1").json(&["cluster", "config", "get", "events.retention"]).await?["value"]
+            == "365d"
+    );
+    Ok(())
+}

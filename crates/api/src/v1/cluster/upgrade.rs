@@ -1,5 +1,7 @@
 //! `/api/v1/cluster/upgrade`: the last step of an upgrade, and what waits for it.
 
+use std::time::Duration;
+
 use auth::AdminScope::{Cluster, Read};
 use axum::{Json, extract::State};
 use cluster::facts::{CURRENT_LEVEL, Facts, UPGRADE, Upgrade};
@@ -12,6 +14,9 @@ use crate::{AdminState, problem::Problem, view};
 /// Features whose effect a node of the previous release would ignore or undo.
 const WAITING: [&str; 2] =
     ["cluster config set", "moving the ledger to another node or to PostgreSQL"];
+
+/// Time after which every connected node has fetched the facts, and refuses older releases too.
+const PROPAGATION: Duration = Duration::from_millis(1500);
 
 pub(super) fn routes() -> Routes {
     router!("Cluster": upgrade_status, finish_upgrade)
@@ -51,6 +56,7 @@ async fn finish_upgrade(State(state): State<AdminState>) -> ApiResult<Json<view:
         return Err(Problem::new(StatusCode::CONFLICT, why));
     }
     control(state.client.swap_fact(&facts, UPGRADE, &Upgrade { level: CURRENT_LEVEL })).await?;
+    tokio::time::sleep(PROPAGATION).await;
     tracing::info!("upgrade finished; nodes of older releases are refused");
     Ok(Json(view::Upgrade { finished: true, waiting: Vec::new(), ..upgrade }))
 }
