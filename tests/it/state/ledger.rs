@@ -191,7 +191,7 @@ async fn scheduled_backups_go_to_s3_and_restore_the_ledger() -> Result<()> {
     };
     let before = stored("ledger-");
     eventually("more backups", async || {
-        (stored("ledger-") >= before + 3 && stored("cluster-") > 0).then_some(())
+        (stored("ledger-") >= before + 5 && stored("cluster-") > 0).then_some(())
     })
     .await?;
     let listing =
