@@ -9,6 +9,7 @@ use testkit::{eventually, http};
 
 use super::{Cluster, Gift, gift, put_ledger, replace};
 use crate::fixtures::postgres::Postgres;
+use crate::fixtures::wan::Wan;
 use crate::recordings::s3::S3;
 
 const THREE: [&str; 4] = ["o1", "o2", "o3", "e1"];
@@ -123,6 +124,29 @@ async fn ledger_moves_under_gifts_by_command_and_by_the_files() -> Result<()> {
     cluster.status_says("e1", &["ledger", "SQLite on o3"]).await?;
     cluster.kill("e1").await?;
     cluster.ensure_used("o2", &orders).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ledger_and_settings_hold_on_long_lossy_links_through_a_failover() -> Result<()> {
+    let mut cluster = Cluster::new(THREE, "").await?;
+    let _wan = Wan::between(&cluster.places, |from, to| if from == to { 0 } else { 150 }).await?;
+    cluster.start(&THREE).await?;
+    let _push = cluster.push("a");
+    cluster.pay("o2", &["A-1"]).await?;
+    cluster.place("o2").json(&["cluster", "config", "set", "events.retention=365d"]).await?;
+    let moved = cluster.place("o2").json(&["cluster", "ledger", "move", "o3"]);
+    let ((), ledger) = tokio::try_join!(cluster.pay("o2", &["A-2", "A-3", "A-4"]), moved)?;
+    ensure!(ledger["node"] == "o3", "{ledger}");
+
+    // The founder and former node of the ledger returns with an empty disk.
+    cluster.kill("o1").await?;
+    fs::remove_dir_all(cluster.place("o1").data())?;
+    cluster.spawn("o1")?;
+    cluster.ensure_used("o2", &["A-1", "A-2", "A-3", "A-4"]).await?;
+    cluster.pay("o3", &["A-5"]).await?;
+    cluster.shows("e1", "/api/v1/cluster/config", "365d").await?;
+    cluster.plays("e1").await?;
+    cluster.log("o1").says(&["not founding another"]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
