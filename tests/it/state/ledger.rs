@@ -179,7 +179,12 @@ async fn ledger_migrates_to_postgres_and_survives_its_former_node() -> Result<()
     // The database goes back in time under the running nodes.
     postgres.run("pg_dump", &["--clean", "-fdump.sql"]).await?;
     cluster.pay("o2", &["A-4"]).await?;
-    postgres.run("psql", &["-1", "-fdump.sql"]).await?;
+    // It can lose a deadlock against a node's transaction; by default psql would then roll back and exit with 0.
+    let restore = async || postgres.run("psql", &["-1", "-vON_ERROR_STOP=1", "-fdump.sql"]).await;
+    eventually("the dump is restored", async || {
+        restore().await.inspect_err(|error| println!("not restored: {error:#}")).ok()
+    })
+    .await?;
     for id in ["o2: ", "o3: "] {
         cluster.status_says("o2", &[id, "PostgreSQL database is an older copy"]).await?;
     }
