@@ -10,6 +10,8 @@ use events::{Expected, Progress};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::record::Record;
+
 /// Name of the setting, with the version of its value: the ledger's id and the number.
 const SETTING: &str = "ledger-writes.1";
 /// Least interval between writes under sustained load.
@@ -28,6 +30,22 @@ pub(crate) async fn read(cluster: &Client, id: &str) -> Result<u64, String> {
         Some((of, Ok(writes))) => Ok(if of == id { writes } else { 0 }),
         _ => Err("the cluster's count of ledger writes is damaged".to_owned()),
     }
+}
+
+/// The higher of the number and what this node has `seen`. The nodes of a shared database overwrite each other's
+/// numbers, so each puts its own back while the stored one is lower.
+pub(crate) async fn raise(
+    cluster: &Client,
+    record: &Record,
+    seen: Option<&Expected>,
+) -> Result<u64, String> {
+    let known = read(cluster, &record.id).await?;
+    let Some(seen) = seen.filter(|seen| seen.writes > known) else { return Ok(known) };
+    if record.holder().is_none() {
+        // The next check repeats it.
+        let _ = write(cluster, seen).await;
+    }
+    Ok(seen.writes)
 }
 
 pub(crate) async fn write(cluster: &Client, reached: &Expected) -> Result<(), cluster::Error> {

@@ -287,6 +287,8 @@ impl Keeper {
     async fn verify(&self, state: &mut Option<Opened>, record: &Record) -> Result<(), Closed> {
         let location = self.location(record)?;
         let progress = self.parts.store.progress().borrow().clone();
+        let seen = progress.expected.filter(|seen| seen.id == record.id);
+        let known = || high_water::raise(&self.parts.cluster, record, seen.as_ref());
         let is_there = match &location {
             Location::Sqlite(file) => tokio::fs::try_exists(file).await.unwrap_or(true),
             Location::Postgres(_) => true,
@@ -297,21 +299,18 @@ impl Keeper {
         {
             if record.holder().is_none()
                 && self.parts.cluster.has_fresh_facts()
-                && let Ok(writes) = high_water::read(&self.parts.cluster, &record.id).await
+                && let Ok(writes) = known().await
             {
                 self.parts.store.expect_writes(writes);
             }
             return Ok(());
         }
-        let known = high_water::read(&self.parts.cluster, &record.id).await;
-        let known = known.map_err(|why| Closed::Waiting(location.clone(), why))?;
-        let seen =
-            progress.expected.filter(|seen| seen.id == record.id).map_or(0, |seen| seen.writes);
+        let known = known().await.map_err(|why| Closed::Waiting(location.clone(), why))?;
         let found = location.inspect().await;
         let found = found.map_err(|why| {
             Closed::Fault(location.clone(), format!("{location} cannot be opened: {why}"))
         })?;
-        match (record.mismatch(&found, known.max(seen)), found) {
+        match (record.mismatch(&found, known), found) {
             (Some(mismatch), _) => Err(refused(&location, &mismatch)),
             (None, Content::Identified(found)) if found.sealed < record.generation => {
                 let expected =
