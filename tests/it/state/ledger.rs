@@ -146,7 +146,8 @@ async fn ledger_and_settings_hold_on_long_lossy_links_through_a_failover() -> Re
     cluster.pay("o3", &["A-5"]).await?;
     cluster.shows("e1", "/api/v1/cluster/config", "365d").await?;
     cluster.plays("e1").await?;
-    cluster.log("o1").says(&["not founding another"]).await
+    ensure!(!cluster.log("o1").has(&["cluster founded"]));
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
