@@ -11,7 +11,8 @@ use std::time::SystemTime;
 pub struct FileVersion(Vec<Option<(SystemTime, u64)>>);
 
 impl FileVersion {
-    /// The present state of the files at `paths`.
+    /// The present state of the files at `paths`. Blocks, for ever on a hung mount: a running node calls it on a
+    /// blocking thread.
     pub fn read<P: AsRef<Path>>(paths: impl IntoIterator<Item = P>) -> Self {
         let version = |path: P| {
             let metadata = std::fs::metadata(path).ok()?;
