@@ -1,10 +1,14 @@
 //! Creates Prometheus metrics and registers them in one step.
 
+mod detached;
+
 use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     Result,
 };
+
+pub use self::detached::Detached;
 
 /// Extends a [`Registry`]. Every method fails if the name is invalid or already registered.
 pub trait Meter {
