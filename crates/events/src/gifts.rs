@@ -19,44 +19,55 @@ pub(crate) struct Commit<'a> {
     pub(crate) fence: Option<Epoch>,
 }
 
-/// Stores gifts in one pipeline and returns their outcomes in order. Only conflicts cost further round trips.
+/// The time of a transaction, in milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Now {
+    /// By the wall clock.
+    pub(crate) unix_ms: i64,
+    /// By the clock of retention, which ignores jumps: a repeated gift must not count twice because of one.
+    pub(crate) steady_ms: i64,
+}
+
+/// Stores gifts in one pipeline and returns their outcomes in order. Conflicts share further round trips.
 pub(crate) async fn commit<E: Engine>(
     engine: &E,
     commits: &[Commit<'_>],
-    now_ms: i64,
+    now: Now,
 ) -> Result<Vec<Outcome>, E::Failure> {
     let inserts = commits.iter().map(async |commit| match commit.fence {
         // Epoch 0 marks a gift that does not come from a home.
         Some(current) if commit.gift.epoch.0 != 0 && current > commit.gift.epoch => {
             Ok(Some(Err(Refusal::Stale { current })))
         }
-        _ => insert(engine, commit, 0, now_ms).await,
+        _ => insert(engine, commit, 0, now.unix_ms).await,
     });
     let inserted = try_join_all(inserts).await?;
-    let mut outcomes = Vec::with_capacity(commits.len());
+    let mut outcomes = Vec::new();
     for (commit, outcome) in commits.iter().zip(inserted) {
-        outcomes.push(match outcome {
-            Some(outcome) => outcome,
-            None => resolve_conflict(engine, commit, now_ms).await?,
+        outcomes.push(async move {
+            match outcome {
+                Some(outcome) => Ok(outcome),
+                None => resolve_conflict(engine, commit, now).await,
+            }
         });
     }
-    Ok(outcomes)
+    try_join_all(outcomes).await
 }
 
 /// The outcome of a gift whose key or order is taken.
 async fn resolve_conflict<E: Engine>(
     engine: &E,
     commit: &Commit<'_>,
-    now_ms: i64,
+    now: Now,
 ) -> Result<Outcome, E::Failure> {
     let Gift { room, user, client_id, .. } = commit.gift;
     // The second round covers another node that was faster with the next reuse of the key.
     for _ in 0..2 {
         let Some(found) = newest(engine, room, user, client_id).await? else { break };
-        if is_repeat(&found, now_ms) {
+        if is_repeat(&found, now.steady_ms) {
             return Ok(Ok(Response::Gift { row: Box::new(found.row), is_repeat: true }));
         }
-        if let Some(outcome) = insert(engine, commit, found.reuse + 1, now_ms).await? {
+        if let Some(outcome) = insert(engine, commit, found.reuse + 1, now.unix_ms).await? {
             return Ok(outcome);
         }
     }
@@ -98,10 +109,10 @@ pub(crate) async fn find<E: Engine>(
     room: &RoomId,
     user: &Id,
     client_id: &Id,
-    now_ms: i64,
+    now: Now,
 ) -> Result<Response, E::Failure> {
     let found = newest(engine, room, user, client_id).await?;
-    let repeated = found.filter(|found| is_repeat(found, now_ms));
+    let repeated = found.filter(|found| is_repeat(found, now.steady_ms));
     Ok(Response::Rows(repeated.into_iter().map(|found| found.row).collect()))
 }
 

@@ -70,7 +70,8 @@ impl Location {
             }
             Self::Postgres(server) => {
                 let (client, _driver) = server.connect().await?;
-                postgres::within(postgres::STATEMENT_TIMEOUT, identity::read(&client)).await?
+                postgres::within(postgres::STATEMENT_TIMEOUT, &client, identity::read(&client))
+                    .await?
             }
         };
         Ok(identity.map_or(Content::Anonymous, Content::Identified))
@@ -125,13 +126,10 @@ impl Location {
                 .await
             }
             Self::Postgres(server) => {
-                let (mut client, _driver) = server.connect().await?;
-                let changed = async {
-                    let transaction = client.transaction().await?;
-                    transaction.client().change(queries).await?;
-                    Ok(transaction.commit().await?)
-                };
-                postgres::within(postgres::STATEMENT_TIMEOUT, changed).await
+                let (client, _driver) = server.connect().await?;
+                postgres::within(postgres::STATEMENT_TIMEOUT, &client, client.change(queries))
+                    .await
+                    .map(drop)
             }
         }
     }

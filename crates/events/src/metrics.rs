@@ -114,7 +114,10 @@ impl Metrics {
         let _ = self.registry.unregister(Box::new(self.up.clone()));
         let _ = self.registry.unregister(Box::new(gauge.clone()));
         if let Some(store) = file {
-            self.registry.register(Box::new(LastBackup { store: store.to_owned(), gauge }))?;
+            self.registry.register(Box::new(meter::Detached::new(LastBackup {
+                store: store.to_owned(),
+                gauge,
+            })))?;
         }
         if is_kept { self.registry.register(Box::new(self.up.clone())) } else { Ok(()) }
     }

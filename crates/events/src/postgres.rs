@@ -1,10 +1,11 @@
 //! PostgreSQL as the store: two connections, one that writes and one that reads.
 //!
 //! In: batches and queries. Out: rows in the database, answers. A connection that is lost is made anew beside the
-//! loop, so that while the server is away every request is refused at once and nothing waits. Several nodes may write
-//! to one database: the keys of [`crate::schema`] make a gift one.
+//! loop. Requests wait for the first attempt only, so while the server is away they are refused at once. Several nodes
+//! may write to one database: the keys of [`crate::schema`] make a gift one.
 
 mod backlog;
+mod batch;
 mod conninfo;
 mod import;
 mod migration;
@@ -13,6 +14,7 @@ mod reader;
 mod server;
 mod statement;
 mod tls;
+mod transaction;
 mod writer;
 
 use std::time::Duration;
@@ -36,8 +38,8 @@ use crate::write_queue::{Job, WriteQueue};
 
 /// Time limit for a transaction or a query before its connection is given up.
 pub(crate) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time for which the next query waits for the connection after a cancelled one.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a request waits for the first attempt to connect.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pauses between attempts to connect.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -67,56 +69,70 @@ struct ManagedConnection {
     server: Server,
     state: State,
     backoff: Backoff,
+    /// Why there is no connection; none before the first attempt has failed.
+    failure: Option<String>,
 }
 
 enum State {
-    Up(Client, #[expect(dead_code, reason = "ends with the connection")] AbortOnDropHandle<()>),
+    /// With the task that drives it.
+    Up(Client, AbortOnDropHandle<()>),
     Connecting(AbortOnDropHandle<Result<Connection, String>>),
 }
 
 impl ManagedConnection {
     fn new(server: Server) -> Self {
-        let connecting = State::Connecting(connect_after(&server, Duration::ZERO));
-        Self { server, state: connecting, backoff: BACKOFF }
+        let state = State::Connecting(connect_after(&server, Duration::ZERO));
+        Self { server, state, backoff: BACKOFF, failure: None }
     }
 
     /// The connection, if it is up.
-    fn client(&mut self) -> Option<&mut Client> {
-        if matches!(&self.state, State::Up(client, _) if client.is_closed()) {
-            self.reconnect();
-        }
-        match &mut self.state {
-            State::Up(client, _) => Some(client),
-            State::Connecting(_) => None,
+    fn client(&self) -> Option<&Client> {
+        match &self.state {
+            State::Up(client, _) if !client.is_closed() => Some(client),
+            _ => None,
         }
     }
 
-    /// Waits until a try to connect has ended; pending while the connection is up. Cancel-safe.
+    /// The connection, after waiting for the first attempt to replace a lost one.
+    async fn ready(&mut self) -> Result<&Client, String> {
+        if self.client().is_none()
+            && self.failure.is_none()
+            && timeout(RECONNECT_TIMEOUT, self.connected()).await.is_err()
+        {
+            self.failure = Some("connecting".to_owned());
+        }
+        self.client().ok_or_else(|| self.failure.clone().unwrap_or_else(|| "connecting".to_owned()))
+    }
+
+    /// Waits until an attempt to connect has ended; one begins as soon as the connection is lost. Cancel-safe.
     async fn connected(&mut self) -> Result<(), String> {
-        let State::Connecting(task) = &mut self.state else { return std::future::pending().await };
-        match task.await.unwrap_or_else(|panic| Err(panic.to_string())) {
+        let attempt = loop {
+            match &mut self.state {
+                State::Up(_, driver) => drop(driver.await),
+                State::Connecting(task) => break task.await,
+            }
+            self.reconnect();
+        };
+        match attempt.unwrap_or_else(|panic| Err(panic.to_string())) {
             Ok((client, driver)) => {
-                self.state = State::Up(client, driver);
+                (self.state, self.failure) = (State::Up(client, driver), None);
                 self.backoff.reset();
                 Ok(())
             }
             Err(why) => {
                 self.state =
                     State::Connecting(connect_after(&self.server, self.backoff.next_pause()));
-                Err(why)
+                Err(self.failure.insert(why).clone())
             }
         }
     }
 
-    /// Cancels the running query at the server and makes another connection, waiting for it a moment so that
-    /// the next query finds it.
+    /// Cancels the running query at the server and makes another connection.
     async fn cancel(&mut self) {
         if let State::Up(client, _) = &self.state {
             self.server.cancel(client.cancel_token()).await;
         }
         self.reconnect();
-        // A failure shows with the next query.
-        let _ = timeout(RECONNECT_TIMEOUT, self.connected()).await;
     }
 
     /// Gives the connection up and makes another.
@@ -125,12 +141,13 @@ impl ManagedConnection {
     }
 }
 
-/// Waits for `work` up to a time limit. After a failure the connection is in an unknown state.
+/// Runs `work` in a transaction, up to a time limit. After a failure the connection is in an unknown state.
 pub(crate) async fn within<T>(
     limit: Duration,
+    client: &Client,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, String> {
-    match timeout(limit, work).await {
+    match timeout(limit, transaction::run(client, work)).await {
         Ok(result) => result.map_err(|failure| failure.to_string()),
         Err(_) => Err(format!("no response within {} s", limit.as_secs())),
     }

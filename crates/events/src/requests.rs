@@ -125,19 +125,22 @@ pub(crate) async fn store_events<'a, E: Engine>(
     engine: &E,
     jobs: &'a [Job],
 ) -> Result<Vec<&'a Event>, E::Failure> {
-    let mut stored = Vec::new();
+    let mut claims = Vec::new();
     for job in jobs {
-        if let Some(find) = batches::find_old(job, base::clock::unix_ms())
-            && !engine.select(&find, |_| Ok(())).await?.is_empty()
-        {
-            continue;
-        }
-        if engine.change(vec![batches::claim(job)]).await? > 0 {
-            engine.change(insertions(&job.from, events_of(job))).await?;
-            stored.extend(events_of(job));
-        }
+        claims.push(async move {
+            if let Some(find) = batches::find_old(job, base::clock::unix_ms())
+                && !engine.select(&find, |_| Ok(())).await?.is_empty()
+            {
+                return Ok(None);
+            }
+            Ok((engine.change(vec![batches::claim(job)]).await? > 0).then_some(job))
+        });
     }
-    Ok(stored)
+    let new: Vec<&Job> = try_join_all(claims).await?.into_iter().flatten().collect();
+    engine
+        .change(new.iter().flat_map(|job| insertions(&job.from, events_of(job))).collect())
+        .await?;
+    Ok(new.into_iter().flat_map(events_of).collect())
 }
 
 fn insertions(from: &NodeId, events: &[Event]) -> Vec<Query> {

@@ -214,6 +214,10 @@ CREATE TABLE IF NOT EXISTS ledger_identity (
     writes BIGINT NOT NULL,
     sealed BIGINT NOT NULL
 );
+CREATE TABLE IF NOT EXISTS retention_clock (
+    one BIGINT PRIMARY KEY,
+    state TEXT NOT NULL
+);
 CREATE TABLE IF NOT EXISTS message_deletions (
     room TEXT NOT NULL,
     is_user BIGINT NOT NULL,

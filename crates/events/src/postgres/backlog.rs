@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use tokio_postgres::{Client, Error, Transaction};
+use futures_util::future::{try_join, try_join3};
+use tokio_postgres::Client;
 
 use super::queries::Failure;
 use super::{ManagedConnection, STATEMENT_TIMEOUT, statement, within};
@@ -19,20 +20,23 @@ const SUMS_LOCK: i64 = 0x7469_6465_0000_0002;
 /// Adds up gifts that the transaction has stored, and the statistics of rooms. The last step before its commit, which
 /// releases the lock.
 pub(super) async fn add(
-    transaction: &Transaction<'_>,
+    client: &Client,
     stored: Vec<i64>,
     stats: Vec<Query>,
 ) -> Result<(), Failure> {
     if stored.is_empty() && stats.is_empty() {
         return Ok(());
     }
-    lock(transaction).await?;
-    transaction.client().change(stats).await?;
-    if !stored.is_empty() {
-        statement::execute(transaction, schema::SUM_IDS, &[&stored]).await?;
-        statement::execute(transaction, schema::WIDEN_IDS, &[&stored]).await?;
-    }
-    Ok(())
+    let sums = async {
+        if !stored.is_empty() {
+            let ids: &[&dyn statement::Value] = &[&stored];
+            let [sum, widen] = [schema::SUM_IDS, schema::WIDEN_IDS]
+                .map(|sql| statement::execute(client, sql, ids));
+            try_join(sum, widen).await?;
+        }
+        Ok(())
+    };
+    try_join3(lock(client), client.change(stats), sums).await.map(drop)
 }
 
 /// Adds up a portion of the backlog if one is due and the connection is up; returns the time until the next.
@@ -42,7 +46,10 @@ pub(super) async fn advance(
 ) -> Option<Duration> {
     let client =
         connection.client().filter(|_| backlog.wait().is_some_and(|wait| wait.is_zero()))?;
-    let summed = within(STATEMENT_TIMEOUT, sum_portion(client)).await;
+    let summed = within(STATEMENT_TIMEOUT, client, async {
+        Ok(try_join(lock(client), sums::add_portion(client)).await?.1)
+    })
+    .await;
     if summed.is_err() {
         connection.reconnect();
     }
@@ -50,16 +57,7 @@ pub(super) async fn advance(
     backlog.wait()
 }
 
-/// Returns how many gifts are left.
-async fn sum_portion(client: &mut Client) -> Result<u64, Failure> {
-    let transaction = client.transaction().await?;
-    lock(&transaction).await?;
-    let left = sums::add_portion(transaction.client()).await?;
-    transaction.commit().await?;
-    Ok(left)
-}
-
-async fn lock(transaction: &Transaction<'_>) -> Result<(), Error> {
-    statement::rows(transaction, "SELECT pg_advisory_xact_lock($1)", &[&SUMS_LOCK]).await?;
+async fn lock(client: &Client) -> Result<(), Failure> {
+    statement::rows(client, "SELECT pg_advisory_xact_lock($1)", &[&SUMS_LOCK]).await?;
     Ok(())
 }

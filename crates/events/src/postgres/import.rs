@@ -21,6 +21,9 @@ FROM sqlite_master AS tables WHERE type = 'table' AND name NOT LIKE 'sqlite%' AN
 const HAS_DATA: &str = "
 SELECT 1 WHERE EXISTS (SELECT FROM gifts) OR EXISTS (SELECT FROM events) OR EXISTS (SELECT FROM counters)";
 const SET_SEQUENCE: &str = "SELECT setval(pg_get_serial_sequence($1, 'id'), GREATEST($2, 1))";
+/// A copy takes as long as the store is large. The sealed store takes no gifts meanwhile, so it blocks no node.
+const LIMITS: &str = "
+SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = '60s'; SET LOCAL idle_in_transaction_session_timeout = '60s'";
 /// Size of the pieces in which rows are sent.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Pieces that wait for the server; the reader waits for a further one.
@@ -41,6 +44,7 @@ impl Server {
     pub async fn import(&self, file: &Path, source: &Identity) -> Result<(), String> {
         let (mut client, _driver) = self.connect().await?;
         let transaction = client.transaction().await.map_err(|error| chain(&error))?;
+        transaction.batch_execute(LIMITS).await.map_err(|error| chain(&error))?;
         check_target(transaction.client(), source).await?;
         let path = file.to_owned();
         for table in tokio::task::spawn_blocking(move || tables(&path)).await.map_err(text)?? {
@@ -89,8 +93,7 @@ fn tables(file: &Path) -> Result<Vec<Table>, String> {
 async fn copy(transaction: &Transaction<'_>, file: &Path, table: Table) -> Result<u64, String> {
     let Table { name, columns, last_id } = table;
     let failed = |error: tokio_postgres::Error| chain(&error);
-    let prepare = format!("SET LOCAL statement_timeout = 0; TRUNCATE {name}");
-    transaction.batch_execute(&prepare).await.map_err(failed)?;
+    transaction.batch_execute(&format!("TRUNCATE {name}")).await.map_err(failed)?;
     let sink = transaction.copy_in(&format!("COPY {name} ({columns}) FROM STDIN")).await;
     let mut sink = pin!(sink.map_err(failed)?);
     let (sender, mut chunks) = mpsc::channel(CHUNKS);

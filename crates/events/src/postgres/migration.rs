@@ -6,9 +6,11 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 
-use super::{chain, statement};
+use super::queries::Failure;
+use super::{statement, transaction};
 use crate::schema::{self, Dialect};
 
 /// Time for the migration, another node's that is waited for included. It reads every gift once for an index.
@@ -18,40 +20,54 @@ const MIGRATION_LOCK: i64 = 0x7469_6465_0000_0001;
 /// Parts of the schema for PostgreSQL alone.
 const DIALECT: Dialect =
     Dialect { serial: "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY", clustered: "" };
+/// The limits of [`transaction`], with time for a migration.
+const BEGIN: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '3s';
+SET LOCAL lock_timeout = '4s'; SET LOCAL statement_timeout = '600s'";
 
-pub(super) async fn run(client: &mut Client) -> Result<(), String> {
+pub(super) async fn run(client: &Client) -> Result<(), String> {
     match timeout(MIGRATION_TIMEOUT, migrate(client)).await {
         Ok(Ok(found)) if found > schema::VERSION => Err(format!(
             "the database has schema {found}; this build knows up to {}, upgrade it",
             schema::VERSION
         )),
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(chain(&error)),
+        Ok(Err(failure)) => Err(failure.to_string()),
         Err(_) => Err(format!("not migrated within {} s", MIGRATION_TIMEOUT.as_secs())),
     }
 }
 
-/// Returns the version that was there.
-async fn migrate(client: &mut Client) -> Result<i64, Error> {
+/// Returns the version that was there. Waits for another node's migration, unless that node is frozen.
+async fn migrate(client: &Client) -> Result<i64, Failure> {
+    loop {
+        match attempt(client).await.map_err(Failure::from) {
+            Err(failure) if failure.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+                transaction::roll_back(client, &failure).await;
+            }
+            done => return done,
+        }
+    }
+}
+
+async fn attempt(client: &Client) -> Result<i64, Error> {
     let started = Instant::now();
-    let transaction = client.transaction().await?;
-    // Released with the transaction.
-    statement::rows(&transaction, "SELECT pg_advisory_xact_lock($1)", &[&MIGRATION_LOCK]).await?;
-    transaction.batch_execute(schema::VERSION_TABLE).await?;
-    let version = statement::row_or_none(&transaction, schema::READ_VERSION, &[]).await?;
+    client
+        .batch_execute(&format!("{BEGIN}; SELECT pg_advisory_xact_lock({MIGRATION_LOCK})"))
+        .await?;
+    client.batch_execute(schema::VERSION_TABLE).await?;
+    let version = statement::row_or_none(client, schema::READ_VERSION, &[]).await?;
     let found: i64 = version.map_or(0, |row| row.get(0));
     if (1..schema::VERSION).contains(&found) {
         tracing::info!(from = found, to = schema::VERSION, "migrating event store");
     }
     for (version, sql) in schema::after(found, &DIALECT) {
-        transaction.batch_execute(&sql).await?;
-        statement::execute(&transaction, schema::DELETE_VERSION, &[]).await?;
-        statement::execute(&transaction, schema::WRITE_VERSION, &[&version]).await?;
+        client.batch_execute(&sql).await?;
+        statement::execute(client, schema::DELETE_VERSION, &[]).await?;
+        statement::execute(client, schema::WRITE_VERSION, &[&version]).await?;
         tracing::info!(version, took = ?started.elapsed(), "event store migrated");
     }
     if found <= schema::VERSION {
-        transaction.batch_execute(schema::ADDITIONS).await?;
+        client.batch_execute(schema::ADDITIONS).await?;
     }
-    transaction.commit().await?;
+    client.batch_execute("COMMIT").await?;
     Ok(found)
 }

@@ -1,6 +1,7 @@
 //! Runs the queries that both engines share on PostgreSQL.
 
 use futures_util::future::try_join_all;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Row};
 
 use super::chain;
@@ -21,7 +22,23 @@ pub(crate) enum Failure {
     Row(String),
 }
 
-/// Statements on `Transaction::client` are part of that transaction.
+impl Failure {
+    /// The code with which the server rejected the statement.
+    pub(super) fn code(&self) -> Option<&SqlState> {
+        match self {
+            Self::Postgres(error) => error.code(),
+            Self::Row(_) => None,
+        }
+    }
+
+    /// Whether the connection ended under the statement: class 57P is a shutdown or a terminated session.
+    pub(super) fn is_disconnect(&self) -> bool {
+        matches!(self, Self::Postgres(_))
+            && self.code().is_none_or(|code| code.code().starts_with("57P"))
+    }
+}
+
+/// Statements are part of the connection's open transaction. Those of concurrent futures are pipelined.
 impl Engine for Client {
     type Row<'a> = Row;
     type Failure = Failure;
@@ -43,9 +60,11 @@ impl Engine for Client {
         Ok(try_join_all(queries.into_iter().map(run)).await?.into_iter().sum())
     }
 
-    /// Later transactions queue up behind this one, so it gives up soon.
+    /// Later transactions queue up behind this one, so it gives up soon, and the rollback releases the lock at once.
     async fn wait_for_writers(&self) -> Result<(), Failure> {
-        let sql = format!("SET LOCAL lock_timeout = 500; SELECT pg_advisory_xact_lock({IDS_LOCK})");
+        let sql = format!(
+            "SAVEPOINT wait; SET LOCAL lock_timeout = 500; SELECT pg_advisory_xact_lock({IDS_LOCK}); ROLLBACK TO wait"
+        );
         Ok(self.batch_execute(&sql).await?)
     }
 }

@@ -202,10 +202,9 @@ impl Server {
         };
         let connected = timeout(connect_timeout, connecting).await;
         let connected = connected.map_err(|_| format!("no answer within {connect_timeout:?}"))?;
-        let (mut client, driver) =
-            connected.map_err(|error: tokio_postgres::Error| chain(&error))?;
+        let (client, driver) = connected.map_err(|error: tokio_postgres::Error| chain(&error))?;
         let driver = AbortOnDropHandle::new(driver);
-        migration::run(&mut client).await?;
+        migration::run(&client).await?;
         Ok((client, driver))
     }
 }

@@ -12,11 +12,10 @@ use wire::events::{Refusal, Request, Response};
 
 use super::File;
 use super::queries::Failure;
-use crate::gifts::{self, Commit};
+use crate::gifts::{self, Commit, Now};
 use crate::identity::{self, Guard};
 use crate::query::{Engine as _, Query};
 use crate::retention::Retention;
-use crate::rows::unix_ms;
 use crate::status::Status;
 use crate::sums::{self, Backlog};
 use crate::write_queue::{Batch, Outcome, WriteQueue};
@@ -38,19 +37,21 @@ pub(super) fn run(
         if backlog.wait().is_some_and(|wait| wait.is_zero()) {
             backlog.note(runtime.block_on(transact(&mut file, sums::add_portion)));
         }
+        if retention.is_overdue() {
+            runtime.block_on(prune(&mut file, &mut retention));
+        }
         let until_prune = retention.due().saturating_duration_since(Instant::now());
         let max_wait = backlog.wait().unwrap_or(IDLE).min(until_prune);
         let Some(batch) = runtime.block_on(write_queue.next_batch(max_wait)) else { break };
         if batch.is_empty() {
             if retention.due() <= Instant::now() {
-                let pass = retention.pass();
-                retention.note(runtime.block_on(prune(&mut file, pass)));
+                runtime.block_on(prune(&mut file, &mut retention));
             }
             continue;
         }
         status.metrics.queue.set(i64::try_from(write_queue.depth()).unwrap_or(i64::MAX));
         let timer = status.metrics.commit_seconds.start_timer();
-        match runtime.block_on(write(&mut file, &batch, &status.guard)) {
+        match runtime.block_on(write(&mut file, &batch, &status.guard, retention.now())) {
             Ok(ledger) => {
                 timer.observe_duration();
                 status.note_commit(&batch);
@@ -88,12 +89,17 @@ async fn transact<T>(
     })
 }
 
-async fn write(file: &mut File, batch: &Batch, guard: &Guard) -> Result<Vec<Outcome>, String> {
+async fn write(
+    file: &mut File,
+    batch: &Batch,
+    guard: &Guard,
+    now: Now,
+) -> Result<Vec<Outcome>, String> {
     let is_change = batch.ledger.iter().any(|job| identity::is_change(&job.request));
     let (writes, outcomes) = transact(file, async |engine| {
         let writes = guard.check(engine, is_change).await?;
         let writes = writes.ok_or_else(|| Failure::Row(identity::REJECTED.to_owned()))?;
-        Ok((writes, apply(engine, batch).await?))
+        Ok((writes, apply(engine, batch, now).await?))
     })
     .await?;
     guard.note(writes);
@@ -101,14 +107,14 @@ async fn write(file: &mut File, batch: &Batch, guard: &Guard) -> Result<Vec<Outc
 }
 
 /// Applies ledger requests in the order of their arrival, then events and sums.
-async fn apply(engine: &Connection, batch: &Batch) -> Result<Vec<Outcome>, Failure> {
-    let now_ms = unix_ms();
+async fn apply(engine: &Connection, batch: &Batch, now: Now) -> Result<Vec<Outcome>, Failure> {
+    let now_ms = now.unix_ms;
     let mut ledger = Vec::with_capacity(batch.ledger.len());
     for job in &batch.ledger {
         ledger.push(match &job.request {
             Request::Commit(gift) => {
                 let fence = gifts::fence(engine, &gift.room).await?;
-                gifts::commit(engine, &[Commit { from: &job.from, gift, fence }], now_ms)
+                gifts::commit(engine, &[Commit { from: &job.from, gift, fence }], now)
                     .await?
                     .remove(0)
             }
@@ -117,7 +123,7 @@ async fn apply(engine: &Connection, batch: &Batch) -> Result<Vec<Outcome>, Failu
                 gifts::take_over(engine, room, *epoch, *after, *limit, now_ms).await?
             }
             Request::Find { room, user, client_id } => {
-                Ok(gifts::find(engine, room, user, client_id, now_ms).await?)
+                Ok(gifts::find(engine, room, user, client_id, now).await?)
             }
             Request::Counters { room, change } => {
                 Ok(requests::change_counters(engine, room, change, now_ms).await?)
@@ -140,8 +146,12 @@ async fn apply(engine: &Connection, batch: &Batch) -> Result<Vec<Outcome>, Failu
 }
 
 /// Each statement commits separately, so that a nearly full disk need only hold the log of one.
-async fn prune(file: &mut File, pass: Vec<Query>) -> Result<u64, String> {
-    file.connection()?.change(pass).await.map_err(|failure| failure.to_string())
+async fn prune(file: &mut File, retention: &mut Retention) {
+    let deleted = match file.connection() {
+        Ok(connection) => retention.pass(&*connection).await.map_err(|failure| failure.to_string()),
+        Err(why) => Err(why),
+    };
+    retention.note(deleted);
 }
 
 #[cfg(test)]
@@ -154,6 +164,8 @@ mod tests {
     use crate::rows::unsigned;
     use crate::sqlite::open;
     use crate::write_queue::Job;
+
+    const NOW: Now = Now { unix_ms: 1, steady_ms: 1 };
 
     fn batch(first: u64) -> Batch {
         let jobs = (first..first + 50).map(|number| {
@@ -185,7 +197,7 @@ mod tests {
         let mut file = File { path: path.clone(), connection: Some(connection), failed: None };
         let mut written = 0;
         let why = loop {
-            match write(&mut file, &batch(written), &Guard::default()).await {
+            match write(&mut file, &batch(written), &Guard::default(), NOW).await {
                 Ok(responses) => {
                     assert!(responses.iter().all(Result::is_ok));
                     written += 50;
@@ -194,7 +206,7 @@ mod tests {
             }
         };
         assert!(why.contains("full"), "{why}");
-        let why = write(&mut file, &batch(written), &Guard::default()).await.err().unwrap();
+        let why = write(&mut file, &batch(written), &Guard::default(), NOW).await.err().unwrap();
         assert!(why.contains("failed a moment ago"), "no hammering: {why}");
         let count = || -> u64 {
             let read = open(&path).ok().unwrap();
@@ -203,7 +215,7 @@ mod tests {
         };
         assert_eq!(count(), written, "all of every batch that was answered, none of the other");
         // There is room again: the file is opened anew and has no such limit.
-        while write(&mut file, &batch(written), &Guard::default()).await.is_err() {
+        while write(&mut file, &batch(written), &Guard::default(), NOW).await.is_err() {
             std::thread::yield_now();
         }
         assert_eq!(count(), written + 50);

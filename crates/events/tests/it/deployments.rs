@@ -10,10 +10,10 @@ use events::{Metrics, Server, Store};
 use wire::events::{EventFilter, Request};
 
 use crate::contract::{commit, gift, node, room, totals};
-use crate::postgres::{NOBODY, available, host, is_root, open, program, server, start};
+use crate::postgres::{NOBODY, Postgres, available, host, is_root, open, program, server, start};
 
 /// A process that ends with the test.
-struct Running(Child);
+pub(crate) struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -69,24 +69,30 @@ async fn unusable_hosts_are_skipped() {
     assert!(!commit(&store, gift("a", "c1")).await.unwrap().1);
 }
 
-#[tokio::test]
-async fn pgbouncer_in_transaction_mode_is_supported() {
-    let Some(postgres) = server().await else { return };
+/// pgbouncer in transaction mode, on port 6432 of the server's folder.
+pub(crate) fn pooler(postgres: &Postgres) -> Option<Running> {
     let bin = Path::new("/usr/sbin");
     if !bin.join("pgbouncer").exists() {
         assert!(std::env::var_os("TIDEWATER_STRICT").is_none(), "pgbouncer is not installed");
         eprintln!("skipped: pgbouncer is not installed (make setup)");
-        return;
+        return None;
     }
     let dir = postgres.dir.path();
     let settings = format!(
-        "[databases]\npostgres = host={0} user=tide\n[pgbouncer]\nlisten_port = 6432\n\
+        "[databases]\n* = host={0} user=tide\n[pgbouncer]\nlisten_port = 6432\n\
          unix_socket_dir = {0}\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 3\n",
         dir.display()
     );
     std::fs::write(dir.join("pool.ini"), settings).unwrap();
     let pooler = program(bin, "pgbouncer", dir).arg("pool.ini").stderr(Stdio::null()).spawn();
-    let _pooler = Running(pooler.unwrap());
+    Some(Running(pooler.unwrap()))
+}
+
+#[tokio::test]
+async fn pgbouncer_in_transaction_mode_is_supported() {
+    let Some(postgres) = server().await else { return };
+    let Some(_pooler) = pooler(&postgres) else { return };
+    let dir = postgres.dir.path();
     let url = format!("postgres://tide@{}:6432/postgres", host(dir));
     let (one, two) = tokio::join!(open(&url, None), open(&url, None));
     for round in 0..10 {

@@ -6,6 +6,7 @@ mod analytics;
 mod cluster;
 mod contract;
 mod deployments;
+mod frozen;
 mod kill;
 mod postgres;
 mod retention;

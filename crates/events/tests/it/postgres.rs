@@ -80,7 +80,7 @@ pub(crate) fn start(bin: &Path, dir: &Path) -> Child {
         .arg(dir.join("data"))
         .arg("-k")
         .arg(dir)
-        .args(["-c", "listen_addresses=", "-c", "fsync=off", "-c", "max_connections=40"])
+        .args(["-c", "listen_addresses=", "-c", "fsync=off", "-c", "max_connections=80"])
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()

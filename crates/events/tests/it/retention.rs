@@ -127,13 +127,5 @@ async fn postgres_warns_about_a_failed_deletion() {
 async fn postgres_warns_about_a_deletion_that_times_out() {
     let Some(postgres) = server().await else { return };
     let store = postgres_after(&postgres, &on_delete("PERFORM pg_sleep(600)")).await;
-    let (client, connection) =
-        tokio_postgres::connect(&postgres.url(), tokio_postgres::NoTls).await.unwrap();
-    let _driver = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
-    let hanging = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    until(async || !client.query(hanging, &[]).await.unwrap().is_empty()).await;
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(8)).await;
-    tokio::time::resume();
-    warns_once(&store, "cannot delete expired events", "no response within 8 s").await;
+    warns_once(&store, "cannot delete expired events", "statement timeout").await;
 }

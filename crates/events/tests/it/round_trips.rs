@@ -10,8 +10,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
-use wire::Epoch;
-use wire::events::{EventKind, Position, PositionUpdate, Request};
+use wire::events::{CounterChange, EventKind, Position, PositionUpdate, Request};
+use wire::{Epoch, RoomId};
 
 use crate::contract::{event, gift, node, room};
 use crate::postgres::{host, open, server};
@@ -88,26 +88,42 @@ async fn round_trips_do_not_grow_with_the_batch() {
     };
     let commit = |room: u64, id: u64| Request::Commit(gift(&format!("r{room}"), &format!("c{id}")));
     let position = |id| PositionUpdate { id, position: Position { epoch: Epoch(5), offset: id } };
-    let events = |round| (0..60).map(|at| event(EventKind::CHAT, round * 60 + at)).collect();
-    let take_over = Request::TakeOver { room: room("r0"), epoch: Epoch(5), after: 0, limit: 9 };
+    let events =
+        |round| -> Vec<_> { (0..60).map(|at| event(EventKind::CHAT, round * 60 + at)).collect() };
+    let rooms = |request: &dyn Fn(RoomId) -> Request| {
+        (0..200).map(|n| request(room(&format!("r{n}")))).collect()
+    };
+    let take_over = |room| Request::TakeOver { room, epoch: Epoch(5), after: 0, limit: 9 };
+    let counters = |room| Request::Counters { room, change: CounterChange::Add(Vec::new()) };
+    let history = |room| Request::History { room, before: None, limit: 9 };
+    let batches = |round| {
+        (0..20).map(|n| Request::StoreEvents(events(100 + round * 20 + n)[..9].to_vec())).collect()
+    };
     let counted = [
         ("one gift", count(&|round| vec![commit(0, round)]).await),
         ("60 gifts", count(&|round| (1..=60).map(|room| commit(room, round)).collect()).await),
-        ("repeat", count(&|round| vec![commit(0, round)]).await),
+        ("60 repeats", count(&|round| (1..=60).map(|room| commit(room, round)).collect()).await),
         (
             "positions",
-            count(&|_| vec![Request::SetPositions((1..=60).map(position).collect())]).await,
+            count(&|_| (1..=60).map(|id| Request::SetPositions(vec![position(id)])).collect())
+                .await,
         ),
-        ("take-over", count(&|_| vec![take_over.clone()]).await),
+        ("200 take-overs", count(&|_| rooms(&take_over)).await),
+        ("200 counters", count(&|_| rooms(&counters)).await),
+        ("200 histories", count(&|_| rooms(&history)).await),
         ("60 events", count(&|round| vec![Request::StoreEvents(events(round))]).await),
+        ("20 batches", count(&batches).await),
     ];
     let expected = [
-        ("one gift", 10),
-        ("60 gifts", 10),
-        ("repeat", 7),
-        ("positions", 4),
-        ("take-over", 9),
-        ("60 events", 7),
+        ("one gift", 4),
+        ("60 gifts", 4),
+        ("60 repeats", 4),
+        ("positions", 2),
+        ("200 take-overs", 4),
+        ("200 counters", 2),
+        ("200 histories", 2),
+        ("60 events", 5),
+        ("20 batches", 5),
     ];
     assert_eq!(counted, expected);
 }
