@@ -66,13 +66,16 @@ impl Locator {
         let mut known = self.first_version.clone();
         loop {
             tokio::time::sleep(POLL).await;
-            let version = FileVersion::read([&self.path]);
-            if version != known {
-                known = version;
-                let this = Arc::clone(&self);
-                // An error is a panic, which has been reported where it happened.
-                let _ = tokio::task::spawn_blocking(move || this.reload()).await;
-            }
+            let (this, seen) = (Arc::clone(&self), known.clone());
+            let checked = tokio::task::spawn_blocking(move || {
+                let version = FileVersion::read([&this.path]);
+                if version != seen {
+                    this.reload();
+                }
+                version
+            });
+            // An error is a panic, which has been reported where it happened.
+            known = checked.await.unwrap_or(known);
         }
     }
 

@@ -130,12 +130,14 @@ fn take_file(path: &Path, access: &Access) -> anyhow::Result<usize> {
 async fn follow_file(path: PathBuf, mut known: FileVersion, access: Arc<Access>, metrics: Metrics) {
     loop {
         sleep(FILE_POLL).await;
-        let now = FileVersion::read([&path]);
-        if now == known {
-            continue;
-        }
+        let (file, seen, access) = (path.clone(), known.clone(), Arc::clone(&access));
+        let changed = tokio::task::spawn_blocking(move || {
+            let now = FileVersion::read([&file]);
+            (now != seen).then(|| (now, take_file(&file, &access)))
+        });
+        let Ok(Some((now, taken))) = changed.await else { continue };
         known = now;
-        match take_file(&path, &access) {
+        match taken {
             Ok(keys) => {
                 metrics.had();
                 tracing::info!(file = %path.display(), keys, "keys of tokens read again");

@@ -95,9 +95,12 @@ impl Staged {
 
 impl Drop for Staged {
     fn drop(&mut self) {
-        for suffix in ["", "-wal", "-shm"] {
-            // Usually they do not exist.
-            let _ = std::fs::remove_file(with_suffix(&self.0, suffix));
+        let files = ["", "-wal", "-shm"].map(|suffix| with_suffix(&self.0, suffix));
+        // Usually they do not exist. Removing a large file takes time, and its disk may hang.
+        let remove = || files.into_iter().for_each(|file| drop(std::fs::remove_file(file)));
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) => drop(runtime.spawn_blocking(remove)),
+            Err(_) => remove(),
         }
     }
 }

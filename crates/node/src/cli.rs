@@ -142,7 +142,7 @@ struct Ask {
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     exit_quietly_on_closed_stdout();
-    match execute(cli) {
+    let code = match execute(cli) {
         Ok(()) => ExitCode::SUCCESS,
         // The reader of the output has left. Errors of connections are not of this type.
         Err(error)
@@ -155,11 +155,13 @@ pub fn main() -> ExitCode {
         Err(error) => {
             // One line an error: problems of a configuration are several errors.
             for line in format!("{error:#}").lines() {
-                eprintln!("error: {line}");
+                telemetry::stderr::print(&format!("error: {line}"));
             }
             ExitCode::from(FAILURE)
         }
-    }
+    };
+    telemetry::stderr::flush();
+    code
 }
 
 /// `println!` panics when the reader of a pipe has left, as `head` does. A running node replaces this hook.

@@ -22,7 +22,7 @@ pub(crate) fn register(config: &Config, registry: &Registry) -> anyhow::Result<(
     if let EventStore::Sqlite(file) = &config.events.store {
         stores.push(("events", file.clone().unwrap_or_else(|| data.join("events.db"))));
     }
-    registry.register(Box::new(Disk::new(data, stores)?))?;
+    registry.register(Box::new(meter::Detached::new(Disk::new(data, stores)?)))?;
     Ok(())
 }
 

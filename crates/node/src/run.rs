@@ -56,7 +56,9 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
     match failure {
         Some(failure) => Err(failure),
         None => {
-            restart::note_stop(&data);
+            let noted = tokio::task::spawn_blocking(move || restart::note_stop(&data));
+            // The data folder may hang.
+            let _ = tokio::time::timeout(STOP_MARGIN, noted).await;
             tracing::info!("stopped");
             Ok(())
         }
@@ -142,7 +144,12 @@ pub(crate) async fn reload_on_signal(
 ) {
     let mut reloads = signals.reloads.clone();
     while reloads.changed().await.is_ok() {
-        match Config::load(sources) {
+        let owned = sources.clone();
+        // A file on a hung mount must not keep the node from stopping. A panic has been logged.
+        let Ok(loaded) = tokio::task::spawn_blocking(move || Config::load(&owned)).await else {
+            continue;
+        };
+        match loaded {
             Err(problems) => {
                 for problem in problems.0 {
                     tracing::warn!(%problem, "configuration not reloaded");

@@ -53,6 +53,7 @@ impl Signals {
                         StopRequest::Ignore => {}
                         StopRequest::StopNow => {
                             tracing::warn!(signal = name, "second stop signal; exiting at once");
+                            telemetry::stderr::flush();
                             std::process::exit(FORCED_EXIT_CODE);
                         }
                     },

@@ -6,7 +6,7 @@ use object_store::{MultipartUpload, ObjectStoreExt as _};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::{Error, Result, Store, WRITE_TIMEOUT, limited};
+use crate::{Error, Result, Store, WRITE_TIMEOUT};
 
 /// Size of the pieces; S3 needs at least 5 MiB.
 const PART_BYTES: u64 = 8 << 20;
@@ -23,10 +23,10 @@ impl Store {
         let size = file.metadata().await?.len();
         self.check_space(size).await?;
         let path = self.path(key).await?;
-        let mut upload = limited(WRITE_TIMEOUT, self.objects.put_multipart(&path)).await?;
-        if let Err(error) = send(&mut *upload, file, size).await {
+        let mut upload = self.limited(WRITE_TIMEOUT, self.objects.put_multipart(&path)).await?;
+        if let Err(error) = send(self, &mut *upload, file, size).await {
             // The parts would stay, and be billed.
-            let _ = limited(WRITE_TIMEOUT, upload.abort()).await;
+            let _ = self.limited(WRITE_TIMEOUT, upload.abort()).await;
             return Err(error);
         }
         match self.stat(key).await? {
@@ -49,12 +49,17 @@ impl Store {
     }
 }
 
-async fn send(upload: &mut dyn MultipartUpload, mut file: File, size: u64) -> Result<()> {
+async fn send(
+    store: &Store,
+    upload: &mut dyn MultipartUpload,
+    mut file: File,
+    size: u64,
+) -> Result<()> {
     let part_bytes = PART_BYTES.max(size.div_ceil(MAX_PARTS));
     for _ in 0..size.div_ceil(part_bytes) {
         let mut part = Vec::new();
         (&mut file).take(part_bytes).read_to_end(&mut part).await?;
-        limited(WRITE_TIMEOUT, upload.put_part(part.into())).await?;
+        store.limited(WRITE_TIMEOUT, async { upload.put_part(part.into()).await }).await?;
     }
-    limited(WRITE_TIMEOUT, upload.complete()).await.map(drop)
+    store.limited(WRITE_TIMEOUT, upload.complete()).await.map(drop)
 }

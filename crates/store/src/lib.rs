@@ -226,7 +226,7 @@ impl Store {
         let size = payload.content_length() as u64;
         fail::fail_point!("recording::write");
         let path = self.path(key).await?;
-        let written = limited(WRITE_TIMEOUT, self.objects.put(&path, payload)).await;
+        let written = self.limited(WRITE_TIMEOUT, self.objects.put(&path, payload)).await;
         optional(written)?.ok_or_else(|| Error::unavailable("the bucket does not exist"))?;
         self.gate.has_changed.store(true, Ordering::Relaxed);
         match self.stat(key).await? {
@@ -256,7 +256,7 @@ impl Store {
     /// If the store fails.
     pub async fn get(&self, key: &str) -> Result<Bytes> {
         let path = self.path(key).await?;
-        limited(READ_TIMEOUT, async { self.objects.get(&path).await?.bytes().await }).await
+        self.limited(READ_TIMEOUT, async { self.objects.get(&path).await?.bytes().await }).await
     }
 
     /// Reads a JSON object; none if it does not exist.
@@ -274,7 +274,7 @@ impl Store {
             return Ok(Bytes::new());
         }
         let path = self.path(key).await?;
-        let bytes = limited(READ_TIMEOUT, self.objects.get_range(&path, range)).await?;
+        let bytes = self.limited(READ_TIMEOUT, self.objects.get_range(&path, range)).await?;
         match bytes.len() as u64 == len {
             true => Ok(bytes),
             false => Err(Error::unavailable(format!("the store sent only a part of {key}"))),
@@ -284,7 +284,7 @@ impl Store {
     /// Size and age of an object; none if it does not exist.
     pub async fn stat(&self, key: &str) -> Result<Option<Stat>> {
         let path = self.path(key).await?;
-        let meta = optional(limited(READ_TIMEOUT, self.objects.head(&path)).await)?;
+        let meta = optional(self.limited(READ_TIMEOUT, self.objects.head(&path)).await)?;
         Ok(meta.as_ref().map(Stat::of))
     }
 
@@ -295,7 +295,7 @@ impl Store {
     pub async fn delete(&self, key: &str) -> Result<()> {
         fail::fail_point!("recording::write");
         let path = self.path(key).await?;
-        optional(limited(READ_TIMEOUT, self.objects.delete(&path)).await)?;
+        optional(self.limited(READ_TIMEOUT, self.objects.delete(&path)).await)?;
         self.gate.has_changed.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -344,7 +344,7 @@ impl Store {
 
     async fn list(&self, folder: &str) -> Result<object_store::ListResult> {
         let path = self.path(folder).await?;
-        limited(READ_TIMEOUT, self.objects.list_with_delimiter(Some(&path))).await
+        self.limited(READ_TIMEOUT, self.objects.list_with_delimiter(Some(&path))).await
     }
 
     /// The path of a key, if the store may be used.
@@ -360,19 +360,34 @@ impl Store {
             Access::Unreachable(why) | Access::Refused(why) => Err(Error::unavailable(why)),
         }
     }
+
+    async fn limited<T>(
+        &self,
+        limit: Duration,
+        operation: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        let mut operation = std::pin::pin!(operation);
+        let operation = std::future::poll_fn(|cx| {
+            // `object_store` works on files in the blocking pool of the current runtime.
+            let _pool = self.is_folder().then(|| FILE_POOL.enter());
+            operation.as_mut().poll(cx)
+        });
+        let timed_out =
+            |_| Error::unavailable(format!("the store gave no answer within {limit:?}"));
+        Ok(tokio::time::timeout(limit, operation).await.map_err(timed_out)??)
+    }
 }
 
-async fn limited<T>(
-    limit: Duration,
-    operation: impl Future<Output = object_store::Result<T>>,
-) -> Result<T> {
-    let timed_out = |_| Error::unavailable(format!("the store gave no answer within {limit:?}"));
-    Ok(tokio::time::timeout(limit, operation).await.map_err(timed_out)??)
-}
+/// Threads for folders and spools. An operation on a hung mount never ends, so they are apart from the node's blocking
+/// pool, which name resolution and the ledger need.
+static FILE_POOL: std::sync::LazyLock<tokio::runtime::Runtime> = std::sync::LazyLock::new(|| {
+    let runtime = tokio::runtime::Builder::new_current_thread().thread_name("files").build();
+    runtime.expect("a runtime without drivers needs no resources")
+});
 
 /// Runs file operations apart from the threads that serve viewers.
 pub async fn blocking<T: Send + 'static>(
     operation: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
-    Ok(tokio::task::spawn_blocking(operation).await.map_err(Error::unavailable)??)
+    Ok(FILE_POOL.spawn_blocking(operation).await.map_err(Error::unavailable)??)
 }

@@ -6,6 +6,7 @@
 
 mod json;
 mod otlp;
+pub mod stderr;
 pub mod traces;
 pub mod version;
 
@@ -49,7 +50,8 @@ impl Logs {
             LogFormat::Human => true,
             LogFormat::Json => false,
         };
-        let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        stderr::start()?;
+        let lines = tracing_subscriber::fmt::layer().with_writer(|| stderr::Writer);
         let lines = if human {
             lines.with_ansi(std::io::stderr().is_terminal()).boxed()
         } else {
@@ -76,6 +78,7 @@ fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
     let what = panic.payload_as_str().unwrap_or("no text");
     tracing::error!(at, what, "panic");
+    stderr::flush_panic();
 }
 
 /// All registries of the process.
@@ -103,6 +106,7 @@ impl Metrics {
     pub fn new(versions: &Versions) -> anyhow::Result<Self> {
         let process = Registry::new();
         process.register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))?;
+        process.add(stderr::DROPPED.clone())?;
         let build = process.gauges(
             "tidewater_build_info",
             "Always 1; the labels say which build this is and which formats it speaks",

@@ -107,14 +107,24 @@ impl Certificate {
 
     /// Watches the files until `drain` is cancelled.
     pub async fn follow(self: Arc<Self>, drain: CancellationToken) {
-        let version = || FileVersion::read([&self.files.cert, &self.files.key]);
-        let mut known = version();
-        while drain.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            let now = version();
-            if now == known {
-                continue;
-            }
-            known = now;
+        let mut known = None;
+        drain
+            .run_until_cancelled(async {
+                loop {
+                    let (this, seen) = (Arc::clone(&self), known.take());
+                    // An error is a panic, which has been reported where it happened.
+                    known =
+                        tokio::task::spawn_blocking(move || this.reload(seen.as_ref())).await.ok();
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            })
+            .await;
+    }
+
+    /// Reads the files if they have changed since they were `seen`, and returns their version. Blocks.
+    fn reload(&self, seen: Option<&FileVersion>) -> FileVersion {
+        let version = FileVersion::read([&self.files.cert, &self.files.key]);
+        if seen.is_some_and(|seen| *seen != version) {
             match read(&self.files, self.protocols) {
                 Ok(loaded) => {
                     self.current.store(Arc::new(loaded));
@@ -126,6 +136,7 @@ impl Certificate {
                 }
             }
         }
+        version
     }
 }
 

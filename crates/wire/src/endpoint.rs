@@ -441,7 +441,8 @@ async fn follow(endpoint: Weak<Inner>, files: IdentityFiles, every: Duration) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let now = Some(FileVersion::read([&files.ca, &files.cert, &files.key]));
+        let paths = [&files.ca, &files.cert, &files.key].map(Clone::clone);
+        let now = tokio::task::spawn_blocking(|| FileVersion::read(paths)).await.ok();
         if now == loaded {
             continue;
         }

@@ -37,7 +37,7 @@ pub(super) fn join(
     if let Some(facts) = &remembered {
         links.endpoint().membership().set_lineage(facts.lineage);
     }
-    let client = ClientConfig { spec, control: control.clone(), unix_ms: base::clock::unix_ms };
+    let client = ClientConfig { spec, control: control.clone(), unix_ms: base::clock::system_ms };
     let (control, client) = if plan.roles.contains(&Role::Control) {
         let hub_edges = *config.cluster.hub_edges;
         let own =

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create, open, sendfile};
 use rustix::process::{Resource, getrlimit};
 use socket2::SockRef;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// A document asked for so often is cached: writing it costs about as much as sending it twice.
@@ -45,6 +46,8 @@ static FILE_BUDGET: LazyLock<usize> = LazyLock::new(|| {
     usize::try_from(limit / 32).map_or(MAX_FILES, |share| share.min(MAX_FILES))
 });
 
+/// Files being written to disk; a further one is tried at its next request, so a hung disk holds few threads.
+static WRITES: Semaphore = Semaphore::const_new(16);
 /// Files open now.
 static FILES: AtomicUsize = AtomicUsize::new(0);
 /// Bytes on disk now.
@@ -116,7 +119,13 @@ impl SendfileCache {
         };
         match tokio::runtime::Handle::try_current() {
             // A disk may take its time; until then it is served as before.
-            Ok(runtime) if body_len >= LARGE_BYTES => drop(runtime.spawn_blocking(write)),
+            Ok(runtime) if body_len >= LARGE_BYTES => match WRITES.try_acquire() {
+                Ok(permit) => drop(runtime.spawn_blocking(move || {
+                    write();
+                    drop(permit);
+                })),
+                Err(_) => entry.tried = false,
+            },
             _ => write(),
         }
         let cached = entry.cached.get().cloned();
