@@ -179,10 +179,10 @@ fn replay(image: Image) -> Result<(State, u64), Error> {
             continue;
         }
         if crate::raft::is_command(&entry) {
-            let stamped =
-                Stamped::decode(&entry.data).map_err(|error| Fault::Entry { index, error })?;
+            let (stamped, time) =
+                Stamped::decode_at(&entry.data).map_err(|error| Fault::Entry { index, error })?;
             // The refusal was answered when the command was proposed.
-            let _ = state.apply(index, stamped, &mut Changes::default());
+            let _ = state.apply_at(index, stamped, time, &mut Changes::default());
         } else {
             state.skip(index);
         }

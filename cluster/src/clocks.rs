@@ -1,6 +1,6 @@
 //! Wall clocks of the nodes, compared with each other: soft state of the leader.
 //!
-//! In: how far each node's clock is ahead of the leader's. Out: the offset of each from the median, and the moments
+//! In: how far each node's clock is ahead of the leader's monotonic one. Out: the offset of each from the median, and the moments
 //! at which it begins and ceases to matter. The leader's clock counts like any other, so a leader whose clock is
 //! off finds the fault with itself.
 //!
@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 
 use wire::NodeId;
 
-/// Offset from which on a clock is called off, in milliseconds: more than busy links and slow disks bring
-/// about.
-pub const MAX_CLOCK_OFFSET_MS: u64 = 3_000;
+/// Offset from which on a clock is called off, in milliseconds.
+pub const MAX_CLOCK_OFFSET_MS: u64 = base::clock::MAX_OFFSET_MS;
 /// Offset below which it is called right again, in milliseconds: lower, so that one at the edge does not
 /// come and go.
 const IN_SYNC_BELOW_MS: u64 = 2_000;
@@ -61,6 +60,13 @@ impl Clocks {
         };
         let middle = [distance(others / 2), distance((others - 1) / 2)];
         middle.into_iter().min_by_key(|distance| distance.unsigned_abs())
+    }
+
+    /// Whether more than half of the clocks agree with this one, which may have jumped since it was entered.
+    pub(crate) fn confirms(&self, ahead_ms: i64) -> bool {
+        let agreeing =
+            self.sorted.iter().filter(|other| other.abs_diff(ahead_ms) <= MAX_CLOCK_OFFSET_MS);
+        agreeing.count() * 2 > self.sorted.len()
     }
 
     /// Forgets nodes that have stopped reporting.

@@ -34,10 +34,19 @@ pub const MAX_COMMAND_BYTES: usize = 8 * 1024;
 /// that every replica computes the same.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamped {
-    /// Seconds since [`CLOCK_START_UNIX_S`] by the leader's clock.
+    /// Seconds since [`CLOCK_START_UNIX_S`] on a clock that never goes back. It orders; it is not the time of day.
     pub at_s: u64,
     /// The command.
     pub command: Command,
+}
+
+/// The time of day of an entry, in seconds since 1970. It follows the bytes that older releases read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeOfDay {
+    /// The leader's time, which may jump either way.
+    pub now_s: u64,
+    /// A time that has passed even if that clock is wrong. Only what has ended by then is deleted.
+    pub passed_s: u64,
 }
 
 /// One change of the replicated state.
@@ -218,6 +227,19 @@ pub enum Command {
 }
 
 impl Command {
+    /// Whether its effect depends on the time of day.
+    #[must_use]
+    pub const fn needs_time(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateKey { .. }
+                | Self::StoreKey { .. }
+                | Self::SetDenial { .. }
+                | Self::ChangeDenial { .. }
+                | Self::SetRecord { .. }
+        )
+    }
+
     /// The oldest format that has it.
     #[must_use]
     pub const fn format(&self) -> u8 {
@@ -268,16 +290,43 @@ impl Stamped {
         Ok(postcard::to_extend(self, bytes)?)
     }
 
-    /// Reads a log entry.
+    /// The bytes of a log entry with a time of day. Older releases read two commands at most, so it follows the second.
+    ///
+    /// # Errors
+    /// As [`Self::encode`].
+    pub fn encode_at(&self, time: Option<TimeOfDay>) -> Result<Vec<u8>, CommandError> {
+        let mut bytes = self.encode()?;
+        let Some(time) = time else { return Ok(bytes) };
+        if self.command.format() < RECORDS_FORMAT {
+            bytes.extend_from_within(1..);
+        }
+        Ok(postcard::to_extend(&time, bytes)?)
+    }
+
+    /// Reads a log entry without its time of day.
     ///
     /// # Errors
     /// [`CommandError`] names what is wrong.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
+        Self::decode_at(bytes).map(|(stamped, _)| stamped)
+    }
+
+    /// Reads a log entry.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn decode_at(bytes: &[u8]) -> Result<(Self, Option<TimeOfDay>), CommandError> {
         match bytes.split_first() {
             None => Err(CommandError::Empty),
             Some((&format, rest)) if format <= LOG_FORMAT => {
-                let (command, rest) = postcard::take_from_bytes(rest)?;
-                if rest.is_empty() { Ok(command) } else { Ok(postcard::from_bytes(rest)?) }
+                let (stamped, rest) = match postcard::take_from_bytes(rest)? {
+                    (stamped, rest @ []) => (stamped, rest),
+                    (_, rest) => postcard::take_from_bytes(rest)?,
+                };
+                Ok((
+                    stamped,
+                    if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) },
+                ))
             }
             Some((&found, _)) => Err(CommandError::Newer { found }),
         }
@@ -416,6 +465,18 @@ mod tests {
         let known: Stamped = postcard::from_bytes(&bytes[1..]).unwrap();
         let nothing = Command::Set { name: String::new(), value: None };
         assert_eq!((bytes[0], known), (1, Stamped { at_s: 7, command: nothing }));
+    }
+
+    #[test]
+    fn older_releases_read_an_entry_with_a_time_of_day() {
+        let stamped = Stamped { at_s: 7, command: Command::RevokeKey { id: KeyId(1) } };
+        let time = Some(TimeOfDay { now_s: 3, passed_s: 2 });
+        let bytes = stamped.encode_at(time).unwrap();
+        assert_eq!(bytes, [1, 7, 10, 1, 7, 10, 1, 3, 2]);
+        assert_eq!(Stamped::decode_at(&bytes).unwrap(), (stamped.clone(), time));
+        // The first release reads the first command, and the second release the second.
+        let (first, rest): (Stamped, _) = postcard::take_from_bytes(&bytes[1..]).unwrap();
+        assert_eq!([first, postcard::from_bytes(rest).unwrap()], [stamped.clone(), stamped]);
     }
 
     #[test]

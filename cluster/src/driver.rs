@@ -13,10 +13,12 @@ mod io;
 mod leader_transfer;
 mod members;
 mod pending;
+mod receipts;
 mod replica;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod time;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -42,7 +44,9 @@ pub(crate) use io::{Input, Now, Outputs, PeerRequest, Published, Stats, Token};
 use leader_transfer::LeaderTransfer;
 use members::Members;
 use pending::{Deferred, Proposals, Proposer, Reads};
+pub(crate) use receipts::RequestId;
 use replica::Replica;
+use time::TimeKeeper;
 
 /// Content of a disk that begins with `state`, whose only voter is `raft_id`, in `term`.
 pub(crate) fn bootstrap_batch(state: &State, raft_id: u64, term: u64) -> Result<Batch, Fault> {
@@ -89,6 +93,7 @@ pub(crate) struct Driver<D: Disk> {
     leases: Leases,
     clocks: Clocks,
     facts: FactKeeper,
+    time: TimeKeeper,
     scheduler: Scheduler,
     members: Members,
     proposals: Proposals,
@@ -195,6 +200,7 @@ impl<D: Disk> Driver<D> {
             leases: Leases::default(),
             clocks: Clocks::default(),
             facts: FactKeeper::default(),
+            time: TimeKeeper::default(),
             scheduler: Scheduler::default(),
             members: Members::default(),
             proposals: Proposals::new(seed),
@@ -320,8 +326,8 @@ impl<D: Disk> Driver<D> {
                     self.stats.refused_messages += 1;
                 }
             }
-            Input::Request { token, peer, request } => {
-                if let Err(refusal) = self.request(now, token, &peer, request, out) {
+            Input::Request { token, id, peer, request } => {
+                if let Err(refusal) = self.request(now, token, id, &peer, request, out) {
                     out.replies.push((token, Err(refusal)));
                 }
             }
@@ -358,7 +364,7 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Takes note of elections won and lost. Answers given up here may still be committed; their
-    /// senders retry, and every request can be repeated.
+    /// senders retry, and the next leader knows the result by the id of the request.
     fn follow_leadership(&mut self, now: Now, out: &mut Outputs) {
         let leader =
             self.node.leader().and_then(|raft_id| self.replica.state.member_route(raft_id));
@@ -385,6 +391,8 @@ impl<D: Disk> Driver<D> {
         self.leases.clear();
         self.clocks.clear();
         self.facts = FactKeeper::default();
+        self.time = TimeKeeper::default();
+        self.replica.receipts.uncommitted.clear();
         if is_leader {
             self.leases.grant_all(now.mono);
             self.clock = (self.replica.state.clock_s(), now.mono);
@@ -408,9 +416,21 @@ impl<D: Disk> Driver<D> {
     }
 
     fn propose(&mut self, now: Now, command: Command, waiting: Proposer) -> Result<(), Refusal> {
+        self.propose_once(now, command, waiting, None)
+    }
+
+    /// Proposes a command whose result is kept for repetitions of the request `id`.
+    fn propose_once(
+        &mut self,
+        now: Now,
+        command: Command,
+        waiting: Proposer,
+        id: Option<RequestId>,
+    ) -> Result<(), Refusal> {
         self.all_voters_know(&command)?;
+        let time = self.time_of_day(now, &command);
         let stamped = Stamped { at_s: self.clock_s(now), command };
-        let data = stamped.encode().map_err(|error| Refusal::Invalid(error.to_string()))?;
+        let data = stamped.encode_at(time).map_err(|error| Refusal::Invalid(error.to_string()))?;
         if data.len() > crate::command::MAX_COMMAND_BYTES {
             return Err(Refusal::Invalid(format!(
                 "a command of {} bytes is over the limit of {}",
@@ -420,12 +440,13 @@ impl<D: Disk> Driver<D> {
         }
         let context = self.proposals.reserve()?;
         self.node
-            .propose(context.to_be_bytes().to_vec(), data)
+            .propose(receipts::encode_context(context, id), data)
             .map_err(|_| Refusal::Unavailable("the leader accepts no proposals now".to_owned()))?;
         if is_injected(Bug::AnswerBeforeCommit) {
             self.answer_early(context);
         }
         self.proposals.insert(context, waiting, now.mono);
+        self.replica.receipts.uncommitted.extend(id.map(|id| (id, None)));
         self.stats.proposals += 1;
         Ok(())
     }
@@ -513,8 +534,8 @@ impl<D: Disk> Driver<D> {
 
     fn retry_deferred(&mut self, now: Now, out: &mut Outputs) {
         if self.is_settled() {
-            for (token, peer, request) in self.deferred.take() {
-                if let Err(refusal) = self.request(now, token, &peer, request, out) {
+            for (token, id, peer, request) in self.deferred.take() {
+                if let Err(refusal) = self.request(now, token, id, &peer, request, out) {
                     out.replies.push((token, Err(refusal)));
                 }
             }
@@ -540,7 +561,7 @@ impl<D: Disk> Driver<D> {
         for (subject, command) in due {
             self.propose_scheduled(now, subject, command);
         }
-        count + self.advance_members(now, out) + self.reconcile_settings(now)
+        count + self.advance_members(now, out) + self.reconcile_settings(now) + self.keep_time(now)
     }
 
     fn propose_scheduled(&mut self, now: Now, subject: Subject, command: Command) {
@@ -585,7 +606,7 @@ impl<D: Disk> Driver<D> {
             published.nodes =
                 state.nodes().map(|node| (node.spec.id.clone(), Some(node.clone()))).collect();
             published.denylist =
-                state.denylist().map(|(on, denial)| (on.clone(), Some(denial.clone()))).collect();
+                state.denylist().map(|(on, denial)| (on.clone(), Some(denial))).collect();
         } else {
             published.relays = changes.rooms.iter().filter_map(relays).collect();
             let records = changes.rooms.iter().map(|room| (room.clone(), state.records(room)));
@@ -601,7 +622,7 @@ impl<D: Disk> Driver<D> {
             });
             published.nodes = nodes.collect();
             let denylist = changes.denylist.into_iter().map(|on| {
-                let denial = state.denial(&on).cloned();
+                let denial = state.denial(&on);
                 (on, denial)
             });
             published.denylist = denylist.collect();

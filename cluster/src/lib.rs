@@ -46,6 +46,7 @@ mod watches;
 
 pub use archive::{EPOCH_JUMP, RestoredCluster, recover, replace, restore};
 pub use base::clock::unix_ms;
+pub use client::link::{request_timeout, with_request_timeout};
 pub use client::{
     Client, ClientConfig, ConditionTable, LoadCell, NewKey, NodeTable, Registration, RoomWatch,
     Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,

@@ -55,7 +55,13 @@ const SLOW_WINDOW: Duration = Duration::from_secs(5);
 /// Messages to the thread.
 pub(crate) enum Call {
     /// A request; the answer goes back through the channel, or none if the driver faults.
-    Request { peer: NodeId, request: Request, reply: oneshot::Sender<Result<Response, Refusal>> },
+    Request {
+        /// The same in every attempt.
+        id: Option<crate::driver::RequestId>,
+        peer: NodeId,
+        request: Request,
+        reply: oneshot::Sender<Result<Response, Refusal>>,
+    },
     /// Anything else that happens to a member.
     Input(Input),
     /// The state, as bytes, and the log index it is of.
@@ -243,7 +249,7 @@ impl Runtime {
         });
         while let Ok(call) = self.calls.recv() {
             let (peer, request, reply) = match call {
-                Call::Request { peer, request, reply } => (peer, request, reply),
+                Call::Request { peer, request, reply, .. } => (peer, request, reply),
                 Call::Input(_) => continue,
                 Call::Backup { reply } => {
                     let _ = reply.send(Err(Refusal::Unavailable(NO_CLUSTER.to_owned())));
@@ -288,8 +294,8 @@ impl Runtime {
         let mut timeout = until.saturating_duration_since(Instant::now());
         while inputs.len() < MAX_BATCH {
             match self.calls.recv_timeout(timeout) {
-                Ok(Call::Request { peer, request, reply }) => {
-                    inputs.extend(pending.take(identity, peer, request, reply));
+                Ok(Call::Request { id, peer, request, reply }) => {
+                    inputs.extend(pending.take(identity, id, peer, request, reply));
                 }
                 Ok(Call::Input(input)) => inputs.push(input),
                 Ok(Call::Backup { reply }) => {
@@ -384,6 +390,7 @@ impl PendingRequests {
     fn take(
         &mut self,
         identity: Identity,
+        id: Option<crate::driver::RequestId>,
         peer: NodeId,
         request: Request,
         reply: oneshot::Sender<Result<Response, Refusal>>,
@@ -403,7 +410,7 @@ impl PendingRequests {
             request => {
                 self.next += 1;
                 self.waiting.insert(self.next, reply);
-                return Some(Input::Request { token: self.next, peer, request });
+                return Some(Input::Request { token: self.next, id, peer, request });
             }
         };
         let _ = reply.send(Ok(response));

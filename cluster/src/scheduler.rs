@@ -53,6 +53,8 @@ pub(crate) enum Subject {
     Members,
     /// Cluster-wide settings.
     Facts,
+    /// The steady clock, or a redating.
+    Time,
 }
 
 impl Scheduler {
@@ -69,7 +71,7 @@ impl Scheduler {
             Subject::Node(node) => drop(self.nodes.remove(node)),
             Subject::Room(room) => drop(self.rooms.remove(room)),
             Subject::Relay(room, region) => self.relays.ended(room, region),
-            Subject::Members | Subject::Facts => {}
+            Subject::Members | Subject::Facts | Subject::Time => {}
         }
     }
 

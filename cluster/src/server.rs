@@ -16,6 +16,7 @@ use wire::hello::APPS_SINCE;
 use wire::service::Serving;
 use wire::{Endpoint, NodeId, Peer, Service, Stream, StreamKind};
 
+use crate::driver::RequestId;
 use crate::runtime::Call;
 use crate::transport::Transport;
 use crate::view::View;
@@ -28,9 +29,19 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    /// Answers a request of `peer`.
+    /// Answers a request of `peer` that is not repeated.
     pub(crate) async fn handle(
         &self,
+        peer: &NodeId,
+        request: Request,
+    ) -> Result<Response, Refusal> {
+        self.handle_attempt(None, peer, request).await
+    }
+
+    /// Answers an attempt of the request `id`.
+    pub(crate) async fn handle_attempt(
+        &self,
+        id: Option<RequestId>,
         peer: &NodeId,
         request: Request,
     ) -> Result<Response, Refusal> {
@@ -66,7 +77,7 @@ impl Core {
             }
             request => {
                 let (reply, response) = oneshot::channel();
-                let call = Call::Request { peer: peer.clone(), request, reply };
+                let call = Call::Request { id, peer: peer.clone(), request, reply };
                 self.calls.try_send(call).map_err(|_| {
                     Refusal::Overloaded("request queue of the control node is full".to_owned())
                 })?;
@@ -117,7 +128,7 @@ impl ControlService {
             let RequestFrame { id, request } = request;
             let result = match request {
                 request if self.endpoint.membership().admits(peer.version()) => {
-                    self.core.handle(peer.node(), request).await
+                    self.core.handle_attempt(Some(id), peer.node(), request).await
                 }
                 // Older releases log the reason only if their registration is refused.
                 Request::Heartbeat { .. } => Err(Refusal::Unregistered),

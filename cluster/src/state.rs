@@ -11,6 +11,7 @@ mod join;
 mod keys;
 mod nodes;
 mod records;
+pub(crate) mod redating;
 mod rooms;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use wire::control::{Denial, DenialTarget, KeyId, NodeInfo, Refusal, Response};
 use wire::{ClusterId, Epoch, NodeId, Region, RoomId};
 
-use crate::command::{Command, Stamped};
+use crate::command::{CLOCK_START_UNIX_S, Command, Stamped, TimeOfDay};
 
 pub use self::denylist::MAX_DENIALS;
 pub use self::keys::KeyCheck;
@@ -66,7 +67,7 @@ const MSN_SPARE: u64 = 8;
 pub struct State {
     cluster: ClusterId,
     revision: u64,
-    /// The latest time seen in any command: the clock that never goes back.
+    /// The latest time seen in any command: it never goes back, so it is not the time of day.
     clock_s: u64,
     /// Lowest media sequence number for an activation: above those of every removed room.
     msn_floor: u64,
@@ -261,19 +262,36 @@ impl State {
         }
     }
 
-    /// Applies the entry at `index`.
+    /// Applies an entry that has no time of day.
     ///
     /// # Errors
-    /// The refusal for its proposer; the state is then as before, but for the revision and the clock.
+    /// As [`Self::apply_at`].
     pub fn apply(
         &mut self,
         index: u64,
         stamped: Stamped,
         changes: &mut Changes,
     ) -> Result<Response, Refusal> {
+        self.apply_at(index, stamped, None, changes)
+    }
+
+    /// Applies the entry at `index`. Without a `time` it has the effect that it has in older releases.
+    ///
+    /// # Errors
+    /// The refusal for its proposer; the state is then as before, but for the revision and the clock.
+    pub fn apply_at(
+        &mut self,
+        index: u64,
+        stamped: Stamped,
+        time: Option<TimeOfDay>,
+        changes: &mut Changes,
+    ) -> Result<Response, Refusal> {
         debug_assert!(index > self.revision, "entry {index} applied after {}", self.revision);
         self.revision = index;
         self.clock_s = self.clock_s.max(stamped.at_s);
+        let clock_s = self.clock_s.saturating_add(CLOCK_START_UNIX_S);
+        let (is_timed, time) =
+            (time.is_some(), time.unwrap_or(TimeOfDay { now_s: clock_s, passed_s: clock_s }));
         match stamped.command {
             Command::Register { spec } => self.register(spec, changes),
             Command::SetState { node, incarnation, state } => {
@@ -292,17 +310,25 @@ impl State {
             Command::SetRelay { room, region, relay } => {
                 self.set_relay(&room, region, relay, changes)
             }
+            Command::Set { name, value } if name == redating::SETTING => {
+                self.set_redating(value, changes)
+            }
             Command::Set { name, value } => self.set(name, value),
-            Command::CreateKey { id, room, hash } => self.create_key(id, room, hash),
+            Command::CreateKey { id, room, hash } => self.create_key(id, room, hash, time.now_s),
             Command::RevokeKey { id } => self.revoke_key(id),
             Command::Admit { node, addr, lost } => self.admit(node, addr, lost),
             Command::Bind { raft_id, disk } => self.bind(raft_id, disk),
-            Command::SetDenial { on, denial } => self.set_denial(on, denial, changes),
+            Command::SetDenial { on, denial } => {
+                if let (true, Some(denial)) = (is_timed, &denial) {
+                    self.date_keys_before(&on, denial);
+                }
+                self.set_denial(on, denial, time, changes)
+            }
             Command::ChangeDenial { on, seen, denial } => {
-                self.change_denial(on, seen, denial, changes)
+                self.change_denial(on, seen, denial, time, changes)
             }
             Command::StoreKey { id, room, hash, terms, replaces } => {
-                self.store_key(id, room, hash, terms, replaces)
+                self.store_key(id, room, hash, terms, replaces, time.now_s)
             }
             Command::UseKey { id, push } => self.use_key(id, push),
             Command::CreateJoinToken { id, hash, node, ttl_s } => {
@@ -312,7 +338,7 @@ impl State {
                 self.redeem_join_token(id, &hash, node, key)
             }
             Command::SetRecord { room, kind, id, value, until_unix_s, most } => {
-                self.set_record(room, (kind, id, value), until_unix_s, most, changes)
+                self.set_record(room, (kind, id, value), until_unix_s, most, time, changes)
             }
         }
     }

@@ -1,6 +1,6 @@
 //! This node's wall clock, compared with those of the other nodes through the leader.
 //!
-//! In: the wall clock. Out: a gauge, and one line in the log when the clock begins to be off and one when it
+//! In: the wall clock. Out: the time that most nodes agree on ([`base::clock::agree`]), a gauge, and one line in the log when the clock begins to be off and one when it
 //! is right again. Asked every few seconds and only of a leader that supports it; a comparison that
 //! fails is left out.
 
@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use wire::NodeId;
-use wire::control::{CLOCKS_SINCE, Request, Response};
+use wire::control::{CLOCKS_SINCE, FACTS_SINCE, Request, Response};
 
 use super::link::{Recipient, Target};
 use super::{Client, Shared};
 use crate::Error;
-use crate::clocks::OffsetMonitor;
+use crate::clocks::{MAX_CLOCK_OFFSET_MS, OffsetMonitor};
 
 /// Interval of comparisons.
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
@@ -30,8 +30,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut round_trip = Duration::ZERO;
     loop {
         match compare(&shared, &mut round_trip).await {
-            Some(ahead_ms) => {
+            Some(Comparison { ahead_ms, sent_ms, sent_at }) => {
                 report(&shared, &mut monitor, ahead_ms);
+                if let Some(ahead_ms) = correction(&shared, ahead_ms).await {
+                    let now_ms = sent_ms.saturating_add(sent_at.elapsed().as_millis() as u64);
+                    base::clock::agree(now_ms.saturating_add_signed(ahead_ms.saturating_neg()));
+                }
                 sleep(COMPARE_EVERY).await;
             }
             None => sleep(RETRY_AFTER).await,
@@ -39,8 +43,32 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Milliseconds by which this node's clock is ahead of the median of the cluster.
-async fn compare(shared: &Shared, round_trip: &mut Duration) -> Option<i64> {
+struct Comparison {
+    /// Milliseconds by which this node's clock is ahead of the median of the cluster.
+    ahead_ms: i64,
+    /// The reading that was compared, and when it was taken.
+    sent_ms: u64,
+    sent_at: Instant,
+}
+
+/// The milliseconds to subtract from this node's clock; none if the clocks have no majority.
+async fn correction(shared: &Shared, ahead_ms: i64) -> Option<i64> {
+    if ahead_ms.unsigned_abs() <= MAX_CLOCK_OFFSET_MS {
+        return Some(0);
+    }
+    let target = shared.link.target(Recipient::Leader);
+    // With an older leader, a jump of its own clock looks like a jump of the next node that compares.
+    shared.nodes.borrow().get(&target.0).filter(|row| row.spec.versions.control >= FACTS_SINCE)?;
+    let Ok(Ok(Response::Clocks(offsets))) = shared.link.attempt(&target, Request::Clocks).await
+    else {
+        return None;
+    };
+    let agreeing =
+        offsets.iter().filter(|(_, offset_ms)| offset_ms.unsigned_abs() <= MAX_CLOCK_OFFSET_MS);
+    (agreeing.count() * 2 > offsets.len()).then_some(ahead_ms)
+}
+
+async fn compare(shared: &Shared, round_trip: &mut Duration) -> Option<Comparison> {
     let target = shared.link.target(Recipient::Leader);
     if !supports_clocks(shared, &target) {
         return None;
@@ -52,7 +80,7 @@ async fn compare(shared: &Shared, round_trip: &mut Duration) -> Option<i64> {
     match timeout(COMPARE_TIMEOUT, shared.link.attempt(&target, request)).await {
         Ok(Ok(Ok(Response::Clock { ahead_ms }))) => {
             *round_trip = sent_at.elapsed();
-            ahead_ms
+            Some(Comparison { ahead_ms: ahead_ms?, sent_ms: unix_ms, sent_at })
         }
         // The heartbeats find the leader.
         other => {

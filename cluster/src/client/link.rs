@@ -20,6 +20,7 @@ use wire::{Links, NodeId, Receiver, Sender, StreamKind};
 
 use super::NodeTable;
 use crate::Error;
+use crate::driver::RequestId;
 use crate::metrics::Metrics;
 use crate::server::Core;
 
@@ -36,6 +37,21 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 const MAX_HINTS: u32 = 3;
 /// Idle streams kept for one control node; further ones are finished.
 const MAX_IDLE_STREAMS: usize = 8;
+
+tokio::task_local! {
+    static LONGER_TIMEOUT: Duration;
+}
+
+/// Runs `work` with another time for which each of its requests is tried.
+pub async fn with_request_timeout<T>(limit: Duration, work: impl Future<Output = T>) -> T {
+    LONGER_TIMEOUT.scope(limit, work).await
+}
+
+/// The time for which a request of the current task is tried.
+#[must_use]
+pub fn request_timeout() -> Duration {
+    LONGER_TIMEOUT.try_get().unwrap_or(REQUEST_TIMEOUT)
+}
 
 /// Control nodes that may answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,13 +104,14 @@ impl ControlLink {
         Self { node_id, control, links, local, metrics, state: Mutex::default() }
     }
 
-    /// Asks until there is an answer or a refusal that no one else would make better.
+    /// Asks until there is an answer or a refusal that no one else would make better. All attempts have one
+    /// id, by which a leader recognises a command that has taken effect.
     pub(crate) async fn request(&self, request: Request, to: Recipient) -> Result<Response, Error> {
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let (mut backoff, mut hints) = (BACKOFF, 0);
+        let deadline = Instant::now() + request_timeout();
+        let (id, mut backoff, mut hints) = (rand::random(), BACKOFF, 0);
         loop {
             let target = self.target(to);
-            let outcome = timeout_at(deadline, self.attempt(&target, request.clone())).await;
+            let outcome = timeout_at(deadline, self.attempt_of(id, &target, request.clone())).await;
             let last = match outcome {
                 Ok(Ok(Ok(response))) => {
                     if to == Recipient::Leader {
@@ -129,7 +146,7 @@ impl ControlLink {
             tracing::debug!(node = %target.0, why = %last, "retrying a control request");
             let pause = backoff.next_pause();
             if Instant::now() + pause >= deadline {
-                return Err(Error::TimedOut { after: REQUEST_TIMEOUT, last });
+                return Err(Error::TimedOut { after: request_timeout(), last });
             }
             sleep(jittered(pause)).await;
         }
@@ -239,23 +256,34 @@ impl ControlLink {
         target: &Target,
         request: Request,
     ) -> Result<Result<Response, Refusal>, wire::Error> {
+        self.attempt_of(rand::random(), target, request).await
+    }
+
+    async fn attempt_of(
+        &self,
+        id: RequestId,
+        target: &Target,
+        request: Request,
+    ) -> Result<Result<Response, Refusal>, wire::Error> {
         let base = response_timeout(&request);
-        within(base, || self.patience(base), self.send(target, request)).await?
+        within(base, || self.patience(base), self.send(id, target, request)).await?
     }
 
     async fn send(
         &self,
+        id: RequestId,
         target: &Target,
         request: Request,
     ) -> Result<Result<Response, Refusal>, wire::Error> {
         let (node, addr) = target;
         if let Some(core) = self.local(node) {
-            return Ok(core.handle(&self.node_id, request).await);
+            return Ok(core.handle_attempt(Some(id), &self.node_id, request).await);
         }
         let idle = self.state.lock().idle.get_mut(node).and_then(Vec::pop);
         if let Some(mut stream) = idle {
             // The stream may have ended with its connection; then a new one is tried at once.
-            if let Ok(response) = exchange(&mut stream.0, &mut stream.1, request.clone()).await {
+            if let Ok(response) = exchange(&mut stream.0, &mut stream.1, id, request.clone()).await
+            {
                 self.keep(node, stream);
                 return Ok(response);
             }
@@ -263,7 +291,7 @@ impl ControlLink {
         }
         let peer = self.links.get(node, *addr).await?;
         let mut stream = peer.open_bi(StreamKind::Control).await?;
-        let response = exchange(&mut stream.0, &mut stream.1, request).await?;
+        let response = exchange(&mut stream.0, &mut stream.1, id, request).await?;
         self.keep(node, stream);
         Ok(response)
     }
@@ -288,7 +316,7 @@ pub(crate) async fn request_once(
 ) -> Result<Result<Response, Refusal>, wire::Error> {
     let peer = links.get(node, addr).await?;
     let mut stream = peer.open_bi(StreamKind::Control).await?;
-    let response = exchange(&mut stream.0, &mut stream.1, request).await?;
+    let response = exchange(&mut stream.0, &mut stream.1, rand::random(), request).await?;
     stream.0.finish();
     Ok(response)
 }
@@ -296,9 +324,9 @@ pub(crate) async fn request_once(
 async fn exchange(
     sender: &mut Sender,
     receiver: &mut Receiver,
+    id: RequestId,
     request: Request,
 ) -> Result<Result<Response, Refusal>, wire::Error> {
-    let id = rand::random();
     sender.write_message(&RequestFrame { id, request }).await?;
     // An answer to a request that was given up may still be on its way, ahead of this one.
     loop {

@@ -11,7 +11,7 @@ use wire::control::{
 };
 
 use super::pending::Proposer;
-use super::{Driver, Now, Outputs, Token};
+use super::{Driver, Now, Outputs, RequestId, Token};
 use crate::command::{Command, RECORDS_FORMAT};
 use crate::facts::{self, agreement::Reports};
 use crate::scheduler::Subject;
@@ -35,6 +35,7 @@ impl<D: Disk> Driver<D> {
         &mut self,
         now: Now,
         token: Token,
+        id: Option<RequestId>,
         peer: &NodeId,
         request: Request,
         out: &mut Outputs,
@@ -45,7 +46,7 @@ impl<D: Disk> Driver<D> {
             }
             Request::Swap { name, seen, value } => {
                 if self.check_swap(&name, seen.as_ref(), &value)? {
-                    return self.propose_fact(now, name, value, Proposer::Client(token));
+                    return self.propose_fact(now, name, value, Proposer::Client(token), id);
                 }
                 Response::Done
             }
@@ -65,7 +66,7 @@ impl<D: Disk> Driver<D> {
         let count = writes.len();
         for (name, value) in writes {
             if let Err(refusal) =
-                self.propose_fact(now, name, value, Proposer::Scheduler(Subject::Facts))
+                self.propose_fact(now, name, value, Proposer::Scheduler(Subject::Facts), None)
             {
                 tracing::debug!(%refusal, "cluster-wide setting postponed");
             }
@@ -167,8 +168,9 @@ impl<D: Disk> Driver<D> {
         name: String,
         value: String,
         proposer: Proposer,
+        id: Option<RequestId>,
     ) -> Result<(), Refusal> {
-        self.propose(now, Command::Set { name, value: Some(value) }, proposer)?;
+        self.propose_once(now, Command::Set { name, value: Some(value) }, proposer, id)?;
         self.facts.proposed = self.node.last_index();
         self.facts.next_reconcile = Duration::ZERO;
         Ok(())

@@ -10,6 +10,7 @@ use wire::control::{
     Denial, DenialTarget, Disk as DiskContent, Grant, NodeInfo, Record, Refusal, Request, Response,
 };
 
+use super::receipts::RequestId;
 use crate::leases::Allowances;
 use crate::raft::Message;
 
@@ -41,6 +42,8 @@ pub(crate) enum Input {
     Request {
         /// Comes back with the answer.
         token: Token,
+        /// The same in every attempt; none for a request that is not repeated.
+        id: Option<RequestId>,
         /// The sender, as its certificate names it.
         peer: NodeId,
         /// The request.

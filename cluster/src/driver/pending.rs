@@ -10,7 +10,7 @@ use std::time::Duration;
 use wire::NodeId;
 use wire::control::{Refusal, Request};
 
-use super::Token;
+use super::{RequestId, Token};
 use crate::raft::Node;
 use crate::scheduler::Subject;
 use crate::storage::Disk;
@@ -175,13 +175,14 @@ impl Reads {
 /// Requests that wait until a new leader knows all that was committed before its term.
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
-    requests: VecDeque<(Token, NodeId, Request, Duration)>,
+    requests: VecDeque<(Token, Option<RequestId>, NodeId, Request, Duration)>,
 }
 
 impl Deferred {
     pub(super) fn insert(
         &mut self,
         token: Token,
+        id: Option<RequestId>,
         peer: NodeId,
         request: Request,
         now: Duration,
@@ -191,13 +192,13 @@ impl Deferred {
                 "{MAX_DEFERRED} requests wait for the leader"
             )));
         }
-        self.requests.push_back((token, peer, request, now + REQUEST_TIMEOUT));
+        self.requests.push_back((token, id, peer, request, now + REQUEST_TIMEOUT));
         Ok(())
     }
 
-    pub(super) fn take(&mut self) -> Vec<(Token, NodeId, Request)> {
+    pub(super) fn take(&mut self) -> Vec<(Token, Option<RequestId>, NodeId, Request)> {
         let requests = std::mem::take(&mut self.requests).into_iter();
-        requests.map(|(token, peer, request, _)| (token, peer, request)).collect()
+        requests.map(|(token, id, peer, request, _)| (token, id, peer, request)).collect()
     }
 
     pub(super) fn expire(&mut self, now: Duration) -> Vec<Token> {

@@ -2,6 +2,7 @@
 
 use wire::control::{Refusal, Response};
 
+use super::receipts::{Receipts, decode_context};
 use crate::command::Stamped;
 use crate::injected_bugs::{Bug, is_injected};
 use crate::raft::ready::{Fault, StateMachine};
@@ -14,6 +15,7 @@ pub(super) struct Replica {
     pub(super) changes: Changes,
     /// Results of entries, under the context they were proposed with.
     pub(super) outcomes: Vec<(u128, Result<Response, Refusal>)>,
+    pub(super) receipts: Receipts,
     /// Reads that may be answered once an index is applied.
     pub(super) readable: Vec<(u64, u64)>,
     /// Whether there was a state before this start.
@@ -26,6 +28,7 @@ impl Replica {
             state: State::blank(identity.cluster),
             changes: Changes::default(),
             outcomes: Vec::new(),
+            receipts: Receipts::default(),
             readable: Vec::new(),
             is_restarted: false,
         }
@@ -44,13 +47,16 @@ impl StateMachine for Replica {
             self.state.skip(index);
             return Ok(());
         }
-        let stamped = Stamped::decode(data).map_err(|error| Fault::Entry { index, error })?;
+        let (stamped, time) =
+            Stamped::decode_at(data).map_err(|error| Fault::Entry { index, error })?;
         if self.is_restarted && is_injected(Bug::ApplyTwice) {
             let _ = self.state.apply(index, stamped.clone(), &mut self.changes);
         }
-        let result = self.state.apply(index, stamped, &mut self.changes);
-        if let Ok(context) = context.try_into() {
-            self.outcomes.push((u128::from_be_bytes(context), result));
+        let result = self.state.apply_at(index, stamped, time, &mut self.changes);
+        if let Some((proposal, id)) = decode_context(context) {
+            let repetition = id.and_then(|id| self.receipts.insert(id, result.clone()));
+            self.outcomes.extend(repetition.map(|repetition| (repetition, result.clone())));
+            self.outcomes.push((proposal, result));
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use wire::control::{
 use wire::{NodeId, RoomId};
 
 use super::pending::Proposer;
-use super::{Driver, Now, Outputs, Token};
+use super::{Driver, Now, Outputs, RequestId, Token};
 use crate::command::Command;
 use crate::injected_bugs::{Bug, is_injected};
 use crate::placement;
@@ -25,6 +25,7 @@ impl<D: Disk> Driver<D> {
         &mut self,
         now: Now,
         token: Token,
+        id: Option<RequestId>,
         peer: &NodeId,
         request: Request,
         out: &mut Outputs,
@@ -50,7 +51,12 @@ impl<D: Disk> Driver<D> {
             return out.respond(token, response);
         }
         if !self.is_settled() {
-            return self.deferred.insert(token, peer.clone(), request, now.mono);
+            return self.deferred.insert(token, id, peer.clone(), request, now.mono);
+        }
+        if let Some(id) = id
+            && self.answer_repetition(now, token, id, out)?
+        {
+            return Ok(());
         }
         let command = match request {
             Request::Heartbeat { node, incarnation, load } => {
@@ -69,7 +75,7 @@ impl<D: Disk> Driver<D> {
                 return out.respond(token, Response::Conditions(table));
             }
             Request::Facts { .. } | Request::Swap { .. } | Request::Reports => {
-                return self.fact_request(now, token, peer, request, out);
+                return self.fact_request(now, token, id, peer, request, out);
             }
             Request::Register { spec } => return self.register(now, token, peer, spec, out),
             Request::Claim { room, ingest } => return self.claim(now, token, room, ingest),
@@ -93,7 +99,26 @@ impl<D: Disk> Driver<D> {
             Request::TransferLeader { to } => return self.transfer_leadership(now, token, to, out),
             other => self.written(now, other)?,
         };
-        self.propose(now, command, Proposer::Client(token))
+        self.propose_once(now, command, Proposer::Client(token), id)
+    }
+
+    /// Whether the request is in the log already. It then gets the result of that entry, now or when it is applied.
+    fn answer_repetition(
+        &mut self,
+        now: Now,
+        token: Token,
+        id: RequestId,
+        out: &mut Outputs,
+    ) -> Result<bool, Refusal> {
+        let receipts = &mut self.replica.receipts;
+        if let Some(result) = receipts.get(id) {
+            out.replies.push((token, result.clone()));
+            return Ok(true);
+        }
+        let Some(repetition) = receipts.uncommitted.get_mut(&id) else { return Ok(false) };
+        let context = *repetition.insert(self.proposals.reserve()?);
+        self.proposals.insert(context, Proposer::Client(token), now.mono);
+        Ok(true)
     }
 
     /// Clock offsets of the nodes, or loads of the edges, as reported to this leader.
@@ -149,7 +174,8 @@ impl<D: Disk> Driver<D> {
             return Err(Refusal::Unregistered);
         }
         let client_ms = i128::from(unix_ms) + i128::from(round_trip_ms / 2);
-        let ahead_ms = client_ms - i128::from(now.unix_ms);
+        // Against the monotonic clock, so that a jump of the leader's own leaves the other rows true.
+        let ahead_ms = client_ms - now.mono.as_millis().cast_signed();
         let bounded = ahead_ms.clamp(i64::MIN.into(), i64::MAX.into());
         self.clocks.note(node.clone(), i64::try_from(bounded).unwrap_or_default());
         Ok(Response::Clock { ahead_ms: self.clocks.offset(&node) })

@@ -1,6 +1,8 @@
 //! A member by itself: answers, leadership, restarts. Groups are the simulation's.
 
+mod clocks;
 mod distance;
+mod repetitions;
 pub(super) mod trio;
 
 use std::sync::{Arc, Mutex};
@@ -97,7 +99,8 @@ impl SingleNode {
     }
 
     fn request_as(&mut self, peer: &str, request: Request) -> Result<Response, Refusal> {
-        let mut out = self.step(vec![Input::Request { token: 7, peer: id(peer), request }]);
+        let mut out =
+            self.step(vec![Input::Request { id: None, token: 7, peer: id(peer), request }]);
         assert_eq!(out.replies.len(), 1, "one voter answers within the step");
         let (token, result) = out.replies.remove(0);
         assert_eq!(token, 7);
@@ -340,7 +343,7 @@ fn disk_failure_loses_no_acknowledged_entry() {
     let grant = cluster.claim(0, "o1");
     *cluster.disk.fails.lock().unwrap() = true;
     let request = Request::Claim { room: room(1), ingest: id("o1") };
-    let input = Input::Request { token: 1, peer: id("o1"), request };
+    let input = Input::Request { id: None, token: 1, peer: id("o1"), request };
     cluster.now.mono += Driver::<Memory>::TICK;
     assert!(matches!(cluster.driver.step(cluster.now, [input]), Err(Fault::Storage(_))));
     *cluster.disk.fails.lock().unwrap() = false;
@@ -354,7 +357,7 @@ fn claims_of_one_step_share_one_write() {
     cluster.register("o1", 1);
     let claims = (0..1000).map(|i| {
         let request = Request::Claim { room: room(i), ingest: id("o1") };
-        Input::Request { token: i as u64, peer: id("o1"), request }
+        Input::Request { id: None, token: i as u64, peer: id("o1"), request }
     });
     let out = cluster.step(claims.collect());
     assert_eq!(out.replies.len(), 1000);
@@ -383,7 +386,8 @@ fn member_without_a_leader_gives_no_hint() {
     let mut driver = Driver::start(id("o4"), disk, 1).unwrap();
     let now = Now { mono: Duration::from_secs(1), unix_ms: 0 };
     let request = Request::Claim { room: room(0), ingest: id("o4") };
-    let out = driver.step(now, [Input::Request { token: 1, peer: id("o4"), request }]).unwrap();
+    let out =
+        driver.step(now, [Input::Request { id: None, token: 1, peer: id("o4"), request }]).unwrap();
     assert_eq!(out.replies, [(1, Err(Refusal::NotLeader { hint: None }))]);
 }
 
@@ -396,6 +400,7 @@ fn only_one_of_two_swaps_from_the_same_value_is_written() {
         value: value.to_owned(),
     };
     let both = [(1, "one"), (2, "two")].map(|(token, value)| Input::Request {
+        id: None,
         token,
         peer: id("o1"),
         request: swap(value),

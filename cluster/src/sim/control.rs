@@ -164,7 +164,7 @@ impl ControlNode {
             (request, Some(_)) => {
                 self.next_token += 1;
                 self.pending.insert(self.next_token, (from, op));
-                self.inbox.push(Input::Request { token: self.next_token, peer, request });
+                self.inbox.push(Input::Request { id: None, token: self.next_token, peer, request });
                 None
             }
         }

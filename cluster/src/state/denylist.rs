@@ -1,12 +1,12 @@
 //! The denylist: pushes to rooms, and revoked tokens.
 //!
 //! In: commands from [`State::apply`]. Out: the table, and what of it changed, for the watchers. A denial that has
-//! ended goes with the next command that sets one; until then its reader looks at its time.
+//! ended goes with a later command that sets one; until then its reader looks at its time.
 
 use wire::control::{Denial, DenialTarget, MAX_DENIAL_BYTES, Refusal, Response};
 
 use super::{Changes, State};
-use crate::command::CLOCK_START_UNIX_S;
+use crate::command::TimeOfDay;
 
 /// Most denials; a further one is refused as overloaded. Every node holds them all, some 5 MiB.
 pub const MAX_DENIALS: usize = 20_000;
@@ -14,21 +14,23 @@ pub const MAX_DENIALS: usize = 20_000;
 const MAX_FORGOTTEN: usize = 64;
 
 impl State {
-    /// All denials after `after`, in order.
-    pub fn denylist(&self) -> impl Iterator<Item = (&DenialTarget, &Denial)> + '_ {
-        self.denylist.iter()
+    /// All denials in order, as they apply.
+    pub fn denylist(&self) -> impl Iterator<Item = (&DenialTarget, Denial)> + '_ {
+        let redating = self.redating();
+        self.denylist.iter().map(move |(on, denial)| (on, redating.denial(denial)))
     }
 
-    /// The denial of something, if there is one.
+    /// The denial of something as it applies, if there is one.
     #[must_use]
-    pub fn denial(&self, on: &DenialTarget) -> Option<&Denial> {
-        self.denylist.get(on)
+    pub fn denial(&self, on: &DenialTarget) -> Option<Denial> {
+        Some(self.redating().denial(self.denylist.get(on)?))
     }
 
     pub(super) fn set_denial(
         &mut self,
         on: DenialTarget,
         denial: Option<Denial>,
+        time: TimeOfDay,
         changes: &mut Changes,
     ) -> Result<Response, Refusal> {
         on.check().map_err(Refusal::Invalid)?;
@@ -38,7 +40,11 @@ impl State {
                 "the reason has {reason_bytes} bytes, over the limit of {MAX_DENIAL_BYTES}"
             )));
         }
-        self.forget_ended(changes);
+        // When the table is full, denials that have only just ended make room too.
+        self.forget_ended(time.passed_s, changes);
+        if self.denylist.len() >= MAX_DENIALS && time.passed_s < time.now_s {
+            self.forget_ended(time.now_s, changes);
+        }
         let is_new = !self.denylist.contains_key(&on);
         if denial.is_some() && is_new && self.denylist.len() >= MAX_DENIALS {
             return Err(Refusal::Overloaded(format!(
@@ -66,18 +72,17 @@ impl State {
         on: DenialTarget,
         seen: Option<Denial>,
         denial: Option<Denial>,
+        time: TimeOfDay,
         changes: &mut Changes,
     ) -> Result<Response, Refusal> {
-        let now_s = self.clock_s.saturating_add(CLOCK_START_UNIX_S);
-        let is_active = |denial: &&Denial| denial.until_unix_s >= now_s;
-        if self.denylist.get(&on).filter(is_active) != seen.as_ref().filter(is_active) {
+        let is_active = |denial: &Denial| denial.until_unix_s >= time.now_s;
+        if self.denial(&on).filter(is_active) != seen.filter(is_active) {
             return Err(Refusal::Conflict("the denial was changed meanwhile".to_owned()));
         }
-        self.set_denial(on, denial, changes)
+        self.set_denial(on, denial, time, changes)
     }
 
-    fn forget_ended(&mut self, changes: &mut Changes) {
-        let now_s = self.clock_s.saturating_add(CLOCK_START_UNIX_S);
+    fn forget_ended(&mut self, now_s: u64, changes: &mut Changes) {
         for _ in 0..MAX_FORGOTTEN {
             if self.denial_ends.first().is_none_or(|(until, _)| *until >= now_s) {
                 return;

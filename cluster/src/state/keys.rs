@@ -22,6 +22,12 @@ pub(super) struct Key {
     pub(super) created_s: u64,
 }
 
+impl Key {
+    pub(super) const fn created_unix_s(&self) -> u64 {
+        self.created_s.saturating_add(CLOCK_START_UNIX_S)
+    }
+}
+
 /// The terms of a key, and the push that has used it if it is for one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Terms {
@@ -44,11 +50,7 @@ impl State {
     pub fn keys(&self, room: Option<&RoomId>, after: Option<KeyId>, limit: usize) -> Vec<KeyInfo> {
         let from = after.map_or(Some(0), |id| id.0.checked_add(1));
         let Some(from) = from.map(KeyId) else { return Vec::new() };
-        let info = |(id, key): (&KeyId, &Key)| KeyInfo {
-            id: *id,
-            room: key.room.clone(),
-            created_unix_s: key.created_s.saturating_add(CLOCK_START_UNIX_S),
-        };
+        let info = |(id, key): (&KeyId, &Key)| self.key_info(*id, key);
         match room {
             None => self.keys.range(from..).take(limit).map(info).collect(),
             Some(room) => {
@@ -67,11 +69,15 @@ impl State {
             Some(key) if key.hash == *hash => Some((*id, key)),
             _ => found,
         });
-        found.map(|(id, key)| KeyInfo {
+        found.map(|(id, key)| self.key_info(id, key))
+    }
+
+    fn key_info(&self, id: KeyId, key: &Key) -> KeyInfo {
+        KeyInfo {
             id,
             room: key.room.clone(),
-            created_unix_s: key.created_s.saturating_add(CLOCK_START_UNIX_S),
-        })
+            created_unix_s: self.creation_time(key, self.redating()),
+        }
     }
 
     /// Whether a secret with this hash opens the room on no terms. Compares with every key of the room,
@@ -91,10 +97,10 @@ impl State {
         after: Option<KeyId>,
         limit: usize,
     ) -> Vec<KeyDetails> {
-        let details = |info: KeyInfo| match self.terms.get(&info.id) {
+        let details = |info: KeyInfo| match self.key_terms(info.id, self.redating()) {
             None => KeyDetails { info, terms: KeyTerms::default(), is_used: false },
             Some(Terms { terms, used_by }) => {
-                KeyDetails { info, terms: terms.clone(), is_used: used_by.is_some() }
+                KeyDetails { info, terms, is_used: used_by.is_some() }
             }
         };
         self.keys(room, after, limit).into_iter().map(details).collect()
@@ -118,11 +124,11 @@ impl State {
             _ => found,
         });
         let Some(id) = found else { return KeyCheck::Decided(KeyVerdict::Unknown) };
-        let Some(Terms { terms, used_by }) = self.terms.get(id) else {
+        let Some(Terms { terms, used_by }) = self.key_terms(*id, self.redating()) else {
             return KeyCheck::Decided(KeyVerdict::Opens);
         };
         match (terms.verdict(now_s, address), used_by) {
-            (KeyVerdict::Opens, Some(by)) if terms.once && *by != push => {
+            (KeyVerdict::Opens, Some(by)) if terms.once && by != push => {
                 KeyCheck::Decided(KeyVerdict::Used)
             }
             (KeyVerdict::Opens, None) if terms.once => KeyCheck::Consumes(*id),
@@ -135,6 +141,7 @@ impl State {
         id: KeyId,
         room: RoomId,
         hash: SecretHash,
+        now_s: u64,
     ) -> Result<Response, Refusal> {
         if let Some(key) = self.keys.get(&id) {
             return if key.room == room && key.hash == hash {
@@ -153,7 +160,8 @@ impl State {
             )));
         }
         self.room_keys.entry(room.clone()).or_default().insert(id);
-        self.keys.insert(id, Key { room, hash, created_s: self.clock_s });
+        self.keys
+            .insert(id, Key { room, hash, created_s: now_s.saturating_sub(CLOCK_START_UNIX_S) });
         Ok(Response::Done)
     }
 
@@ -164,6 +172,7 @@ impl State {
         hash: SecretHash,
         terms: KeyTerms,
         replaces: Option<(KeyId, u32)>,
+        now_s: u64,
     ) -> Result<Response, Refusal> {
         terms.check().map_err(Refusal::Invalid)?;
         let is_repeat = self.keys.contains_key(&id);
@@ -173,7 +182,7 @@ impl State {
         {
             return Err(Refusal::UnknownKey(old));
         }
-        self.create_key(id, room, hash)?;
+        self.create_key(id, room, hash, now_s)?;
         if is_repeat {
             return Ok(Response::Done);
         }
@@ -181,7 +190,6 @@ impl State {
             self.terms.insert(id, Terms { terms, used_by: None });
         }
         if let Some((old, overlap_s)) = replaces {
-            let now_s = self.clock_s.saturating_add(CLOCK_START_UNIX_S);
             let until_s = now_s.saturating_add(overlap_s.into());
             let old = self
                 .terms

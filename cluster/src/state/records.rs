@@ -1,7 +1,7 @@
 //! Room records: small values that others keep here for a room, active or not.
 //!
 //! In: commands from [`State::apply`]. Out: the records of a room; a change of them is one of the room, so that its
-//! watchers are told. A record that has ended goes with the next command that sets one; until then its reader looks
+//! watchers are told. A record that has ended goes with a later command that sets one; until then its reader looks
 //! at its time.
 //!
 //! The first release knows no records: it passes over their commands and leaves them out of its snapshots. The table is
@@ -17,7 +17,7 @@ use wire::control::{
 };
 
 use super::{Changes, State};
-use crate::command::{CLOCK_START_UNIX_S, RECORDS_FORMAT};
+use crate::command::{RECORDS_FORMAT, TimeOfDay};
 
 /// Most bytes in the records of one room; a further record is refused.
 pub const MAX_ROOM_RECORD_BYTES: usize = 3 * 1024 * 1024;
@@ -124,9 +124,28 @@ impl State {
         record: (RecordKind, String, Option<RecordValue>),
         until_unix_s: u64,
         most: u16,
+        time: TimeOfDay,
         changes: &mut Changes,
     ) -> Result<Response, Refusal> {
-        self.forget_ended_records(changes);
+        self.forget_ended_records(time.passed_s, changes);
+        match self.write_record(room.clone(), record.clone(), until_unix_s, most, changes) {
+            // At a limit, records that have only just ended make room too.
+            Err(Refusal::Conflict(_)) if time.passed_s < time.now_s => {
+                self.forget_ended_records(time.now_s, changes);
+                self.write_record(room, record, until_unix_s, most, changes)
+            }
+            written => written,
+        }
+    }
+
+    fn write_record(
+        &mut self,
+        room: RoomId,
+        record: (RecordKind, String, Option<RecordValue>),
+        until_unix_s: u64,
+        most: u16,
+        changes: &mut Changes,
+    ) -> Result<Response, Refusal> {
         let (kind, id, value) = record;
         let name = (kind, id);
         let Some(value) = value else {
@@ -180,8 +199,7 @@ impl State {
         }
     }
 
-    fn forget_ended_records(&mut self, changes: &mut Changes) {
-        let now_s = self.clock_s.saturating_add(CLOCK_START_UNIX_S);
+    fn forget_ended_records(&mut self, now_s: u64, changes: &mut Changes) {
         for _ in 0..MAX_FORGOTTEN {
             let Some((until, room, name)) = self.records.ends.first().cloned() else { return };
             if until >= now_s {

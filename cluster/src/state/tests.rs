@@ -352,7 +352,7 @@ fn changed_denial_is_not_overwritten() {
     machine.run(change(None, denial(now_s + 5))).unwrap();
     assert!(matches!(machine.run(change(None, denial(now_s + 9))), Err(Refusal::Conflict(_))));
     assert!(matches!(machine.run(change(denial(now_s + 9), None)), Err(Refusal::Conflict(_))));
-    assert_eq!(machine.state.denial(&on), denial(now_s + 5).as_ref());
+    assert_eq!(machine.state.denial(&on), denial(now_s + 5));
     machine.run(change(denial(now_s + 5), denial(now_s + 9))).unwrap();
     machine.at_s += 10;
     machine.run(change(None, None)).unwrap();

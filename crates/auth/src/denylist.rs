@@ -168,7 +168,7 @@ impl Denylist {
         }
         let issued_s = claims.issued_s.unwrap_or(0);
         let is_older = |on: DenialTarget| {
-            table.holds(&on, now_s).is_some_and(|denial| issued_s < denial.before_unix_s)
+            table.holds(&on, now_s).is_some_and(|denial| denial.covers(issued_s, now_s))
         };
         let app = format!("{}/*", room.app());
         if let Some(user) = &claims.user {

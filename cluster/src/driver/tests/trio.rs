@@ -21,7 +21,7 @@ pub(in crate::driver) struct Trio {
     pub drivers: BTreeMap<u64, Driver<Memory>>,
     pub mono: Duration,
     pub inbox: Vec<Message>,
-    replies: Vec<(Token, Result<Response, Refusal>)>,
+    pub replies: Vec<(Token, Result<Response, Refusal>)>,
     pub loses: Box<dyn FnMut(&Message) -> bool>,
 }
 
@@ -104,7 +104,7 @@ impl Trio {
     ) -> Result<Response, Refusal> {
         let request = Request::TransferLeader { to: to.map(id) };
         let now = Now { mono: self.mono, unix_ms: CLOCK_START_UNIX_S * 1000 };
-        let input = Input::Request { token: 9, peer: id("x"), request };
+        let input = Input::Request { id: None, token: 9, peer: id("x"), request };
         let out = self.drivers.get_mut(&1).unwrap().step(now, [input]).unwrap();
         self.inbox.extend(out.messages);
         self.inbox.retain(|message| !(self.loses)(message));

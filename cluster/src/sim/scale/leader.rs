@@ -88,7 +88,12 @@ impl Leader {
         let first = self.next_token;
         self.next_token += requests.len() as u64;
         let inputs = (first..).zip(requests);
-        let inputs = inputs.map(|(token, (peer, request))| Input::Request { token, peer, request });
+        let inputs = inputs.map(|(token, (peer, request))| Input::Request {
+            id: None,
+            token,
+            peer,
+            request,
+        });
         let inputs: Vec<Input> = inputs.collect();
         let (log_bytes, start) = (self.disk.log_bytes(), (self.clock)());
         let out = self.driver.step(self.now, inputs).expect("a disk in memory works");

@@ -51,6 +51,29 @@ pub struct Denial {
     pub reason: String,
 }
 
+impl Denial {
+    /// The denial as if it had been set at the earlier time `to_s`, with the same duration.
+    #[must_use]
+    pub fn redated(&self, to_s: u64) -> Self {
+        let until_unix_s = match self.until_unix_s {
+            NEVER_EXPIRES => NEVER_EXPIRES,
+            until_s => to_s.saturating_add(until_s.saturating_sub(self.set_unix_s)),
+        };
+        let is_until_now = (to_s..=self.set_unix_s.saturating_add(2)).contains(&self.before_unix_s);
+        let before_unix_s = if is_until_now { to_s.saturating_add(2) } else { self.before_unix_s };
+        Self { before_unix_s, until_unix_s, set_unix_s: to_s, reason: self.reason.clone() }
+    }
+
+    /// Whether it covers a token that was issued at `issued_s`. A redated denial also covers tokens from the future,
+    /// which the same clock has issued. It is recognised by its two seconds from `set_unix_s` to `before_unix_s`,
+    /// where the API sets one.
+    #[must_use]
+    pub const fn covers(&self, issued_s: u64, now_s: u64) -> bool {
+        let is_redated = self.before_unix_s == self.set_unix_s.saturating_add(2);
+        issued_s < self.before_unix_s || (is_redated && issued_s > now_s.saturating_add(30))
+    }
+}
+
 impl DenialTarget {
     /// Checks what the types cannot.
     ///
