@@ -201,13 +201,15 @@ fn serve_apart(
 }
 
 /// Runs an API call on the node's runtime: connections to other nodes that it opens must not live on the admin thread.
+/// A change runs to its end when the caller hangs up, so that its audit event and its response for retries are kept.
 async fn on_runtime(State(runtime): State<Handle>, request: Request, next: Next) -> Response {
     if request.uri().path() == "/metrics" {
         return next.run(request).await;
     }
-    let call = AbortOnDropHandle::new(runtime.spawn(next.run(request).in_current_span()));
-    call.await
-        .unwrap_or_else(|_| Problem::of_status(StatusCode::INTERNAL_SERVER_ERROR).into_response())
+    let is_read = request.method().is_safe();
+    let call = runtime.spawn(next.run(request).in_current_span());
+    let ended = if is_read { AbortOnDropHandle::new(call).await } else { call.await };
+    ended.unwrap_or_else(|_| Problem::of_status(StatusCode::INTERNAL_SERVER_ERROR).into_response())
 }
 
 fn router(state: AdminState, kind: ListenerKind) -> Router {
@@ -223,12 +225,7 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
         })
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state((state.clone(), kind, Arc::new(rules)), authorize));
-    let guarded = match kind {
-        ListenerKind::Admin => {
-            guarded.layer(middleware::from_fn_with_state(Handle::current(), on_runtime))
-        }
-        ListenerKind::Api => guarded,
-    };
+    let guarded = guarded.layer(middleware::from_fn_with_state(Handle::current(), on_runtime));
     let open = match kind {
         ListenerKind::Admin => console::routes(),
         ListenerKind::Api => Router::new(),
@@ -327,7 +324,8 @@ pub fn open_access_warning(setting: &'static str) -> String {
 }
 
 async fn metrics(State(state): State<AdminState>) -> Response {
-    match state.metrics.render() {
+    let rendered = tokio::task::spawn_blocking(move || state.metrics.render()).await;
+    match rendered.unwrap_or_else(|panic| Err(panic.into())) {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Err(error) => {
             tracing::error!(%error, "metrics cannot be rendered");

@@ -22,6 +22,9 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const MAX_KEY_BYTES: usize = 128;
 /// Longest answer that is remembered; those of the API's makers are some hundred bytes.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
+/// Time for which the outcome of a call is awaited. A failure frees its key, so it must not be reported while a slow
+/// disk may still commit the change. Less than the time for which the leader holds the key.
+const OUTCOME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(25);
 /// Says that an answer is that of an earlier call.
 const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
@@ -64,7 +67,11 @@ pub(super) async fn answer(
         Ok(_) => return Problem::unavailable("the leader gave no answer").into_response(),
         Err(error) => return Problem::unavailable(error.to_string()).into_response(),
     }
-    let answered = next.run(Request::from_parts(head, Body::from(body))).await;
+    let answered = ::cluster::with_request_timeout(
+        OUTCOME_TIMEOUT,
+        next.run(Request::from_parts(head, Body::from(body))),
+    )
+    .await;
     let (head, body) = answered.into_parts();
     let body = to_bytes(body, MAX_ANSWER_BYTES).await.unwrap_or_default();
     let answer = head.status.is_success().then(|| (head.status.as_u16(), body.clone()));

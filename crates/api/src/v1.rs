@@ -185,12 +185,15 @@ async fn place(
 
 /// Waits for the control plane, and turns its refusals into problems.
 async fn control<T>(question: impl Future<Output = Result<T, ::cluster::Error>>) -> ApiResult<T> {
-    match tokio::time::timeout(CONTROL_TIMEOUT, question).await {
+    let limit = CONTROL_TIMEOUT.max(::cluster::request_timeout());
+    match tokio::time::timeout(limit, question).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) => Err(refusal(&error)),
         Err(_) => {
-            let s = CONTROL_TIMEOUT.as_secs();
-            Err(Problem::unavailable(format!("the control plane gave no answer within {s} s")))
+            let s = limit.as_secs();
+            Err(Problem::unavailable(format!(
+                "the control plane gave no answer within {s} s; a change may still take effect"
+            )))
         }
     }
 }

@@ -64,9 +64,10 @@ async fn create(
 ) -> ApiResult<Response> {
     let new: view::NewKey = json(&headers, &body)?;
     let room = room_id(&new.room)?;
-    let key = control(state.client.store_key(&room, terms(&new.terms)?, None)).await?;
+    let (terms, host) = (terms(&new.terms)?, push_host(&state, &headers).await?);
+    let key = control(state.client.store_key(&room, terms, None)).await?;
     tracing::info!(%room, key = %key.id, "publish key created");
-    created(&state, &headers, &room, key).await
+    Ok(created(&host, &room, key))
 }
 
 /// Replace a publish key with a new one that has the same restrictions.
@@ -93,9 +94,10 @@ async fn rotate(
     let room = found.info.room;
     // The time that was the old key's end is the new one's, unless it is over.
     let terms = KeyTerms { once: false, ..found.terms };
+    let host = push_host(&state, &headers).await?;
     let key = control(state.client.store_key(&room, terms, Some((old, overlap_s)))).await?;
     tracing::info!(%room, key = %key.id, replaces = %old, overlap_s, "publish key rotated");
-    created(&state, &headers, &room, key).await
+    Ok(created(&host, &room, key))
 }
 
 /// Revoke a publish key.
@@ -110,17 +112,13 @@ async fn revoke(State(state): State<AdminState>, Path(id): Path<String>) -> ApiR
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn created(
-    state: &AdminState,
-    headers: &HeaderMap,
-    room: &RoomId,
-    made: ::cluster::NewKey,
-) -> ApiResult<Response> {
+/// Nothing may fail once the key is stored: its secret would be lost.
+fn created(host: &str, room: &RoomId, made: ::cluster::NewKey) -> Response {
     let ::cluster::NewKey { id, key } = made;
-    let push_url = format!("rtmp://{}/{room}?token={key}", push_host(state, headers).await?);
+    let push_url = format!("rtmp://{host}/{room}?token={key}");
     let created = view::CreatedKey { id: id.to_string(), room: room.to_string(), key, push_url };
     let subject = Subject(format!("{room} {id}"));
-    Ok((StatusCode::CREATED, Extension(subject), Json(created)).into_response())
+    (StatusCode::CREATED, Extension(subject), Json(created)).into_response()
 }
 
 fn terms(new: &view::KeyTerms) -> ApiResult<KeyTerms> {

@@ -100,7 +100,9 @@ async fn forbid(
         reason => format!("publishing to {room} is forbidden: {reason}"),
     };
     // The ingest ends it too when it hears of the denial; told here, the stream's end is at once.
-    end_stream(&state, &room, &why).await?;
+    if end_stream(&state, &room, &why).await.is_err() {
+        tracing::info!(%room, "home not reached; the ingest ends the forbidden stream");
+    }
     Ok(Json(forbidden_view(&room, &denial)))
 }
 
