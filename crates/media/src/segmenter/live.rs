@@ -36,6 +36,15 @@ const PDT_STEP_EVERY_TICKS: u64 = 60 * 90_000;
 /// Lateness from which every segment takes a step: a publisher was away.
 const PDT_LATE_MS: u64 = 200;
 
+/// Jump of the wall clock from which program dates follow it at once, behind a discontinuity, in milliseconds.
+const CLOCK_JUMP_MS: u64 = 2_000;
+
+/// Time for which such a jump must last: a clock that is corrected sooner leaves the stream as it is.
+const CLOCK_JUMP_LASTS_MS: u64 = 10_000;
+
+/// Distance from the wall clock at which the dates of an earlier home are taken for those of a wrong clock.
+const INHERITED_OFFSET_MS: u64 = 600_000;
+
 /// Greatest difference of the tracks' lengths where a publish ends, for the last segment to last as long.
 const UNEVEN_END_TICKS: u64 = 9_000;
 
@@ -61,6 +70,10 @@ pub(super) struct Clock {
     last_open: u64,
     /// Time at which program dates last followed the wall clock.
     last_step: u64,
+    /// The wall clock less the monotonic one, as program dates have it.
+    offset_ms: Option<i64>,
+    /// The monotonic time since which the wall clock has had another offset.
+    jumped_ms: Option<u64>,
 }
 
 /// The wall time of a time of the clock.
@@ -111,6 +124,8 @@ impl Clock {
             last_pdt_ms: pdt_ms,
             last_open: opened,
             last_step: opened,
+            offset_ms: None,
+            jumped_ms: None,
         }
     }
 
@@ -139,8 +154,31 @@ impl Clock {
         self.video = None;
     }
 
+    /// Whether program dates begin anew at `time`, because the wall clock has jumped either way. They wait for a
+    /// segment that `is_key`.
+    fn follow_jump(&mut self, time: u64, now: Now, is_key: bool) -> bool {
+        let offset_ms = now.unix_ms.wrapping_sub(now.mono_ms).cast_signed();
+        let inherited_ms = self.anchor.at(time).wrapping_sub(now.unix_ms).cast_signed();
+        let is_wrong = self.last_pdt_ms != 0 && inherited_ms.unsigned_abs() > INHERITED_OFFSET_MS;
+        let known_ms = *self.offset_ms.get_or_insert(offset_ms.wrapping_add(if is_wrong {
+            inherited_ms
+        } else {
+            0
+        }));
+        if known_ms.abs_diff(offset_ms) < CLOCK_JUMP_MS {
+            (self.offset_ms, self.jumped_ms) = (Some(offset_ms), None);
+            return false;
+        }
+        let since_ms = *self.jumped_ms.get_or_insert(now.mono_ms);
+        let follows = is_key && now.mono_ms.saturating_sub(since_ms) >= CLOCK_JUMP_LASTS_MS;
+        if follows {
+            (self.offset_ms, self.jumped_ms, self.last_pdt_ms) = (Some(offset_ms), None, 0);
+        }
+        follows
+    }
+
     /// The wall time at `time`, `now` as the frame there arrives. A new anchor is set where a publish
-    /// begins `anew`; otherwise it follows the clock by [`PDT_STEP_MS`] at most. Never goes back.
+    /// begins `anew`; otherwise it follows the clock by [`PDT_STEP_MS`] at most. Goes back only after a jump.
     fn pdt_ms(&mut self, time: u64, now: Now, anew: bool) -> u64 {
         let earliest = self.last_pdt_ms + time.saturating_sub(self.last_open) / 90;
         if anew {
@@ -473,7 +511,8 @@ impl Segmenter {
         let rate = self.timeline.video().rate().map(Rate::milli);
         self.listing.set_frame_rate(rate.filter(|_| self.has(TrackId::Video)));
         self.close(time, out);
-        let discontinuity = boundary == Boundary::Key && self.discontinuity_due;
+        let has_jumped = self.clock.follow_jump(time, now, boundary == Boundary::Key);
+        let discontinuity = boundary == Boundary::Key && (self.discontinuity_due || has_jumped);
         let first = self.clock.last_pdt_ms == 0;
         let Some(config) = &self.active else { return };
         out.extend(self.listing.changed_header().map(Output::Entry));

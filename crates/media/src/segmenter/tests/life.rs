@@ -416,3 +416,36 @@ fn nothing_follows_the_end() {
     room.segmenter.tick(super::now(99_999), &mut out);
     assert_eq!(out, Vec::<Output>::new());
 }
+
+/// The offsets of program dates from the true time where they change, each with whether a discontinuity precedes it.
+fn date_offsets_s(clock_offset_s: impl Fn(u64) -> i64) -> Vec<(i64, bool)> {
+    let (mut room, mut out) = (Room::new(), Vec::new());
+    room.begin();
+    room.segmenter.configure(video_track(0), Some(30.0));
+    let source = Source { gop: 30, audio: None, duration_ms: 90_000, ..Source::default() };
+    let mut offsets = Vec::new();
+    for (mono_ms, sample) in source.pushes(0) {
+        let unix_ms =
+            (UNIX_MS + mono_ms).saturating_add_signed(clock_offset_s(mono_ms / 1000) * 1000);
+        room.segmenter.push(Now { mono_ms, unix_ms }, sample, &mut out);
+        for output in out.drain(..) {
+            if let (Output::Entry(Entry::Open(open)), 8_000..) = (output, mono_ms) {
+                let offset_ms = open.pdt_ms.cast_signed() - (UNIX_MS + mono_ms).cast_signed();
+                offsets.push(((offset_ms + 500).div_euclid(1000), open.discontinuity));
+            }
+        }
+    }
+    offsets.dedup_by(|next, last| !next.1 && next.0 == last.0);
+    offsets
+}
+
+#[test]
+fn program_dates_follow_a_lasting_jump_of_the_clock_either_way() {
+    let jumps = |offset_s, seconds: std::ops::Range<u64>| {
+        date_offsets_s(|s| if seconds.contains(&s) { offset_s } else { 0 })
+    };
+    assert_eq!(jumps(60, 10..90), [(0, false), (60, true)]);
+    assert_eq!(jumps(-60, 10..90), [(0, false), (-60, true)]);
+    assert_eq!(jumps(8 * 3600, 10..40), [(0, false), (8 * 3600, true), (0, true)]);
+    assert_eq!(jumps(100 * 86_400, 10..15), [(0, false)], "corrected at once");
+}
