@@ -166,8 +166,12 @@ impl Job {
         loop {
             let (done, node, now_ms) = (cursor.done, self.log.node.clone(), unix_ms());
             let leased_until_ms = now_ms + lease.as_millis() as u64;
+            // A lease far in the future was taken with a wrong clock.
+            let believable = now_ms + 1..leased_until_ms + lease.as_millis() as u64;
             let batch = match cursor.pending.take() {
-                Some(batch) if batch.node != node && now_ms < batch.leased_until_ms => {
+                Some(batch)
+                    if batch.node != node && believable.contains(&batch.leased_until_ms) =>
+                {
                     return Ok(());
                 }
                 Some(batch) => Batch { node, leased_until_ms, ..batch },
