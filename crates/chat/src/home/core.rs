@@ -9,6 +9,7 @@ mod app_events;
 mod chat;
 mod counters;
 mod counts;
+mod expiry;
 mod gifts;
 mod keys;
 mod moderation;
@@ -38,6 +39,7 @@ use wire::{Epoch, RoomId};
 use self::counters::NamedCounters;
 use self::counts::AudienceCounts;
 pub use self::counts::RoomActivity;
+use self::expiry::Expiry;
 use self::gifts::Gifts;
 pub(crate) use self::moderation::ModerationError;
 use self::persistence::Persistence;
@@ -214,6 +216,7 @@ pub(crate) struct Core {
     backlog: Backlog,
     restored: Restored,
     counters: NamedCounters,
+    expiry: Expiry,
 }
 
 impl Core {
@@ -241,6 +244,7 @@ impl Core {
             direct_events: SecondCount::default(),
             history_pages: SecondCount::default(),
             persistence: Persistence::default(),
+            expiry: Expiry::default(),
             backlog: Backlog::default(),
             restored: Restored::default(),
             counters: NamedCounters::default(),
@@ -396,11 +400,7 @@ impl Core {
         self.gifts.expire(now);
         self.reports.expire(now);
         self.release_due(now, out);
-        let was = self.state.sanctions.len();
-        self.state.sanctions.retain(|s| s.until_unix_ms.is_none_or(|until| until > now.unix_ms));
-        if self.state.sanctions.len() != was {
-            out.push(Output::All(FromHome::State(self.state.clone())));
-        }
+        self.expire_sanctions(now, out);
         if self.recovery.is_none() {
             self.expire_keys(now, out);
             self.counters.poll(now, out);

@@ -61,6 +61,8 @@ const READ_PER_TURN: usize = 16 << 10;
 
 /// See the module.
 pub(crate) struct Member {
+    /// The first tick after it joined.
+    first_tick: u64,
     _guard: ConnectionGuard,
     _guest_slot: Option<ConcurrencySlot<IpAddr>>,
     pub(crate) user: Arc<User>,
@@ -142,6 +144,7 @@ impl Member {
         // Without it lag is seen later: in the kernel's buffers first.
         let _ = SockRef::from(io.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES);
         let member = Self {
+            first_tick: cursor,
             _guard: guard,
             _guest_slot: guest_slot,
             user,
@@ -189,9 +192,10 @@ impl Member {
         self.flush(ctx)
     }
 
-    /// Whether one of these is this member.
-    pub(crate) fn is_targeted(&self, target: &[ModerationTarget]) -> bool {
-        is_targeted(target, &self.user, self.source)
+    /// Whether one of these is this member, in a tick since it joined.
+    pub(crate) fn is_targeted(&self, removals: &[(u64, Vec<ModerationTarget>)]) -> bool {
+        let mut since_joining = removals.iter().filter(|(tick, _)| *tick >= self.first_tick);
+        since_joining.any(|(_, targets)| is_targeted(targets, &self.user, self.source))
     }
 
     /// Closes the connection if the member's token has been revoked. Cheap.

@@ -239,13 +239,14 @@ impl Shard {
         self.room.shared.metrics.fanout_seconds.observe(started.elapsed().as_secs_f64());
     }
 
-    /// Members whose connections the newest ticks end.
-    fn removed_members(&self) -> Vec<ModerationTarget> {
+    /// Members whose connections the newest ticks end, by the number of the tick.
+    fn removed_members(&self) -> Vec<(u64, Vec<ModerationTarget>)> {
         let window = self.room.window.read();
         let next = window.next();
         // More than one tick may have come since the last pass; removing a member twice is harmless.
-        let recent = (next.saturating_sub(4)..next).filter_map(|n| window.get(n).ok().flatten());
-        recent.flat_map(|tick| tick.remove.clone()).collect()
+        let recent = (next.saturating_sub(4)..next)
+            .filter_map(|n| Some((n, window.get(n).ok()??.remove.clone())));
+        recent.filter(|(_, targets)| !targets.is_empty()).collect()
     }
 
     async fn serve_ready(&mut self) {

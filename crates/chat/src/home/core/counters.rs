@@ -52,6 +52,13 @@ impl NamedCounters {
         }
     }
 
+    /// Has the values read again: some may have seemed to end.
+    pub(super) fn read_again(&mut self, now: Now) {
+        if self.values.is_some() {
+            self.next_read_ms = Some(now.ms);
+        }
+    }
+
     fn read(&mut self, out: &mut Vec<Output>) {
         self.enqueue(Batch { change: CounterChange::Add(Vec::new()), waiters: Vec::new() }, out);
     }

@@ -130,17 +130,20 @@ impl Core {
             }) if self.counts.role_of(&uid) == Role::Host => {
                 return Err("the host of a room is not muted or banned in it; revoke its token");
             }
-            ModerationAction::Sanction(sanction) => self.apply_sanctions(vec![sanction], out)?,
+            ModerationAction::Sanction(sanction) => {
+                self.apply_sanctions(now, vec![sanction], out)?
+            }
             ModerationAction::SanctionWithAddress(sanction) => {
                 let address = self
                     .address_of(&sanction.target)
                     .map(|target| Sanction { target, ..sanction.clone() });
-                self.apply_sanctions(std::iter::once(sanction).chain(address).collect(), out)?
+                self.apply_sanctions(now, std::iter::once(sanction).chain(address).collect(), out)?
             }
             ModerationAction::Pardon(target) => {
                 let address = self.address_of(&target);
                 for lifted in address.into_iter().chain([target.clone()]).filter(is_valid) {
                     self.state.sanctions.retain(|sanction| sanction.target != lifted);
+                    self.expiry.replace(now, &lifted, None);
                     self.mark_removed(now, Name::Sanction(lifted));
                 }
                 out.push(Output::All(FromHome::State(self.state.clone())));
@@ -172,6 +175,7 @@ impl Core {
     /// Puts these on one user.
     fn apply_sanctions(
         &mut self,
+        now: Now,
         sanctions: Vec<Sanction>,
         out: &mut Vec<Output>,
     ) -> Result<(&'static str, String), &'static str> {
@@ -194,6 +198,7 @@ impl Core {
         }
         for sanction in sanctions {
             self.persistence.mark(Name::Sanction(sanction.target.clone()));
+            self.expiry.replace(now, &sanction.target, sanction.until_unix_ms);
             self.state.sanctions.push(sanction);
         }
         out.push(Output::All(FromHome::State(self.state.clone())));

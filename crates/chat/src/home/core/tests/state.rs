@@ -174,3 +174,33 @@ fn late_deletions_leave_the_restored_backlog() {
     assert_eq!(super::items(&out)[0].body, Some(deletion));
     assert_eq!(Vec::from_iter(next.backlog.all().map(|item| &item.id)), ["5-2", "9-1"]);
 }
+
+#[test]
+fn timed_bans_and_keys_keep_their_duration_through_jumps_of_the_clock() {
+    const AHEAD_MS: u64 = 8 * 3_600_000;
+    let ahead = |ms| Now { ms, unix_ms: at(ms).unix_ms + AHEAD_MS };
+    let timed = |uid, until: Now| Sanction { until_unix_ms: Some(until.unix_ms), ..ban(uid) };
+    let stored = ["stored", "pardoned"].map(|uid| Entry::Sanction(timed(uid, at(60_000))));
+    let (mut core, mut out) = (core(Rules::default()), Vec::new());
+    core.load(at(0), stored.into(), &mut out);
+    core.handle(at(0), 1, request(set("pin", "sale", Some(60))), &mut out);
+    core.poll(at(0), &mut out);
+    core.poll(ahead(1_000), &mut out);
+    core.handle(
+        ahead(1_000),
+        1,
+        request(ModerationAction::Sanction(timed("new", ahead(30_000)))),
+        &mut out,
+    );
+    core.handle(
+        ahead(1_000),
+        1,
+        request(ModerationAction::Pardon(ban("pardoned").target)),
+        &mut out,
+    );
+    core.poll(at(2_000), &mut out);
+    assert_eq!(core.state.sanctions, [timed("new", at(30_000)), timed("stored", at(60_000))]);
+    assert_eq!(core.state.get("pin"), "sale");
+    core.poll(at(60_000), &mut out);
+    assert_eq!((core.state.sanctions.len(), core.state.get("pin")), (0, ""));
+}
