@@ -198,7 +198,8 @@ impl Direct<'_> {
     /// Waits in a crowd for the answer; false when the connection is over.
     async fn wait(&self, held: PendingResponse, head: &Bytes, behind: &mut BytesMut) -> bool {
         let (over, in_flight) = loop {
-            let over = std::future::poll_fn(|cx| held.poll(cx, self.last));
+            let is_pipelined = !behind.is_empty();
+            let over = std::future::poll_fn(|cx| held.poll(cx, self.last, is_pipelined));
             if behind.len() >= MAX_HEAD_BYTES {
                 break over.await;
             }

@@ -245,11 +245,13 @@ impl Link<'_> {
     /// Keeps an ended stream readable until the room goes on under another epoch.
     async fn after_the_end(&mut self, epoch: wire::Epoch) {
         let again = async {
-            loop {
-                let location = self.watch.changed().await;
-                if location.placement.is_some_and(|grant| grant.epoch > epoch) {
-                    return;
-                }
+            // The next grant may have been seen before the end of this stream arrived.
+            let mut location = self.watch.current();
+            while location
+                .and_then(|location| location.placement)
+                .is_none_or(|grant| grant.epoch <= epoch)
+            {
+                location = Some(self.watch.changed().await);
             }
         };
         if timeout(ENDED_LINGER, again).await.is_ok() {

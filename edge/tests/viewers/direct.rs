@@ -187,3 +187,30 @@ async fn blocked_requests_are_answered_on_shutdown() {
     assert!(head.contains("connection: close\r\n"), "{head}");
     soon(ending).await.unwrap();
 }
+
+#[tokio::test]
+async fn pipelined_request_behind_a_blocked_one_needs_no_timer() {
+    let hour = std::time::Duration::from_secs(3600);
+    let house = House::with(|config| {
+        let timeouts = &mut config.timeouts;
+        (timeouts.head, timeouts.idle, timeouts.write, timeouts.response) =
+            (hour, hour, hour, hour);
+    });
+    let mut reel = Reel::running(2);
+    house.source.put(demo(), reel.feed.clone());
+    let mut stream = house.client.raw().await;
+    // The first requests open the room and render its playlist.
+    for _ in 0..3 {
+        stream.write_all(get("/live/demo/main.m3u8").as_bytes()).await.unwrap();
+        answer(&mut stream).await;
+    }
+    let blocked = get(&format!("/live/demo/main.m3u8?_HLS_msn={}", reel.msn() + 1));
+    stream.write_all((blocked + &get("/live/demo.m3u8")).as_bytes()).await.unwrap();
+    // A round trip on another connection lets the edge read both requests.
+    let mut other = house.client.raw().await;
+    other.write_all(get("/live/demo.m3u8").as_bytes()).await.unwrap();
+    let (_, multivariant) = answer(&mut other).await;
+    (0..2).for_each(|_| reel.segment());
+    assert!(answer(&mut stream).await.0.starts_with("HTTP/1.1 200 "));
+    assert_eq!(answer(&mut stream).await.1, multivariant);
+}

@@ -109,10 +109,13 @@ impl Task<'_> {
         };
         let status = room.statuses().add(RecordKind::SOURCE, Source::ID);
         loop {
+            let mut renewed = room.demand().renewed.notified();
             while !puller.is_wanted(room, source.mode) {
                 self.end_stream().await;
                 status.idle();
-                let _ = timeout(POLL, room.demand().renewed.notified()).await;
+                let _ = timeout(POLL, renewed).await;
+                // Before the check, so that demand right after it is not missed.
+                renewed = room.demand().renewed.notified();
             }
             let unwanted = async {
                 while puller.is_wanted(room, source.mode) {

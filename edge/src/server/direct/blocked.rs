@@ -90,6 +90,8 @@ struct Seat {
     stream: Arc<Transport>,
     room: Viewing,
     in_flight: InFlight,
+    /// The connection has read a further request, so its socket will not wake it.
+    is_pipelined: bool,
 }
 
 /// Ends of a wait.
@@ -115,16 +117,21 @@ impl PendingResponse {
     }
 
     /// The end of the wait. The task is woken only for what it has to do itself: for an answer it looks
-    /// again when the viewer has sent something. `last` gives the place up.
+    /// again when the viewer has sent something, unless a request `is_pipelined` behind this one. `last` gives the
+    /// place up.
     pub(super) fn poll(
         &self,
         cx: &Context<'_>,
         last: &AtomicBool,
+        is_pipelined: bool,
     ) -> Poll<(BlockEnd, Option<InFlight>)> {
         self.0.task.register(cx.waker());
         // Waits for a send in progress: the holder of this lock alone writes to the socket.
         let mut state = self.0.state.lock();
-        if matches!(&*state, State::Waiting(_)) && !last.load(Ordering::Relaxed) {
+        if let State::Waiting(seat) = &mut *state
+            && !last.load(Ordering::Relaxed)
+        {
+            seat.is_pipelined = is_pipelined;
             return Poll::Pending;
         }
         Poll::Ready(match std::mem::replace(&mut *state, ANSWERED) {
@@ -153,7 +160,12 @@ pub(super) fn join(
     let deadline = since + longest(seen);
     let queue = room.state(BlockedRequests::default).pick(app, &room);
     let feed = room.feed().clone();
-    let seat = Seat { stream: Arc::clone(stream), room, in_flight: InFlight::begin(conn) };
+    let seat = Seat {
+        stream: Arc::clone(stream),
+        room,
+        in_flight: InFlight::begin(conn),
+        is_pipelined: false,
+    };
     let state = Mutex::new(State::Waiting(seat));
     let request =
         Arc::new(BlockedRequest { requested, since, deadline, state, task: AtomicWaker::new() });
@@ -242,11 +254,14 @@ impl BlockedRequest {
                 self.requested.note(app, ready, self.since);
                 // An error is found by the connection's task itself.
                 let sent = ready.begin(&seat.stream).unwrap_or(0);
-                if sent == ready.len() {
+                if sent < ready.len() {
+                    BlockEnd::Partial(ready.clone(), sent)
+                } else if seat.is_pipelined {
+                    BlockEnd::Answered
+                } else {
                     *state = ANSWERED;
                     return false;
                 }
-                BlockEnd::Partial(ready.clone(), sent)
             }
         };
         // Still behind the lock: nothing else is sent in between.
