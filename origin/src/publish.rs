@@ -79,6 +79,11 @@ impl Credential {
 }
 
 impl Publisher {
+    /// Counts a refusal that a protocol has sent to its client, at admission or later.
+    pub fn count_refusal(&self, refusal: &Refusal) {
+        self.metrics.refuse(refusal.reason.label());
+    }
+
     /// The checks that cost no request to another node.
     fn screen(&self, request: &PublishRequest) -> Result<(), Refusal> {
         if let Some(forbidden) = self.forbidden(&request.room) {

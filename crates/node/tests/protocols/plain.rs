@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::{Protocol, RoomId};
 use bytes::Bytes;
-use edge::session::{Credentials, Sessions, ViewRequest};
+use edge::session::{Credentials, Sessions, ViewRequest, ViewerSession};
 use media::codec::Codec;
 use media::feed::{Read, Start};
 use media::packet::{Packet, Timing};
@@ -18,10 +18,11 @@ use media::track::TrackId;
 use node::assemble::Node;
 use node::dev::{Dev, Options};
 use origin::Publisher;
-use origin::ingest::{PublishRequest, Publishes as _};
+use origin::ingest::{End, PublishRequest, Publishes as _};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
+use wire::control::{Denial, DenialTarget};
 
 use super::{FRAME_TICKS, PATIENCE, eventually, video};
 
@@ -60,10 +61,20 @@ async fn serve(
             peer,
             encoder: "plain".to_owned(),
         };
-        let opened = publisher.open(request).await.map_err(|refusal| refusal.description);
-        let mut publication = respond(&mut socket, opened).await?;
+        let opened =
+            publisher.open(request).await.inspect_err(|refusal| publisher.count_refusal(refusal));
+        let mut publication =
+            respond(&mut socket, opened.map_err(|refusal| refusal.description)).await?;
         loop {
-            let (dts, data) = read_record(&mut socket).await?;
+            let (dts, data) = tokio::select! {
+                record = read_record(&mut socket) => record?,
+                // A revocation, a ban or another publisher ends the push.
+                refusal = publication.kicked() => {
+                    publisher.count_refusal(&refusal);
+                    publication.end(End::Kicked);
+                    return Ok(());
+                }
+            };
             let timing = Timing { dts, pts: dts, timescale: 90_000.try_into()? };
             let packet = match dts {
                 ..0 => Packet::Config { track: 0, codec: Codec::Avc, data },
@@ -77,18 +88,42 @@ async fn serve(
         ViewRequest { protocol: Protocol(9), feed: room.into(), credentials, peer, agent: b"" };
     let admitted = sessions.admit(request).await.map_err(|error| error.to_string());
     let session = respond(&mut socket, admitted).await?;
+    tokio::select! {
+        // A revocation or a drain ends the session.
+        _ = session.ended() => Ok(()),
+        played = play(&mut socket, &session) => played,
+    }
+}
+
+async fn play(socket: &mut Socket, session: &ViewerSession) -> anyhow::Result<()> {
     let (feed, mut cursor) = (session.feed(), None);
     let mut activity = feed.activity();
     loop {
         cursor = cursor.or_else(|| feed.cursor(Start::LatestKey));
-        let Some(Read::Frames(frames)) = cursor.as_mut().map(|cursor| feed.read(cursor, 64)) else {
-            activity.changed().await?;
-            continue;
-        };
-        for frame in frames.iter().map(|timed| &timed.frame) {
-            if frame.track == TrackId::Video {
-                write_record(&mut socket, frame.dts.try_into()?, &frame.payload).await?;
+        match cursor.as_mut().map(|cursor| (feed.read(cursor, 64), cursor)) {
+            Some((Read::Frames(frames), _)) => {
+                for frame in frames
+                    .iter()
+                    .map(|timed| &timed.frame)
+                    .filter(|frame| frame.track == TrackId::Video)
+                {
+                    write_record(socket, frame.dts.try_into()?, &frame.payload).await?;
+                    session.count_sent(frame.payload.len() as u64);
+                }
             }
+            Some((Read::Ended, _)) => return Ok(()),
+            Some((Read::Behind, cursor)) => {
+                if !feed.skip(cursor) {
+                    activity.changed().await?;
+                }
+            }
+            // The next frames are late: unless they come soon, continue at a later key frame.
+            Some((Read::Stalled, cursor)) => {
+                if timeout(Duration::from_secs(2), activity.changed()).await.is_err() {
+                    feed.skip(cursor);
+                }
+            }
+            Some((Read::Waiting, _)) | None => activity.changed().await?,
         }
     }
 }
@@ -121,6 +156,7 @@ async fn connect(
 ) -> (Socket, String) {
     let room = RoomId::parse("live/a").unwrap();
     let claims = auth::Claims::of_signed_url(&room, capability, base::clock::unix_s() + 600);
+    let claims = auth::Claims { is_signed_url: false, ..claims };
     let token = auth::sign(&claims, None, SECRET.as_bytes()).unwrap();
     let mut socket = BufReader::new(TcpStream::connect(address).await.unwrap());
     socket.write_all(format!("{verb} {room}?token={token}\n").as_bytes()).await.unwrap();
@@ -171,7 +207,26 @@ async fn new_protocol_publishes_and_plays() {
     assert!(has_metric(&dev, "tidewater_origin_publishers 1").await);
     let viewers = r#"tidewater_edge_viewers{protocol="other"} 1"#;
     eventually("one viewer", async || has_metric(&dev, viewers).await).await;
-    drop(publisher);
+    assert!(has_metric(&dev, r#"tidewater_refused_total{reason="denied",role="origin"} 1"#).await);
+
+    let now_s = base::clock::unix_s();
+    let denial = Denial {
+        before_unix_s: now_s + 1,
+        until_unix_s: now_s + 600,
+        set_unix_s: now_s,
+        reason: String::new(),
+    };
+    dev.nodes()[0]
+        .client()
+        .set_denial(&DenialTarget::Rooms("live/a".into()), Some(denial))
+        .await
+        .unwrap();
+    for mut socket in [viewer, publisher] {
+        timeout(PATIENCE, socket.read_to_end(&mut Vec::new()))
+            .await
+            .expect("a revocation ends it")
+            .unwrap();
+    }
     eventually("no publisher", async || has_metric(&dev, "tidewater_origin_publishers 0").await)
         .await;
     dev.stop(Duration::ZERO).await;
