@@ -1,6 +1,7 @@
 //! Clusters of separate processes: membership, failover, long links and overload.
 
 mod addresses;
+mod clocks;
 mod detours;
 mod distant;
 mod homes;
@@ -12,6 +13,8 @@ mod overload;
 pub(crate) mod quorum;
 mod readiness;
 pub(crate) mod regional_relays;
+mod repetitions;
 mod separate;
+mod stalled_io;
 mod stalled_relay;
 mod starts;

@@ -122,3 +122,24 @@ async fn revoked_tokens_cut_members_on_every_edge() -> Result<()> {
     ensure!(other.closed().await?.0 == 4003);
     tokio::time::timeout(Duration::from_secs(10), node.kill()).await?
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kicked_member_may_return_at_once() -> Result<()> {
+    let (_data, _node, ready) = closed(&[]).await?;
+    let join = async |role, user| {
+        Member::with_token(ready.http[0], ROOM, &Token::new(role, user).signed()).await
+    };
+    let (mut host, kicked) = (join(Role::Host, "h").await?, join(Role::Member, "u").await?);
+    // The edge has reached the home.
+    host.say("zero", "zero").await?;
+    let kick = json!({"action": "kick", "user": "u"});
+    let kick = web::post(ready.admin, &format!("/api/v1/rooms/{ROOM}/moderation"), &kick).await?;
+    ensure!(kick.status < 300, "{}", kick.text());
+    kicked.closed().await?;
+    let mut returned = join(Role::Member, "u").await?;
+    for text in ["one", "two"] {
+        host.say(text, text).await?;
+        returned.item(|item| item["x"] == text).await?;
+    }
+    Ok(())
+}
