@@ -78,7 +78,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterclockoff
           summary: "The clock of {{ $labels.instance }} differs from the other nodes' by {{ $value | humanizeDuration }}."
-          action: "See that its time is synchronised (timedatectl): tokens, keys and signed URLs end by each node's own clock."
+          action: "See that its time is synchronised (timedatectl): without a majority of right clocks, tokens and keys end at the wrong time."
 
       - alert: TidewaterMixedVersions
         expr: count by (cluster) (count by (cluster, version) (tidewater_build_info)) > 1
