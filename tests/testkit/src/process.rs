@@ -86,6 +86,24 @@ pub async fn has_namespaces() -> bool {
     tried.is_ok_and(|status| status.success())
 }
 
+/// Sends a signal by name, for example `TERM`.
+///
+/// # Errors
+/// When the process is gone.
+pub fn signal(child: &Child, name: &str) -> Result<()> {
+    let pid = child.id().context("the process has ended")?;
+    let signal = match name {
+        "CONT" => Signal::CONT,
+        "HUP" => Signal::HUP,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "TERM" => Signal::TERM,
+        _ => bail!("unknown signal {name}"),
+    };
+    Ok(kill_process(Pid::from_raw(pid.try_into()?).context("process id 0")?, signal)?)
+}
+
 impl Tidewater {
     /// Starts the binary with `args`.
     ///
@@ -213,17 +231,7 @@ impl Tidewater {
     /// # Errors
     /// When the process is gone.
     pub async fn signal(&self, name: &str) -> Result<()> {
-        let pid = self.pid().context("the process has ended")?;
-        let signal = match name {
-            "CONT" => Signal::CONT,
-            "HUP" => Signal::HUP,
-            "INT" => Signal::INT,
-            "KILL" => Signal::KILL,
-            "STOP" => Signal::STOP,
-            "TERM" => Signal::TERM,
-            _ => bail!("unknown signal {name}"),
-        };
-        Ok(kill_process(Pid::from_raw(pid.try_into()?).context("process id 0")?, signal)?)
+        signal(&self.child, name)
     }
 
     /// Asks it to leave and waits; returns its exit code.
