@@ -141,9 +141,13 @@ bless-instructions: ## take today's counts as the baseline
 load: ## load a fresh cluster, optimised: 200 FLV and 100 LL-HLS viewers (LOAD_ARGS to change)
 	@scripts/load.sh $(LOAD_ARGS)
 
+.PHONY: chaos
+chaos: ## combine faults under load and check the history (CHAOS_SECONDS: 300, CHAOS_SEED, CHAOS_STORE, CHAOS_FAULTS)
+	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(chaos::run_from_environment)'
+
 .PHONY: audit
-audit: ## kill nodes AUDIT_KILLS times (100) in the middle of gifts and read the ledger (minutes)
-	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(gifts_survive_a_hundred_kills)'
+audit: ## make chaos with kills alone, about 100
+	@CHAOS_FAULTS=kill CHAOS_SECONDS=$${CHAOS_SECONDS:-800} $(MAKE) chaos
 
 .PHONY: recording-audit
 recording-audit: setup ## count a replay's frames after 50 kills, and after ten minutes without the store (15 minutes)
@@ -170,11 +174,11 @@ upgrade: ## upgrade a cluster of the latest release under load, and roll it back
 	@scripts/upgrade.sh
 
 .PHONY: state-audit
-state-audit: ## wipe disks, change one file and mix builds under gifts, bans and recording (STATE_SEED, STATE_STEPS: 40)
-	@STATE_STEPS=$${STATE_STEPS:-40} scripts/upgrade.sh state::seeded
+state-audit: ## make chaos with wiped disks, changed files, kills and nodes of the latest release
+	@CHAOS_FAULTS=wipe,changed-file,kill,build scripts/upgrade.sh chaos::run_from_environment
 
 .PHONY: faults
-faults: ## break a cluster in network namespaces (root) and print what viewers saw; half an hour
+faults: ## measure how long viewers wait after each single failure, in network namespaces (root); half an hour
 	@scripts/faults.sh $(FAULTS)
 
 .PHONY: bad-networks

@@ -23,8 +23,10 @@ commands=(
   ip:iproute2 psql:postgresql python3:python3 pip3:python3-pip dpkg-shlibdeps:dpkg-dev mmdebstrap:mmdebstrap
   faketime:faketime shellcheck:shellcheck
 )
-# Packages that put no command into a user's PATH: servers and GStreamer elements.
-packages=(nginx postgresql pgbouncer clickhouse-server gstreamer1.0-libav gstreamer1.0-plugins-{base,good,bad,ugly})
+# Packages that put no command into a user's PATH: servers, libraries and GStreamer elements.
+packages=(
+  nginx postgresql pgbouncer clickhouse-server libfaketime gstreamer1.0-libav gstreamer1.0-plugins-{base,good,bad,ugly}
+)
 if $lab; then
   commands+=(nft:nftables vde_switch:vde-switch wirefilter:vde-wirefilter vlc:vlc-bin mpv:mpv)
   packages+=(vlc-plugin-base)

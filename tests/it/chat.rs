@@ -1,7 +1,6 @@
 //! Chat, gifts and application events.
 
 pub(crate) mod applications;
-mod audit;
 mod event_source;
 mod events;
 mod frames;

@@ -3,6 +3,7 @@
 mod access;
 mod analytics;
 mod api;
+mod chaos;
 mod chat;
 mod cluster;
 mod compatibility;

@@ -3,7 +3,6 @@
 mod founding;
 mod ledger;
 mod recordings;
-mod seeded;
 mod settings;
 mod upgrade;
 
@@ -17,10 +16,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
-use testkit::process::{self, Log, Tidewater};
+use testkit::process::{Log, Tidewater};
 use testkit::publisher::Publisher;
 use testkit::{eventually, http};
-use tokio::process::Command;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::fixtures::places::{Place, lay_out};
@@ -30,8 +28,6 @@ pub(crate) struct Cluster {
     // Declared first: the processes end before their folder is removed.
     nodes: BTreeMap<&'static str, Tidewater>,
     places: Vec<Place>,
-    /// The build of each node that does not run this one.
-    builds: BTreeMap<&'static str, PathBuf>,
     dir: tempfile::TempDir,
 }
 
@@ -53,7 +49,7 @@ impl Cluster {
         let dir = tempfile::tempdir()?;
         let places = lay_out(dir.path(), ids).await?;
         places.iter().try_for_each(|place| place.append(sections))?;
-        Ok(Self { nodes: BTreeMap::new(), places: places.into(), builds: BTreeMap::new(), dir })
+        Ok(Self { nodes: BTreeMap::new(), places: places.into(), dir })
     }
 
     pub(crate) async fn running<const N: usize>(
@@ -82,12 +78,7 @@ impl Cluster {
 
     /// Starts nodes together, and waits until they are ready.
     pub(crate) async fn start(&mut self, ids: &[&'static str]) -> Result<()> {
-        let start = |id: &&'static str| {
-            let program =
-                Command::new(self.builds.get(id).cloned().unwrap_or_else(process::binary));
-            Tidewater::run_as(program, &self.place(id).config, self.admin(id))
-        };
-        let nodes = try_join_all(ids.iter().map(start)).await?;
+        let nodes = try_join_all(ids.iter().map(|id| self.place(id).start())).await?;
         self.nodes.extend(ids.iter().copied().zip(nodes));
         if ids.contains(&"o1") && ids.contains(&"o3") {
             self.status_says("o1", &["voters", "3, 3 up"]).await?;
@@ -247,7 +238,7 @@ pub(crate) async fn gift(admin: SocketAddr, client_id: &str, order: &str) -> Gif
     }
 }
 
-fn replace(file: &Path, from: &str, to: &str) -> Result<()> {
+pub(crate) fn replace(file: &Path, from: &str, to: &str) -> Result<()> {
     let text = fs::read_to_string(file)?;
     ensure!(text.contains(from), "{} lacks {from}", file.display());
     Ok(fs::write(file, text.replace(from, to))?)

@@ -1,0 +1,133 @@
+//! Encoders, and an FLV and an HLS viewer at each edge.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use media::playlist::check::{Checker, MediaPlaylist};
+use rand::seq::IteratorRandom as _;
+use testkit::publisher::Publisher;
+use testkit::{flv, http};
+use tokio::time::{sleep, timeout};
+
+use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, WATCHED, token};
+use crate::chaos::history::{Event, Service};
+use crate::chaos::schedule::{Node, ORIGINS};
+
+const PLAYLIST_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Pushes the test card, to the next origin whenever the connection ends.
+pub(super) async fn push(client: Client, room: &'static str, key: String) -> Result<()> {
+    let (app, name) = room.split_once('/').context("a room")?;
+    let name = format!("{name}?token={key}");
+    for origin in ORIGINS.into_iter().rev().cycle() {
+        let connect = Publisher::connect(client.cluster.place(origin).at(1935), app, &name);
+        if let Ok(Ok(mut publisher)) = timeout(CLIENT_TIMEOUT, connect).await {
+            if room == WATCHED {
+                client.record(Event::Ingest(origin));
+            }
+            while publisher.send(Duration::from_secs(60)).await.is_ok() {}
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    Ok(())
+}
+
+pub(super) async fn watch_flv(client: Client, edge: Node) -> Result<()> {
+    let (address, recorder) = (client.cluster.place(edge).at(8080), &client.cluster.recorder);
+    let path = format!("/{WATCHED}.flv?token={}", token(WATCHED, &format!("flv-{edge}"))?);
+    loop {
+        sleep(RETRY_PAUSE).await;
+        let connect = timeout(CLIENT_TIMEOUT, flv::Viewer::connect(address, &path));
+        let Ok(Ok(mut viewer)) = connect.await else { continue };
+        // A new connection starts with cached frames, also of a stream that has stalled.
+        let live_from = recorder.now() + Duration::from_millis(500);
+        while !viewer.seen().ended {
+            let frames = viewer.seen().video;
+            match timeout(CLIENT_TIMEOUT, viewer.watch(|seen| seen.video > frames)).await {
+                Ok(Ok(seen)) if seen.ended || recorder.now() < live_from => {}
+                Ok(Ok(_)) => recorder.progress(Service::Flv, edge),
+                Ok(Err(error)) if !error.is::<std::io::Error>() => {
+                    recorder.unexpected(format!("FLV at {edge}: {error:#}"));
+                    break;
+                }
+                Ok(Err(_)) | Err(_) => break,
+            }
+        }
+    }
+}
+
+/// Polls the playlist, checks each update against the last, and records the content of every URL in it.
+pub(super) async fn watch_hls(mut client: Client, edge: Node) -> Result<()> {
+    let address = client.cluster.place(edge).at(8080);
+    let path = format!("/{WATCHED}/main.m3u8?token={}", token(WATCHED, &format!("hls-{edge}"))?);
+    let (mut checker, mut fetched, mut newest) = (Checker::new(), BTreeSet::new(), None);
+    loop {
+        sleep(PLAYLIST_INTERVAL).await;
+        let Some(response) = get(address, &path).await else { continue };
+        if response.status != 200 {
+            continue;
+        }
+        let list = match observe(&mut checker, &response.text()) {
+            Ok(list) => list,
+            Err(violations) => {
+                client.cluster.recorder.unexpected(format!("HLS at {edge}: {violations}"));
+                continue;
+            }
+        };
+        let listed = uris(&list);
+        // A URL that returns to the playlist is fetched again, and so is a random one at each poll.
+        fetched.retain(|uri| listed.contains(uri));
+        let again = fetched.iter().choose(&mut client.rng).cloned();
+        let new: Vec<_> = listed.difference(&fetched).cloned().collect();
+        for uri in new.into_iter().chain(again) {
+            let Some(response) = get(address, &format!("/{WATCHED}/{uri}")).await else { break };
+            if response.status == 200 {
+                client.record(content(&format!("/{WATCHED}/{uri}"), edge, &response.body));
+                fetched.insert(uri);
+            }
+        }
+        let last = list.complete().next_back().and_then(|segment| segment.uri.clone());
+        if last != newest && last.as_ref().is_some_and(|last| fetched.contains(last)) {
+            client.cluster.recorder.progress(Service::Hls, edge);
+            newest = last;
+        }
+    }
+}
+
+/// Checks a playlist against the previous one, or alone if it belongs to a new broadcast or follows a long absence.
+fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, String> {
+    let describe = |violations| format!("{violations:?}");
+    let list = Checker::new().observe(text).map_err(describe)?.clone();
+    let is_behind = |last: &MediaPlaylist| {
+        list.media_sequence > last.media_sequence + last.segments.len() as u64
+    };
+    if checker.last().is_some_and(|last| {
+        is_behind(last) || last.ended && list.media_sequence > last.media_sequence
+    }) {
+        *checker = Checker::new();
+    }
+    checker.observe(text).map_err(describe)?;
+    Ok(list)
+}
+
+fn uris(list: &MediaPlaylist) -> BTreeSet<String> {
+    let segments = list.segments.iter();
+    let uris =
+        segments.flat_map(|it| it.parts.iter().map(|part| &part.uri).chain(&it.uri).chain(&it.map));
+    uris.cloned().collect()
+}
+
+pub(super) fn content(url: &str, node: Node, body: &[u8]) -> Event {
+    let mut hasher = DefaultHasher::new();
+    body.hash(&mut hasher);
+    // Caches leave the token out of their key.
+    let url = url.split('?').next().unwrap_or(url).to_owned();
+    Event::Fetched { url, node, digest: hasher.finish() }
+}
+
+pub(super) async fn get(address: SocketAddr, path: &str) -> Option<http::Answer> {
+    timeout(CLIENT_TIMEOUT, http::get(address, path)).await.ok()?.ok()
+}
