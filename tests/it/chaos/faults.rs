@@ -14,7 +14,7 @@ use super::history::Event;
 use super::schedule::{Fault, Kind, NODES, Node, ORIGINS, Parameter, Round, Target};
 use super::workloads::{FIRST_ORDER, WATCHED};
 use crate::fixtures::postgres::Postgres;
-use crate::fixtures::wan::PROXY_PORT;
+use crate::fixtures::wan::{Impairment, PROXY_PORT};
 use crate::state::{Gift, gift, replace};
 
 /// Mistakes in one node's file: the right text and the wrong one.
@@ -25,6 +25,10 @@ const MISTAKES: [(&str, &str); 3] = [
 ];
 /// Time for which a node runs with a mistake: more than one sweep of the recordings.
 const MISTAKE_TIME: Duration = Duration::from_secs(3);
+/// Precedes a partition, so that commands are half done when it begins: revoking a key takes two round trips.
+const SLOW_LINK: Impairment =
+    Impairment { round_trip: Duration::from_millis(400), inbound_loss: 0.0, outbound_loss: 0.0 };
+const SLOW_LINK_TIME: Duration = Duration::from_millis(550);
 
 pub(super) async fn run_round(cluster: &Cluster, round: &Round) -> Result<()> {
     let nodes = resolve(cluster, round).await?;
@@ -79,6 +83,9 @@ async fn inject(cluster: &Cluster, fault: &Fault, node: Node) -> Result<()> {
             (Kind::Kill, _) => kill(cluster, node, length).await,
             (Kind::Freeze, _) => freeze(cluster, node, length).await,
             (_, Parameter::Link(by)) => {
+                if kind == Kind::Partition {
+                    cluster.wan.impair(node, SLOW_LINK, SLOW_LINK_TIME).await;
+                }
                 cluster.wan.impair(node, by, length).await;
                 Ok(())
             }

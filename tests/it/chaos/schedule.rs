@@ -209,12 +209,15 @@ fn fault(kind: Kind, is_first: bool, rng: &mut StdRng) -> Fault {
         Kind::Wipe | Kind::BootClock if is_first => Target::Ledger,
         Kind::ClockStep | Kind::Freeze if is_first => Target::Leader,
         Kind::Kill if is_first => Target::Home,
+        Kind::Partition if is_first => Target::Node(EDGES[0]),
         Kind::LedgerMove | Kind::Build => any,
         _ => [any, any, any, Target::Leader, Target::Ledger, Target::Home][rng.random_range(0..6)],
     };
     let seconds = match kind {
         // A node that returns at once keeps its rooms; after 2 s it loses them.
         Kind::Kill => *[0, 1, 4, 6, 12].choose(rng).unwrap_or(&0),
+        // Ends while a command is still being retried.
+        Kind::Partition if is_first => 2,
         Kind::Freeze | Kind::Partition => *[2, 3, 4, 7, 12].choose(rng).unwrap_or(&0),
         // Longer than the checker's limits.
         Kind::FreezeWrite => 13,
@@ -245,6 +248,7 @@ fn parameter(kind: Kind, is_first: bool, rng: &mut StdRng) -> Parameter {
             Parameter::ClockOffsetS(if rng.random() { step } else { -step })
         }
         // With one direction left, requests take effect and their responses are lost.
+        Kind::Partition if is_first => link(0, 1.0, 0.0),
         Kind::Partition => {
             [link(0, 1.0, 1.0), link(0, 1.0, 0.0), link(0, 0.0, 1.0)][rng.random_range(0..3)]
         }

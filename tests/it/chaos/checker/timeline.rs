@@ -80,7 +80,7 @@ impl<'a> Timeline<'a> {
             match owed.last_mut() {
                 _ if time.is_empty() => {}
                 Some(last) if service == Service::Api && last.end == time.start => {
-                    last.end = time.end
+                    last.end = time.end;
                 }
                 _ => owed.push(time),
             }

@@ -220,7 +220,7 @@ async fn probe(cluster: &Cluster, credential: &Credential, turn: usize) -> Optio
                 }
             };
         }
-        if matches!(how, Revocation::Ban | Revocation::TimedBan) || turn % 3 == 0 {
+        if matches!(how, Revocation::Ban | Revocation::TimedBan) || turn.is_multiple_of(3) {
             return match Member::with_token(place.at(8080), WATCHED, secret).await {
                 Ok(_) => Some(true),
                 Err(error) => {
