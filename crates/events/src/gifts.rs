@@ -64,7 +64,7 @@ async fn resolve_conflict<E: Engine>(
     // The second round covers another node that was faster with the next reuse of the key.
     for _ in 0..2 {
         let Some(found) = newest(engine, room, user, client_id).await? else { break };
-        if is_repeat(&found, now.steady_ms) {
+        if is_repeat(engine, &found, now).await? {
             return Ok(Ok(Response::Gift { row: Box::new(found.row), is_repeat: true }));
         }
         if let Some(outcome) = insert(engine, commit, found.reuse + 1, now.unix_ms).await? {
@@ -111,9 +111,10 @@ pub(crate) async fn find<E: Engine>(
     client_id: &Id,
     now: Now,
 ) -> Result<Response, E::Failure> {
-    let found = newest(engine, room, user, client_id).await?;
-    let repeated = found.filter(|found| is_repeat(found, now.steady_ms));
-    Ok(Response::Rows(repeated.into_iter().map(|found| found.row).collect()))
+    Ok(Response::Rows(match newest(engine, room, user, client_id).await? {
+        Some(found) if is_repeat(engine, &found, now).await? => vec![found.row],
+        _ => Vec::new(),
+    }))
 }
 
 async fn newest<E: Engine>(
@@ -129,9 +130,20 @@ async fn newest<E: Engine>(
     Ok(engine.select(&query, |row| rows::gift(row)).await?.pop())
 }
 
-/// A key names one gift within the repeat window, and also if the clock has gone back since.
-fn is_repeat(found: &StoredGift, now_ms: i64) -> bool {
-    unsigned(now_ms) < found.row.at_unix_ms.saturating_add(REPEAT_WINDOW_MS)
+/// A key names one gift within the repeat window, and also if the clock has gone back since. A gift that a slow clock
+/// has dated is within the window if it was stored after one that is.
+async fn is_repeat<E: Engine>(
+    engine: &E,
+    found: &StoredGift,
+    now: Now,
+) -> Result<bool, E::Failure> {
+    let start_ms = unsigned(now.steady_ms).saturating_sub(REPEAT_WINDOW_MS);
+    if found.row.at_unix_ms > start_ms {
+        return Ok(true);
+    }
+    let first = Query::new(schema::FIRST_GIFT).unsigned(start_ms).number(now.steady_ms);
+    let first = engine.select(&first, |row| rows::number(row, 0)).await?.pop();
+    Ok(first.is_some_and(|id| id < found.row.id))
 }
 
 /// The epoch of the room's last take-over.

@@ -289,6 +289,10 @@ pub(crate) const FIND_GIFT: &str = concat!(
     " FROM gifts WHERE room = $1 AND user_id = $2 AND client_id = $3 ORDER BY reuse DESC LIMIT 1"
 );
 
+/// The id of the earliest gift after $1 up to $2.
+pub(crate) const FIRST_GIFT: &str =
+    "SELECT id FROM gifts WHERE at_ms > $1 AND at_ms <= $2 ORDER BY at_ms, id LIMIT 1";
+
 /// The gift of an order. The second condition is that of the index.
 pub(crate) const FIND_ORDER: &str =
     concat!("SELECT ", gift_columns!(), " FROM gifts WHERE order_id = $1 AND order_id <> ''");

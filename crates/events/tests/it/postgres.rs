@@ -213,3 +213,14 @@ async fn invalid_url_is_rejected_without_its_password() {
     let missing = Server::new("postgres://u@h/d", Some(Path::new("/none.pem"))).unwrap_err();
     assert!(missing.to_string().starts_with("/none.pem"), "{missing}");
 }
+
+#[tokio::test]
+async fn postgres_recognises_the_repeat_of_a_gift_that_a_slow_clock_dated() {
+    let Some(postgres) = server().await else { return };
+    let store = postgres.store().await;
+    commit(&store, gift("a", "c1")).await.unwrap();
+    let (late, _) = commit(&store, gift("a", "c2")).await.unwrap();
+    postgres.execute("UPDATE gifts SET at_ms = at_ms - 864000000 WHERE client_id = 'c2'").await;
+    let (again, is_repeat) = commit(&store, gift("a", "c2")).await.unwrap();
+    assert_eq!((again.id, is_repeat), (late.id, true));
+}
