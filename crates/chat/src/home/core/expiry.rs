@@ -20,11 +20,16 @@ pub(super) struct Expiry {
     offset_ms: Option<i64>,
     /// Monotonic ends of the sanctions that were imposed here.
     ends_ms: HashMap<ModerationTarget, u64>,
-    /// Sanctions of earlier homes that have ended by the wall clock.
+    /// Other sanctions that have ended by the wall clock.
     ended: VecDeque<Sanction>,
 }
 
 impl Expiry {
+    /// The sanctions that may only seem to have ended. Their records must stay.
+    pub(super) fn ended(&self) -> impl Iterator<Item = &Sanction> {
+        self.ended.iter()
+    }
+
     /// Notes that the sanction on `target` is replaced by one that lasts `until_unix_ms`, or lifted.
     pub(super) fn replace(
         &mut self,
@@ -33,7 +38,8 @@ impl Expiry {
         until_unix_ms: Option<u64>,
     ) {
         self.ended.retain(|sanction| sanction.target != *target);
-        match until_unix_ms {
+        // An end that has passed was computed by another clock, and this one may be the wrong one.
+        match until_unix_ms.filter(|until| *until > now.unix_ms) {
             Some(until) => self
                 .ends_ms
                 .insert(target.clone(), now.ms.saturating_add(until.saturating_sub(now.unix_ms))),

@@ -246,6 +246,7 @@ impl Core {
                 .state
                 .sanctions
                 .iter()
+                .chain(self.expiry.ended())
                 .find(|s| s.target == *target)
                 .cloned()
                 .map(Entry::Sanction),

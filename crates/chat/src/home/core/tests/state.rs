@@ -204,3 +204,22 @@ fn timed_bans_and_keys_keep_their_duration_through_jumps_of_the_clock() {
     core.poll(at(60_000), &mut out);
     assert_eq!((core.state.sanctions.len(), core.state.get("pin")), (0, ""));
 }
+
+#[test]
+fn ban_from_a_right_clock_outlives_a_home_whose_clock_is_ahead() {
+    let ahead = Now { ms: 0, unix_ms: at(0).unix_ms + 100 * 86_400_000 };
+    let bans =
+        ["a", "b"].map(|uid| Sanction { until_unix_ms: Some(at(60_000).unix_ms), ..ban(uid) });
+    let (mut core, mut records, mut out) = (core(Rules::default()), Records::new(), Vec::new());
+    for ban in bans.clone() {
+        core.handle(ahead, 1, request(ModerationAction::Sanction(ban)), &mut out);
+    }
+    // The second record is written after this.
+    core.poll(ahead, &mut out);
+    store(&mut core, 0, &mut out, &mut records);
+    core.poll(at(1_000), &mut out);
+    for ban in bans {
+        assert!(core.state.sanctions.contains(&ban));
+        assert_eq!(records.get(&Name::Sanction(ban.target.clone())), Some(&Entry::Sanction(ban)));
+    }
+}
