@@ -226,8 +226,8 @@ struct Acknowledged {
 /// * Other revocations reach a node in [`PROPAGATION`]. During outages it gets [`RECOVERY`] of contact with a majority.
 ///   After that it needs no contact, so a later partition or restart is no excuse.
 /// * Revocations with a time in them are not judged while any clock is wrong, and for [`CLOCK_RECOVERY`] afterwards.
-///   If the node that took the command had the wrong clock, it computed that time wrongly (docs/api.md, "Nodes and their
-///   clocks"), and they are never judged. The end of a rotated key is not computed there.
+///   If the node that took the command had the wrong clock, it may have computed that time wrongly (docs/hosts.md,
+///   "Clocks"), and they are never judged. The end of a rotated key is not computed there.
 fn must_refuse(
     timeline: &Timeline,
     revocation: &Acknowledged,

@@ -119,8 +119,10 @@ async fn play(socket: &mut Socket, session: &ViewerSession) -> anyhow::Result<()
             }
             // The next frames are late: unless they come soon, continue at a later key frame.
             Some((Read::Stalled, cursor)) => {
-                if timeout(Duration::from_secs(2), activity.changed()).await.is_err() {
-                    feed.skip(cursor);
+                if timeout(Duration::from_secs(2), activity.changed()).await.is_err()
+                    && !feed.skip(cursor)
+                {
+                    activity.changed().await?;
                 }
             }
             Some((Read::Waiting, _)) | None => activity.changed().await?,
