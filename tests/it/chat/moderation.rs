@@ -135,10 +135,13 @@ async fn kicked_member_may_return_at_once() -> Result<()> {
     let kick = json!({"action": "kick", "user": "u"});
     let kick = web::post(ready.admin, &format!("/api/v1/rooms/{ROOM}/moderation"), &kick).await?;
     ensure!(kick.status < 300, "{}", kick.text());
-    kicked.closed().await?;
+    kicked.closed().await.context("the kick")?;
     let mut returned = join(Role::Member, "u").await?;
     for text in ["one", "two"] {
-        host.say(text, text).await?;
+        let message = json!({"t": "chat", "c": text, "u": {"id": "shop", "r": "host"}, "x": text});
+        let sent =
+            web::post(ready.admin, &format!("/api/v1/rooms/{ROOM}/messages"), &message).await?;
+        ensure!(sent.status == 200, "{}", sent.text());
         returned.item(|item| item["x"] == text).await?;
     }
     Ok(())
