@@ -514,8 +514,15 @@ fn fill(feed: &Feed, outputs: impl IntoIterator<Item = Output>) {
     flush(&mut batch);
 }
 
+#[cfg(not(test))]
 fn clock(mono_ms: u64) -> Now {
     Now { mono_ms, unix_ms: base::clock::unix_ms() }
+}
+
+/// Beside virtual time, the real wall clock would seem to jump.
+#[cfg(test)]
+const fn clock(mono_ms: u64) -> Now {
+    Now { mono_ms, unix_ms: 1_795_300_000_000 + mono_ms }
 }
 
 #[cfg(test)]
