@@ -36,7 +36,7 @@ pub struct Config {
     pub limits: Arc<Limits>,
     /// Webhooks of the application for viewers that come and leave.
     pub hooks: Option<Hooks>,
-    /// Whether viewers without a token may watch and see which rooms there are.
+    /// Whether viewers without a token may watch and list the rooms that have no rule.
     pub allow_guests: auth::Guests,
     /// Keys and rules by which tokens and signed URLs admit viewers.
     pub access: Arc<Access>,
@@ -49,6 +49,8 @@ pub struct Config {
     pub journal: Option<Arc<dyn PresenceLog>>,
     /// Sessions of viewers, and the reports of their players.
     pub audience: Option<Arc<audience::Tracker>>,
+    /// The registry that limits a user's sessions on all edges.
+    pub coordinator: Arc<dyn audience::Coordinator>,
     /// This node's name; without it viewers are not redirected.
     pub node: Option<String>,
     /// Address for publishers, shown on the page.
@@ -104,6 +106,7 @@ impl Config {
             region: Region::default(),
             journal: None,
             audience: None,
+            coordinator: Arc::new(audience::Registry::default()),
             node: None,
             push: None,
             library: None,

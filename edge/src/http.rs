@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use auth::limits::{Account, Operation};
 use base::{FeedId, Protocol};
-use chat::edge::ChatRooms;
+use chat::edge::{ChatRooms, JoinGate};
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderValue, Method};
 use tokio::sync::watch;
@@ -88,6 +88,11 @@ impl<'a> Caller<'a> {
 
     pub(crate) fn client_kind(&self) -> ClientKind {
         session::client_kind(self.agent())
+    }
+
+    /// The gate that this client must pass to join a room's chat.
+    pub(crate) fn gate(&self, app: &App) -> Option<Box<dyn JoinGate>> {
+        app.sessions.gate(self.peer, self.query.unwrap_or_default(), self.agent())
     }
 
     /// This client's request to watch `feed`.

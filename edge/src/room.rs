@@ -31,12 +31,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use wire::audience::{Count, total};
 use wire::events::ClientKind;
 use wire::node_api::RoomReport;
 use wire::{FeedId, NodeId, Region, RoomId};
 
-use audience::Audience;
+pub(crate) use self::audience::RoomAudience;
 
 /// Fetches of lost segments that one room runs at once. Over it a request is still held, and the next
 /// one that comes after a fetch has ended starts another.
@@ -233,7 +234,9 @@ pub(crate) struct Room {
     /// See [`Self::dismissal`].
     dismissal: Mutex<CancellationToken>,
     /// That of the stream, where this is its sound alone.
-    audience: Arc<Mutex<Audience>>,
+    audience: Arc<RoomAudience>,
+    /// Reports the state of the stream to the tracker of watch time.
+    _follower: Option<AbortOnDropHandle<()>>,
     /// Fetches in progress; the value turns true at the end.
     fetching: Mutex<HashMap<(Epoch, Msn), watch::Receiver<bool>>>,
     /// Time at which the janitor first saw the stream ended.
@@ -241,8 +244,21 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    fn new(id: FeedId, subscription: Subscription, drain: CancellationToken) -> Self {
+    fn new(
+        id: FeedId,
+        subscription: Subscription,
+        drain: CancellationToken,
+        tracker: Option<&Arc<::audience::Tracker>>,
+    ) -> Self {
+        let follow = |tracker: &Arc<::audience::Tracker>| {
+            AbortOnDropHandle::new(tokio::spawn(follow(
+                tracker.follow(&id.room),
+                subscription.feed.clone(),
+            )))
+        };
         Self {
+            audience: RoomAudience::new(id.room.clone(), tracker.cloned()),
+            _follower: tracker.map(follow),
             id,
             subscription,
             drain,
@@ -251,7 +267,6 @@ impl Room {
             holders: AtomicU32::new(0),
             states: [const { OnceLock::new() }; MAX_STATES],
             dismissal: Mutex::default(),
-            audience: Arc::default(),
             fetching: Mutex::new(HashMap::new()),
             ended: Mutex::new(None),
         }
@@ -268,7 +283,7 @@ impl Room {
             viewers: of_stream.viewers.clone(),
             keep: Box::new(stream.clone()),
         };
-        Self { audience, ..Self::new(id, subscription, drain) }
+        Self { audience, ..Self::new(id, subscription, drain, None) }
     }
 
     pub(crate) fn id(&self) -> &FeedId {
@@ -399,23 +414,27 @@ impl Room {
     }
 
     /// Notes a playlist poll of the HLS viewer with this key.
-    pub(crate) fn saw(&self, kind: (Protocol, ClientKind), viewer: u64) {
-        self.audience.lock().saw(kind, viewer, Instant::now());
+    pub(crate) fn saw(&self, key: u64, viewer: ::audience::Viewer<'_>) {
+        self.audience.saw(key, viewer, RoomState::of(&self.feed().manifest()) != RoomState::Idle);
+    }
+
+    pub(crate) fn audience(&self) -> &Arc<RoomAudience> {
+        &self.audience
     }
 
     /// HLS viewers of `protocol`, estimated.
     fn hls_viewers(&self, protocol: Protocol) -> u64 {
-        self.audience.lock().count(protocol, Instant::now())
+        self.audience.present.lock().count(protocol, Instant::now())
     }
 
     /// Viewers of any protocol on this edge.
     pub(crate) fn viewers(&self) -> u64 {
-        total(&self.audience.lock().counts(Instant::now()))
+        total(&self.audience.present.lock().counts(Instant::now()))
     }
 
     /// Reports the viewers to the source, if they have changed.
     fn tell_viewers(&self) {
-        let counts = self.audience.lock().counts(Instant::now());
+        let counts = self.audience.present.lock().counts(Instant::now());
         self.subscription.viewers.send_if_modified(|notifier| {
             let changed = *notifier != counts;
             *notifier = counts;
@@ -424,11 +443,11 @@ impl Room {
     }
 
     pub(crate) fn joined(&self, kind: (Protocol, ClientKind)) {
-        self.audience.lock().joined(kind);
+        self.audience.present.lock().joined(kind);
     }
 
     pub(crate) fn left(&self, kind: (Protocol, ClientKind)) {
-        self.audience.lock().left(kind);
+        self.audience.present.lock().left(kind);
     }
 
     fn touch(&self) {
@@ -451,6 +470,20 @@ impl Room {
         let mut ended = self.ended.lock();
         *ended = over.then(|| ended.unwrap_or(now));
         ended.map(|since| now - since)
+    }
+}
+
+/// Reports the broadcast in `feed`, and whether its publisher is present.
+async fn follow(follower: ::audience::Follower, feed: Feed) {
+    let mut published = feed.published();
+    loop {
+        let manifest = Arc::clone(&published.borrow_and_update());
+        if !manifest.segments().is_empty() {
+            follower.set_stream(manifest.header().generation, manifest.status() == Status::Live);
+        }
+        if published.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -525,7 +558,12 @@ pub(crate) mod tests {
             viewers: watch::Sender::default(),
             keep: Box::new(()),
         };
-        Room::new(RoomId::parse("live/c").unwrap().into(), subscription, CancellationToken::new())
+        Room::new(
+            RoomId::parse("live/c").unwrap().into(),
+            subscription,
+            CancellationToken::new(),
+            None,
+        )
     }
 
     /// What is published between the first look and the subscription to changes wakes no one.

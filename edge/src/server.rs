@@ -2,7 +2,7 @@
 //!
 //! In: requests from [`connection`]s that [`listener`] accepted. Out: the responses of [`crate::http`] and
 //! [`crate::protocols`]. A path is parsed into a [`Route`] here and nowhere else; a new route is a variant, a line in
-//! [`Route::parse`] and one in [`respond`].
+//! [`Route::parse`], one in [`respond`], and a row in the access matrix of `docs/paid-rooms.md`, which tests hold it to.
 //!
 //! GET, HEAD and OPTIONS only, except for chat and player reports: the bodies of other requests are not read.
 
@@ -33,7 +33,7 @@ use crate::protocols::flv::{self, FlvContext};
 use crate::protocols::hls::recorded::{self, Recorded};
 use crate::protocols::hls::{Asset, steering};
 use crate::query::canonical;
-use crate::session::ViewError;
+use crate::session::{Content, ViewError};
 
 /// The state of all handlers: what they share, and that of the protocols.
 pub(crate) struct Server {
@@ -62,6 +62,7 @@ struct RequestHead<'a> {
 
 /// The resource of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(test, derive(strum::EnumCount))]
 enum Route<'a> {
     /// `/`
     RoomList,
@@ -314,7 +315,14 @@ async fn media(
         Route::Flv(_) => caller.view(flv::http::protocol(caller), room.clone().into()),
         _ => caller.view(Protocol::HLS, room.clone().into()),
     };
-    let viewer = app.sessions.authorize(request).await?;
+    let content = match route {
+        Route::Hls(FeedId { rendition: None, .. }, Asset::Segment(..) | Asset::Init(_)) => {
+            Content::Segment
+        }
+        Route::Recorded(_, resource) => resource.content(),
+        _ => Content::Live,
+    };
+    let viewer = app.sessions.authorize(request, content).await?;
     if matches!(route, Route::Hls(_, Asset::Multivariant) | Route::Flv(_))
         && let Some(redirect) = route::redirect(app, caller, path, room)
     {
@@ -323,7 +331,7 @@ async fn media(
     match route {
         Route::Hls(_, asset) => app.recorded.live_or_stored(app, caller, &viewer, asset).await,
         Route::Flv(_) => flv::http::answer(app, &app.flv, caller, viewer).await,
-        Route::Steering(_) => Ok(steering::answer(app, caller, room)),
+        Route::Steering(_) => viewer.check().await.map(|()| steering::answer(app, caller, room)),
         Route::Recorded(_, resource) => {
             Box::pin(app.recorded.answer(app, caller, &viewer, *resource)).await
         }
@@ -337,7 +345,11 @@ fn finish(method: &Method, reply: Reply) -> Reply {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+    use std::mem::discriminant;
+
     use proptest::prelude::*;
+    use strum::EnumCount as _;
 
     use super::*;
 
@@ -370,6 +382,37 @@ mod tests {
         ] {
             assert_eq!(Route::parse(path), route, "{path}");
         }
+    }
+
+    /// `tests/it/access/routes.rs` sends every kind of credentials to each row of this table.
+    #[test]
+    fn every_route_has_a_row_in_the_access_matrix() {
+        let manual = include_str!("../../docs/paid-rooms.md");
+        let requests = manual
+            .lines()
+            .filter_map(|row| row.strip_prefix("| `")?.split_once('`')?.0.split_once(" /"));
+        let (mut routes, mut assets, mut resources) =
+            (HashSet::new(), HashSet::new(), HashSet::new());
+        for (method, path) in requests {
+            let path = format!("/{path}").replace("{clip}", "1-2-3");
+            let path = ["{broadcast}", "{epoch}", "{n}"]
+                .iter()
+                .fold(path, |path, it| path.replace(it, "1"));
+            let route = Route::find(&method.parse().unwrap(), path.leak()).unwrap();
+            routes.insert(discriminant(&route));
+            match &route {
+                Route::Hls(_, asset) => drop(assets.insert(discriminant(asset))),
+                Route::Recorded(_, resource) => drop(resources.insert(discriminant(resource))),
+                Route::None(why) => panic!("{why}"),
+                _ => {}
+            }
+        }
+        let all = (Route::COUNT - 1, Asset::COUNT, recorded::Resource::COUNT);
+        assert_eq!(
+            (routes.len(), assets.len(), resources.len()),
+            all,
+            "add the new route to docs/paid-rooms.md"
+        );
     }
 
     #[test]

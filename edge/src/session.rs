@@ -8,8 +8,11 @@
 //! connects (`connected`), or requests a playlist or a recording (`polling`).
 
 mod connected;
+mod content;
 mod credentials;
 mod error;
+mod limit;
+mod members;
 pub(crate) mod polling;
 pub(crate) mod seats;
 mod viewer;
@@ -34,8 +37,10 @@ use crate::metrics::Metrics;
 use crate::room::Viewing;
 use crate::room::registry::Rooms;
 pub use connected::{SessionEnd, ViewerSession};
+pub(crate) use content::Content;
 pub use credentials::Credentials;
 pub use error::ViewError;
+use limit::SessionLimits;
 use seats::Seats;
 pub(crate) use viewer::{Viewer, client_kind};
 use webhooks::PlaybackHooks;
@@ -73,6 +78,7 @@ pub struct Sessions {
     metrics: Arc<Metrics>,
     pub(crate) seats: Arc<Seats>,
     webhooks: PlaybackHooks,
+    limits: Arc<SessionLimits>,
     /// Free viewer connections, on any port.
     permits: Arc<Semaphore>,
     pub(crate) addresses: Arc<ConcurrencyLimits<IpAddr>>,
@@ -94,7 +100,11 @@ impl Sessions {
             rooms: Arc::clone(rooms),
             metrics: Arc::clone(metrics),
             seats: Seats::new(config.admission.clone()),
-            webhooks: PlaybackHooks::new(config.hooks.clone()),
+            webhooks: PlaybackHooks::new(
+                config.hooks.clone(),
+                config.settings.hooks.on_play_skips_segments_and_chat,
+            ),
+            limits: SessionLimits::new(Arc::clone(&config.coordinator)),
             permits,
             addresses: ConcurrencyLimits::new(config.max_connections_per_address),
             quick_refusals: Semaphore::new(MAX_QUICK_REFUSALS),
@@ -114,7 +124,8 @@ impl Sessions {
         };
         let admitted = async {
             let connection = self.connection(peer.ip())?;
-            let (session, ()) = self.authorize(request).await?.connect(is_running).await?;
+            let (session, ()) =
+                self.authorize(request, Content::Live).await?.connect(is_running).await?;
             Ok(session.holding(connection))
         };
         let admitted = admitted.await;
@@ -125,33 +136,68 @@ impl Sessions {
         admitted
     }
 
-    /// Checks the credentials of a request. Waits for the issuer's newer keys where they may help.
+    /// Checks that the credentials of a request allow `content`. Waits for the issuer's newer keys where they may help.
     pub(crate) async fn authorize<'a>(
         &'a self,
         request: ViewRequest<'a>,
+        content: Content,
     ) -> Result<Viewer<'a>, ViewError> {
         // Guests too: the room may be forbidden, and its recordings need no control node.
         let known = self.config.access.denylist.known().await;
         known.map_err(|unknown| ViewError::unavailable(1, unknown.to_string()))?;
-        let verify = || self.verify(&request.feed.room, request.credentials, request.peer.ip());
+        let (room, access) = (&request.feed.room, &self.config.access);
+        let verify = || request.credentials.verify(access, room, request.peer.ip());
         let claims = match verify() {
-            Err(AuthError::UnknownKey) if self.config.access.keyring.renewed().await => verify(),
+            Err(AuthError::UnknownKey)
+                if !self.is_open_to_all(room) && access.keyring.renewed().await =>
+            {
+                verify()
+            }
             verified => verified,
         };
-        Ok(Viewer::new(self, request, claims?))
+        Ok(self.viewer(request, claims, content)?)
     }
 
-    /// Checks credentials with the keys that are known now. A guest has no claims.
-    pub(crate) fn verify(
-        &self,
-        room: &RoomId,
-        credentials: Credentials<'_>,
-        address: IpAddr,
-    ) -> Result<Option<Claims>, AuthError> {
-        if self.config.allow_guests.are_allowed() {
-            return Ok(None);
+    /// The same with the keys that are known now.
+    pub(crate) fn authorize_now<'a>(
+        &'a self,
+        request: ViewRequest<'a>,
+        content: Content,
+    ) -> Option<Viewer<'a>> {
+        let claims =
+            request.credentials.verify(&self.config.access, &request.feed.room, request.peer.ip());
+        self.viewer(request, claims, content).ok()
+    }
+
+    /// In a public room, a client with invalid credentials is a guest.
+    fn viewer<'a>(
+        &'a self,
+        request: ViewRequest<'a>,
+        claims: Result<Claims, AuthError>,
+        content: Content,
+    ) -> Result<Viewer<'a>, AuthError> {
+        let is_public = self.is_public(&request.feed.room);
+        let claims = if is_public { claims.ok() } else { Some(claims?) };
+        let viewer = Viewer::new(self, request, claims, is_public);
+        match content.missing(|right| viewer.may(right)) {
+            Some(right) => Err(AuthError::NotAllowed(right)),
+            None => Ok(viewer),
         }
-        credentials.verify(&self.config.access, room, address).map(Some)
+    }
+
+    /// Whether the room admits guests.
+    pub(crate) fn is_public(&self, room: &RoomId) -> bool {
+        self.config.allow_guests.may_enter(&self.config.access.denylist, room)
+    }
+
+    /// Whether its playlists need neither credentials nor a webhook, so that [`Self::poll_again`] applies.
+    pub(crate) fn is_open_to_all(&self, room: &RoomId) -> bool {
+        !self.webhooks.is_on() && self.is_public(room)
+    }
+
+    /// Whether its segments need neither.
+    pub(crate) fn has_open_files(&self, room: &RoomId) -> bool {
+        !self.webhooks.covers_all() && self.is_public(room)
     }
 
     /// Whether the room is forbidden, which hides its recordings too.
@@ -192,12 +238,18 @@ impl Sessions {
         }
     }
 
-    /// Removes the viewers that no longer poll. Never returns.
+    /// Removes the viewers that no longer poll, and renews limited sessions. Never returns.
     pub(crate) async fn tend(self: Arc<Self>) {
-        loop {
-            sleep(SWEEP_EVERY).await;
-            self.seats.sweep();
-            self.webhooks.sweep(Instant::now());
+        let sweep = async {
+            loop {
+                sleep(SWEEP_EVERY).await;
+                self.seats.sweep();
+                self.webhooks.sweep(Instant::now());
+            }
+        };
+        tokio::select! {
+            () = sweep => {}
+            () = self.limits.tend() => {}
         }
     }
 }

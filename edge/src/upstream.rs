@@ -14,6 +14,7 @@ mod fetch;
 mod link;
 mod recorder;
 mod regional_relay;
+mod registrar;
 mod session;
 mod sink;
 mod viewers;
@@ -40,6 +41,7 @@ use wire::{FeedId, NodeId, Region, RoomId};
 
 use choice::{RelayRole, Target};
 use directory::Directory;
+pub use registrar::Registrar;
 use withdrawal::is_withdrawn;
 
 use crate::room::{Offer, OpenError, RoomState, RoomSummary, Source, Subscription};

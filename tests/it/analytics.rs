@@ -6,6 +6,7 @@ mod health;
 mod mmdb;
 mod reports;
 mod viewers;
+mod watch_time;
 
 use std::net::SocketAddr;
 use std::path::Path;

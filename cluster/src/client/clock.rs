@@ -1,8 +1,8 @@
 //! This node's wall clock, compared with those of the other nodes through the leader.
 //!
-//! In: the wall clock. Out: the time that most nodes agree on ([`base::clock::agree`]), a gauge, and one line in the log when the clock begins to be off and one when it
-//! is right again. Asked every few seconds and only of a leader that supports it; a comparison that
-//! fails is left out.
+//! In: the wall clock. Out: the time that most nodes agree on ([`base::clock::agree`]), a gauge, and a log line when
+//! the clock goes wrong or is right again. Compared every few seconds, with a leader that supports it; a comparison
+//! that fails is left out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

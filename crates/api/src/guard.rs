@@ -121,6 +121,13 @@ fn verify_scoped_token(
 
 const NO_TOKEN_SET: &str = "this caller needs a token, and the node has none: set TIDEWATER_ADMIN__TOKEN in its environment";
 
+/// The refusal of a caller without this scope.
+#[must_use]
+pub fn missing_scope(scope: AdminScope) -> Problem {
+    let what = format!("the token does not allow this: it lacks the scope {scope}");
+    Problem::new(StatusCode::FORBIDDEN, what).with_code("scope_missing")
+}
+
 fn unauthorized(what: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, what)
 }

@@ -239,7 +239,7 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
 async fn authorize(
     State((state, listener, rules)): State<(AdminState, ListenerKind, Arc<Rules>)>,
     Extension(caller): Extension<Caller>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let config = Arc::clone(&state.config.borrow());
@@ -262,6 +262,7 @@ async fn authorize(
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let Rule { scope: needed, idempotent } = rules.find(&method, &path);
     let mut response = if principal.has_scope(needed) {
+        request.extensions_mut().insert(principal.clone());
         // Log lines of the call name the operator.
         let span = tracing::info_span!("api", by = principal.name);
         // The room deduplicates messages itself, by the same key.
@@ -271,8 +272,7 @@ async fn authorize(
         }
     } else {
         state.refused.with_label_values(&["admin", "scope"]).inc();
-        let what = format!("the token does not allow this: it lacks the scope {needed}");
-        Problem::new(StatusCode::FORBIDDEN, what).with_code("scope_missing").into_response()
+        guard::missing_scope(needed).into_response()
     };
     response = ensure_problem(response);
     let audit = audit::record(&state, &principal, caller.peer.ip(), &method, &path, &response);

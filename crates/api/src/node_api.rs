@@ -93,6 +93,7 @@ struct Inner {
     /// Calls of the API, remembered while this node leads.
     idempotency: Mutex<IdempotencyCache>,
     survey: links::Survey,
+    sessions: audience::Registry,
 }
 
 impl NodeApi {
@@ -107,7 +108,9 @@ impl NodeApi {
     ) -> Self {
         let idempotency = Mutex::default();
         let survey = links::Survey::new(links.endpoint().clone());
-        let inner = Inner { node, links, facts, backups, thumbnails, idempotency, survey };
+        let sessions = audience::Registry::default();
+        let inner =
+            Inner { node, links, facts, backups, thumbnails, idempotency, survey, sessions };
         Self { inner: Arc::new(inner) }
     }
 
@@ -488,6 +491,7 @@ impl Inner {
                 NodeResponse::Pulled { is_live }
             }
             NodeRequest::Links { to, limit } => self.own_links(to.as_ref(), limit),
+            NodeRequest::Sessions(report) => NodeResponse::Sessions(self.sessions.decide(&report)),
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
             NodeRequest::Stop { room, why } => self.stop(peer, &room, &clip(&why)).await,
             request @ (NodeRequest::BeginCall { .. } | NodeRequest::EndCall { .. }) => {

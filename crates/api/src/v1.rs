@@ -25,6 +25,7 @@ mod targets;
 mod tasks;
 mod tokens;
 mod transcoding;
+mod visibility;
 mod watching;
 
 use std::{future::Future, net::SocketAddr};
@@ -104,6 +105,7 @@ pub(crate) fn routes() -> Routes {
         .merge(targets::routes())
         .merge(tokens::routes())
         .merge(transcoding::routes())
+        .merge(visibility::routes())
         .merge(watching::routes())
 }
 

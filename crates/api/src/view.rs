@@ -15,7 +15,7 @@ mod watching;
 pub use self::access::{
     AdminToken, AdminTokens, AllForbidden, CreatedKey, CreatedToken, Forbidden, Key, KeyTerms,
     Keys, NewAdminToken, NewForbidden, NewKey, NewToken, Obs, Play, Push, Revocation, Revocations,
-    RoomOpened, RoomWanted, Rotation,
+    RoomOpened, RoomWanted, Rotation, TokenTerms, Visibilities, Visibility,
 };
 pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{

@@ -1,17 +1,22 @@
 //! Sessions and sums of one room at one edge. Pure; times are monotonic.
 //!
-//! A session is a connection, except for HLS: there it lasts from the first poll of a playlist to the last, and
-//! counts from the second: a single poll is a probe. The watch time of the sums is exactly that of the sessions.
+//! A session is a connection, or a [`Poller`] of HLS, whose time counts as far as the registry credits it. No time
+//! counts while the publisher is away. The watch time of the sums is exactly that of the sessions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use base::Protocol;
 use wire::events::{ClientInfo, Id, Location, RoomCounts, StatsShare};
+use wire::sessions::Credit;
+
+use crate::poller::{Poller, Seen};
 
 /// Time without a playlist request after which a viewer has left: a little over twice the longest target duration.
 pub const SILENCE: Duration = Duration::from_secs(25);
-const SILENCE_MS: u64 = SILENCE.as_millis() as u64;
+pub(crate) const SILENCE_MS: u64 = SILENCE.as_millis() as u64;
+/// Longest time between two reports of a polling viewer to the registry.
+pub(crate) const SETTLE_EVERY_MS: u64 = 10_000;
 /// Locations that fit the detail of one event.
 const LOCATIONS_PER_SHARE: usize = 12;
 
@@ -25,25 +30,58 @@ pub(crate) struct Session {
     pub(crate) user: Id,
     pub(crate) client_info: ClientInfo,
     pub(crate) location: Location,
-    pub(crate) since_ms: u64,
+    /// Its share of the sums.
+    pub(crate) watched_ms: u64,
     /// Time up to which it is in the sums.
     pub(crate) until_ms: u64,
+}
+
+#[derive(Debug)]
+struct Polling {
+    session: Session,
+    poller: Poller,
+    /// Its visits that this edge has counted as joins.
+    joins: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     connected: BTreeMap<ConnectionId, Session>,
-    polling: HashMap<u64, Session>,
+    polling: HashMap<u64, Polling>,
     sums: Sums,
+    /// The broadcast that the sums belong to.
+    broadcast: Option<u64>,
+    /// The broadcast of the stream, which replaces the former once its sums are taken.
+    current: Option<u64>,
+    /// The time at which the publisher left.
+    paused_ms: Option<u64>,
+    /// Whether the sums may be the last of a broadcast, and should not wait.
+    pub(crate) is_urgent: bool,
+    /// The feeds of this edge that report the state of the stream.
+    pub(crate) followers: usize,
 }
 
 #[derive(Debug, Default)]
 struct Sums {
     counts: RoomCounts,
     locations: BTreeMap<Location, u64>,
+    /// Whether a client has polled. The store must learn of it, even if nothing is counted.
+    is_polled: bool,
 }
 
 impl Room {
+    /// Whether [`Self::set_stream`] would change nothing.
+    pub(crate) fn has_stream(&self, broadcast: u64, is_live: bool) -> bool {
+        self.current == Some(broadcast) && self.paused_ms.is_none() == is_live
+    }
+
+    pub(crate) fn set_stream(&mut self, now_ms: u64, broadcast: u64, is_live: bool) {
+        self.advance(now_ms);
+        self.is_urgent |= *self.broadcast.get_or_insert(broadcast) != broadcast || !is_live;
+        self.current = Some(broadcast);
+        self.paused_ms = (!is_live).then(|| self.paused_ms.unwrap_or(now_ms));
+    }
+
     pub(crate) fn connect(&mut self, id: ConnectionId, session: Session) {
         self.sums.join(&session);
         self.connected.insert(id, session);
@@ -51,7 +89,7 @@ impl Room {
 
     pub(crate) fn disconnect(&mut self, now_ms: u64, id: ConnectionId) -> Option<Session> {
         let mut session = self.connected.remove(&id)?;
-        self.sums.extend(&mut session, now_ms);
+        self.sums.extend(&mut session, now_ms, self.paused_ms.is_none());
         self.sums.counts.leaves += 1;
         Some(session)
     }
@@ -64,36 +102,68 @@ impl Room {
         protocol: Protocol,
         begin: impl FnOnce() -> Option<Session>,
     ) {
-        let Some(session) = self.polling.get_mut(&key) else {
-            // In a stall a player of FLV looks at the playlist.
-            if self.connected.range((key, 0)..=(key, u64::MAX)).next().is_none() {
-                self.polling.extend(begin().map(|session| (key, session)));
+        if self.paused_ms.is_some() {
+            return self.touch(now_ms, key, false);
+        }
+        if let Some(Polling { session, poller, .. }) = self.polling.get_mut(&key) {
+            // Players of LL-HLS send plain polls too.
+            if protocol == Protocol::LLHLS {
+                session.protocol = protocol;
             }
-            return;
-        };
-        // Players of LL-HLS send plain polls too.
-        if protocol == Protocol::LLHLS {
-            session.protocol = protocol;
+            return poller.poll(now_ms);
         }
-        if session.until_ms == session.since_ms && now_ms > session.since_ms {
-            self.sums.join(session);
+        // In a stall a player of FLV looks at the playlist.
+        if self.connected.range((key, 0)..=(key, u64::MAX)).next().is_none() {
+            let polling = |session| Polling { session, poller: Poller::new(now_ms), joins: 0 };
+            self.polling.extend(begin().map(|session| (key, polling(session))));
+            self.sums.is_polled = true;
         }
-        self.sums.extend(session, now_ms);
+    }
+
+    /// Notes a sign of life of a polling viewer that is no poll.
+    pub(crate) fn touch(&mut self, now_ms: u64, key: u64, has_left: bool) {
+        let Some(Polling { poller, .. }) = self.polling.get_mut(&key) else { return };
+        match self.paused_ms {
+            None => poller.touch(now_ms, has_left),
+            // It has stayed to the end of the stream.
+            Some(paused_ms) => {
+                poller.touch(paused_ms, true);
+                self.is_urgent |= !poller.is_settled();
+            }
+        }
     }
 
     pub(crate) fn add(&mut self, counts: RoomCounts) {
         self.sums.counts.add(counts);
     }
 
+    /// Takes the times of polling viewers that the registry has yet to credit.
+    pub(crate) fn take_pending(&mut self) -> impl Iterator<Item = (u64, Seen)> {
+        self.polling.iter_mut().flat_map(|(&key, polling)| {
+            polling.poller.take_pending().into_iter().map(move |seen| (key, seen))
+        })
+    }
+
+    pub(crate) fn credit(&mut self, key: u64, credit: Credit) {
+        let Some(Polling { session, poller, joins }) = self.polling.get_mut(&key) else { return };
+        if credit.is_first {
+            *joins += 1;
+            self.sums.join(session);
+        }
+        session.until_ms = poller.until_ms();
+        self.sums.watch(session, credit.ms.into());
+    }
+
     /// Ends the sessions that no longer poll.
     pub(crate) fn expire(&mut self, now_ms: u64) -> Vec<Session> {
-        let silent = self.polling.extract_if(|_, session| now_ms >= session.until_ms + SILENCE_MS);
-        let ended: Vec<_> = silent
-            .map(|(_, session)| session)
-            .filter(|session| session.until_ms > session.since_ms)
-            .collect();
-        self.sums.counts.leaves += ended.len() as u64;
-        ended
+        let silent = self.polling.extract_if(|_, Polling { poller, .. }| {
+            now_ms >= poller.until_ms() + SILENCE_MS && (poller.is_settled() || now_ms == u64::MAX)
+        });
+        let end = |(_, Polling { session, joins, .. })| {
+            self.sums.counts.leaves += joins;
+            (session.watched_ms > 0).then_some(session)
+        };
+        silent.filter_map(end).collect()
     }
 
     /// Ends all sessions.
@@ -106,15 +176,23 @@ impl Room {
 
     /// Takes the sums since the last call, in pieces that fit an event.
     pub(crate) fn take_shares(&mut self, now_ms: u64) -> Vec<StatsShare> {
-        self.connected.values_mut().for_each(|session| self.sums.extend(session, now_ms));
-        let Sums { mut counts, locations } = std::mem::take(&mut self.sums);
-        let mut locations = locations.into_iter();
-        let next = || StatsShare {
-            protocols: counts.rows().collect(),
-            counts: std::mem::take(&mut counts),
-            locations: locations.by_ref().take(LOCATIONS_PER_SHARE).collect(),
-        };
-        std::iter::repeat_with(next).take_while(|share| *share != StatsShare::default()).collect()
+        self.advance(now_ms);
+        let Sums { counts, locations, is_polled } = std::mem::take(&mut self.sums);
+        let broadcast = std::mem::replace(&mut self.broadcast, self.current);
+        let locations = Vec::from_iter(locations);
+        let mut shares = Vec::from_iter(locations.chunks(LOCATIONS_PER_SHARE).map(|locations| {
+            StatsShare { locations: locations.to_vec(), ..StatsShare::default() }
+        }));
+        if shares.is_empty()
+            && (counts != RoomCounts::default() || is_polled && broadcast.is_some())
+        {
+            shares.push(StatsShare::default());
+        }
+        if let Some(first) = shares.first_mut() {
+            (first.counts, first.protocols) = (counts, counts.rows().collect());
+            first.broadcast = broadcast;
+        }
+        shares
     }
 
     /// Number of sessions of HLS.
@@ -126,6 +204,12 @@ impl Room {
         self.connected.is_empty()
             && self.polling.is_empty()
             && self.sums.counts == RoomCounts::default()
+            && self.followers == 0
+    }
+
+    fn advance(&mut self, now_ms: u64) {
+        let is_live = self.paused_ms.is_none();
+        self.connected.values_mut().for_each(|session| self.sums.extend(session, now_ms, is_live));
     }
 }
 
@@ -137,10 +221,15 @@ impl Sums {
         }
     }
 
-    fn extend(&mut self, session: &mut Session, now_ms: u64) {
+    fn extend(&mut self, session: &mut Session, now_ms: u64, is_live: bool) {
         let passed_ms = now_ms.saturating_sub(session.until_ms);
         session.until_ms += passed_ms;
-        self.counts.watch(session.protocol, passed_ms);
+        self.watch(session, if is_live { passed_ms } else { 0 });
+    }
+
+    fn watch(&mut self, session: &mut Session, ms: u64) {
+        session.watched_ms += ms;
+        self.counts.watch(session.protocol, ms);
     }
 }
 
@@ -152,7 +241,40 @@ mod tests {
 
     fn session(protocol: Protocol, now_ms: u64) -> Session {
         let (user, client_info, location) = Default::default();
-        Session { protocol, user, client_info, location, since_ms: now_ms, until_ms: now_ms }
+        Session { protocol, user, client_info, location, watched_ms: 0, until_ms: now_ms }
+    }
+
+    /// Credits all that is pending, as for viewers that use no other edge.
+    fn settle(room: &mut Room) {
+        for (key, Seen { from_ms, until_ms, .. }) in Vec::from_iter(room.take_pending()) {
+            room.credit(
+                key,
+                Credit { ms: (until_ms - from_ms) as u32, is_first: until_ms > from_ms },
+            );
+        }
+    }
+
+    #[test]
+    fn time_without_a_publisher_does_not_count() {
+        let mut room = Room::default();
+        room.set_stream(0, 5, true);
+        room.connect((7, 1), session(Protocol::FLV, 0));
+        for now_ms in (0..60_000).step_by(2_000) {
+            if now_ms == 6_000 {
+                room.set_stream(5_000, 5, false);
+            }
+            room.poll(now_ms, 8, Protocol::HLS, || Some(session(Protocol::HLS, now_ms)));
+        }
+        room.set_stream(60_000, 6, true);
+        settle(&mut room);
+        assert!(room.is_urgent);
+        let share = room.take_shares(60_000).remove(0);
+        assert_eq!(
+            (share.broadcast, share.counts.flv_ms, share.counts.hls_ms),
+            (Some(5), 5_000, 5_000)
+        );
+        let share = room.take_shares(61_000).remove(0);
+        assert_eq!((share.broadcast, share.counts.flv_ms), (Some(6), 1_000));
     }
 
     #[test]
@@ -183,6 +305,7 @@ mod tests {
         {
             room.poll(now_ms, key, protocol, || Some(session(protocol, now_ms)));
         }
+        settle(&mut room);
         assert!(room.expire(SILENCE_MS).is_empty(), "a single poll is no session");
         assert_eq!(room.expire(9_000 + SILENCE_MS).len(), 1);
         let counts = RoomCounts { joins: 1, leaves: 1, llhls_ms: 9_000, ..RoomCounts::default() };
@@ -201,6 +324,7 @@ mod tests {
         }
         room.sums.counts.values_mut().for_each(|value| *value = u64::MAX);
         room.sums.counts.rows_ms.fill(u64::MAX);
+        room.broadcast = Some(u64::MAX);
         let shares = room.take_shares(0);
         assert_eq!(shares.iter().flat_map(|share| &share.locations).count(), 100);
         assert!(

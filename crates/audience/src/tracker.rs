@@ -3,21 +3,24 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::clock::unix_ms;
 use base::{Protocol, Region, RoomId};
 use dashmap::DashMap;
+use dashmap::mapref::multiple::RefMutMulti;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use wire::events::{ClientInfo, ClientKind, Detail, Event, EventKind, Id, MINUTE_MS, RoomCounts};
+use wire::sessions::{Credit, Report, Span};
 
 use crate::Locator;
 use crate::cmcd::Record;
 use crate::metrics::Metrics;
-use crate::room::{ConnectionId, Room, Session};
+use crate::registry::{Coordinator, Registry, shared_hash};
+use crate::room::{ConnectionId, Room, SETTLE_EVERY_MS, Session};
 
 /// Sessions of HLS at once; further viewers are served, and their polls counted as untracked.
 const MAX_POLLING: usize = 200_000;
@@ -58,6 +61,9 @@ pub struct Tracker {
     config: Config,
     metrics: Metrics,
     rooms: DashMap<RoomId, Room>,
+    coordinator: OnceLock<Arc<dyn Coordinator>>,
+    /// Decides without a coordinator.
+    registry: Registry,
     polling: AtomicUsize,
     next_connection: AtomicU64,
     recent_records: Mutex<[HashSet<u64>; 2]>,
@@ -73,6 +79,13 @@ pub struct Connection {
     id: ConnectionId,
 }
 
+/// A feed of a room at this edge, which reports the state of its stream.
+#[derive(Debug)]
+pub struct Follower {
+    tracker: Arc<Tracker>,
+    room: RoomId,
+}
+
 impl Tracker {
     /// A tracker without viewers. It needs [`Self::run`].
     ///
@@ -83,12 +96,26 @@ impl Tracker {
             metrics: Metrics::register(registry, &config.region)?,
             config,
             rooms: DashMap::new(),
+            coordinator: OnceLock::new(),
+            registry: Registry::default(),
             polling: AtomicUsize::new(0),
             next_connection: AtomicU64::new(0),
             recent_records: Mutex::default(),
             hasher: RandomState::new(),
             started: Instant::now(),
         }))
+    }
+
+    /// Shares HLS viewers with the other edges. Once.
+    pub fn set_coordinator(&self, coordinator: Arc<dyn Coordinator>) {
+        let _ = self.coordinator.set(coordinator);
+    }
+
+    /// Begins to follow the stream of a room. Without a follower a room counts as live.
+    #[must_use]
+    pub fn follow(self: &Arc<Self>, room: &RoomId) -> Follower {
+        self.rooms.entry(room.clone()).or_default().followers += 1;
+        Follower { tracker: Arc::clone(self), room: room.clone() }
     }
 
     /// Begins the session of a viewer with a connection, under the key that its polls would have.
@@ -100,7 +127,7 @@ impl Tracker {
         Connection { tracker: Arc::clone(self), room: room.clone(), id }
     }
 
-    /// Notes a poll of a playlist by the viewer with this key.
+    /// Notes a poll of a playlist by the viewer with this key, which is the same on all edges.
     pub fn poll(&self, room: &RoomId, key: u64, viewer: Viewer<'_>) {
         let begin = || {
             let has_place = self.polling.fetch_add(1, Relaxed) < MAX_POLLING;
@@ -113,6 +140,13 @@ impl Tracker {
             viewer.protocol,
             begin,
         );
+    }
+
+    /// Notes a sign of life of a polling viewer that is no poll; with `has_left`, its last.
+    pub fn touch(&self, room: &RoomId, key: u64, has_left: bool) {
+        if let Some(mut room) = self.rooms.get_mut(room) {
+            room.touch(self.now_ms(), key, has_left);
+        }
     }
 
     /// Counts likes.
@@ -141,27 +175,88 @@ impl Tracker {
     pub async fn run(self: Arc<Self>) {
         let interval_ms = (self.config.interval.as_millis() as u64).max(1);
         let period = |unix_ms: u64| (unix_ms / MINUTE_MS, unix_ms % MINUTE_MS / interval_ms);
-        let mut since_ms = unix_ms();
+        let (mut since_ms, mut settled_ms) = (unix_ms(), 0);
         loop {
             tokio::time::sleep(Duration::from_millis(1000 - unix_ms() % 1000)).await;
             let now_ms = unix_ms();
             let is_due = period(now_ms) != period(since_ms);
-            self.sweep(Room::expire, is_due.then(|| std::mem::replace(&mut since_ms, now_ms)));
+            let settles = is_due || self.now_ms() >= settled_ms + SETTLE_EVERY_MS;
+            if settles {
+                settled_ms = self.now_ms();
+            }
+            let take = |mut room: RefMutMulti<'_, RoomId, Room>| {
+                std::mem::take(&mut room.is_urgent).then(|| room.key().clone())
+            };
+            let urgent: HashSet<RoomId> = self.rooms.iter_mut().filter_map(take).collect();
+            self.settle(|room| settles || urgent.contains(room)).await;
+            self.sweep(Room::expire, since_ms, |room| is_due || urgent.contains(room));
+            if is_due {
+                since_ms = now_ms;
+            }
         }
+    }
+
+    /// As [`Self::close`], after a last report to the coordinator.
+    pub async fn finish(&self) {
+        self.settle(|_| true).await;
+        self.close();
     }
 
     /// Ends all sessions and sends the last sums.
     pub fn close(&self) {
-        self.sweep(Room::close, Some(unix_ms()));
+        let (viewers, report) = self.take_pending(|_| true);
+        self.credit(viewers, self.registry.decide(&report).credits);
+        self.sweep(Room::close, unix_ms(), |_| true);
     }
 
-    /// Ends sessions by `end`. With `sums_at_ms` it also sends the sums, under that time.
-    fn sweep(&self, end: fn(&mut Room, u64) -> Vec<Session>, sums_at_ms: Option<u64>) {
+    /// Has the time of polling viewers credited.
+    async fn settle(&self, is_due: impl Fn(&RoomId) -> bool) {
+        let (viewers, report) = self.take_pending(is_due);
+        let verdicts = match self.coordinator.get() {
+            Some(coordinator) => coordinator.report(report).await,
+            None => self.registry.decide(&report),
+        };
+        self.credit(viewers, verdicts.credits);
+    }
+
+    fn take_pending(&self, is_due: impl Fn(&RoomId) -> bool) -> (Vec<(RoomId, u64)>, Report) {
+        let (mut viewers, mut report) = (Vec::new(), Report::default());
+        for mut room in self.rooms.iter_mut().filter(|room| is_due(room.key())) {
+            let (id, now_ms) = (room.key().clone(), self.now_ms());
+            let age = |at_ms| u32::try_from(now_ms.saturating_sub(at_ms)).unwrap_or(u32::MAX);
+            for (key, seen) in room.take_pending() {
+                report.spans.push(Span {
+                    viewer: shared_hash((id.as_str(), key)),
+                    from_age_ms: age(seen.from_ms),
+                    until_age_ms: age(seen.until_ms),
+                    is_last: seen.is_last,
+                });
+                viewers.push((id.clone(), key));
+            }
+        }
+        (viewers, report)
+    }
+
+    fn credit(&self, viewers: Vec<(RoomId, u64)>, credits: Vec<Credit>) {
+        for ((room, key), credit) in viewers.into_iter().zip(credits) {
+            if let Some(mut room) = self.rooms.get_mut(&room) {
+                room.credit(key, credit);
+            }
+        }
+    }
+
+    /// Ends sessions by `end`, and sends the sums that are due under the time `at_unix_ms`.
+    fn sweep(
+        &self,
+        end: fn(&mut Room, u64) -> Vec<Session>,
+        at_unix_ms: u64,
+        is_due: impl Fn(&RoomId) -> bool,
+    ) {
         let (now_ms, mut polling, mut ended) = (self.now_ms(), 0, Vec::new());
         self.rooms.retain(|id, room| {
             ended.extend(end(room, now_ms).into_iter().map(|session| (id.clone(), session)));
             polling += room.polling();
-            if let Some(at_unix_ms) = sums_at_ms {
+            if is_due(id) {
                 for share in room.take_shares(now_ms) {
                     let mut detail = json!(share);
                     detail["watched_ms"] = share.counts.watched_ms().into();
@@ -179,11 +274,11 @@ impl Tracker {
         if !self.config.views {
             return;
         }
-        let Session { protocol, user, client_info, location, since_ms, until_ms } = session;
+        let Session { protocol, user, client_info, location, watched_ms, until_ms } = session;
         let detail = json!({
             "session": format!("{:016x}", rand::random::<u64>()),
             "protocol": protocol.name(),
-            "watched_ms": until_ms - since_ms,
+            "watched_ms": watched_ms,
             "country": location.country,
             "province": location.province,
         });
@@ -214,7 +309,6 @@ impl Tracker {
     }
 
     fn session(&self, Viewer { protocol, client, address, user }: Viewer<'_>) -> Session {
-        let now_ms = self.now_ms();
         Session {
             protocol,
             user: Id::clip(user.unwrap_or_default()),
@@ -225,8 +319,8 @@ impl Tracker {
                 .as_ref()
                 .map(|locator| locator.locate(address))
                 .unwrap_or_default(),
-            since_ms: now_ms,
-            until_ms: now_ms,
+            watched_ms: 0,
+            until_ms: self.now_ms(),
         }
     }
 
@@ -247,6 +341,26 @@ impl Tracker {
 impl std::fmt::Debug for Tracker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Tracker").finish_non_exhaustive()
+    }
+}
+
+impl Follower {
+    /// Reports the current broadcast, and whether its publisher is present.
+    pub fn set_stream(&self, broadcast: u64, is_live: bool) {
+        let room = self.tracker.rooms.get_mut(&self.room);
+        if let Some(mut room) = room.filter(|room| !room.has_stream(broadcast, is_live)) {
+            room.set_stream(self.tracker.now_ms(), broadcast, is_live);
+        }
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        if let Some(mut room) = self.tracker.rooms.get_mut(&self.room) {
+            room.followers = room.followers.saturating_sub(1);
+            // A stream that is withdrawn ends without a word.
+            room.is_urgent |= room.followers == 0;
+        }
     }
 }
 

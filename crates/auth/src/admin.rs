@@ -97,6 +97,28 @@ fn key(admin_token: &str) -> hmac::Tag {
     hmac::sign(&key, b"tidewater admin tokens 1")
 }
 
+/// Hexadecimal digits of an id that are random; the remaining eight are their tag.
+const RANDOM_DIGITS: usize = 24;
+
+/// An id for a new token, by which [`is_admin_id`] recognises it without a list.
+#[must_use]
+pub fn new_admin_id(admin_token: &str, random: u128) -> String {
+    tagged(&format!("{:024x}", random >> 32), admin_token)
+}
+
+/// Whether [`new_admin_id`] has created this id. Tokens of released builds have random ids.
+#[must_use]
+pub fn is_admin_id(id: &str, admin_token: &str) -> bool {
+    id.get(..RANDOM_DIGITS).is_some_and(|random| tagged(random, admin_token) == id)
+}
+
+fn tagged(random: &str, admin_token: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, admin_token.as_bytes());
+    let tag = hmac::sign(&key, format!("tidewater admin token id {random}").as_bytes());
+    let tag = tag.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
+    format!("{random}{tag:08x}")
+}
+
 /// Signs a token of this kind.
 ///
 /// # Errors

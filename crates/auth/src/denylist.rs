@@ -1,12 +1,10 @@
-//! The denylist as this node knows it: the table behind every check, and the grant by which a running session finds
-//! out that it must end.
+//! The denylist as this node knows it: revocations, forbidden rooms and rules of access, behind every check.
 //!
 //! In: denials from the watch on the control plane. Out: whether a push or a token is denied now. Clones of what is
 //! handed out share the table; its lock is held for a lookup only.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::RoomId;
@@ -14,7 +12,8 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use wire::control::{Denial, DenialTarget, KeyId, KeyInfo};
 
-use crate::{Access, AuthError, Claims};
+use crate::room_rules::RoomRules;
+use crate::{AuthError, Claims};
 
 /// Time for which a client waits for the denylist of a node that has just started.
 const SYNC_WAIT: Duration = Duration::from_secs(2);
@@ -27,6 +26,8 @@ pub struct Denylist {
     changed: watch::Sender<u64>,
     /// No control node has sent the table yet, so its being empty means nothing.
     is_unknown: AtomicBool,
+    /// Whether the table has ever had a rule. Until then requests of guests take no lock.
+    has_rules: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -34,12 +35,16 @@ struct Table {
     denylist: HashMap<DenialTarget, Denial>,
     /// Number of those on tokens: most clusters have none, and a check then costs nothing.
     on_tokens: usize,
+    rules: RoomRules,
     /// The log index up to which they are known.
     revision: u64,
 }
 
 impl Table {
     fn set(&mut self, on: DenialTarget, denial: Option<Denial>) {
+        if let DenialTarget::Rule { rooms, rule } = &on {
+            return self.rules.set(rooms, *rule, denial.map(|denial| denial.until_unix_s));
+        }
         let is_on_tokens = usize::from(!matches!(on, DenialTarget::Push(_)));
         let had = match denial {
             Some(denial) => {
@@ -68,8 +73,47 @@ impl Denylist {
     /// Notes that the table is complete. It stays so without a control node, with the last known denials.
     pub fn mark_known(&self) {
         if self.is_unknown.swap(false, Ordering::AcqRel) {
-            self.changed.send_modify(|count| *count = count.wrapping_add(1));
+            self.recheck();
         }
+    }
+
+    /// Makes running sessions check their grants again.
+    pub fn recheck(&self) {
+        self.changed.send_modify(|count| *count = count.wrapping_add(1));
+    }
+
+    /// Whether the rule of `room`, or else that of its app, admits guests; none without a rule.
+    #[must_use]
+    pub fn is_public(&self, room: &RoomId) -> Option<bool> {
+        self.has_rules.load(Ordering::Acquire).then(|| self.table.read().rules.is_public(room))?
+    }
+
+    /// Whether the rule of exactly `rooms`, which is `app/name` or `app/*`, admits guests; none without one.
+    #[must_use]
+    pub fn own_visibility(&self, rooms: &str) -> Option<bool> {
+        self.table.read().rules.own_visibility(rooms)
+    }
+
+    /// Up to `limit` rooms and apps after `after`, and whether their rules admit guests.
+    #[must_use]
+    pub fn visibilities(&self, after: &str, limit: usize) -> Vec<(String, bool)> {
+        let mut rules = self.table.read().rules.visibilities();
+        rules.retain(|(rooms, _)| rooms.as_str() > after);
+        rules.sort_unstable();
+        rules.truncate(limit);
+        rules
+    }
+
+    /// Whether the chat of `room` is closed.
+    #[must_use]
+    pub fn is_closed(&self, room: &RoomId, now_s: u64) -> bool {
+        self.has_rules.load(Ordering::Acquire) && self.table.read().rules.is_closed(room, now_s)
+    }
+
+    /// The number of rooms and apps with a rule.
+    #[must_use]
+    pub fn rules(&self) -> usize {
+        self.table.read().rules.len()
     }
 
     /// Whether the table has been received.
@@ -106,8 +150,9 @@ impl Denylist {
         let mut table = self.table.write();
         table.revision = table.revision.max(revision);
         table.set(on, denial);
+        self.has_rules.fetch_or(table.rules.len() > 0, Ordering::AcqRel);
         drop(table);
-        self.changed.send_modify(|count| *count = count.wrapping_add(1));
+        self.recheck();
     }
 
     /// Takes over all denials that stood at `revision`; the rest is gone. Left out if more is known already: what was
@@ -119,9 +164,10 @@ impl Denylist {
         }
         let mut table = Table { revision, ..Table::default() };
         denylist.into_iter().for_each(|(on, denial)| table.set(on, Some(denial)));
+        self.has_rules.fetch_or(table.rules.len() > 0, Ordering::AcqRel);
         *known = table;
         drop(known);
-        self.changed.send_modify(|count| *count = count.wrapping_add(1));
+        self.recheck();
     }
 
     /// Their number.
@@ -225,7 +271,7 @@ impl Denylist {
         }
     }
 
-    fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         *self.changed.borrow()
     }
 }
@@ -244,61 +290,12 @@ pub fn revoked_key(id: KeyId) -> (DenialTarget, Denial) {
 /// Time for nodes that are cut off to hear of a revoked key: a day.
 const KEY_DENIAL_S: u64 = 86_400;
 
-/// Grant of a running session. It is cheap to check again and again: as long as nothing has been denied since, that
-/// is a comparison of two numbers.
-#[derive(Debug)]
-pub struct SessionGrant {
-    access: Arc<Access>,
-    claims: Claims,
-    room: RoomId,
-    /// The version of the denials at the last look.
-    seen: AtomicU64,
-}
-
-impl SessionGrant {
-    /// For a session in `room` that brought a token saying `claims`.
-    #[must_use]
-    pub fn new(access: &Arc<Access>, claims: Claims, room: RoomId) -> Self {
-        // Wrong by one on purpose: the first look is a real one.
-        let seen = AtomicU64::new(access.denylist.version().wrapping_sub(1));
-        Self { access: Arc::clone(access), claims, room, seen }
-    }
-
-    /// Claims of the token.
-    #[must_use]
-    pub fn claims(&self) -> &Claims {
-        &self.claims
-    }
-
-    /// Whether the token has been taken back since. Once it has, this stays so for the denial's time.
-    #[must_use]
-    pub fn is_revoked(&self) -> bool {
-        let version = self.access.denylist.version();
-        if self.seen.load(Ordering::Relaxed) == version {
-            return false;
-        }
-        let is_revoked =
-            self.access.denylist.revokes(&self.claims, &self.room, base::clock::unix_s());
-        if !is_revoked {
-            self.seen.store(version, Ordering::Relaxed);
-        }
-        is_revoked
-    }
-
-    /// Waits until the token is taken back; for ever if it never is.
-    pub async fn revoked(&self) {
-        let mut changes = self.access.denylist.changes();
-        while !self.is_revoked() {
-            if changes.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::{Access, SessionGrant};
     use crate::{Capability, Role, Scope};
 
     const NOW_S: u64 = 1_795_000_000;

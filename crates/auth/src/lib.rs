@@ -11,7 +11,9 @@
 //! | `exp` | when it ends, in seconds since 1970; needed |
 //! | `room` | `app/name`, or `app/*` for all rooms of an app; needed |
 //! | `role` | `guest`, `member`, `mod`, `host` or `publisher`; else `guest` |
-//! | `caps` | what it allows, instead of what the role does: `publish watch chat gift moderate` |
+//! | `caps` | what it allows, instead of what the role does: `publish watch live replay download chat gift moderate` |
+//! | `tw_max_sessions` | the most playback sessions of the user at once |
+//! | `tw_end_at_exp` | whether running playback ends with the token |
 //! | `sub`, `name` | the user, and the name to show |
 //! | `follows`, `level` | whether they follow the room's host, and their level in the application |
 //! | `nets` | the networks it may be used from, as `203.0.113.0/24`; else from anywhere |
@@ -22,17 +24,20 @@
 
 mod admin;
 mod denylist;
+mod grant;
 mod guests;
 mod keyring;
 pub mod limits;
 mod provider;
 mod renewal;
+mod room_rules;
 mod token;
 mod tx_secret;
 mod verified;
 
-pub use admin::{AdminClaims, AdminScope, sign_admin, verify_admin};
-pub use denylist::{Denylist, SessionGrant, revoked_key};
+pub use admin::{AdminClaims, AdminScope, is_admin_id, new_admin_id, sign_admin, verify_admin};
+pub use denylist::{Denylist, revoked_key};
+pub use grant::{GrantEnd, SessionGrant, ViewerGrant};
 pub use guests::Guests;
 pub use keyring::{KeyError, Keyring, MAX_KEYS, MIN_SECRET_BYTES, Requirements, Trust, sign};
 pub use renewal::Renewal;
@@ -117,6 +122,8 @@ pub struct Access {
     pub push: Option<TxKeys>,
     /// The keys of signed play URLs, if any.
     pub play: Option<TxKeys>,
+    /// Whether all signed URLs must sign `app/name`; see [`signed_name`].
+    pub signs_app: bool,
     /// The denylist.
     pub denylist: Arc<Denylist>,
 }
@@ -152,7 +159,7 @@ impl Access {
         self.check(self.push.as_ref(), Capability::Publish, room, credentials, now_s)
     }
 
-    /// Whether `credentials` allows to watch `room` at the time `now_s`.
+    /// Whether `credentials` has a viewing right in `room` at the time `now_s`; [`Claims::has`] tells which.
     ///
     /// # Errors
     /// [`AuthError`] says why not.
@@ -174,7 +181,14 @@ impl Access {
         now_s: u64,
     ) -> Result<Claims, AuthError> {
         if let (Some(keys), Some(signed)) = (signed, TxSigned::find(credentials.query)) {
-            keys.check(room, &signed, now_s)?;
+            // A signature of the whole name is valid everywhere, so that a back-end can switch first.
+            match keys.check_name(room.as_str(), &signed, now_s) {
+                Err(AuthError::BadSignature) => {
+                    let name = signed_name(&self.denylist, self.signs_app, capability, room);
+                    keys.check_name(name, &signed, now_s)?;
+                }
+                checked => checked?,
+            }
             return Ok(Claims::of_signed_url(room, capability, signed.expires_s));
         }
         let token = credentials.token.ok_or(AuthError::Missing)?;
@@ -189,6 +203,19 @@ impl Access {
         }
         Ok(claims)
     }
+}
+
+/// The name that a signed URL of `room` must sign. Tencent's scheme omits the app, so that one URL opens the rooms of
+/// that name in all apps. A room that is marked private does not accept this for playback.
+#[must_use]
+pub fn signed_name<'a>(
+    denylist: &Denylist,
+    signs_app: bool,
+    capability: Capability,
+    room: &'a RoomId,
+) -> &'a str {
+    let is_private = capability != Capability::Publish && denylist.is_public(room) == Some(false);
+    if signs_app || is_private { room.as_str() } else { room.name() }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::num::NonZeroU16;
 
 use base::Network;
 use base::RoomId;
@@ -39,7 +40,7 @@ pub enum Role {
 pub enum Capability {
     /// Push a stream.
     Publish,
-    /// Watch the stream and read along.
+    /// Watch the stream and read along; includes `Live`, `Replay` and `Download`.
     Watch,
     /// Say something, like.
     Chat,
@@ -47,6 +48,17 @@ pub enum Capability {
     Gift,
     /// Delete, mute, ban, set the room's mode.
     Moderate,
+    /// Watch the running broadcast and read its chat.
+    Live,
+    /// Play recordings.
+    Replay,
+    /// Download recordings as files.
+    Download,
+}
+
+impl Capability {
+    /// The rights that [`Self::Watch`] includes.
+    pub const VIEWING: [Self; 3] = [Self::Live, Self::Replay, Self::Download];
 }
 
 impl fmt::Display for Capability {
@@ -57,6 +69,9 @@ impl fmt::Display for Capability {
             Self::Chat => "chat",
             Self::Gift => "give gifts",
             Self::Moderate => "moderate",
+            Self::Live => "watch live",
+            Self::Replay => "watch recordings",
+            Self::Download => "download recordings",
         })
     }
 }
@@ -179,6 +194,12 @@ pub struct Claims {
     /// The networks it may be used from, if not from anywhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nets: Option<Networks>,
+    /// The most playback sessions that its user may have at once, on all edges.
+    #[serde(default, rename = "tw_max_sessions", skip_serializing_if = "Option::is_none")]
+    pub max_sessions: Option<NonZeroU16>,
+    /// Whether running playback ends at `exp`, without tolerance for clocks.
+    #[serde(default, rename = "tw_end_at_exp", skip_serializing_if = "std::ops::Not::not")]
+    pub ends_playback: bool,
     /// Whether this is no token but stands for a signed URL.
     #[serde(skip)]
     pub is_signed_url: bool,
@@ -253,6 +274,8 @@ impl Claims {
             issuer: None,
             audience: None,
             nets: None,
+            max_sessions: None,
+            ends_playback: false,
             is_signed_url: true,
         }
     }
@@ -265,8 +288,28 @@ impl Claims {
         if !self.scope.covers(room) {
             return Err(AuthError::OtherRoom);
         }
+        if self.has(capability) { Ok(()) } else { Err(AuthError::NotAllowed(capability)) }
+    }
+
+    /// Whether it has `capability` in its rooms. For [`Capability::Watch`], any viewing right is enough.
+    #[must_use]
+    pub fn has(&self, capability: Capability) -> bool {
+        let is_viewing = |capability| Capability::VIEWING.contains(&capability);
         let allowed = self.capabilities.as_deref().unwrap_or(self.role.capabilities());
-        if allowed.contains(&capability) { Ok(()) } else { Err(AuthError::NotAllowed(capability)) }
+        allowed.iter().any(|&granted| match (granted, capability) {
+            (Capability::Watch, other) | (other, Capability::Watch) if is_viewing(other) => true,
+            _ => granted == capability,
+        })
+    }
+
+    /// The last second in which it is accepted, since 1970.
+    #[must_use]
+    pub fn last_s(&self) -> u64 {
+        if self.ends_playback {
+            self.expires_s.saturating_sub(1)
+        } else {
+            self.expires_s.saturating_add(SKEW_S)
+        }
     }
 
     /// Whether it may be used from `address`; where that is not known, only if from anywhere.
@@ -286,7 +329,7 @@ impl Claims {
     /// # Errors
     /// [`AuthError::Expired`] or [`AuthError::NotYet`].
     pub(super) fn in_time(&self, now_s: u64) -> Result<(), AuthError> {
-        if now_s > self.expires_s.saturating_add(SKEW_S) {
+        if now_s > self.last_s() {
             return Err(AuthError::Expired);
         }
         match self.not_before_s {

@@ -78,10 +78,19 @@ impl TxKeys {
     /// # Errors
     /// [`AuthError::BadSignature`] or [`AuthError::Expired`].
     pub fn check(&self, room: &RoomId, signed: &TxSigned<'_>, now_s: u64) -> Result<(), AuthError> {
+        self.check_name(room.name(), signed, now_s)
+    }
+
+    pub(crate) fn check_name(
+        &self,
+        name: &str,
+        signed: &TxSigned<'_>,
+        now_s: u64,
+    ) -> Result<(), AuthError> {
         let keys = [Some(self.primary.as_str()), self.backup.as_deref()];
         let given = signed.secret.as_bytes();
         let matches = keys.into_iter().flatten().any(|key| {
-            let text = format!("{key}{}{}", room.name(), signed.time);
+            let text = format!("{key}{name}{}", signed.time);
             let expected = match given.len() {
                 64 => hex(ring::digest::digest(&ring::digest::SHA256, text.as_bytes()).as_ref()),
                 _ => hex(&Md5::digest(text.as_bytes())),
@@ -100,8 +109,14 @@ impl TxKeys {
     /// The query that signs `room` until `expires_s`, by MD5 with the primary key.
     #[must_use]
     pub fn sign(&self, room: &RoomId, expires_s: u64) -> String {
+        self.sign_name(room.name(), expires_s)
+    }
+
+    /// The same for a name from [`crate::signed_name`].
+    #[must_use]
+    pub fn sign_name(&self, name: &str, expires_s: u64) -> String {
         let time = format!("{expires_s:X}");
-        let secret = hex(&Md5::digest(format!("{}{}{time}", self.primary, room.name()).as_bytes()));
+        let secret = hex(&Md5::digest(format!("{}{name}{time}", self.primary).as_bytes()));
         format!("{SECRET}={secret}&{TIME}={time}")
     }
 }

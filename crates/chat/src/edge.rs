@@ -50,7 +50,7 @@ use self::home_link::HomeConnector;
 pub use self::http_member::last_event;
 pub(crate) use self::identity::GUEST_MARK;
 use self::identity::Permissions;
-pub use self::join::JoinRejected;
+pub use self::join::{JoinGate, JoinRejected, Requester};
 use self::load::LoadLevel;
 pub use self::metrics::CloseReason;
 use self::metrics::Metrics;
@@ -77,7 +77,7 @@ pub trait PresenceLog: Debug + Send + Sync + 'static {
 /// Conditions under which members may join.
 #[derive(Debug)]
 pub struct JoinPolicy {
-    /// Whether they need no token.
+    /// Whether they need no token in rooms without a rule.
     pub allow_guests: auth::Guests,
     /// Keys and rules by which tokens admit members.
     pub access: Arc<Access>,
@@ -89,6 +89,12 @@ pub struct JoinPolicy {
     pub refused: IntCounterVec,
     /// Bound on log lines about rejected members.
     pub log_limit: Arc<LogLimit>,
+}
+
+impl JoinPolicy {
+    fn admits_guests(&self, room: &RoomId) -> bool {
+        self.allow_guests.may_enter(&self.access.denylist, room)
+    }
 }
 
 /// Rate and amount of what members are sent.

@@ -179,6 +179,12 @@ impl Hooks {
     pub fn kinds(&self) -> BTreeSet<hooks::Kind> {
         self.events.iter().map(|event| event.0).collect()
     }
+
+    /// Whether the back-end decides on viewers.
+    #[must_use]
+    pub fn asks_about_viewers(&self) -> bool {
+        self.url.is_some() && self.kinds().contains(&hooks::Kind::Play)
+    }
 }
 
 /// Store of events.

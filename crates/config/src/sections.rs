@@ -245,7 +245,8 @@ sections! {
         publish: PublishPolicy = "key",
         /// Lets a push with a newer key or token replace one with an older; the same on all nodes.
         take_over: bool = "false",
-        /// Lets guests watch, chat and open rooms without a token.
+        /// Lets guests watch, chat and open rooms without a token, unless a [rule](paid-rooms.md#public-and-private-rooms)
+        /// of the room or its app overrides it.
         allow_guests: bool = "false",
         /// Secret of 32 bytes or more that tokens are signed with by HS256; the same on all nodes; better set in the
         /// environment.
@@ -272,6 +273,8 @@ sections! {
         tx_play_key: Option<Secret> = "",
         /// Second key for play URLs, while keys are changed.
         tx_play_backup_key: Option<Secret> = "",
+        /// Requires signed URLs to sign `app/name`. Otherwise one URL opens the rooms of that name in all apps.
+        tx_signs_app: bool = "false",
         /// Time after txTime for which a URL is still accepted.
         tx_grace: DurationMs<0, DAY> = "0s",
     }
@@ -319,6 +322,8 @@ sections! {
         backup_secret: Option<Secret> = "",
         /// Events to send.
         events: List<HookEvent> = "on_publish, on_unpublish, on_room_start, on_room_end",
+        /// Limits `on_play` to playlists, covers, clips, FLV and RTMP. Refused viewers can then fetch segments and chat.
+        on_play_skips_segments_and_chat: bool = "false",
         /// Format of requests and answers.
         format: HookFormat = "tidewater",
         /// Time limit for an answer.

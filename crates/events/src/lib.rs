@@ -17,6 +17,7 @@
 
 mod backup;
 mod batches;
+mod broadcasts;
 mod client;
 mod counters;
 pub mod erasure;

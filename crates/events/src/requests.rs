@@ -137,9 +137,14 @@ pub(crate) async fn store_events<'a, E: Engine>(
         });
     }
     let new: Vec<&Job> = try_join_all(claims).await?.into_iter().flatten().collect();
-    engine
-        .change(new.iter().flat_map(|job| insertions(&job.from, events_of(job))).collect())
-        .await?;
+    let mut inserts = Vec::new();
+    for job in &new {
+        inserts.extend(insertions(
+            &job.from,
+            &crate::broadcasts::measured(engine, events_of(job)).await?,
+        ));
+    }
+    engine.change(inserts).await?;
     Ok(new.into_iter().flat_map(events_of).collect())
 }
 

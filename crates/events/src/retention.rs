@@ -77,7 +77,9 @@ impl Retention {
         let since_ms = before(events);
         let mut groups = [
             vec![Query::new(schema::PRUNE_EVENTS).number(since_ms).number(PRUNE_BATCH)],
-            vec![Query::new(schema::PRUNE_BROADCASTS).number(since_ms)],
+            [schema::PRUNE_BROADCASTS, crate::broadcasts::PRUNE]
+                .map(|sql| Query::new(sql).number(since_ms))
+                .into(),
             history::prune(since_ms).into(),
             stats::prune(since_ms).into(),
             counters::prune(before(COUNTER_GRACE)).into(),

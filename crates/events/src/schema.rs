@@ -207,6 +207,13 @@ CREATE TABLE IF NOT EXISTS room_watch_time (
     PRIMARY KEY (room, at_ms, protocol),
     UNIQUE (at_ms, room, protocol)
 );
+CREATE TABLE IF NOT EXISTS broadcast_watch_time (
+    room TEXT NOT NULL,
+    generation BIGINT NOT NULL,
+    at_ms BIGINT NOT NULL,
+    ms BIGINT NOT NULL,
+    PRIMARY KEY (room, generation)
+);
 CREATE TABLE IF NOT EXISTS ledger_identity (
     one BIGINT PRIMARY KEY,
     id TEXT NOT NULL,
@@ -360,15 +367,18 @@ VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING";
 
 /// Broadcasts of a span after a place, each with what all its homes saw.
 pub(crate) const BROADCASTS: &str = "
-SELECT room, generation, MIN(since_ms), MAX(until_ms), MAX(peak), CAST(SUM(watched_s) AS BIGINT)
-FROM broadcasts WHERE since_ms >= $1 AND since_ms < $2 AND ($3 = '' OR room = $3)
+SELECT room, generation, MIN(since_ms), MAX(until_ms), MAX(peak),
+  CAST(COALESCE(MAX(ms) / 1000, SUM(watched_s)) AS BIGINT)
+FROM broadcasts LEFT JOIN broadcast_watch_time USING (room, generation)
+WHERE since_ms >= $1 AND since_ms < $2 AND ($3 = '' OR room = $3)
 GROUP BY room, generation HAVING (MIN(since_ms), room, generation) > ($4, $5, $6)
 ORDER BY MIN(since_ms), room, generation LIMIT $7";
 
 /// Sums of the broadcasts of a span.
 pub(crate) const BROADCAST_TOTALS: &str = "
 SELECT COUNT(*), COALESCE(MAX(most), 0), CAST(COALESCE(SUM(watched), 0) AS BIGINT)
-FROM (SELECT MAX(peak) AS most, SUM(watched_s) AS watched FROM broadcasts
+FROM (SELECT MAX(peak) AS most, COALESCE(MAX(ms) / 1000, SUM(watched_s)) AS watched
+  FROM broadcasts LEFT JOIN broadcast_watch_time USING (room, generation)
   WHERE since_ms >= $1 AND since_ms < $2 AND ($3 = '' OR room = $3) GROUP BY room, generation) AS b";
 
 /// Adds gifts to the sums of their block: in their room and in all.

@@ -96,11 +96,13 @@ pub(crate) fn changes<'a>(
         if event.kind == EventKind::CHAT {
             add(room, at_ms, RoomCounts { messages: 1, ..RoomCounts::default() });
         } else if event.kind == EventKind::STATS
-            && let Ok(StatsShare { mut counts, locations, protocols }) =
+            && let Ok(StatsShare { mut counts, locations, protocols, broadcast }) =
                 serde_json::from_str(event.detail.as_str())
         {
             protocols.into_iter().for_each(|(protocol, ms)| counts.watch(protocol, ms));
             add(room, at_ms, counts);
+            let ms = counts.watched_ms().min(MAX_COUNT);
+            queries.extend(crate::broadcasts::add(room, broadcast, at_ms, ms));
             queries.extend(locations.iter().map(|(Location { country, province }, joins)| {
                 let hour =
                     Query::new(ADD_LOCATION).text(room.as_str()).unsigned(at_ms - at_ms % HOUR_MS);

@@ -46,6 +46,8 @@ use error::Failure;
 pub const QUEUE: usize = 16_384;
 /// Decisions under way at once; a further one waits its turn within its time-out.
 pub const MAX_DECISIONS: usize = 256;
+/// The reason of a denial for lack of a response, which is temporary.
+pub const UNAVAILABLE: &str = "the application is unavailable; try again in a moment";
 /// Longest time that [`Hooks::finish`] takes: a back-end that is away does not hold up a shutdown.
 const MAX_FLUSH: Duration = Duration::from_secs(5);
 /// Difference of the clocks from which on a back-end refuses signatures, as the documentation has it.
@@ -136,7 +138,7 @@ pub struct Event {
     pub address: Option<SocketAddr>,
     /// The user, as tokens name users; empty for none.
     pub user: String,
-    /// Protocol of the client: `rtmp`, `hls`, `flv`, `wsflv`, `ws`, `sse`; empty for none.
+    /// Protocol of the client: `rtmp`, `hls`, `flv`, `wsflv`, `chat`; empty for none.
     pub protocol: &'static str,
     /// Names the session, so that its beginning and end belong together; empty for none.
     pub session: String,
@@ -278,6 +280,12 @@ impl Hooks {
         self.shared.config.kinds.contains(&kind)
     }
 
+    /// Whether the back-end receives the query of a client's URL.
+    #[must_use]
+    pub fn sends_query(&self) -> bool {
+        self.shared.config.format == Format::Srs
+    }
+
     /// Asks whether something may be. Answers within the configured time-out, by the configured fallback
     /// where the back-end does not.
     pub async fn decide(&self, event: Event) -> Decision {
@@ -305,10 +313,7 @@ impl Hooks {
                 tracing::warn!(event = event.kind.name(), %error, "webhook failed");
                 match config.fail_open {
                     true => Decision::Allow,
-                    false => {
-                        let why = "the application is unavailable; try again in a moment";
-                        Decision::Deny(why.to_owned())
-                    }
+                    false => Decision::Deny(UNAVAILABLE.to_owned()),
                 }
             }
         }

@@ -21,6 +21,7 @@ mod shell;
 mod table;
 mod token;
 mod transcode;
+mod visibility;
 
 use std::{io, path::PathBuf, process::ExitCode, sync::LazyLock};
 

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::denylist::{
     Denial, DenialTarget, KeyDetails, KeyTerms, KeyVerdict, MAX_DENIAL_BYTES, MAX_KEY_NETWORKS,
-    NEVER_EXPIRES, Network,
+    NEVER_EXPIRES, Network, RoomRule,
 };
 pub use self::facts::{
     FACTS_SINCE, FactSheet, FactsUpdate, NodeReport, ReportGroup, ReportedSetting,

@@ -39,6 +39,7 @@ pub mod links;
 pub mod node_api;
 pub mod replica;
 pub mod room;
+pub mod sessions;
 pub mod stream;
 mod stream_kind;
 pub mod transcode;

@@ -138,6 +138,8 @@ pub enum NodeRequest {
         /// Most links in the response; at most [`MAX_LISTED_LINKS`] are returned.
         limit: u16,
     },
+    /// Reports sessions of viewers. Sent to a control node that speaks [`crate::sessions::SESSIONS_SINCE`].
+    Sessions(crate::sessions::Report),
 }
 
 /// The response to a [`NodeRequest`].
@@ -230,6 +232,8 @@ pub enum NodeResponse {
         /// Their number without the limit.
         total: u32,
     },
+    /// Decisions on the reported sessions.
+    Sessions(crate::sessions::Verdicts),
 }
 
 /// Status of a task of a room's home: a push to another server, a pull from one, or a transcoded rendition.

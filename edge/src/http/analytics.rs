@@ -10,6 +10,7 @@ use super::body::Body;
 use super::reply::{self, NO_STORE, Reply};
 use super::{App, Caller, request_body};
 use crate::metrics::Refusal;
+use crate::session::Content;
 
 /// Takes the report of a player that may watch the room.
 pub(crate) async fn report(
@@ -27,20 +28,25 @@ pub(crate) async fn report(
     if let Some(reply) = app.charge(Operation::Qoe, &[app.config.limits.address(address)]) {
         return reply;
     }
-    if let Err(error) =
-        app.sessions.authorize(caller.view(Protocol::HLS, room.clone().into())).await
-    {
-        return app.refusal(&error);
-    }
+    let admit = async {
+        let request = caller.view(Protocol::HLS, room.clone().into());
+        let viewer = app.sessions.authorize(request, Content::Live).await?;
+        viewer.check().await.map(|()| viewer)
+    };
+    let viewer = match admit.await {
+        Ok(viewer) => viewer,
+        Err(error) => return app.refusal(&error),
+    };
     let Some(body) = request_body::read(body, MAX_BODY_BYTES).await else {
         app.refuse(Refusal::BadRequest);
         return reply::bad_request("send a body of at most 8 KiB");
     };
     // Invented names must not become rows of the store.
-    if app.rooms.peek(room).is_none() {
+    let Some(open) = app.rooms.peek(room) else {
         app.refuse(Refusal::UnknownRoom);
         return reply::not_found("this edge does not serve the room");
-    }
+    };
+    viewer.touch(&open);
     match cmcd::parse(&body) {
         Ok(records) => tracker.report(room, &records),
         Err(error) => {

@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use chat::edge::{
-    ChatRooms, ClientSource, CloseReason, JoinRejected, bearer, farewell, last_event,
+    ChatRooms, ClientSource, CloseReason, JoinGate, JoinRejected, Requester, bearer, farewell,
+    last_event,
 };
 use http::header::{ACCEPT, RETRY_AFTER};
 use http::{HeaderValue, StatusCode};
@@ -90,7 +91,8 @@ async fn open(app: &App, caller: &Caller<'_>, room: &RoomId, hello: Hello) -> Re
         Ok(chat) => chat,
         Err(reply) => return *reply,
     };
-    match chat.listen(room, hello, bearer(caller.headers), source(caller)).await {
+    let gate = caller.gate(app);
+    match chat.listen(room, hello, requester(caller, gate.as_deref())).await {
         Ok(events) => event_stream(Body::endless(events)),
         Err(rejected) => rejection(app, &rejected),
     }
@@ -127,7 +129,8 @@ pub(crate) async fn post(
         Ok(chat) => chat,
         Err(reply) => return *reply,
     };
-    match chat.send(room, hello, bearer(caller.headers), source(caller), message).await {
+    let gate = caller.gate(app);
+    match chat.send(room, hello, requester(caller, gate.as_deref()), message).await {
         Ok(answer) => answer_reply(answer),
         Err(rejected) => rejection(app, &rejected),
     }
@@ -182,8 +185,9 @@ fn admit<'a>(
     Ok(chat)
 }
 
-fn source(caller: &Caller<'_>) -> ClientSource {
-    ClientSource { address: caller.peer.ip(), client: caller.client_kind() }
+fn requester<'a>(caller: &Caller<'a>, gate: Option<&'a dyn JoinGate>) -> Requester<'a> {
+    let source = ClientSource { address: caller.peer.ip(), client: caller.client_kind() };
+    Requester { bearer: bearer(caller.headers), source, gate }
 }
 
 /// The response to a client that may not join.

@@ -39,7 +39,9 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {
         return reply::unavailable(OVERLOADED_RETRY, "this node is too busy for more members");
     }
     let upgrade = match Upgrade::read(caller.headers, caller.client_kind()) {
-        Ok(upgrade) if caller.conn.can_hand_over() && !caller.has_body => upgrade,
+        Ok(upgrade) if caller.conn.can_hand_over() && !caller.has_body => {
+            upgrade.with_gate(caller.gate(app))
+        }
         Ok(_) => {
             app.refuse(Refusal::BadRequest);
             return reply::bad_request("a WebSocket opens with HTTP/1.1 and without a body");

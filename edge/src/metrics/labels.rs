@@ -87,7 +87,7 @@ pub(crate) enum Close {
     Shutdown,
     /// The stream cannot be written as FLV, or the room was given up.
     Failed,
-    /// The viewer's token was taken back.
+    /// The viewer's right to watch has ended.
     Revoked,
     /// The viewer was shed by an overloaded node.
     Overloaded,
@@ -140,6 +140,8 @@ pub(crate) enum Refusal {
     Unauthorized,
     /// The application does not let this viewer watch.
     Denied,
+    /// The user has all the sessions that its token allows.
+    SessionLimit,
     /// A room that placement does not know.
     UnknownRoom,
     /// A room that could not be had in time.
@@ -157,7 +159,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Address,
         Self::Tls,
         Self::Malformed,
@@ -165,6 +167,7 @@ impl Refusal {
         Self::SlowReader,
         Self::Unauthorized,
         Self::Denied,
+        Self::SessionLimit,
         Self::UnknownRoom,
         Self::Unavailable,
         Self::Method,
@@ -183,6 +186,7 @@ impl Refusal {
             Self::SlowReader => "slow_reader",
             Self::Unauthorized => "unauthorized",
             Self::Denied => "denied",
+            Self::SessionLimit => "session_limit",
             Self::UnknownRoom => "unknown_room",
             Self::Unavailable => "unavailable",
             Self::Method => "method",

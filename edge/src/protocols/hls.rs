@@ -46,6 +46,7 @@ const MAX_REOPENINGS: usize = 3;
 
 /// The requested resource of a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(test, derive(strum::EnumCount))]
 pub(crate) enum Asset {
     /// `{name}.m3u8`
     Multivariant,
@@ -162,7 +163,7 @@ impl Request<'_> {
         }
         let rendering = self.room.playlists().of(self.room.feed());
         let query = self.caller.query.filter(|query| !query::to_playlist(query).is_empty());
-        let is_shared = query.is_none() && self.app.config.allow_guests.are_allowed();
+        let is_shared = query.is_none() && self.viewer.is_anyone();
         Ok(match self.room.playlists().multivariant(&rendering, query) {
             Ok(mut text) => {
                 if self.app.config.settings.route.steering
@@ -193,7 +194,7 @@ impl Request<'_> {
             in_time(self.room.wait_for(self.first_hold, long_enough).await)?;
         }
         let protocol = if query.msn.is_some() { Protocol::LLHLS } else { Protocol::HLS };
-        self.viewer.count(self.room, protocol);
+        self.viewer.count(self.caller.conn.last_poll(), self.room, protocol);
         let held = self.block(query).await?;
         let rendering = self.room.playlists().of(self.room.feed());
         if held {
@@ -201,11 +202,9 @@ impl Request<'_> {
             self.app.metrics.wake_seconds.observe(waited.as_secs_f64());
         }
         let (form, coding) = (query.form(), self.coding());
-        let made = if self.app.config.allow_guests.are_allowed() {
-            playlist::shared(&rendering, form, coding, &self.app.metrics)
-        } else {
-            let query = query::credentials(self.caller.query.unwrap_or_default());
-            playlist::personal(&rendering, form, coding, &query, &self.app.metrics)
+        let made = match self.viewer.file_query() {
+            None => playlist::shared(&rendering, form, coding, &self.app.metrics),
+            Some(query) => playlist::personal(&rendering, form, coding, &query, &self.app.metrics),
         };
         Ok(match made {
             Ok(reply) => {

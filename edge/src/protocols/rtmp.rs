@@ -18,7 +18,7 @@ use wire::events::ClientKind;
 use super::flv::{self, FlvContext, Framing, Player, ViewerGuard};
 use crate::metrics::RequestKind;
 use crate::query::Query;
-use crate::session::{Credentials, Sessions, ViewError, ViewRequest, ViewerSession};
+use crate::session::{Content, Credentials, Sessions, ViewError, ViewRequest, ViewerSession};
 
 /// Admits and serves the RTMP players of an edge. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -74,7 +74,7 @@ impl RtmpPlayers {
             peer: play.peer,
             agent: play.player.as_bytes(),
         };
-        let mut viewer = self.sessions.authorize(request).await?;
+        let mut viewer = self.sessions.authorize(request, Content::Live).await?;
         // Browsers cannot play RTMP.
         viewer.client = Some(ClientKind::APP);
         let form = if play.knows_hevc { TagForm::FourCc } else { TagForm::HevcAsCodec12 };

@@ -56,6 +56,7 @@ pub(crate) struct Rooms {
     source: Arc<dyn Source>,
     grace: Duration,
     admission: Admission,
+    tracker: Option<Arc<audience::Tracker>>,
     metrics: Arc<Metrics>,
     drain: CancellationToken,
 }
@@ -73,6 +74,7 @@ impl Rooms {
             source,
             grace: config.room_grace,
             admission: config.admission.clone(),
+            tracker: config.audience.clone(),
             metrics,
             drain,
         })
@@ -256,7 +258,7 @@ impl Rooms {
                 }
             }
             let subscription = self.source.open(id).await?;
-            Ok(Room::new(id.clone(), subscription, self.drain.clone()))
+            Ok(Room::new(id.clone(), subscription, self.drain.clone(), self.tracker.as_ref()))
         })
     }
 

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::SessionGrant;
+use auth::ViewerGrant;
 use auth::limits::{LimitScope, Operation};
 use base::{Protocol, Rendition};
 use media::feed::Feed;
@@ -13,7 +13,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use transport::socket::ConnectionGuard;
 use wire::events::ClientKind;
+use wire::sessions::Step;
 
+use super::limit::ConnectionLease;
 use super::seats::Seat;
 use super::webhooks::StopNotifier;
 use super::{FIRST_HOLD, ViewError, Viewer};
@@ -33,7 +35,8 @@ pub struct ViewerSession {
     seat: Arc<Seat>,
     dismissed: CancellationToken,
     drain: CancellationToken,
-    grant: Option<Box<SessionGrant>>,
+    grant: ViewerGrant,
+    lease: Option<Box<ConnectionLease>>,
     _on_stop: Option<Box<StopNotifier>>,
     _watch_time: Option<Box<audience::Connection>>,
     _connection: Option<Box<ConnectionGuard>>,
@@ -43,7 +46,8 @@ pub struct ViewerSession {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
-    /// The token was revoked.
+    /// The token was revoked or has run out, the room has become private, or another session of the user has
+    /// replaced this one.
     Revoked,
     /// The edge is overloaded and has shed the viewer.
     Overloaded,
@@ -73,17 +77,22 @@ impl Viewer<'_> {
         let (config, room) = (&self.sessions.config, &self.request.feed.room);
         let dismissed = presence.room.dismissal();
         let on_stop = self.sessions.webhooks.begin(self.play()).await?;
+        let lease = match self.claim(Step::Begin) {
+            Some(claim) => Some(Box::new(self.sessions.limits.connect(claim).await?)),
+            None => None,
+        };
         let tracker = config.audience.as_ref();
         let watch_time =
             tracker.map(|tracker| tracker.connect(room, self.connection_key(), self.audience()));
         let grant =
-            self.claims.map(|claims| SessionGrant::new(&config.access, claims, room.clone()));
+            ViewerGrant::new(&config.access, &config.allow_guests, self.claims, room.clone());
         let session = ViewerSession {
             presence,
             seat,
             dismissed,
             drain: self.sessions.drain.clone(),
-            grant: grant.map(Box::new),
+            grant,
+            lease,
             _on_stop: on_stop.map(Box::new),
             _watch_time: watch_time.map(Box::new),
             _connection: None,
@@ -204,9 +213,9 @@ impl ViewerSession {
         }
     }
 
-    /// Whether the token was revoked. Cheap, for writers that have no task per viewer.
+    /// See [`SessionEnd::Revoked`]. Cheap, for writers that have no task per viewer.
     pub(crate) fn is_revoked(&self) -> bool {
-        self.grant.as_ref().is_some_and(|grant| grant.is_revoked())
+        self.grant.end().is_some() || self.lease.as_ref().is_some_and(|lease| lease.is_lost())
     }
 
     pub(crate) fn seat(&self) -> &Seat {

@@ -19,6 +19,11 @@ pub enum ViewError {
     /// The `on_play` webhook denied the viewer, for this reason.
     #[error("{0}")]
     Denied(String),
+    /// The user has all the sessions that its token allows.
+    #[error(
+        "this account is already watching elsewhere (limit: {0} at a time); stop playback there first"
+    )]
+    SessionLimit(u16),
     /// A rate limit is exceeded.
     #[error(transparent)]
     RateLimited(#[from] RateLimited),
@@ -71,7 +76,7 @@ impl ViewError {
         match self {
             Self::Invalid(_) => 400,
             Self::Unauthorized(_) => 401,
-            Self::Denied(_) => 403,
+            Self::Denied(_) | Self::SessionLimit(_) => 403,
             Self::NoStream(_) | Self::Ended => 404,
             Self::RateLimited(_) => 429,
             Self::Unwritable(_) => 500,
@@ -90,6 +95,7 @@ impl ViewError {
             Self::Ended | Self::Unwritable(_) => return,
             Self::Unauthorized(_) => Refusal::Unauthorized,
             Self::Denied(_) => Refusal::Denied,
+            Self::SessionLimit(_) => Refusal::SessionLimit,
             Self::AddressLimit => Refusal::Address,
             Self::Invalid(_) | Self::Loop => Refusal::BadRequest,
             Self::NoStream(_) => Refusal::UnknownRoom,

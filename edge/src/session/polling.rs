@@ -5,37 +5,41 @@
 //! that the manual gives for them.
 
 use std::net::IpAddr;
-use std::time::Duration;
+use std::sync::Arc;
 
 use auth::limits::Operation;
 use base::Protocol;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use wire::sessions::Step;
 
 use super::seats::ConnectionSession;
 use super::viewer::key;
-use super::{Sessions, ViewError, Viewer, client_kind};
-use crate::room::{Room, RoomState, Viewing};
+use super::{Credentials, Sessions, ViewError, Viewer, client_kind};
+use crate::room::{Room, RoomAudience, Viewing};
 
-/// Interval at which the fast path counts a viewer: the shortest window is ten seconds.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
-
-/// The viewer that last requested a playlist on a connection.
+/// The viewer that last requested a playlist on a connection. Dropped with the connection, it ends the visit.
 #[derive(Debug, Default)]
 pub(crate) struct LastPoll {
     seat: ConnectionSession,
-    /// Its protocol and key, and when the fast path last counted it.
-    counted: Mutex<Option<(Protocol, u64, Instant)>>,
+    counted: Mutex<Option<Counted>>,
 }
 
-/// A guest's request for a shared playlist.
+#[derive(Debug)]
+struct Counted {
+    audience: Arc<RoomAudience>,
+    key: u64,
+    /// Whether the player reuses the connection. Otherwise its close does not mean that the player has stopped.
+    is_reused: bool,
+}
+
+/// A request for a shared playlist.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GuestPoll<'a> {
     pub(crate) protocol: Protocol,
     pub(crate) address: IpAddr,
     pub(crate) query: &'a str,
     pub(crate) agent: &'a [u8],
-    pub(crate) at: Instant,
 }
 
 /// Kinds of access to a room's recordings.
@@ -43,7 +47,9 @@ pub(crate) struct GuestPoll<'a> {
 pub(crate) enum RecordingAccess {
     /// Which recordings exist.
     Listing,
-    /// A playlist, chat or a thumbnail.
+    /// Chat or a thumbnail.
+    Preview,
+    /// A playlist.
     Playback,
     /// A clip as one file.
     Download,
@@ -69,7 +75,8 @@ impl Viewer<'_> {
         self.sessions.rooms.demand(feed).await;
         let began = Instant::now();
         let room = self.open().await?;
-        self.sessions.webhooks.poll(self.play(), self.key).await?;
+        self.sessions.webhooks.poll(self.play()).await?;
+        self.limit(Step::Look).await?;
         if let Some(ticket) = ticket {
             seats.begin_session(ticket, &last.seat, key);
         }
@@ -78,61 +85,104 @@ impl Viewer<'_> {
 
     /// Admits a request for a recording.
     pub(crate) async fn access(&self, access: RecordingAccess) -> Result<(), ViewError> {
-        if access != RecordingAccess::Listing {
-            self.sessions.webhooks.poll(self.play(), self.key).await?;
+        if access == RecordingAccess::Listing {
+            return self.check().await;
         }
-        if access == RecordingAccess::Download {
-            let address = self.sessions.config.limits.address(self.request.peer.ip());
-            self.sessions.charge(Operation::Join, &[address])?;
+        self.sessions.webhooks.poll(self.play()).await?;
+        match access {
+            RecordingAccess::Listing | RecordingAccess::Preview => Ok(()),
+            RecordingAccess::Playback => self.limit(Step::Look).await,
+            RecordingAccess::Download => {
+                let address = self.sessions.config.limits.address(self.request.peer.ip());
+                self.sessions.charge(Operation::Join, &[address])?;
+                self.limit(Step::Begin).await
+            }
         }
-        Ok(())
+    }
+
+    /// Admits a request that is neither for a playlist nor for media.
+    pub(crate) async fn check(&self) -> Result<(), ViewError> {
+        self.sessions.webhooks.check(self.play()).await
+    }
+
+    /// Admits a request for a segment or part.
+    pub(crate) async fn fetch(&self) -> Result<(), ViewError> {
+        if self.may_fetch_now() {
+            return Ok(());
+        }
+        // Boxed: requests of admitted viewers must stay small.
+        Box::pin(async {
+            self.check().await?;
+            self.limit(Step::Begin).await
+        })
+        .await
+    }
+
+    /// Whether [`Self::fetch`] would succeed without waiting.
+    pub(crate) fn may_fetch_now(&self) -> bool {
+        self.sessions.webhooks.is_checked(self.play())
+            && self.claim(Step::Begin).is_none_or(|claim| self.sessions.limits.has(claim))
+    }
+
+    async fn limit(&self, step: Step) -> Result<(), ViewError> {
+        match self.claim(step) {
+            Some(claim) => Box::pin(self.sessions.limits.poll(claim)).await,
+            None => Ok(()),
+        }
     }
 
     /// Counts a request for a media playlist of `room`.
-    pub(crate) fn count(&self, room: &Room, protocol: Protocol) {
-        self.sessions.count(room, self.key, audience::Viewer { protocol, ..self.audience() });
+    pub(crate) fn count(&self, last: &LastPoll, room: &Room, protocol: Protocol) {
+        last.count(room, self.key, audience::Viewer { protocol, ..self.audience() });
+    }
+
+    /// Notes that its player has sent a report.
+    pub(crate) fn touch(&self, room: &Room) {
+        room.audience().touch(self.key, false);
     }
 }
 
 impl Sessions {
-    /// Whether playlist requests need neither credentials nor a webhook, so that [`Self::poll_again`] applies.
-    pub(crate) fn is_open_to_all(&self) -> bool {
-        self.config.allow_guests.are_allowed() && !self.webhooks.is_on()
-    }
-
-    /// [`Viewer::poll`] and [`Viewer::count`] without waiting, for a guest that has a seat. Returns whether it has one.
+    /// [`Viewer::poll`] and [`Viewer::count`] without waiting, in a room that is open to all, for a viewer that has a
+    /// seat. Returns whether it has one.
     pub(crate) fn poll_again(&self, last: &LastPoll, room: &Room, poll: GuestPoll<'_>) -> bool {
-        let GuestPoll { protocol, address, query, agent, at } = poll;
-        let key = key(address, query, agent);
-        if !self.seats.continue_session(&last.seat, self.seats.key(&room.id().room, key)) {
+        let GuestPoll { protocol, address, query, agent } = poll;
+        let (id, key) = (&room.id().room, key(address, query, agent));
+        if !self.seats.continue_session(&last.seat, self.seats.key(id, key)) {
             return false;
         }
-        if last.is_due(protocol, key, at) {
-            let client = client_kind(agent);
-            self.count(room, key, audience::Viewer { protocol, client, address, user: None });
-        }
+        let credentials = Credentials { query, fallback: None };
+        let claims =
+            query.contains("token=").then(|| credentials.verify(&self.config.access, id, address));
+        let user = claims.as_ref().and_then(|claims| claims.as_ref().ok()?.user.as_deref());
+        last.count(
+            room,
+            key,
+            audience::Viewer { protocol, client: client_kind(agent), address, user },
+        );
         true
-    }
-
-    fn count(&self, room: &Room, key: u64, viewer: audience::Viewer<'_>) {
-        room.saw((viewer.protocol, viewer.client), key);
-        if let Some(tracker) = &self.config.audience
-            && RoomState::of(&room.feed().manifest()) != RoomState::Idle
-        {
-            tracker.poll(&room.id().room, key, viewer);
-        }
     }
 }
 
 impl LastPoll {
-    fn is_due(&self, protocol: Protocol, key: u64, now: Instant) -> bool {
-        let mut counted = self.counted.lock();
-        let is_recent = counted.is_some_and(|(how, who, when)| {
-            (how, who) == (protocol, key) && now.saturating_duration_since(when) < COUNT_EVERY
-        });
-        if !is_recent {
-            *counted = Some((protocol, key, now));
+    fn count(&self, room: &Room, key: u64, viewer: audience::Viewer<'_>) {
+        room.saw(key, viewer);
+        match &mut *self.counted.lock() {
+            Some(last) if last.key == key && Arc::ptr_eq(&last.audience, room.audience()) => {
+                last.is_reused = true;
+            }
+            last => {
+                *last =
+                    Some(Counted { audience: Arc::clone(room.audience()), key, is_reused: false })
+            }
         }
-        !is_recent
+    }
+}
+
+impl Drop for LastPoll {
+    fn drop(&mut self) {
+        if let Some(Counted { audience, key, is_reused }) = self.counted.get_mut() {
+            audience.touch(*key, *is_reused);
+        }
     }
 }

@@ -1,16 +1,17 @@
 //! A viewer with valid credentials: its identity, and the steps of admission that all protocols share.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use auth::Claims;
+use audience::shared_hash;
+use auth::{AuthError, Capability, Claims};
+use media::playlist::query;
 use overload::{Ticket, Work};
 use wire::events::ClientKind;
+use wire::sessions::{Claim, Step};
 
-use super::{Sessions, ViewError, ViewRequest};
+use super::{Sessions, ViewError, ViewRequest, limit};
 use crate::query::Query;
 use crate::room::{OpenError, Room, Viewing};
 
@@ -23,6 +24,8 @@ pub(crate) struct Viewer<'a> {
     pub(crate) request: ViewRequest<'a>,
     /// None for a guest.
     pub(super) claims: Option<Claims>,
+    /// Whether the room admits guests.
+    is_public: bool,
     /// See [`key`].
     pub(super) key: u64,
     /// The kind of program, where the protocol determines it rather than the user agent.
@@ -34,9 +37,40 @@ impl<'a> Viewer<'a> {
         sessions: &'a Sessions,
         request: ViewRequest<'a>,
         claims: Option<Claims>,
+        is_public: bool,
     ) -> Self {
         let key = key(request.peer.ip(), request.credentials.query, request.agent);
-        Self { sessions, request, claims, key, client: None }
+        Self { sessions, request, claims, is_public, key, client: None }
+    }
+
+    /// Whether it has a viewing right. In a public room every client has all of them.
+    pub(crate) fn may(&self, right: Capability) -> bool {
+        self.is_public || self.claims.as_ref().is_some_and(|claims| claims.has(right))
+    }
+
+    /// The same as a refusal.
+    pub(crate) fn require(&self, right: Capability) -> Result<(), ViewError> {
+        if self.may(right) { Ok(()) } else { Err(AuthError::NotAllowed(right).into()) }
+    }
+
+    /// Whether every client gets the same responses, so that caches may share them.
+    pub(crate) fn is_anyone(&self) -> bool {
+        self.is_public && !self.sessions.webhooks.covers_all()
+    }
+
+    /// The query that the URIs in its playlists need; none if they need none.
+    pub(crate) fn file_query(&self) -> Option<String> {
+        let own = self.request.credentials.query;
+        let needs_all = self.sessions.webhooks.needs_query();
+        (!self.is_anyone())
+            .then(|| if needs_all { query::to_files(own) } else { query::credentials(own) })
+    }
+
+    /// Its claim to one of its user's sessions, if they are limited. A limit is void where anyone may watch.
+    pub(super) fn claim(&self, step: Step) -> Option<Claim> {
+        let claims =
+            self.claims.as_ref().filter(|_| !self.is_public || self.sessions.webhooks.is_on())?;
+        limit::claim(claims, self.key, (self.request.peer.ip(), self.request.agent), step)
     }
 
     pub(super) fn user(&self) -> Option<&str> {
@@ -94,14 +128,12 @@ impl<'a> Viewer<'a> {
     }
 }
 
-/// The identity of a viewer across requests, for seats, webhooks, counts and watch time: a hash of its token, or else
+/// The identity of a viewer across requests and edges, for seats, webhooks, counts and watch time: a hash of its token, or else
 /// of its address and user agent.
 pub(super) fn key(address: IpAddr, query: &str, agent: &[u8]) -> u64 {
-    // With a random key for each process, clients cannot choose colliding hashes.
-    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     match Query::new(Some(query)).get("token") {
-        Some(token) => HASHER.hash_one(token),
-        None => HASHER.hash_one((address, agent)),
+        Some(token) => shared_hash(token.split('?').next()),
+        None => shared_hash((address.to_canonical(), agent)),
     }
 }
 

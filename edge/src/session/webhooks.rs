@@ -1,7 +1,8 @@
 //! Webhooks for playback: `on_play` before, `on_stop` after.
 //!
-//! In: viewers that connect, and playlist requests. Out: the application's decision. A polling viewer causes one
-//! `on_play`, and `on_stop` after [`audience::SILENCE`]. Parts and segments are not checked.
+//! In: viewers that connect, playlist requests, and all other requests of a room. Out: the application's decision. A
+//! polling viewer causes one `on_play`, and `on_stop` after [`audience::SILENCE`]. Other requests share the decision
+//! on a viewer that plays at this edge. Without one they cause a check: `on_play`, and `on_stop` at once.
 //!
 //! Without a webhook for either event all of this is one comparison.
 
@@ -9,44 +10,72 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{Protocol, RoomId};
+use audience::shared_hash;
+use auth::Claims;
+use base::RoomId;
 use dashmap::{DashMap, Entry};
 use hooks::{Decision, Event, Hooks, Kind};
+use media::playlist::query;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::{ViewError, Viewer};
 
-/// Polling viewers at once; further ones are refused if `on_play` is configured.
+/// Polling viewers at once, and as many checks; further ones are refused if `on_play` is configured.
 const MAX_POLLING: usize = 100_000;
 /// Time for which a denial is cached.
 const NO_FOR: Duration = Duration::from_secs(10);
+/// Time for which a successful check is cached.
+const CHECKED_FOR: Duration = Duration::from_secs(60);
+
+/// A room and a viewer.
+type Key = (RoomId, u64);
+/// The number of admitted sessions of each viewer.
+type Playing = DashMap<Key, usize>;
 
 /// The viewers that the application knows.
 #[derive(Debug)]
 pub(super) struct PlaybackHooks {
     hooks: Option<Hooks>,
-    polling: DashMap<(RoomId, u64), Arc<Session>>,
+    covers_all: bool,
+    playing: Arc<Playing>,
+    polling: DashMap<Key, Arc<Session>>,
+    /// Also by the query, where the application receives it.
+    checks: DashMap<Key, Arc<Session>>,
 }
 
 /// The content of `on_play`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Play<'a> {
-    protocol: Protocol,
-    room: &'a RoomId,
-    address: SocketAddr,
-    user: Option<&'a str>,
-    query: &'a str,
+    pub(super) protocol: &'static str,
+    pub(super) room: &'a RoomId,
+    pub(super) address: SocketAddr,
+    /// See [`super::viewer::key`].
+    pub(super) viewer: u64,
+    pub(super) claims: Option<&'a Claims>,
+    pub(super) query: &'a str,
+}
+
+impl Play<'_> {
+    fn user(&self) -> Option<&str> {
+        self.claims?.user.as_deref()
+    }
+
+    /// In a public room, a token that expires or is revoked makes its holder another viewer.
+    fn key(&self) -> Key {
+        (self.room.clone(), shared_hash((self.viewer, self.claims.is_some(), self.user())))
+    }
 }
 
 impl Viewer<'_> {
     pub(super) fn play(&self) -> Play<'_> {
         Play {
-            protocol: self.request.protocol,
+            protocol: self.request.protocol.name(),
             room: &self.request.feed.room,
             address: self.request.peer,
-            user: self.user(),
+            viewer: self.key,
+            claims: self.claims.as_ref(),
             query: self.request.credentials.query,
         }
     }
@@ -57,27 +86,36 @@ impl Viewer<'_> {
 pub(super) struct StopNotifier {
     hooks: Hooks,
     event: Event,
+    playing: Arc<Playing>,
+    key: Key,
 }
 
 impl Drop for StopNotifier {
     fn drop(&mut self) {
+        self.playing.remove_if_mut(&self.key, |_, sessions| {
+            *sessions -= 1;
+            *sessions == 0
+        });
         self.hooks.notify(Event { kind: Kind::Stop, ..self.event.clone() });
     }
 }
 
-/// A viewer that polls playlists.
+/// A viewer that polls playlists, or a check.
 #[derive(Debug)]
 struct Session {
-    /// The application's answer, once there is one; with an end to report where it allowed.
-    verdict: OnceCell<Result<StopNotifier, String>>,
+    /// The application's decision, once there is one; for a viewer, with the end to report.
+    verdict: OnceCell<Result<Option<StopNotifier>, String>>,
     seen: Mutex<Instant>,
     since: Instant,
 }
 
 impl PlaybackHooks {
-    pub(super) fn new(hooks: Option<Hooks>) -> Self {
+    pub(super) fn new(hooks: Option<Hooks>, skips_checks: bool) -> Self {
         let hooks = hooks.filter(|hooks| hooks.wants(Kind::Play) || hooks.wants(Kind::Stop));
-        Self { hooks, polling: DashMap::new() }
+        let covers_all =
+            !skips_checks && hooks.as_ref().is_some_and(|hooks| hooks.wants(Kind::Play));
+        let (playing, polling, checks) = Default::default();
+        Self { hooks, covers_all, playing, polling, checks }
     }
 
     /// Whether a webhook is configured.
@@ -85,60 +123,104 @@ impl PlaybackHooks {
         self.hooks.is_some()
     }
 
+    /// Whether the application decides on every request of a room.
+    pub(super) fn covers_all(&self) -> bool {
+        self.covers_all
+    }
+
+    /// Whether that decision may depend on any parameter of the query.
+    pub(super) fn needs_query(&self) -> bool {
+        self.covers_all && self.hooks.as_ref().is_some_and(Hooks::sends_query)
+    }
+
     /// Calls `on_play` for a viewer with a connection.
     pub(super) async fn begin(&self, play: Play<'_>) -> Result<Option<StopNotifier>, ViewError> {
         let Some(hooks) = &self.hooks else { return Ok(None) };
-        request(hooks, play).await.map(Some).map_err(ViewError::Denied)
+        self.request(hooks, play).await.map(Some).map_err(ViewError::Denied)
     }
 
-    /// Notes a request of the polling viewer with this key, and calls `on_play` for its first.
-    pub(super) async fn poll(&self, play: Play<'_>, key: u64) -> Result<(), ViewError> {
+    /// Notes a request of a polling viewer, and calls `on_play` for its first.
+    pub(super) async fn poll(&self, play: Play<'_>) -> Result<(), ViewError> {
         let Some(hooks) = &self.hooks else { return Ok(()) };
         let now = Instant::now();
-        let Some(session) = self.session((play.room.clone(), key), now) else {
-            let full = "viewer limit of the play hook reached on this node; use another edge";
-            return if hooks.wants(Kind::Play) {
-                Err(ViewError::unavailable(5, full))
-            } else {
-                Ok(())
-            };
+        let Some(session) = session(&self.polling, play.key(), now) else {
+            return if hooks.wants(Kind::Play) { Err(full()) } else { Ok(()) };
         };
         *session.seen.lock() = now;
-        // One of several concurrent requests calls the webhook; if it is cancelled, the next one does.
-        let verdict = session.verdict.get_or_init(|| request(hooks, play)).await;
-        verdict.as_ref().map(|_| ()).map_err(|why| ViewError::Denied(why.clone()))
+        session.decide(async || self.request(hooks, play).await.map(Some)).await
     }
 
-    fn session(&self, key: (RoomId, u64), now: Instant) -> Option<Arc<Session>> {
-        if let Some(known) = self.polling.get(&key)
-            && !known.is_stale_no(now)
-        {
-            return Some(Arc::clone(&known));
+    /// Whether [`Self::check`] would succeed without waiting.
+    pub(super) fn is_checked(&self, play: Play<'_>) -> bool {
+        if !self.covers_all {
+            return true;
         }
-        if self.polling.len() >= MAX_POLLING {
-            return None;
+        let key = play.key();
+        if self.playing.contains_key(&key) {
+            // The player of a replay requests its playlist only once.
+            self.polling.get(&key).inspect(|session| *session.seen.lock() = Instant::now());
+            return true;
         }
-        let fresh = || Arc::new(Session { verdict: OnceCell::new(), seen: now.into(), since: now });
-        Some(match self.polling.entry(key) {
-            Entry::Vacant(free) => Arc::clone(&free.insert(fresh())),
-            Entry::Occupied(mut known) => {
-                if known.get().is_stale_no(now) {
-                    known.insert(fresh());
-                }
-                Arc::clone(known.get())
-            }
-        })
+        let check = self.checks.get(&self.check_key(play));
+        check.is_some_and(|check| matches!(check.verdict.get(), Some(Ok(_))))
     }
 
-    /// Removes the viewers that no longer poll, which sends their `on_stop`.
+    /// Admits a request that does not begin playback.
+    pub(super) async fn check(&self, play: Play<'_>) -> Result<(), ViewError> {
+        let Some(hooks) = self.hooks.as_ref().filter(|_| !self.is_checked(play)) else {
+            return Ok(());
+        };
+        let check = session(&self.checks, self.check_key(play), Instant::now()).ok_or_else(full)?;
+        check.decide(async || self.request(hooks, play).await.map(|_| None)).await
+    }
+
+    fn check_key(&self, play: Play<'_>) -> Key {
+        let (room, viewer) = play.key();
+        (room, shared_hash((viewer, self.needs_query().then(|| query::to_files(play.query)))))
+    }
+
+    /// Removes the viewers that no longer poll, which sends their `on_stop`, and old checks.
     pub(super) fn sweep(&self, now: Instant) {
-        self.polling.retain(|_, session| {
-            now.saturating_duration_since(*session.seen.lock()) < audience::SILENCE
-        });
+        let age = |session: &Session| now.saturating_duration_since(*session.seen.lock());
+        self.polling.retain(|_, session| age(session) < audience::SILENCE);
+        self.checks.retain(|_, check| age(check) < CHECKED_FOR && !check.is_stale_no(now));
+    }
+
+    async fn request(&self, hooks: &Hooks, play: Play<'_>) -> Result<StopNotifier, String> {
+        let event = Event {
+            address: Some(play.address),
+            user: play.user().unwrap_or_default().to_owned(),
+            protocol: play.protocol,
+            session: format!("{:016x}", rand::random::<u64>()),
+            query: play.query.to_owned(),
+            ..Event::new(Kind::Play, play.room.app(), play.room.name())
+        };
+        if let Decision::Deny(why) = hooks.decide(event.clone()).await {
+            let is_admission =
+                |_: &Key, check: &Arc<Session>| matches!(check.verdict.get(), Some(Ok(_)));
+            self.checks.remove_if(&self.check_key(play), is_admission);
+            return Err(why);
+        }
+        *self.playing.entry(play.key()).or_default() += 1;
+        Ok(StopNotifier {
+            hooks: hooks.clone(),
+            event,
+            playing: Arc::clone(&self.playing),
+            key: play.key(),
+        })
     }
 }
 
 impl Session {
+    /// One of several concurrent requests calls the webhook; if it is cancelled, the next one does.
+    async fn decide<F>(&self, request: impl FnOnce() -> F) -> Result<(), ViewError>
+    where
+        F: Future<Output = Result<Option<StopNotifier>, String>>,
+    {
+        let verdict = self.verdict.get_or_init(request).await;
+        verdict.as_ref().map(|_| ()).map_err(|why| ViewError::Denied(why.clone()))
+    }
+
     /// Whether it was refused so long ago that it may be asked about again.
     fn is_stale_no(&self, now: Instant) -> bool {
         matches!(self.verdict.get(), Some(Err(_)))
@@ -146,20 +228,32 @@ impl Session {
     }
 }
 
-async fn request(hooks: &Hooks, play: Play<'_>) -> Result<StopNotifier, String> {
-    let Play { protocol, room, address, user, query } = play;
-    let event = Event {
-        address: Some(address),
-        user: user.unwrap_or_default().to_owned(),
-        protocol: protocol.name(),
-        session: format!("{:016x}", rand::random::<u64>()),
-        query: query.to_owned(),
-        ..Event::new(Kind::Play, room.app(), room.name())
-    };
-    match hooks.decide(event.clone()).await {
-        Decision::Allow => Ok(StopNotifier { hooks: hooks.clone(), event }),
-        Decision::Deny(why) => Err(why),
+fn session(table: &DashMap<Key, Arc<Session>>, key: Key, now: Instant) -> Option<Arc<Session>> {
+    if let Some(known) = table.get(&key)
+        && !known.is_stale_no(now)
+    {
+        return Some(Arc::clone(&known));
     }
+    if table.len() >= MAX_POLLING {
+        return None;
+    }
+    let fresh = || Arc::new(Session { verdict: OnceCell::new(), seen: now.into(), since: now });
+    Some(match table.entry(key) {
+        Entry::Vacant(free) => Arc::clone(&free.insert(fresh())),
+        Entry::Occupied(mut known) => {
+            if known.get().is_stale_no(now) {
+                known.insert(fresh());
+            }
+            Arc::clone(known.get())
+        }
+    })
+}
+
+fn full() -> ViewError {
+    ViewError::unavailable(
+        5,
+        "viewer limit of the play hook reached on this node; use another edge",
+    )
 }
 
 #[cfg(test)]
@@ -210,28 +304,29 @@ mod tests {
         (Hooks::start(config, metrics).unwrap(), notifier)
     }
 
-    fn play(room: &RoomId) -> Play<'_> {
+    fn play(room: &RoomId, viewer: u64) -> Play<'_> {
         let address = "192.0.2.1:1".parse().unwrap();
-        Play { protocol: Protocol::HLS, room, address, user: None, query: "" }
+        Play { protocol: "hls", room, address, viewer, claims: None, query: "" }
     }
 
     #[tokio::test]
     async fn polls_of_a_viewer_share_one_hook() {
         let (hooks, mut notifier) = backend().await;
-        let playback = PlaybackHooks::new(Some(hooks));
+        let playback = PlaybackHooks::new(Some(hooks), false);
         let (yes, no) = (RoomId::parse("live/yes").unwrap(), RoomId::parse("live/no").unwrap());
-        let polls = (0..20).map(|_| playback.poll(play(&yes), 1));
+        let polls = (0..20).map(|_| playback.poll(play(&yes, 1)));
         assert!(futures_util::future::join_all(polls).await.iter().all(Result::is_ok));
-        playback.poll(play(&yes), 2).await.unwrap();
+        playback.poll(play(&yes, 2)).await.unwrap();
+        playback.check(play(&yes, 2)).await.unwrap();
         for _ in 0..5 {
-            assert!(matches!(playback.poll(play(&no), 1).await, Err(ViewError::Denied(_))));
+            assert!(matches!(playback.poll(play(&no, 1)).await, Err(ViewError::Denied(_))));
         }
         let mut heard = Vec::new();
         while let Ok(event) = notifier.try_recv() {
             heard.push(event);
         }
         assert_eq!(heard, ["on_play"; 3]);
-        let session = playback.session((no.clone(), 1), Instant::now()).unwrap();
+        let session = session(&playback.polling, play(&no, 1).key(), Instant::now()).unwrap();
         assert!(session.is_stale_no(Instant::now() + NO_FOR), "asked again after a while");
         assert!(!session.is_stale_no(Instant::now()));
         playback.sweep(Instant::now() + audience::SILENCE);
@@ -239,7 +334,7 @@ mod tests {
             (notifier.recv().await, notifier.recv().await),
             (Some("on_stop".into()), Some("on_stop".into()))
         );
-        drop(playback.begin(play(&yes)).await.unwrap());
+        drop(playback.begin(play(&yes, 1)).await.unwrap());
         assert_eq!(
             (notifier.recv().await, notifier.recv().await),
             (Some("on_play".into()), Some("on_stop".into()))

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::header::HeaderMap;
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -107,6 +108,57 @@ pub async fn send(
         Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
     };
     timeout(LIMIT, asked).await.with_context(|| format!("{method} {path} takes too long"))?
+}
+
+/// Sends a request whose response may have no end. Returns the status, and the connection, which stays open.
+///
+/// # Errors
+/// When the connection fails or the head of the response takes too long.
+pub async fn open(
+    to: SocketAddr,
+    request_line: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Result<(u16, TcpStream)> {
+    let mut socket = TcpStream::connect(to).await?;
+    let lines =
+        String::from_iter(headers.iter().flat_map(|(name, value)| [name, ": ", value, "\r\n"]));
+    let length =
+        if body.is_empty() { String::new() } else { format!("content-length: {}\r\n", body.len()) };
+    let request = format!("{request_line} HTTP/1.1\r\nhost: {to}\r\n{lines}{length}\r\n{body}");
+    socket.write_all(request.as_bytes()).await?;
+    let mut start = [0; "HTTP/1.1 200".len()];
+    timeout(LIMIT, socket.read_exact(&mut start)).await.context("no response")??;
+    Ok((str::from_utf8(&start[start.len() - 3..])?.parse()?, socket))
+}
+
+/// A connection that is reused, as players do. Dropping it closes it.
+#[derive(Debug)]
+pub struct Connection(hyper::client::conn::http1::SendRequest<Full<Bytes>>);
+
+impl Connection {
+    /// Connects.
+    ///
+    /// # Errors
+    /// When that fails.
+    pub async fn open(to: SocketAddr) -> Result<Self> {
+        let stream = TokioIo::new(TcpStream::connect(to).await?);
+        let (sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        tokio::spawn(connection);
+        Ok(Self(sender))
+    }
+
+    /// `GET path`.
+    ///
+    /// # Errors
+    /// When the connection fails.
+    pub async fn get(&mut self, path: &str) -> Result<Answer> {
+        self.0.ready().await?;
+        let request = Request::builder().uri(path).header("host", "edge").body(Full::default())?;
+        let (head, body) = self.0.send_request(request).await?.into_parts();
+        let body = body.collect().await?.to_bytes();
+        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+    }
 }
 
 /// Asks for the JSON at `path` until `is_it` holds for it.

@@ -6,7 +6,7 @@
 mod ledger;
 mod settings;
 mod status;
-mod upgrade;
+pub(super) mod upgrade;
 
 use std::time::Duration;
 

@@ -192,6 +192,7 @@ async fn post_message(
 ) -> ApiResult<Response> {
     let room = RoomId::new(&app, &name).map_err(|e| Problem::bad_request(e.to_string()))?;
     let what = message(json(&headers, &body)?)?;
+    super::pushes::require_open_chat(&state, &room)?;
     let (Message::Chat { c, u, .. }
     | Message::Gift { c, u, .. }
     | Message::App { c, u, .. }

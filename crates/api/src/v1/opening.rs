@@ -5,7 +5,7 @@
 //! its home at once.
 
 use auth::AdminScope::Rooms;
-use auth::{Role, Scope};
+use auth::{Capability, Denylist, Role, Scope, signed_name};
 use axum::{
     Json,
     body::Bytes,
@@ -57,6 +57,7 @@ async fn open(
     let push_until_s = now_s.saturating_add(wanted.push_ttl_s.unwrap_or(PUSH_TTL_S));
     let until_s = now_s.saturating_add(wanted.ttl_s.unwrap_or(TTL_S));
     let base = viewer_base(&state, &headers).await?;
+    let denylist = state.client.denylist();
     let mut opened = blank(&room, format!("{}/ws", websocket(&base)));
     opened.forbidden = pushes::forbidden(&state, &room);
     // Apps pass the answer on: a viewer must not find a way to push in it.
@@ -67,7 +68,7 @@ async fn open(
         let what = "no push_url: for a streamer, send \"role\":\"host\" with a user, or push_ttl_s";
         opened.advice.push(what.to_owned());
     }
-    add_play(&mut opened, &config, &room, &base, wanted.clone(), until_s)?;
+    add_play(&mut opened, &config, &denylist, &room, &base, wanted.clone(), until_s)?;
     opened.home = home(&state, &room, wanted.open).await?;
     Ok(Json(opened))
 }
@@ -104,10 +105,17 @@ fn add_push(
 ) -> ApiResult<()> {
     let auth = &config.auth;
     let signs = auth.tx_push().keys(*auth.tx_grace);
-    opened.push_url_tx = signs.map(|keys| format!("{url}?{}", keys.sign(room, until_s)));
+    let signed = if auth.tx_signs_app { room.as_str() } else { room.name() };
+    opened.push_url_tx = signs.map(|keys| format!("{url}?{}", keys.sign_name(signed, until_s)));
     opened.push_expires_unix_s = Some(until_s);
     let (user, name) = (wanted.user.clone(), wanted.name.clone());
-    let holder = Holder { role: Role::Publisher, user, name, profile: String::new() };
+    let holder = Holder {
+        role: Role::Publisher,
+        user,
+        name,
+        profile: String::new(),
+        terms: view::TokenTerms::default(),
+    };
     let sign = |_| sign_token(config, Scope::Room(room.clone()), holder, until_s);
     let signed = auth.token_secret.as_ref().map(sign).transpose()?;
     opened.health_url =
@@ -133,6 +141,7 @@ fn add_push(
 fn add_play(
     opened: &mut view::RoomOpened,
     config: &Config,
+    denylist: &Denylist,
     room: &RoomId,
     base: &str,
     wanted: view::RoomWanted,
@@ -140,7 +149,16 @@ fn add_play(
 ) -> ApiResult<()> {
     let auth = &config.auth;
     let signs = auth.tx_play().keys(*auth.tx_grace);
-    opened.play_tx = signs.map(|keys| play(base, room, &format!("?{}", keys.sign(room, until_s))));
+    let signed = signed_name(denylist, auth.tx_signs_app, Capability::Watch, room);
+    // A signed URL has every viewing right and no limit, so it would void the terms of the token.
+    let terms = &wanted.terms;
+    let has_terms = terms.caps.is_some() || terms.max_sessions.is_some() || terms.end_at_expiry;
+    let sign =
+        |keys: auth::TxKeys| play(base, room, &format!("?{}", keys.sign_name(signed, until_s)));
+    opened.play_tx = signs.filter(|_| !has_terms).map(sign);
+    let is_public = denylist.is_public(room).unwrap_or(auth.allow_guests);
+    // `on_play` learns the user from the token.
+    let names_user = wanted.user.is_some() && config.hooks.asks_about_viewers();
     let role = match (wanted.role.as_deref().map(tokens::role).transpose()?, &wanted.user) {
         (Some(Role::Publisher), _) => {
             return Err(Problem::bad_request("role: a publisher neither watches nor talks"));
@@ -152,13 +170,22 @@ fn add_play(
     };
     opened.expires_unix_s = Some(until_s);
     if auth.token_secret.is_some() {
-        let holder = Holder { role, user: wanted.user, name: wanted.name, profile: wanted.profile };
+        let holder = Holder {
+            role,
+            user: wanted.user,
+            name: wanted.name,
+            profile: wanted.profile,
+            terms: wanted.terms,
+        };
         let made = sign_token(config, Scope::Room(room.clone()), holder, until_s)?;
-        let query =
-            if auth.allow_guests { String::new() } else { format!("?token={}", made.token) };
+        let query = if is_public && !names_user && !has_terms {
+            String::new()
+        } else {
+            format!("?token={}", made.token)
+        };
         opened.play = Some(play(base, room, &query));
         (opened.token, opened.token_id) = (Some(made.token), Some(made.id));
-    } else if auth.allow_guests {
+    } else if is_public {
         opened.play = Some(play(base, room, ""));
         opened.expires_unix_s = None;
     } else {

@@ -13,12 +13,12 @@ use base::clock;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use wire::{
     RoomId,
-    control::{Denial, DenialTarget, MAX_DENIAL_BYTES, NEVER_EXPIRES},
+    control::{Denial, DenialTarget, MAX_DENIAL_BYTES, NEVER_EXPIRES, RoomRule},
 };
 
 use super::{
     ApiResult, Page, Routes, condition, control, limit, next_page, not_active, optional_json, page,
-    room_id, room_of, router,
+    room_id, room_of, router, visibility,
 };
 use crate::{
     AdminState,
@@ -39,7 +39,7 @@ async fn push(
 ) -> ApiResult<([(HeaderName, HeaderValue); 1], Json<view::Push>)> {
     let room = room_of(&app, &name)?;
     let denial = active_denial(&state, &room);
-    let forbidden = denial.as_ref().map(|denial| forbidden_view(&room, denial));
+    let forbidden = denial.as_ref().map(|denial| forbidden_view(&state, &room, denial));
     let tag = (header::ETAG, condition::of_denial(denial.as_ref()));
     Ok(([tag], Json(view::Push { room: room.to_string(), forbidden })))
 }
@@ -93,7 +93,15 @@ async fn forbid(
     };
     check_reason(&new.reason)?;
     let denial = Denial { before_unix_s: 0, until_unix_s, set_unix_s: now_s, reason: new.reason };
+    let was_closed = state.client.denylist().is_closed(&room, now_s);
+    let closes = new.close_chat.unwrap_or(was_closed);
+    if closes {
+        visibility::require_upgrade(&state).await?;
+    }
     set_push_denial(&state, &room, &headers, Some(denial.clone())).await?;
+    if closes || was_closed {
+        close_chat(&state, &room, closes.then_some(until_unix_s)).await?;
+    }
     tracing::info!(%room, until_unix_s, "pushes forbidden by the operator");
     let why = match denial.reason.as_str() {
         "" => format!("publishing to {room} is forbidden"),
@@ -103,10 +111,10 @@ async fn forbid(
     if end_stream(&state, &room, &why).await.is_err() {
         tracing::info!(%room, "home not reached; the ingest ends the forbidden stream");
     }
-    Ok(Json(forbidden_view(&room, &denial)))
+    Ok(Json(view::Forbidden { close_chat: closes, ..forbidden_view(&state, &room, &denial) }))
 }
 
-/// Lift a room's publishing ban.
+/// Lift a room's publishing ban, and reopen its chat.
 #[utoipa::path(post, path = "/rooms/{app}/{name}/push/resume", security(("bearer" = [Rooms])),
     params(("If-Match", Header)), responses((status = 204)))]
 async fn resume(
@@ -116,6 +124,10 @@ async fn resume(
 ) -> ApiResult<StatusCode> {
     let room = room_of(&app, &name)?;
     set_push_denial(&state, &room, &headers, None).await?;
+    // Without looking: this node may not have heard of a closure yet.
+    if state.client.facts().borrow().as_ref().is_some_and(|facts| facts.is_upgraded()) {
+        close_chat(&state, &room, None).await?;
+    }
     tracing::info!(%room, "pushes allowed again by the operator");
     Ok(StatusCode::NO_CONTENT)
 }
@@ -140,7 +152,8 @@ async fn all_forbidden(
     // Denials on pushes come first: a page that holds another kind is the last.
     let next = next_page(&denylist, limit, |(on, _)| pushes(on)).flatten();
     let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
-    let forbidden = active.filter_map(|(on, denial)| Some(forbidden_view(&pushes(on)?, denial)));
+    let forbidden =
+        active.filter_map(|(on, denial)| Some(forbidden_view(&state, &pushes(on)?, denial)));
     let next = next.map(|room| room.to_string());
     Ok(Json(view::AllForbidden { forbidden: forbidden.collect(), next }))
 }
@@ -160,6 +173,24 @@ async fn set_push_denial(
         Err(problem) if problem.status() == StatusCode::CONFLICT => Err(condition::changed()),
         done => done,
     }
+}
+
+/// Closes the chat of a room until a time, or reopens it.
+async fn close_chat(state: &AdminState, room: &RoomId, until_unix_s: Option<u64>) -> ApiResult<()> {
+    visibility::set_rule(state, room.as_str(), RoomRule::Closed, until_unix_s).await?;
+    let is_closed = until_unix_s.is_some();
+    visibility::applied(state, |denylist| denylist.is_closed(room, clock::unix_s()) == is_closed)
+        .await;
+    Ok(())
+}
+
+/// Refuses a message or gift for a room whose chat is closed.
+pub(super) fn require_open_chat(state: &AdminState, room: &RoomId) -> ApiResult<()> {
+    if !state.client.denylist().is_closed(room, clock::unix_s()) {
+        return Ok(());
+    }
+    let why = format!("room {room} is closed; reopen it with push/resume");
+    Err(Problem::new(StatusCode::CONFLICT, why))
 }
 
 /// Checks a reason that people are told.
@@ -185,15 +216,16 @@ fn active_denial(state: &AdminState, room: &RoomId) -> Option<Denial> {
 
 /// The same as the API shows it.
 pub(super) fn forbidden(state: &AdminState, room: &RoomId) -> Option<view::Forbidden> {
-    Some(forbidden_view(room, &active_denial(state, room)?))
+    Some(forbidden_view(state, room, &active_denial(state, room)?))
 }
 
-fn forbidden_view(room: &RoomId, denial: &Denial) -> view::Forbidden {
+fn forbidden_view(state: &AdminState, room: &RoomId, denial: &Denial) -> view::Forbidden {
     view::Forbidden {
         room: room.to_string(),
         until_unix_s: Some(denial.until_unix_s).filter(|until| *until != NEVER_EXPIRES),
         since_unix_s: denial.set_unix_s,
         reason: denial.reason.clone(),
+        close_chat: state.client.denylist().is_closed(room, clock::unix_s()),
     }
 }
 

@@ -3,7 +3,7 @@
 //! In: requests that the guard let through, at any node. Out: denials in the replicated state, of which every node
 //! hears by its watch: the token's sessions end, and it is rejected from then on.
 
-use auth::AdminScope::{Keys, Read};
+use auth::AdminScope::{Cluster, Keys, Read};
 use axum::{
     Extension, Json,
     body::Bytes,
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     AdminState,
     audit::Subject,
+    guard::{self, Principal},
     problem::Problem,
     view::{self, format},
 };
@@ -48,10 +49,13 @@ struct RevocationQuery {
 }
 
 /// Revoke one token, the tokens of a user, or the tokens of a room.
+///
+/// Revoking another API token also needs the scope `cluster`.
 #[utoipa::path(post, path = "/revocations", security(("bearer" = [Keys])), request_body = view::Revocation,
     responses((status = 201, body = view::Revocation)))]
 async fn revoke(
     State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult<Response> {
@@ -76,6 +80,9 @@ async fn revoke(
         return Err(Problem::unprocessable("until_unix_s: it is over already"));
     }
     pushes::check_reason(&new.reason)?;
+    if !matches!(&on, DenialTarget::Token(id) if caller.token.as_ref() == Some(id)) {
+        authorize(&state, &caller, &on).await?;
+    }
     let denial = Denial { before_unix_s, until_unix_s, set_unix_s: now_s, reason: new.reason };
     control(state.client.set_denial(&on, Some(denial.clone()))).await?;
     tracing::info!(?on, "tokens revoked by the operator");
@@ -84,17 +91,33 @@ async fn revoke(
 }
 
 /// Lift a revocation.
+///
+/// That of an API token also needs the scope `cluster`.
 #[utoipa::path(delete, path = "/revocations", security(("bearer" = [Keys])), params(RevocationQuery),
     responses((status = 204)))]
 async fn lift(
     State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
     query: Result<Query<RevocationQuery>, QueryRejection>,
 ) -> ApiResult<StatusCode> {
     let Query(query) = query.map_err(|error| Problem::bad_request(error.body_text()))?;
     let on = denial_target(query.token, query.user, query.room)?;
+    authorize(&state, &caller, &on).await?;
     control(state.client.set_denial(&on, None)).await?;
     tracing::info!(?on, "revocation lifted by the operator");
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// API tokens belong to the scope that creates them.
+async fn authorize(state: &AdminState, caller: &Principal, on: &DenialTarget) -> ApiResult<()> {
+    let DenialTarget::Token(id) = on else { return Ok(()) };
+    if caller.has_scope(Cluster) {
+        return Ok(());
+    }
+    let secret = state.config.borrow().admin.token.clone();
+    let is_api_token = secret.is_some_and(|secret| auth::is_admin_id(id, secret.reveal()))
+        || control(state.client.api_tokens(0)).await?.iter().any(|claims| claims.id == *id);
+    if is_api_token { Err(guard::missing_scope(Cluster)) } else { Ok(()) }
 }
 
 /// List token revocations.
@@ -110,7 +133,9 @@ async fn list(
     // Denials on pushes come first; no token has an empty name.
     let first = DenialTarget::Token(String::new());
     let after = page.after.as_deref().map(cursor).transpose()?.unwrap_or(first);
-    let denylist = control(state.client.list_denials(Some(&after), limit)).await?;
+    let mut denylist = control(state.client.list_denials(Some(&after), limit)).await?;
+    // Rules come last.
+    denylist.retain(|(on, _)| !matches!(on, DenialTarget::Rule { .. }));
     let next = next_page(&denylist, limit, |(on, _)| cursor_text(on));
     let now_s = clock::unix_s();
     let active = denylist.iter().filter(|(_, denial)| denial.until_unix_s >= now_s);
@@ -144,7 +169,7 @@ fn revocation(on: &DenialTarget, denial: &Denial) -> view::Revocation {
     let (token, user, room) = match on.clone() {
         DenialTarget::Token(id) => (Some(id), None, None),
         DenialTarget::User { user, rooms } => (None, Some(user), Some(rooms)),
-        DenialTarget::Rooms(rooms) => (None, None, Some(rooms)),
+        DenialTarget::Rooms(rooms) | DenialTarget::Rule { rooms, .. } => (None, None, Some(rooms)),
         DenialTarget::Push(room) => (None, None, Some(room.to_string())),
     };
     view::Revocation {
@@ -164,7 +189,7 @@ fn cursor_text(on: &DenialTarget) -> String {
         DenialTarget::Push(room) => format!("p{}", hex(room.as_str())),
         DenialTarget::Token(id) => format!("t{}", hex(id)),
         DenialTarget::User { user, rooms } => format!("u{}-{}", hex(user), hex(rooms)),
-        DenialTarget::Rooms(rooms) => format!("r{}", hex(rooms)),
+        DenialTarget::Rooms(rooms) | DenialTarget::Rule { rooms, .. } => format!("r{}", hex(rooms)),
     }
 }
 

@@ -41,6 +41,7 @@ pub(super) struct Holder {
     pub(super) name: Option<String>,
     /// JSON, or empty.
     pub(super) profile: String,
+    pub(super) terms: view::TokenTerms,
 }
 
 /// Create a token for a publisher, viewer or chat member.
@@ -55,8 +56,13 @@ async fn create(
     let scope = Scope::try_from(new.room).map_err(Problem::bad_request)?;
     check_holder(new.user.as_deref(), new.name.as_deref())?;
     check_profile(&new.profile)?;
-    let holder =
-        Holder { role: role(&new.role)?, user: new.user, name: new.name, profile: new.profile };
+    let holder = Holder {
+        role: role(&new.role)?,
+        user: new.user,
+        name: new.name,
+        profile: new.profile,
+        terms: new.terms,
+    };
     let config = state.config.borrow().clone();
     let made = sign_token(&config, scope, holder, new.expires_unix_s)?;
     let subject = Subject(format!("token {}", made.id));
@@ -109,7 +115,7 @@ async fn create_admin(
             "admin.token is not set; these tokens are signed with it: set TIDEWATER_ADMIN__TOKEN";
         return Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"));
     };
-    let id = format!("{:032x}", rand::random::<u128>());
+    let id = auth::new_admin_id(admin.reveal(), rand::random());
     let claims = AdminClaims {
         name,
         scopes: scopes.into_iter().collect(),
@@ -193,12 +199,18 @@ pub(super) fn sign_token(
     };
     let id = format!("{:032x}", rand::random::<u128>());
     let (room, role) = (String::from(scope.clone()), holder.role);
+    let terms = holder.terms;
+    let capabilities = terms.caps.as_deref().map(capabilities).transpose()?;
     // Any room and capability: what follows says them anew.
     let any_room = RoomId::new("live", "any").expect("a valid name");
     let claims = Claims {
         scope,
         role,
-        capabilities: None,
+        capabilities,
+        follows: terms.follows,
+        level: terms.level,
+        max_sessions: terms.max_sessions,
+        ends_playback: terms.end_at_expiry,
         user: holder.user,
         name: holder.name,
         profile: holder.profile,
@@ -233,6 +245,21 @@ pub(super) fn role(text: &str) -> ApiResult<Role> {
         let forms = "it is guest, member, mod, host or publisher";
         Problem::bad_request(format!("role: {text:?}; {forms}"))
     })
+}
+
+fn capabilities(names: &[String]) -> ApiResult<Vec<Capability>> {
+    let read = |name: &String| {
+        serde_json::from_value(name.as_str().into()).map_err(|_| {
+            let forms = "use watch, live, replay, download, chat, gift, moderate or publish";
+            Problem::bad_request(format!("caps: unknown right {name:?}; {forms}"))
+        })
+    };
+    let mut rights = Vec::new();
+    for right in names.iter().map(read) {
+        let right = right?;
+        rights.extend((!rights.contains(&right)).then_some(right));
+    }
+    Ok(rights)
 }
 
 /// Checks the size of a user's profile.

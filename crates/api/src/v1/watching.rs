@@ -3,7 +3,7 @@
 //! In: requests that the guard let through, at any node. Out: of a room that is active what its home knows, of
 //! broadcasts that are over what the event store keeps.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use auth::AdminScope::Read;
 use axum::{
@@ -12,7 +12,7 @@ use axum::{
 };
 use wire::{
     RoomId,
-    events::{Broadcast, BroadcastKey, Broadcasts},
+    events::{Broadcast, BroadcastKey, Broadcasts, EventFilter, MINUTE_MS},
     node_api::{StreamInfo, ViewerStats},
 };
 
@@ -25,6 +25,9 @@ use crate::{
 
 /// A longer time from one key frame to the next makes viewers wait when they come, and parts grow late.
 const LONG_KEY_INTERVAL_MS: u32 = 2_500;
+
+/// Time limit for the store, without which the viewers are still reported.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn routes() -> Routes {
     router!("Analytics": viewers, broadcasts)
@@ -41,12 +44,25 @@ async fn viewers(
     let location = control(state.client.locate(&room)).await?;
     let grant = location.placement.ok_or_else(|| not_active(&room))?;
     match state.node_api.viewers(&grant).await {
-        Ok(Some(facts)) => Ok(Json(viewers_view(&room, facts))),
+        Ok(Some(facts)) => {
+            let measured = watched_s(&state, &room, facts.since_unix_ms).await;
+            let watched_s = measured.unwrap_or(facts.watched_s);
+            Ok(Json(viewers_view(&room, ViewerStats { watched_s, ..facts })))
+        }
         Ok(None) => {
             Err(Problem::unavailable(format!("{} does not report its viewers", grant.home)))
         }
         Err(error) => Err(Problem::unavailable(format!("the home of {room}, {error}"))),
     }
+}
+
+/// The stored watch time from the minute of `since_unix_ms` on; none while the store does not respond.
+async fn watched_s(state: &AdminState, room: &RoomId, since_unix_ms: Option<u64>) -> Option<u64> {
+    let since_unix_ms = since_unix_ms.map(|ms| ms - ms % MINUTE_MS)?;
+    let until_unix_ms = i64::MAX.unsigned_abs();
+    let filter = EventFilter { room: Some(room.clone()), since_unix_ms, until_unix_ms };
+    let stats = tokio::time::timeout(STORE_TIMEOUT, state.events.stats(filter, None, 1)).await;
+    Some(stats.ok()?.ok()?.totals.watched_ms() / 1000)
 }
 
 fn viewers_view(room: &RoomId, facts: ViewerStats) -> view::Viewers {
@@ -94,6 +110,7 @@ async fn broadcasts(
         broadcasts: count,
         peak_viewers: peak,
         watched_minutes: watched_s / 60,
+        watched_s,
     };
     let broadcasts = page.into_iter().map(broadcast_view).collect();
     Ok(Json(view::Broadcasts { broadcasts, totals, next }))
@@ -108,6 +125,7 @@ fn broadcast_view(broadcast: Broadcast) -> view::Broadcast {
         until_unix_ms,
         peak_viewers: peak,
         watched_minutes: watched_s / 60,
+        watched_s,
     }
 }
 

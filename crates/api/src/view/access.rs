@@ -117,6 +117,53 @@ pub struct NewToken {
     #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
     #[schema(value_type = Value)]
     pub profile: String,
+    /// Rights and limits.
+    #[serde(flatten)]
+    pub terms: TokenTerms,
+}
+
+/// Rights and limits of a token, and the holder's standing in chat.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TokenTerms {
+    /// Rights, in place of those of the role. `watch` includes `live`, `replay` and `download`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<format::Right>>)]
+    pub caps: Option<Vec<String>>,
+    /// Maximum number of the user's concurrent playback sessions, on all edges.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u16>, minimum = 1, maximum = 65535)]
+    pub max_sessions: Option<std::num::NonZeroU16>,
+    /// Whether running playback ends when the token expires.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub end_at_expiry: bool,
+    /// Whether the user follows the host, for followers-only chat.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows: bool,
+    /// The user's level, for chat with a minimum level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4294967295_u32)]
+    pub level: Option<u32>,
+}
+
+/// Whether a room, or all rooms of an application, admit guests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Visibility {
+    /// `app/name`, or `app/*` for all rooms of an application.
+    #[schema(value_type = format::RoomOrApp)]
+    pub room: String,
+    /// True admits guests; false requires a token or a signed URL.
+    pub public: bool,
+}
+
+/// A page of visibility rules.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Visibilities {
+    /// Rules, ordered by room.
+    pub rules: Vec<Visibility>,
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
+    pub next: Option<String>,
 }
 
 /// A request for a scoped API token.
@@ -205,6 +252,9 @@ pub struct RoomWanted {
     #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
     #[schema(value_type = Value)]
     pub profile: String,
+    /// Rights and limits of the token.
+    #[serde(flatten)]
+    pub terms: TokenTerms,
 }
 
 /// The publish, playback and chat URLs of a room, with credentials.
@@ -305,6 +355,9 @@ pub struct NewForbidden {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(value_type = format::Reason)]
     pub reason: String,
+    /// Whether to close chat, gifts and history too. By default a closed chat stays closed, and an open one open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub close_chat: Option<bool>,
 }
 
 /// A publishing ban.
@@ -320,6 +373,9 @@ pub struct Forbidden {
     /// Reason, if one was given.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// Whether chat, gifts and history are closed too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub close_chat: bool,
 }
 
 /// A page of publishing bans.

@@ -96,6 +96,7 @@ formats! {
     Severity = one_of(&["info", "warning", "error"]);
     PullMode = one_of(&["on_demand", "always"]);
     Role = one_of(&["guest", "member", "mod", "host", "publisher"]);
+    Right = one_of(&["watch", "live", "replay", "download", "chat", "gift", "moderate", "publish"]);
     ChatRole = one_of(&["guest", "member", "mod", "host"]);
     AdminScope = one_of(&auth::AdminScope::ALL.map(auth::AdminScope::name));
 }

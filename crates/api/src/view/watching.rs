@@ -76,7 +76,7 @@ pub struct Viewers {
     pub since_unix_ms: Option<u64>,
     /// Peak number of concurrent viewers.
     pub peak_viewers: u64,
-    /// Total watch time, in minutes.
+    /// Watch time that the edges have stored since the minute of `since_unix_ms`, in minutes.
     pub watched_minutes: u64,
 }
 
@@ -121,6 +121,10 @@ pub struct Broadcast {
     pub peak_viewers: u64,
     /// Total watch time, in minutes.
     pub watched_minutes: u64,
+    /// The same in seconds.
+    #[serde(default)]
+    #[schema(required)]
+    pub watched_s: u64,
 }
 
 /// Totals over broadcasts.
@@ -132,4 +136,8 @@ pub struct BroadcastTotals {
     pub peak_viewers: u64,
     /// Total watch time, in minutes.
     pub watched_minutes: u64,
+    /// The same in seconds.
+    #[serde(default)]
+    #[schema(required)]
+    pub watched_s: u64,
 }

@@ -16,7 +16,7 @@ use transport::websocket::message::{Message, Messages};
 use wire::room::model::{Bye, Form, Hello, read_hello};
 use wire::room::{Client, Server};
 
-use super::join::{JoinRejected, JoinRequest, Joined, join};
+use super::join::{JoinRejected, JoinRequest, Joined, Requester, join};
 use super::metrics::CloseReason;
 use super::room::member::{Member, NewMember, WRONG_FORM, bounds};
 use super::tick::{Encoding, framed};
@@ -50,7 +50,7 @@ enum HandshakeError {
 
 /// Serves a socket that has left the HTTP server until it is a member or is gone.
 pub async fn serve(rooms: Arc<ChatRooms>, mut socket: Socket, peer: SocketAddr, upgrade: Upgrade) {
-    let Upgrade { encoding, head, bearer, client } = upgrade;
+    let Upgrade { encoding, head, bearer, client, gate } = upgrade;
     let source = ClientSource { address: peer.ip(), client };
     let mut incoming = Messages::default();
     let mut ahead = std::mem::take(&mut socket.ahead).to_vec();
@@ -67,8 +67,8 @@ pub async fn serve(rooms: Arc<ChatRooms>, mut socket: Socket, peer: SocketAddr, 
     };
     let error = match hello {
         Ok(hello) => {
-            let bearer = bearer.as_deref();
-            let request = JoinRequest { hello: &hello, stays: true, bearer, source };
+            let requester = Requester { bearer: bearer.as_deref(), source, gate: gate.as_deref() };
+            let request = JoinRequest { hello: &hello, stays: true, requester };
             match join(&rooms, request).await {
                 Ok(joined) => {
                     let session = Session { socket, encoding, incoming, ahead };

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::SessionGrant;
+use auth::ViewerGrant;
 use auth::limits::ConcurrencySlot;
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, unfold};
@@ -20,7 +20,7 @@ use wire::room::{Client, Server, User};
 
 use super::handshake::{RETRY_MS, farewell};
 use super::identity::Permissions;
-use super::join::{JoinRejected, JoinRequest, Joined, join};
+use super::join::{JoinRejected, JoinRequest, Joined, Requester, join};
 use super::metrics::CloseReason;
 use super::room::Decision;
 use super::room::member::is_targeted;
@@ -40,7 +40,7 @@ struct HttpMember {
     room: Arc<ChatRoom>,
     user: Arc<User>,
     permissions: Permissions,
-    grant: Option<Box<SessionGrant>>,
+    grant: Box<ViewerGrant>,
     source: ClientSource,
     _guest_slot: Option<ConcurrencySlot<IpAddr>>,
 }
@@ -54,12 +54,11 @@ impl ChatRooms {
         self: &Arc<Self>,
         room: &RoomId,
         hello: Hello,
-        bearer: Option<&str>,
-        source: ClientSource,
+        requester: Requester<'_>,
     ) -> Result<BoxStream<'static, Bytes>, JoinRejected> {
         let from = hello.pos.clone();
         let hello = Hello { room: room.as_str().to_owned(), ..hello };
-        let request = JoinRequest { hello: &hello, stays: true, bearer, source };
+        let request = JoinRequest { hello: &hello, stays: true, requester };
         let member = HttpMember::new(join(self, request).await?);
         Ok(EventStream::new(member, from.as_ref()).into_stream())
     }
@@ -72,12 +71,11 @@ impl ChatRooms {
         self: &Arc<Self>,
         room: &RoomId,
         hello: Hello,
-        bearer: Option<&str>,
-        source: ClientSource,
+        requester: Requester<'_>,
         message: Client,
     ) -> Result<Option<Server>, JoinRejected> {
         let hello = Hello { room: room.as_str().to_owned(), ..hello };
-        let request = JoinRequest { hello: &hello, stays: false, bearer, source };
+        let request = JoinRequest { hello: &hello, stays: false, requester };
         let member = HttpMember::new(join(self, request).await?);
         Ok(member.send(message).await)
     }
@@ -118,14 +116,6 @@ impl HttpMember {
     /// Whether one of these is this member.
     fn is_targeted(&self, targets: &[ModerationTarget]) -> bool {
         is_targeted(targets, &self.user, self.source)
-    }
-
-    /// Waits until the member's token is revoked; for ever if it has none.
-    async fn revoked(&self) {
-        match &self.grant {
-            Some(grant) => grant.revoked().await,
-            None => std::future::pending().await,
-        }
     }
 }
 
@@ -209,7 +199,7 @@ impl EventStream {
                 }
                 () = room.shared.drain.cancelled() => CloseReason::Draining,
                 () = room.shared.drain_requested(leaving) => CloseReason::Draining,
-                () = member.revoked() => CloseReason::Revoked,
+                end = member.grant.ended() => end.into(),
                 () = until(*expires) => CloseReason::Unauthorised,
                 () = tokio::time::sleep(KEEP_ALIVE) => {
                     return Some(Bytes::from_static(b": alive\n\n"));

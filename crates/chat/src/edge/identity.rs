@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use auth::{Access, AuthError, Capability, Claims, Credentials, Role as TokenRole, SKEW_S, Scope};
+use auth::{Access, AuthError, Capability, Claims, Credentials, Role as TokenRole, Scope};
 use wire::RoomId;
 use wire::room::model::MAX_PROFILE_BYTES;
 use wire::room::{Role, User, text};
@@ -98,7 +98,7 @@ impl Permissions {
             moderate: allows(Capability::Moderate),
             opens: matches!(claims.scope, Scope::Room(_)),
             is_guest: false,
-            until_s: Some(claims.expires_s.saturating_add(SKEW_S)),
+            until_s: Some(claims.last_s()),
         }
     }
 }
@@ -129,6 +129,9 @@ pub(crate) fn identify(
         Credentials { token: Some(token), query: "", from: credentials.from },
         now_s,
     )?;
+    if !allow_guests {
+        claims.allows(Capability::Live, room)?;
+    }
     let permissions = Permissions::of(&claims, room, allow_guests);
     let name = claims.name.as_deref().and_then(text::name);
     let user = match &claims.user {
@@ -241,7 +244,7 @@ mod tests {
             let (user, permissions) = with(&claims(role, Some("u7")), false).unwrap();
             assert_eq!((user.id.as_str(), user.n.as_str()), ("u7", ""), "{role:?}");
             assert_eq!(permissions.names(), may, "{role:?}");
-            assert_eq!(permissions.until_s, Some(NOW_S + 60 + SKEW_S));
+            assert_eq!(permissions.until_s, Some(NOW_S + 60 + auth::SKEW_S));
             assert!(permissions.opens && !permissions.is_guest);
         }
         let mut some = claims(TokenRole::Member, Some("u7"));
@@ -324,7 +327,8 @@ mod tests {
             ..claims(TokenRole::Mod, Some("u"))
         };
         assert_eq!(with(&other, true), Err(IdentityError::Token(AuthError::OtherRoom)));
-        let late = Claims { expires_s: NOW_S - SKEW_S - 1, ..claims(TokenRole::Mod, Some("u")) };
+        let late =
+            Claims { expires_s: NOW_S - auth::SKEW_S - 1, ..claims(TokenRole::Mod, Some("u")) };
         assert_eq!(with(&late, true), Err(IdentityError::Token(AuthError::Expired)));
         let push = claims(TokenRole::Publisher, Some("u"));
         let watch = IdentityError::Token(AuthError::NotAllowed(Capability::Watch));

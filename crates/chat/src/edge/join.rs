@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use auth::limits::{Account, ConcurrencySlot, LimitScope, Operation};
-use auth::{AuthError, SessionGrant};
+use auth::{AuthError, Claims, ViewerGrant};
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use wire::RoomId;
 use wire::room::User;
@@ -35,15 +36,34 @@ impl JoinRejected {
     }
 }
 
+/// The application's decision on the client of one request, which it makes for all of a room.
+pub trait JoinGate: Send + Sync {
+    /// Admits the client, which has this token and its claims, or none.
+    fn admit<'a>(
+        &'a self,
+        room: &'a RoomId,
+        token: Option<(&'a str, &'a Claims)>,
+    ) -> BoxFuture<'a, Result<(), JoinRejected>>;
+}
+
+/// What an HTTP request tells about its client.
+#[derive(Clone, Copy)]
+pub struct Requester<'a> {
+    /// The token of its Authorization header.
+    pub bearer: Option<&'a str>,
+    /// Its address and platform.
+    pub source: ClientSource,
+    /// Asked after its credentials were accepted.
+    pub gate: Option<&'a dyn JoinGate>,
+}
+
 /// A client that wants to join.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(super) struct JoinRequest<'a> {
     pub(super) hello: &'a Hello,
     /// Whether it stays. A client that sends one message and leaves is not charged for joining.
     pub(super) stays: bool,
-    /// The token of its request's Authorization header.
-    pub(super) bearer: Option<&'a str>,
-    pub(super) source: ClientSource,
+    pub(super) requester: Requester<'a>,
 }
 
 /// A member that has joined.
@@ -51,8 +71,7 @@ pub(super) struct Joined {
     pub(super) room: Arc<ChatRoom>,
     pub(super) user: Arc<User>,
     pub(super) permissions: Permissions,
-    /// Grant of its token, until the token is revoked.
-    pub(super) grant: Option<Box<SessionGrant>>,
+    pub(super) grant: Box<ViewerGrant>,
     pub(super) source: ClientSource,
     /// A guest's place in the limit of its address.
     pub(super) guest_slot: Option<ConcurrencySlot<IpAddr>>,
@@ -63,7 +82,7 @@ pub(super) async fn join(
     rooms: &Arc<ChatRooms>,
     request: JoinRequest<'_>,
 ) -> Result<Joined, JoinRejected> {
-    let JoinRequest { hello, stays, bearer, source } = request;
+    let JoinRequest { hello, stays, requester: Requester { bearer, source, gate } } = request;
     let rejected = |reason, description: &str| Err(JoinRejected::new(reason, description));
     let id = match RoomId::parse(&hello.room) {
         Ok(id) => id,
@@ -82,16 +101,7 @@ pub(super) async fn join(
         name: hello.n.as_deref(),
         from: Some(source.address),
     };
-    let Known { user, permissions, claims } = match authenticate(rooms, &id, credentials).await {
-        Ok(known) => known,
-        Err(error @ IdentityError::BadSecret) => {
-            return rejected(CloseReason::BadFrame, &error.to_string());
-        }
-        Err(error @ IdentityError::Token(AuthError::Unchecked)) => {
-            return rejected(CloseReason::Overloaded, &error.to_string());
-        }
-        Err(error) => return rejected(CloseReason::Unauthorised, &error.to_string()),
-    };
+    let Known { user, permissions, claims } = authorize(rooms, &id, credentials, gate).await?;
     if stays {
         let of_user = limits.of(LimitScope::User, &user.id);
         charge(rooms, &[of_user, limits.of(LimitScope::Room, id.as_str())])?;
@@ -132,6 +142,30 @@ pub(super) async fn join(
     }
 }
 
+/// Decides whether the client may enter the room: by its credentials, the room's rules and the application.
+async fn authorize(
+    rooms: &ChatRooms,
+    room: &RoomId,
+    credentials: MemberCredentials<'_>,
+    gate: Option<&dyn JoinGate>,
+) -> Result<Known, JoinRejected> {
+    let known = authenticate(rooms, room, credentials).await.map_err(|error| {
+        let reason = match error {
+            IdentityError::BadSecret => CloseReason::BadFrame,
+            IdentityError::Token(AuthError::Unchecked) => CloseReason::Overloaded,
+            _ => CloseReason::Unauthorised,
+        };
+        JoinRejected::new(reason, &error.to_string())
+    })?;
+    if rooms.policy.access.denylist.is_closed(room, rooms.now_unix_ms() / 1000) {
+        return Err(JoinRejected::new(CloseReason::Gone, "the room is closed"));
+    }
+    if let Some(gate) = gate {
+        gate.admit(room, credentials.token.zip(known.claims.as_ref())).await?;
+    }
+    Ok(known)
+}
+
 /// Charges a join to the rate limits; rejects one too many.
 fn charge(rooms: &ChatRooms, accounts: &[Account]) -> Result<(), JoinRejected> {
     let policy = &rooms.policy;
@@ -152,7 +186,7 @@ async fn authenticate(
     policy.access.denylist.known().await?;
     let identify = || {
         let now_s = rooms.now_unix_ms() / 1000;
-        identify(&policy.access, policy.allow_guests.are_allowed(), room, credentials, now_s)
+        identify(&policy.access, policy.admits_guests(room), room, credentials, now_s)
     };
     match identify() {
         Err(IdentityError::Token(AuthError::UnknownKey))

@@ -47,6 +47,16 @@ pub enum CloseReason {
     Replaced,
 }
 
+impl From<auth::GrantEnd> for CloseReason {
+    fn from(end: auth::GrantEnd) -> Self {
+        match end {
+            auth::GrantEnd::Revoked => Self::Revoked,
+            auth::GrantEnd::Expired | auth::GrantEnd::Private => Self::Unauthorised,
+            auth::GrantEnd::Closed => Self::Gone,
+        }
+    }
+}
+
 impl CloseReason {
     const ALL: [Self; 14] = [
         Self::Left,

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use auth::{Claims, SessionGrant};
+use auth::{Claims, ViewerGrant};
 use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -326,22 +326,18 @@ impl ChatRoom {
         let from = Some(source.address);
         let credentials = MemberCredentials { token: Some(token), from, ..Default::default() };
         let now_s = self.shared.now_unix_ms() / 1000;
-        let known = identify(
-            &policy.access,
-            policy.allow_guests.are_allowed(),
-            &self.id,
-            credentials,
-            now_s,
-        );
+        let known =
+            identify(&policy.access, policy.admits_guests(&self.id), &self.id, credentials, now_s);
         let known = known.ok().filter(|known| known.user.id == user.id)?;
         self.core.lock().update_user(&known.user);
         Some(known)
     }
 
-    /// The grant of a member's token, checked for as long as the member is connected.
-    pub(super) fn grant(&self, claims: Option<Claims>) -> Option<Box<SessionGrant>> {
-        let access = &self.shared.policy.access;
-        claims.map(|claims| Box::new(SessionGrant::new(access, claims, self.id.clone())))
+    /// The grant of a member, checked for as long as it is connected.
+    pub(super) fn grant(&self, claims: Option<Claims>) -> Box<ViewerGrant> {
+        let policy = &self.shared.policy;
+        let grant = ViewerGrant::new(&policy.access, &policy.allow_guests, claims, self.id.clone());
+        Box::new(grant.for_member())
     }
 
     /// Announces and records that a member joined.

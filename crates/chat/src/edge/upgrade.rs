@@ -10,6 +10,7 @@ use transport::websocket::{BadUpgrade, accept, deflate};
 use wire::events::ClientKind;
 use wire::room::model::Form;
 
+use super::join::JoinGate;
 use super::tick::Encoding;
 
 /// An upgrade request that can be accepted.
@@ -20,6 +21,7 @@ pub struct Upgrade {
     /// The token of the request's Authorization header.
     pub(super) bearer: Option<String>,
     pub(super) client: ClientKind,
+    pub(super) gate: Option<Box<dyn JoinGate>>,
 }
 
 impl Upgrade {
@@ -48,7 +50,13 @@ impl Upgrade {
         let form = protocol.map_or(Form::Json, |(_, form)| form);
         let encoding = Encoding { form, deflate: extension.is_some() };
         let bearer = bearer(headers).map(str::to_owned);
-        Ok(Self { encoding, head: head.into(), bearer, client })
+        Ok(Self { encoding, head: head.into(), bearer, client, gate: None })
+    }
+
+    /// The same request, which must also pass `gate`.
+    #[must_use]
+    pub fn with_gate(self, gate: Option<Box<dyn JoinGate>>) -> Self {
+        Self { gate, ..self }
     }
 }
 

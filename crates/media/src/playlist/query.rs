@@ -26,6 +26,14 @@ pub fn credentials(query: &str) -> String {
     joined(CREDENTIALS.iter().filter_map(first))
 }
 
+/// The same where any parameter may be a credential: all but those that players and edges add to single requests.
+#[must_use]
+pub fn to_files(query: &str) -> String {
+    let is_added =
+        |pair: &str| ["_HLS_", "CMCD=", "via="].iter().any(|name| pair.starts_with(name));
+    joined(query.split('&').filter(|pair| !is_added(pair)))
+}
+
 /// A media playlist whose URIs, in lines and in attributes, end with `query`.
 #[must_use]
 pub fn with_query(playlist: &str, query: &str) -> String {

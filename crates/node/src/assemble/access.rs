@@ -31,7 +31,7 @@ pub(super) fn access(
         keyring.add_secret(None, secret.reveal().as_bytes()).context("auth.token_secret")?;
     }
     let (push, play) = (auth.tx_push().keys(*auth.tx_grace), auth.tx_play().keys(*auth.tx_grace));
-    let access = Arc::new(Access { keyring, push, play, denylist });
+    let access = Arc::new(Access { keyring, push, play, signs_app: auth.tx_signs_app, denylist });
     let source = match (&auth.jwks, &auth.jwks_url) {
         (Some(file), _) => Source::File(file.clone()),
         (None, Some(url)) => Source::Url {

@@ -70,7 +70,7 @@ impl Analytics {
     pub(super) async fn stop(mut self) {
         self.tasks.shutdown().await;
         if let Some(tracker) = &self.tracker {
-            tracker.close();
+            tracker.finish().await;
         }
         self.delivery.finish().await;
     }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use chat::edge::home_link::ClusterHomes;
-use edge::{Edge, upstream::Upstreams};
+use edge::Edge;
+use edge::upstream::{Registrar, Upstreams};
 use media::feed;
 use meter::Meter as _;
 use origin::Origin;
@@ -43,7 +44,11 @@ pub(super) fn start(
     upstreams.set_router(router.clone(), plan.region.clone());
     count_upstreams(&upstreams, metrics)?;
     show_limit(config, metrics)?;
+    let coordinator: Arc<dyn audience::Coordinator> =
+        Arc::new(Registrar::new(client.clone(), links.clone()));
+    analytics.tracker.iter().for_each(|tracker| tracker.set_coordinator(Arc::clone(&coordinator)));
     let edge = edge::Config {
+        coordinator,
         listen: plan.http_listen,
         access: Arc::clone(&rules.access),
         limits: Arc::clone(&rules.limits),

@@ -19,6 +19,8 @@ use chat::home::ledger::{
 use events::order::{ExpectedGift, ShopKey};
 use events::{Client, ClientConfig, LedgerService, Metrics, Recorder, RecorderTask, Store};
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use wire::events::{
     AddressClass, BroadcastShare, ClientInfo, ClientKind, CounterChange, CounterResults, Detail,
     Event, EventKind, GiftRow, HistoryCursor, Id, MAX_PAGE, Name, Position, PositionUpdate,
@@ -31,6 +33,16 @@ use super::Plan;
 use crate::config::Config;
 use crate::telemetry::NodeMetrics;
 
+/// Time for which the end of a broadcast waits for the edges' last watch time, so that it is final once it is listed.
+const BROADCAST_DELAY: Duration = Duration::from_secs(3);
+
+/// Events that wait before they are recorded. A node that stops records them at once.
+#[derive(Debug, Clone, Default)]
+struct Delayed {
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
 /// The ledger as one node has it.
 pub struct Ledger {
     store: Store,
@@ -38,6 +50,7 @@ pub struct Ledger {
     client: Client,
     recorder: Recorder,
     sending: RecorderTask,
+    delayed: Delayed,
     region: Region,
 }
 
@@ -81,7 +94,8 @@ impl Ledger {
         });
         let keeper = keeper.context("events.store: cannot keep events there")?;
         let (recorder, sending) = Recorder::with_outbox(client.clone(), &plan.data, metrics);
-        Ok(Self { store, keeper, client, recorder, sending, region: plan.region.clone() })
+        let (delayed, region) = (Delayed::default(), plan.region.clone());
+        Ok(Self { store, keeper, client, recorder, sending, delayed, region })
     }
 
     /// The services for other nodes.
@@ -118,7 +132,8 @@ impl Ledger {
     #[must_use]
     pub fn handle(&self) -> ledger::Handle {
         let (client, recorder) = (self.client.clone(), self.recorder.clone());
-        Arc::new(LedgerAdapter { client, recorder, region: self.region.clone() })
+        let (delayed, region) = (self.delayed.clone(), self.region.clone());
+        Arc::new(LedgerAdapter { client, recorder, delayed, region })
     }
 
     /// The handle on counters and history, for the same rooms.
@@ -135,6 +150,9 @@ impl Ledger {
 
     /// Sends the last events and closes the store.
     pub async fn stop(self) {
+        self.delayed.stop.cancel();
+        self.delayed.tasks.close();
+        self.delayed.tasks.wait().await;
         drop(self.recorder);
         self.sending.finish().await;
         self.keeper.stop().await;
@@ -188,6 +206,7 @@ impl ledger::RoomData for RoomDataAdapter {
 /// The ledger as the origin uses it: converts gifts and events of rooms whose home is here.
 #[derive(Debug)]
 struct LedgerAdapter {
+    delayed: Delayed,
     client: Client,
     recorder: Recorder,
     /// Region of this node: for messages without a region.
@@ -300,7 +319,7 @@ impl ledger::Ledger for LedgerAdapter {
             }
             _ => return,
         };
-        self.recorder.emit(Event {
+        let event = Event {
             kind,
             at_unix_ms,
             room: Some(room),
@@ -312,6 +331,14 @@ impl ledger::Ledger for LedgerAdapter {
             },
             // Chat is at most some hundred characters; what is longer than a detail is not kept.
             detail: detail.and_then(|d| Detail::new(d.to_string()).ok()).unwrap_or_default(),
+        };
+        if kind != EventKind::BROADCAST || self.delayed.stop.is_cancelled() {
+            return self.recorder.emit(event);
+        }
+        let (recorder, stop) = (self.recorder.clone(), self.delayed.stop.clone());
+        self.delayed.tasks.spawn(async move {
+            stop.run_until_cancelled(tokio::time::sleep(BROADCAST_DELAY)).await;
+            recorder.emit(event);
         });
     }
 }

@@ -68,7 +68,10 @@ impl Follower {
             let known = facts.borrow_and_update().clone();
             let effective = self.own.effective(known.as_deref());
             let config = Arc::new(effective.config);
-            self.guests.set(config.auth.allow_guests);
+            if self.guests.are_allowed() != config.auth.allow_guests {
+                self.guests.set(config.auth.allow_guests);
+                self.client.denylist().recheck();
+            }
             self.rooms.iter().for_each(|rooms| rooms.set_open_gifts(config.room.open_gifts));
             if let Some(library) = &self.library {
                 library.set_policy(config.record.policy(), effective.record_expiry);

@@ -182,7 +182,7 @@ fn totals(client: &Client, query: &str, json: bool) -> anyhow::Result<()> {
     print!("{}", table(["GIFT", "ROWS", "COUNT", "VALUE"], &rows));
     println!("without a place in their room's order: {}", sums.unsequenced);
     println!("duplicates: {}", sums.duplicates);
-    let BroadcastTotals { broadcasts, peak_viewers, watched_minutes } = watched;
+    let BroadcastTotals { broadcasts, peak_viewers, watched_minutes, .. } = watched;
     println!(
         "broadcasts: {broadcasts}, {watched_minutes} minutes watched, {peak_viewers} at a time"
     );

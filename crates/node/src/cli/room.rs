@@ -10,7 +10,7 @@ use super::{
     client::Client,
     forward, pull, records,
     table::{or_dash, table},
-    transcode,
+    transcode, visibility,
 };
 use crate::{
     admin::view::{self, NewHome, Placed, RoomState},
@@ -66,10 +66,13 @@ pub(super) enum Command {
         /// Why, as the publisher is told
         #[arg(long, default_value = "")]
         reason: String,
+        /// Close chat, gifts and history too
+        #[arg(long)]
+        close_chat: bool,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Let publishers push to a room again
+    /// Allow publishing to a room again, and reopen its chat
     Resume {
         /// The room, as app/name
         #[arg(value_parser = RoomId::parse)]
@@ -82,6 +85,8 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+    /// Make a room or an app public or private, or list these rules
+    Visibility(visibility::Visibility),
     /// Push a room's stream to other servers, over RTMP or RTMPS, or list them
     Forward(forward::Forward),
     /// Pull a room's stream from another server, over HTTP-FLV or RTMP, or show its source
@@ -162,13 +167,19 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             let opened = Client::new(&ask, sources)?.put(&path, &wanted)?;
             show_opened(&opened, &ask)
         }
-        Command::Forbid { room, time, reason, ask } => {
+        Command::Forbid { room, time, reason, close_chat, ask } => {
             let seconds = time.map(|time| time.as_secs());
-            let body = view::NewForbidden { seconds, until_unix_s: None, reason };
+            let body = view::NewForbidden {
+                seconds,
+                until_unix_s: None,
+                reason,
+                close_chat: close_chat.then_some(true),
+            };
             let path = format!("/api/v1/rooms/{room}/push/forbid");
             let forbidden: view::Forbidden = Client::new(&ask, sources)?.post(&path, &body)?;
             match ask.json {
                 true => println!("{}", serde_json::to_string(&forbidden)?),
+                false if forbidden.close_chat => println!("{room}: stream and chat are closed"),
                 false => println!("{room}: the stream is ended, and nobody may push"),
             }
             Ok(())
@@ -183,6 +194,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Ok(())
         }
         Command::Forbidden { ask } => forbidden(&ask, sources),
+        Command::Visibility(command) => visibility::execute(command, sources),
         Command::Transcode(command) => transcode::execute(command, sources),
         Command::Records(command) => records::execute(command, sources),
         Command::Pull(command) => pull::execute(command, sources),

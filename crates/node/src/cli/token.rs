@@ -12,6 +12,7 @@ use super::{
 use crate::{
     admin::view::{
         AdminToken, AdminTokens, CreatedToken, NewAdminToken, NewToken, Revocation, Revocations,
+        TokenTerms,
     },
     config::Sources,
 };
@@ -37,6 +38,8 @@ pub(super) enum Command {
         /// Lifetime, as in 90s, 10m, 24h
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
         ttl: Duration,
+        #[command(flatten)]
+        terms: Terms,
         #[command(flatten)]
         ask: Ask,
     },
@@ -80,6 +83,26 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
+}
+
+/// Rights and limits of a token.
+#[derive(Debug, Args)]
+pub(super) struct Terms {
+    /// Rights in place of the role's: watch (or live, replay, download), chat, gift, moderate, publish
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    caps: Option<Vec<String>>,
+    /// Maximum number of the user's concurrent playback sessions
+    #[arg(long, value_name = "N")]
+    max_sessions: Option<std::num::NonZeroU16>,
+    /// End running playback when the token expires
+    #[arg(long)]
+    end_at_expiry: bool,
+    /// The user follows the host, for followers-only chat
+    #[arg(long)]
+    follows: bool,
+    /// The user's level, for chat with a minimum level
+    #[arg(long, value_name = "N")]
+    level: Option<u32>,
 }
 
 /// The tokens: one by its id, a user's, or all of a room.
@@ -244,14 +267,16 @@ pub(super) fn escaped(text: &str) -> String {
 }
 
 fn create(command: Command, sources: Sources) -> anyhow::Result<()> {
-    let Command::Create { room, role, user, name, profile, ttl, ask } = command else {
+    let Command::Create { room, role, user, name, profile, ttl, terms, ask } = command else {
         return Ok(());
     };
     let profile = profile.map(|json| json.to_string()).unwrap_or_default();
     let now_s = base::clock::unix_s();
     let role =
         role.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned());
+    let Terms { caps, max_sessions, end_at_expiry, follows, level } = terms;
     let body = NewToken {
+        terms: TokenTerms { caps, max_sessions, end_at_expiry, follows, level },
         room,
         role,
         user,

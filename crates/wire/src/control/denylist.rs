@@ -36,6 +36,24 @@ pub enum DenialTarget {
     },
     /// All tokens for these rooms: `app/name`, or `app/*`.
     Rooms(String),
+    /// A rule of access. The previous release cannot read it: write it only after the upgrade is finished.
+    Rule {
+        /// `app/name`, or `app/*`.
+        rooms: String,
+        /// What applies to them.
+        rule: RoomRule,
+    },
+}
+
+/// A rule of access to rooms. Each is stored separately, so that none replaces another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum RoomRule {
+    /// Guests are refused. Overrides [`Self::Public`] for the same rooms.
+    Private,
+    /// Guests are admitted.
+    Public,
+    /// Chat, gifts and history are closed.
+    Closed,
 }
 
 /// For how long and for which tokens something is denied.
@@ -91,7 +109,7 @@ impl DenialTarget {
                 "*" => Ok(()),
                 rooms => named_rooms(rooms),
             }),
-            Self::Rooms(rooms) => named_rooms(rooms),
+            Self::Rooms(rooms) | Self::Rule { rooms, .. } => named_rooms(rooms),
         }
     }
 }

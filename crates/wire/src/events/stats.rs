@@ -153,6 +153,9 @@ pub struct StatsShare {
     /// The [`RoomCounts::rows`] of the sums.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub protocols: Vec<(Protocol, u64)>,
+    /// The broadcast that was watched. Edges of released builds name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broadcast: Option<u64>,
 }
 
 /// Watch time over a protocol that has no field in [`RoomCounts`].

@@ -6,13 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::Capability;
 use base::Protocol;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
 use media::feed::{Feed, Lookup};
-use media::manifest::Manifest;
+use media::manifest::{self, Manifest};
+use media::playlist::Form;
 use media::playlist::reload::ReloadQuery;
-use media::playlist::{Form, query};
 use recording::cache::{Cache, Keep};
 use recording::library::{Library, MAX_PAGE, Summary};
 use recording::names::{ClipId, RecordingId, init_hash, number};
@@ -29,9 +30,9 @@ use crate::http::{App, Caller, accept, range};
 use crate::metrics::Refusal;
 use crate::protocols::hls::{self, Asset};
 use crate::query::Query;
-use crate::room::{Source, Viewing};
+use crate::room::{OpenError, Source, Viewing};
 use crate::session::polling::RecordingAccess;
-use crate::session::{ViewError, Viewer};
+use crate::session::{Content, ViewError, Viewer};
 
 /// Size of the cache of playlists.
 const PLAYLIST_CACHE_BYTES: usize = 64 << 20;
@@ -48,6 +49,7 @@ const ONE_HOUR: HeaderValue = HeaderValue::from_static("public, max-age=3600");
 
 /// A resource below `/{app}/{name}/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[cfg_attr(test, derive(strum::EnumCount))]
 pub(crate) enum Resource {
     /// `cover.jpg`
     Thumbnail,
@@ -68,6 +70,16 @@ pub(crate) enum Resource {
 }
 
 impl Resource {
+    /// The content that it shows.
+    pub(crate) fn content(self) -> Content {
+        match self {
+            Self::Thumbnail | Self::Status | Self::Replays => Content::Summary,
+            Self::Dvr => Content::Dvr,
+            Self::Replay(_) | Self::Chat(_) | Self::Clip(_) => Content::Replay,
+            Self::ClipFile(_) => Content::Download,
+        }
+    }
+
     /// Reads the one or two parts of a path after the room.
     pub(crate) fn parse(first: &str, second: Option<&str>) -> Option<Self> {
         match (first, second.map(|file| file.split_once('.').unwrap_or_default())) {
@@ -126,15 +138,24 @@ impl Recorded {
         let access = match resource {
             Resource::Status | Resource::Replays => RecordingAccess::Listing,
             Resource::ClipFile(_) => RecordingAccess::Download,
-            _ => RecordingAccess::Playback,
+            Resource::Thumbnail | Resource::Chat(_) => RecordingAccess::Preview,
+            Resource::Dvr | Resource::Replay(_) | Resource::Clip(_) => RecordingAccess::Playback,
         };
         viewer.access(access).await?;
-        let request = Request { app, recorded: self, caller, room: &viewer.request.feed.room };
+        let request =
+            Request { app, recorded: self, caller, viewer, room: &viewer.request.feed.room };
+        if let Resource::Replay(broadcast)
+        | Resource::Chat(broadcast)
+        | Resource::Clip(ClipId { broadcast, .. })
+        | Resource::ClipFile(ClipId { broadcast, .. }) = resource
+        {
+            request.refuse_running(broadcast).await?;
+        }
         let response = match resource {
             Resource::Thumbnail => request.thumbnail().await,
             Resource::Status => request.status().await,
             Resource::Dvr => match request.library() {
-                Ok(library) => request.dvr(library, viewer, &viewer.open().await?).await,
+                Ok(library) => request.dvr(library, &viewer.open().await?).await,
                 Err(error) => Err(error),
             },
             Resource::Replays => request.replays().await,
@@ -155,8 +176,15 @@ impl Recorded {
         asset: &Asset,
     ) -> std::result::Result<Reply, ViewError> {
         let feed = &viewer.request.feed;
-        let request = Request { app, recorded: self, caller, room: &feed.room };
+        let request = Request { app, recorded: self, caller, viewer, room: &feed.room };
+        if !matches!(asset, Asset::Multivariant | Asset::Playlist) {
+            viewer.fetch().await?;
+        }
+        if !viewer.may(Capability::Live) {
+            return Box::pin(request.stored_only(asset)).await;
+        }
         let may_be_stored = self.library.is_some()
+            && viewer.may(Capability::Replay)
             && feed.rendition.is_none()
             && matches!(asset, Asset::Segment(..) | Asset::Init(_));
         // Boxed: requests of live viewers must stay small.
@@ -187,6 +215,7 @@ struct Request<'a> {
     app: &'a App,
     recorded: &'a Recorded,
     caller: &'a Caller<'a>,
+    viewer: &'a Viewer<'a>,
     room: &'a RoomId,
 }
 
@@ -195,6 +224,34 @@ impl Request<'_> {
     fn library(&self) -> Result<Arc<Library>> {
         let is_forbidden = self.app.sessions.is_forbidden(self.room);
         self.recorded.library.clone().filter(|_| !is_forbidden).ok_or(Error::NotFound)
+    }
+
+    /// Refuses the running broadcast to a viewer that may not watch live: its recording is only seconds behind.
+    /// `index` is a broadcast or an epoch; both are positions in the cluster's log.
+    async fn refuse_running(&self, index: u64) -> std::result::Result<(), ViewError> {
+        if self.viewer.may(Capability::Live) {
+            return Ok(());
+        }
+        let is_running = match self.app.rooms.view(&self.room.clone().into()).await {
+            Ok(room) if room.has_stream().await => {
+                let live = room.feed().announced();
+                live.status() != manifest::Status::Ended && index >= live.header().generation
+            }
+            Ok(room) if !room.feed().is_starved() => false,
+            Err(OpenError::Unknown) => false,
+            Ok(_) | Err(_) => {
+                return Err(ViewError::unavailable(1, "the room's state is unknown; try again"));
+            }
+        };
+        if is_running { self.viewer.require(Capability::Live) } else { Ok(()) }
+    }
+
+    /// Responds with a segment of a finished broadcast.
+    async fn stored_only(&self, asset: &Asset) -> std::result::Result<Reply, ViewError> {
+        if let Asset::Segment(_, epoch) = asset {
+            self.refuse_running(epoch.0).await?;
+        }
+        Ok(self.stored(asset).await.unwrap_or_else(|error| self.failure(&error)))
     }
 
     /// The feed of the room, if it has segments.
@@ -260,21 +317,20 @@ impl Request<'_> {
         let end_ms = live.as_ref().and_then(|live| live.live_edge_unix_ms());
         let load = status(library, self.room.clone(), live, self.recorded.dvr_window_ms);
         let status = self.recorded.statuses.get((self.room.clone(), broadcast), load).await?;
-        let dvr = status.dvr_ms.map(|span| {
+        let may_replay = self.viewer.may(Capability::Replay);
+        let may_rewind = may_replay && self.viewer.may(Capability::Live);
+        let dvr = status.dvr_ms.filter(|_| may_rewind).map(|span| {
             let end_ms = end_ms.unwrap_or(span.end);
             json!({"broadcast": broadcast, "start_ms": span.start, "end_ms": end_ms})
         });
-        Ok(self.json(&json!({"enabled": true, "replays": status.has_replays, "dvr": dvr})))
+        Ok(self.json(
+            &json!({"enabled": true, "replays": status.has_replays && may_replay, "dvr": dvr}),
+        ))
     }
 
-    async fn dvr(
-        &self,
-        library: Arc<Library>,
-        viewer: &Viewer<'_>,
-        room: &Viewing,
-    ) -> Result<Reply> {
+    async fn dvr(&self, library: Arc<Library>, room: &Viewing) -> Result<Reply> {
         let (query, window_ms) = (self.caller.query, self.recorded.dvr_window_ms);
-        viewer.count(room, Protocol::HLS);
+        self.viewer.count(self.caller.conn.last_poll(), room, Protocol::HLS);
         let live = crate::room::registry::playable(room).await.map_err(Error::unavailable)?;
         let id = RecordingId::new(self.room, live.header().generation);
         let form =
@@ -340,17 +396,13 @@ impl Request<'_> {
             self.recorded.playlists.get((self.room.clone(), resource, form), load).await?;
         let coding =
             if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
-        let reply = if self.app.config.allow_guests.are_allowed() {
-            hls::playlist::coded(
-                if coding == Coding::Gzip { gzip } else { plain },
-                coding,
-                ONE_SECOND,
-            )
-        } else {
+        let reply = if let Some(query) = self.viewer.file_query() {
             // Megabytes for a long replay: not on a thread that serves live viewers.
-            let query = query::credentials(self.caller.query.unwrap_or_default());
             let sign = move || hls::playlist::with_credentials(&plain, coding, &query);
             tokio::task::spawn_blocking(sign).await.map_err(Error::unavailable)?
+        } else {
+            let text = if coding == Coding::Gzip { gzip } else { plain };
+            hls::playlist::coded(text, coding, ONE_SECOND)
         };
         Ok(reply.map(|body| body.counted(self.app.metrics.sent_bytes(Protocol::HLS))))
     }
@@ -360,7 +412,7 @@ impl Request<'_> {
     }
 
     fn cache(&self) -> HeaderValue {
-        if self.app.config.allow_guests.are_allowed() { ONE_SECOND } else { PRIVATE }
+        if self.viewer.is_anyone() { ONE_SECOND } else { PRIVATE }
     }
 
     fn json(&self, value: &Value) -> Reply {

@@ -4,10 +4,10 @@
 //! that wait for the same document, or neither: then the handlers of all requests ([`crate::protocols::hls`]) answer,
 //! which know every way in which something can be missing. They define the rules; this is only the short way.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use base::Protocol;
+use base::{FeedId, Protocol};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use media::feed::Part;
@@ -33,6 +33,7 @@ use crate::room::Room;
 use crate::server::Route;
 use crate::server::Server;
 use crate::session::polling::GuestPoll;
+use crate::session::{Content, ViewRequest};
 
 /// Answers of the fast path.
 pub(super) enum FastPath {
@@ -75,10 +76,10 @@ pub(super) fn answer(
     let Route::Hls(id, asset) = Route::parse(request.path) else { return FastPath::Fallback };
     let Some(requested) = Requested::read(&asset, request) else { return FastPath::Fallback };
     // The webhook may have to be called, or the viewer's credentials put into the playlist.
-    if matches!(requested, Requested::Playlist(..)) && !app.sessions.is_open_to_all() {
+    if matches!(requested, Requested::Playlist(..)) && !app.sessions.is_open_to_all(&id.room) {
         return FastPath::Fallback;
     }
-    if !app.config.allow_guests.are_allowed() && !is_admitted(app, conn, &id.room, request) {
+    if !app.sessions.has_open_files(&id.room) && !is_admitted(app, conn, &id, request) {
         return FastPath::Fallback;
     }
     let Some(room) = app.rooms.view_open(&id) else { return FastPath::Fallback };
@@ -95,7 +96,6 @@ pub(super) fn answer(
             address: address(app, conn, request),
             query: request.query.unwrap_or_default(),
             agent: request.agent.unwrap_or_default(),
-            at: began,
         };
         if !app.sessions.poll_again(conn.last_poll(), &room, poll) {
             return FastPath::Fallback;
@@ -123,16 +123,18 @@ fn address(app: &Server, conn: &Conn, request: &PlainGet<'_>) -> IpAddr {
     whole.map_or(peer, |whole| app.proxies.viewer(peer, whole.request().headers))
 }
 
-/// Whether the viewer may watch.
-fn is_admitted(app: &Server, conn: &Conn, room: &wire::RoomId, request: &PlainGet<'_>) -> bool {
-    let Some(whole) = FullRequest::read(&Bytes::copy_from_slice(request.head)) else {
-        return false;
+/// Whether the viewer may fetch a file of the running stream, by decisions that are already made.
+fn is_admitted(app: &Server, conn: &Conn, feed: &FeedId, get: &PlainGet<'_>) -> bool {
+    let Some(whole) = FullRequest::read(&Bytes::copy_from_slice(get.head)) else { return false };
+    let (request, peer) = (whole.request(), conn.peer());
+    let request = ViewRequest {
+        protocol: Protocol::HLS,
+        feed: feed.clone(),
+        credentials: client_info::credentials(request.query, request.headers),
+        peer: SocketAddr::new(app.proxies.viewer(peer.ip(), request.headers), peer.port()),
+        agent: get.agent.unwrap_or_default(),
     };
-    let request = whole.request();
-    let from = app.proxies.viewer(conn.peer().ip(), request.headers);
-    app.sessions
-        .verify(room, client_info::credentials(request.query, request.headers), from)
-        .is_ok()
+    app.sessions.authorize_now(request, Content::Live).is_some_and(|viewer| viewer.may_fetch_now())
 }
 
 impl Requested {

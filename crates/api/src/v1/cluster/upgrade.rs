@@ -12,8 +12,12 @@ use crate::v1::{ApiResult, Routes, control, router};
 use crate::{AdminState, problem::Problem, view};
 
 /// Features whose effect a node of the previous release would ignore or undo.
-const WAITING: [&str; 2] =
-    ["cluster config set", "moving the ledger to another node or to PostgreSQL"];
+const WAITING: [&str; 4] = [
+    "cluster config set",
+    "moving the ledger to another node or to PostgreSQL",
+    "room visibility",
+    "room forbid --close-chat",
+];
 
 /// Time after which every connected node has fetched the facts, and refuses older releases too.
 const PROPAGATION: Duration = Duration::from_millis(1500);
@@ -76,7 +80,7 @@ pub(super) fn upgrade_view(facts: &Facts, nodes: &[NodeStatus]) -> view::Upgrade
 }
 
 /// Refuses a feature that waits for the upgrade.
-pub(super) fn require_finished(facts: &Facts) -> ApiResult<()> {
+pub(in crate::v1) fn require_finished(facts: &Facts) -> ApiResult<()> {
     if facts.is_upgraded() {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use auth::SessionGrant;
+use auth::ViewerGrant;
 use auth::limits::ConcurrencySlot;
 use bytes::Bytes;
 use socket2::SockRef;
@@ -67,7 +67,7 @@ pub(crate) struct Member {
     _guest_slot: Option<ConcurrencySlot<IpAddr>>,
     pub(crate) user: Arc<User>,
     permissions: Permissions,
-    grant: Option<Box<SessionGrant>>,
+    grant: Box<ViewerGrant>,
     sid: String,
     source: ClientSource,
     incoming: Messages,
@@ -115,7 +115,7 @@ pub(crate) struct NewMember {
     pub(crate) guest_slot: Option<ConcurrencySlot<IpAddr>>,
     pub(crate) user: Arc<User>,
     pub(crate) permissions: Permissions,
-    pub(crate) grant: Option<Box<SessionGrant>>,
+    pub(crate) grant: Box<ViewerGrant>,
     pub(crate) sid: String,
     pub(crate) source: ClientSource,
     pub(crate) encoding: Encoding,
@@ -198,12 +198,9 @@ impl Member {
         since_joining.any(|(_, targets)| is_targeted(targets, &self.user, self.source))
     }
 
-    /// Closes the connection if the member's token has been revoked. Cheap.
+    /// Closes the connection if the member's grant has ended. Cheap.
     pub(crate) fn check_grant(&mut self, ctx: &mut ServeContext<'_>) -> Option<CloseReason> {
-        match self.grant.as_ref().is_some_and(|grant| grant.is_revoked()) {
-            true => self.close(ctx, CloseReason::Revoked, None),
-            false => None,
-        }
+        self.close(ctx, self.grant.end()?.into(), None)
     }
 
     /// Whether it is this connection of this user.
@@ -254,7 +251,7 @@ impl Member {
             let encoding = Encoding { deflate: false, ..ctx.socket.encoding };
             self.push(framed(&Server::Bye(farewell), encoding));
         }
-        self.send_close(ctx, code, close_text(reason))
+        self.send_close(ctx, code, close_text(reason, self.permissions.is_guest))
     }
 
     /// Names this connection, and by it when it comes again.
@@ -467,10 +464,11 @@ pub(crate) fn bounds(deflate: bool) -> Bounds {
 }
 
 /// The words of a close frame.
-fn close_text(reason: CloseReason) -> &'static str {
+fn close_text(reason: CloseReason, is_guest: bool) -> &'static str {
     match reason {
         CloseReason::Left | CloseReason::Protocol | CloseReason::BadFrame => "",
         CloseReason::TooLarge => "frame too large",
+        CloseReason::Unauthorised if is_guest => "a token is needed: guests are not allowed",
         CloseReason::Unauthorised => "the token has expired",
         CloseReason::Revoked => "the token has been revoked",
         CloseReason::Gone => "the room is not open",

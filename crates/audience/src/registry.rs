@@ -1,0 +1,78 @@
+//! The session registry, which joins what several edges see of one viewer.
+//!
+//! In: reports of edges. Out: whether a user is within its limit of sessions ([`limits`]), and the watch time that no
+//! edge has counted yet ([`coverage`]). Each control node keeps one for its share of the viewers, in memory only:
+//! edges repeat their claims, so a new registry is complete within seconds.
+
+mod coverage;
+mod limits;
+
+use std::fmt::Debug;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::pin::Pin;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use wire::sessions::{Report, Verdicts};
+
+use coverage::Coverage;
+use limits::SessionLimits;
+
+/// Interval at which expired entries are removed.
+const SWEEP_EVERY_MS: u64 = 10_000;
+
+/// The way from an edge to the registry.
+pub trait Coordinator: Debug + Send + Sync {
+    /// Decides on a report. Never fails: without a control node, the edge's own registry decides.
+    fn report(&self, report: Report) -> Pin<Box<dyn Future<Output = Verdicts> + Send + '_>>;
+}
+
+/// A hash that is the same on all nodes. Nodes that differ in it count a viewer separately.
+pub fn shared_hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+}
+
+/// One registry.
+#[derive(Debug)]
+pub struct Registry {
+    started: Instant,
+    tables: Mutex<Tables>,
+}
+
+#[derive(Debug, Default)]
+struct Tables {
+    limits: SessionLimits,
+    coverage: Coverage,
+    swept_ms: u64,
+}
+
+impl Default for Registry {
+    fn default() -> Self {
+        Self { started: Instant::now(), tables: Mutex::default() }
+    }
+}
+
+impl Registry {
+    /// Decides on a report.
+    #[must_use]
+    pub fn decide(&self, report: &Report) -> Verdicts {
+        // The offset lets a span begin before this registry did.
+        let now_ms = u64::from(u32::MAX) + self.started.elapsed().as_millis() as u64;
+        let Tables { limits, coverage, swept_ms } = &mut *self.tables.lock();
+        if now_ms >= *swept_ms + SWEEP_EVERY_MS {
+            limits.sweep(now_ms);
+            coverage.sweep(now_ms);
+            *swept_ms = now_ms;
+        }
+        Verdicts {
+            granted: report.claims.iter().map(|claim| limits.claim(now_ms, *claim)).collect(),
+            credits: report.spans.iter().map(|span| coverage.credit(now_ms, *span)).collect(),
+        }
+    }
+}
+
+impl Coordinator for Registry {
+    fn report(&self, report: Report) -> Pin<Box<dyn Future<Output = Verdicts> + Send + '_>> {
+        Box::pin(std::future::ready(self.decide(&report)))
+    }
+}

@@ -1,0 +1,193 @@
+//! Concurrent sessions by user. Pure; times are monotonic.
+//!
+//! At the limit, a session from another network is refused. One from the same network replaces an older one there:
+//! that is a player that reconnects, changes its protocol or renews its token.
+
+use std::collections::HashMap;
+
+use wire::sessions::{Claim, SessionId, Step};
+
+/// Lifetime of a polling session without a request: longer than the longest target duration.
+const POLLING_LEASE_MS: u64 = 15_000;
+/// Lifetime of a connected session without word from its edge.
+const CONNECTED_LEASE_MS: u64 = 8_000;
+/// Time for which a replaced player is refused, so that two players cannot take turns on one session.
+const REPLACED_MS: u64 = 15_000;
+/// Replaced players that are remembered for a user; the oldest is forgotten first.
+const MAX_REPLACED: usize = 16;
+/// Users with sessions. Further ones are admitted without a limit.
+const MAX_USERS: usize = 1_000_000;
+
+#[derive(Debug, Default)]
+pub(super) struct SessionLimits {
+    users: HashMap<u64, User>,
+}
+
+#[derive(Debug, Default)]
+struct User {
+    /// Oldest first.
+    sessions: Vec<Session>,
+    replaced: Vec<Session>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Session {
+    id: SessionId,
+    /// False while it has only requested playlists.
+    has_media: bool,
+    until_ms: u64,
+}
+
+impl SessionLimits {
+    /// Whether the claim is granted.
+    pub(super) fn claim(&mut self, now_ms: u64, claim: Claim) -> bool {
+        if self.users.len() >= MAX_USERS && !self.users.contains_key(&claim.session.user) {
+            return true;
+        }
+        let user = self.users.entry(claim.session.user).or_default();
+        user.expire(now_ms);
+        user.claim(now_ms, claim)
+    }
+
+    pub(super) fn sweep(&mut self, now_ms: u64) {
+        self.users.retain(|_, user| {
+            user.expire(now_ms);
+            !user.sessions.is_empty()
+        });
+    }
+}
+
+impl User {
+    fn expire(&mut self, now_ms: u64) {
+        self.sessions.retain(|session| now_ms < session.until_ms);
+        self.replaced.retain(|session| now_ms < session.until_ms);
+    }
+
+    fn claim(&mut self, now_ms: u64, Claim { session: id, limit, step }: Claim) -> bool {
+        if step == Step::End {
+            self.sessions.retain(|session| session.id != id);
+            return true;
+        }
+        let lease_ms = if id.connection == 0 { POLLING_LEASE_MS } else { CONNECTED_LEASE_MS };
+        let new = Session { id, has_media: step != Step::Look, until_ms: now_ms + lease_ms };
+        if let Some(known) = self.sessions.iter_mut().find(|session| session.id == id) {
+            *known = Session { has_media: known.has_media || new.has_media, ..new };
+            return true;
+        }
+        let is_near = |session: &Session| session.id.network == id.network;
+        let is_same_player = |session: &Session| is_near(session) && session.id.agent == id.agent;
+        if step == Step::Look && self.sessions.iter().any(is_near) {
+            return true;
+        }
+        let find = |wanted: &dyn Fn(&Session) -> bool| self.sessions.iter().position(wanted);
+        if let Some(announced) = find(&|session| is_near(session) && !session.has_media) {
+            self.sessions.remove(announced);
+        } else if self.sessions.len() >= usize::from(limit) {
+            let may_replace = step == Step::Begin && !self.replaced.iter().any(is_same_player);
+            let older = find(&is_same_player).or_else(|| find(&is_near));
+            let Some(older) = older.filter(|_| may_replace) else { return false };
+            let older = self.sessions.remove(older);
+            if !is_same_player(&older) {
+                if self.replaced.len() >= MAX_REPLACED {
+                    self.replaced.remove(0);
+                }
+                self.replaced.push(Session { until_ms: now_ms + REPLACED_MS, ..older });
+            }
+        }
+        self.sessions.push(new);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Step::{Begin, Continue, End, Look};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn claim(limit: u16, (network, agent, connection): (u64, u64, u64), step: Step) -> Claim {
+        Claim { session: SessionId { user: 7, network, agent, connection }, limit, step }
+    }
+
+    /// Replays steps of `(time, (network, agent, connection), step, is granted)`.
+    fn replay(limit: u16, steps: &[(u64, (u64, u64, u64), Step, bool)]) {
+        let mut limits = SessionLimits::default();
+        for (at, &(now_ms, id, step, expected)) in steps.iter().enumerate() {
+            assert_eq!(limits.claim(now_ms, claim(limit, id, step)), expected, "step {at}");
+        }
+    }
+
+    #[test]
+    fn other_network_waits_for_a_free_session() {
+        replay(
+            2,
+            &[
+                (0, (1, 0, 0), Look, true),
+                (0, (2, 0, 9), Begin, true),
+                (0, (3, 0, 0), Look, false),
+                (0, (3, 0, 8), Begin, false),
+                (1, (2, 0, 9), End, true),
+                (1, (3, 0, 0), Begin, true),
+                (POLLING_LEASE_MS - 1, (4, 0, 0), Look, false),
+                (POLLING_LEASE_MS, (4, 0, 0), Look, true),
+            ],
+        );
+    }
+
+    #[test]
+    fn reconnect_replaces_the_older_connection() {
+        replay(
+            1,
+            &[
+                (0, (1, 0, 8), Begin, true),
+                (1, (1, 0, 0), Look, true),
+                (2, (1, 0, 8), Continue, true),
+                (3, (1, 0, 9), Begin, true),
+                (4, (1, 0, 8), Continue, false),
+                (4, (1, 0, 8), End, true),
+                (5, (2, 0, 0), Look, false),
+            ],
+        );
+    }
+
+    #[test]
+    fn page_and_native_player_share_a_session_but_two_players_do_not() {
+        let (page, native, other) = ((1, 1, 0), (1, 2, 0), (1, 3, 0));
+        replay(
+            1,
+            &[
+                (0, page, Look, true),
+                (1, native, Begin, true),
+                (2, page, Look, true),
+                (3, native, Continue, true),
+                (4, other, Begin, true),
+                (5, native, Continue, false),
+                (6, native, Begin, false),
+                (7, other, Continue, true),
+            ],
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn never_more_sessions_than_the_limit(
+            limit in 1..4_u16,
+            steps in prop::collection::vec((0..4_000_u64, (0..3_u64, 0..3_u64, 0..3_u64), 0..4_usize), 0..80),
+        ) {
+            let (mut limits, mut now_ms) = (SessionLimits::default(), 0);
+            for (passed_ms, id, step) in steps {
+                now_ms += passed_ms;
+                let claim = claim(limit, id, [Look, Begin, Continue, End][step]);
+                let is_granted = limits.claim(now_ms, claim);
+                let sessions = &limits.users[&7].sessions;
+                prop_assert!(sessions.len() <= usize::from(limit));
+                if matches!(claim.step, Begin | Continue) {
+                    prop_assert_eq!(is_granted, sessions.iter().any(|it| it.id == claim.session));
+                }
+            }
+            limits.sweep(now_ms + POLLING_LEASE_MS);
+            prop_assert!(limits.users.is_empty());
+        }
+    }
+}

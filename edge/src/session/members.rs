@@ -1,0 +1,71 @@
+//! The application's decision on a viewer, applied to the room's chat.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use auth::Claims;
+use base::RoomId;
+use chat::edge::{CloseReason, JoinGate, JoinRejected};
+use futures_util::future::BoxFuture;
+
+use super::webhooks::Play;
+use super::{Sessions, ViewError, viewer};
+
+/// The client of a request for chat.
+struct Gate {
+    sessions: Arc<Sessions>,
+    peer: SocketAddr,
+    query: String,
+    agent: Vec<u8>,
+}
+
+impl Sessions {
+    /// The gate that a member must pass, if the application decides on viewers.
+    pub(crate) fn gate(
+        self: &Arc<Self>,
+        peer: SocketAddr,
+        query: &str,
+        agent: &[u8],
+    ) -> Option<Box<dyn JoinGate>> {
+        let gate = || Gate {
+            sessions: Arc::clone(self),
+            peer,
+            query: query.to_owned(),
+            agent: agent.to_vec(),
+        };
+        self.webhooks.covers_all().then(|| Box::new(gate()) as _)
+    }
+}
+
+impl JoinGate for Gate {
+    fn admit<'a>(
+        &'a self,
+        room: &'a RoomId,
+        token: Option<(&'a str, &'a Claims)>,
+    ) -> BoxFuture<'a, Result<(), JoinRejected>> {
+        Box::pin(async move {
+            // A token from a frame or header counts as it would in the URL of a playlist.
+            let query = match token {
+                Some((token, _)) if self.query.is_empty() => format!("token={token}"),
+                Some((token, _)) if !self.query.contains(token) => {
+                    format!("token={token}&{}", self.query)
+                }
+                _ => self.query.clone(),
+            };
+            let play = Play {
+                protocol: "chat",
+                room,
+                address: self.peer,
+                viewer: viewer::key(self.peer.ip(), &query, &self.agent),
+                claims: token.map(|(_, claims)| claims),
+                query: &query,
+            };
+            self.sessions.webhooks.check(play).await.map_err(|error| {
+                let is_final =
+                    matches!(&error, ViewError::Denied(why) if why != hooks::UNAVAILABLE);
+                let reason = if is_final { CloseReason::Removed } else { CloseReason::Overloaded };
+                JoinRejected { reason, description: error.to_string(), retry_s: None }
+            })
+        })
+    }
+}

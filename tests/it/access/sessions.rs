@@ -1,0 +1,116 @@
+//! Tokens that limit a user's concurrent sessions, or end playback when they expire.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use testkit::player::Player;
+use testkit::{eventually, http};
+use tokio::net::TcpStream;
+
+use super::{ends, last_segment, publish, responds, token};
+use crate::chat::members::{SECRET, closed};
+use crate::fixtures::places::lay_out;
+
+/// A request from the address 203.0.113.`host`.
+async fn open(edge: SocketAddr, host: u8, path: &str) -> Result<(u16, TcpStream)> {
+    http::open(
+        edge,
+        &format!("GET {path}"),
+        &[("x-forwarded-for", &format!("203.0.113.{host}"))],
+        "",
+    )
+    .await
+}
+
+async fn until(edge: SocketAddr, host: u8, path: &str, status: u16) -> Result<TcpStream> {
+    let look = async || open(edge, host, path).await.ok().filter(|(found, _)| *found == status);
+    Ok(eventually(&format!("{status} for host {host}"), look).await?.1)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limit_holds_across_edges_and_failovers() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
+    for place in &places {
+        place.set("auth", &format!("token_secret = \"{SECRET}\""))?;
+        place.set("http", "trusted_proxies = [\"127.0.0.0/8\"]")?;
+    }
+    let [o1, o2, o3, e1, e2] = &places;
+    let (first, second, third) = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
+    let edges = tokio::try_join!(e1.start(), e2.start())?;
+    let (admin, a, b) = (o1.at(8081), e1.at(8080), e2.at(8080));
+    super::set_visibility(admin, "paid/*", false).await?;
+    publish(o1.at(1935), "paid", "c").await?;
+    crate::fixtures::crowd::settle_at(o1, "paid/c").await?;
+    responds(b, "/paid/c.m3u8", 401).await?;
+    responds(a, "/paid/c.m3u8", 401).await?;
+
+    let ann = token(admin, "ann", json!({"max_sessions": 2})).await?;
+    let (flv, playlist) =
+        (format!("/paid/c.flv?token={ann}"), format!("/paid/c/main.m3u8?token={ann}"));
+    let older = until(a, 1, &flv, 200).await?;
+    let list =
+        http::request(b, "GET", &playlist, &[("x-forwarded-for", "203.0.113.2")]).await?.text();
+    let segment = format!("/paid/c/{}", last_segment(&list)?);
+    for edge in [a, b] {
+        ensure!(open(edge, 2, &segment).await?.0 == 200, "one player at two edges is one session");
+        for path in [&flv, &playlist, &segment] {
+            ensure!(open(edge, 3, path).await?.0 == 403, "{path}");
+        }
+    }
+    let (status, newer) = open(b, 1, &flv).await?;
+    ensure!(status == 200, "a reconnect needs no spare session");
+    ends(older).await?;
+    drop(newer);
+    until(a, 3, &flv, 200).await?;
+
+    // Enough users for each control node to have some.
+    let mut users = Vec::new();
+    for user in 0..12 {
+        let token = token(admin, &format!("u{user}"), json!({"max_sessions": 1})).await?;
+        let flv = format!("/paid/c.flv?token={token}");
+        let stream = until(a, 1, &flv, 200).await?;
+        users.push((flv, tokio::spawn(ends_never(stream))));
+    }
+    second.signal("STOP").await?;
+    edges.0.log().says(&["session registry unavailable"]).await?;
+    third.kill().await?;
+    // Without a leader, too. A probe that wins the race for the new registry leaves again at once.
+    for (flv, stream) in &users {
+        let refused = async || open(b, 2, flv).await.ok().filter(|(status, _)| *status == 403);
+        let is_limited = async || refused().await.map(drop).or(stream.is_finished().then_some(()));
+        eventually("one of the two sessions is refused", is_limited).await?;
+    }
+    ensure!(users.iter().any(|(_, stream)| !stream.is_finished()));
+    tokio::try_join!(first.kill(), second.kill(), edges.0.kill(), edges.1.kill()).map(drop)
+}
+
+async fn ends_never(mut stream: TcpStream) {
+    let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn preview_ends_with_its_token() -> Result<()> {
+    let (_data, node, ready) = closed(&[]).await?;
+    let (admin, edge) = (ready.admin, ready.http[0]);
+    publish(ready.rtmp, "paid", "c").await?;
+    responds(edge, &format!("/paid/c.m3u8?token={}", token(admin, "ann", json!({})).await?), 200)
+        .await?;
+    let expires_unix_s = base::clock::unix_s() + 5;
+    let preview =
+        token(admin, "bob", json!({"expires_unix_s": expires_unix_s, "end_at_expiry": true}))
+            .await?;
+    let ordinary = token(admin, "cy", json!({"expires_unix_s": expires_unix_s})).await?;
+    let (status, stream) = open(edge, 1, &format!("/paid/c.flv?token={preview}")).await?;
+    let mut player = Player::connect(ready.rtmp, "paid", &format!("c?token={preview}")).await?;
+    let mut other =
+        testkit::flv::Viewer::connect(edge, &format!("/paid/c.flv?token={ordinary}")).await?;
+
+    ends(stream).await?;
+    ensure!(status == 200 && base::clock::unix_s() >= expires_unix_s, "it ended early");
+    ensure!(player.watch(600).await.is_err(), "RTMP continues");
+    ensure!(open(edge, 1, &format!("/paid/c/main.m3u8?token={preview}")).await?.0 == 401);
+    ensure!(!other.watch(|seen| seen.video > 270).await?.ended, "without the claim it continues");
+    node.kill().await
+}
