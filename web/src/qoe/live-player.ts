@@ -18,6 +18,7 @@ export class LivePlayerQoe {
   private readonly reporter: QoeReporter;
   private url: string | null = null;
   private bufferedMs: number | null = null;
+  private isStarted = false;
 
   constructor(wx: { request(options: QoeRequest): unknown }) {
     const send = (data: string): Promise<number> =>
@@ -32,22 +33,24 @@ export class LivePlayerQoe {
   start(src: string): void {
     this.stop();
     this.url = FLV_URL.test(src) ? src.replace(FLV_URL, '$1/qoe/$2$3') : null;
+    this.isStarted = true;
     this.reporter.start('flv');
   }
 
   /** Takes the `detail` of `statechange`. */
   stateChanged({ code }: { readonly code: number }): void {
     const state = STATES[code];
-    if (state !== undefined) this.reporter.enter(state);
+    if (state !== undefined && this.isStarted) this.reporter.enter(state);
   }
 
-  /** Takes the `detail` of `netstatus`. */
-  netStatus({ info }: { readonly info: { readonly videoCache?: number } }): void {
-    this.bufferedMs = info.videoCache ?? null;
+  /** Takes the `detail` of `netstatus`. WeChat's typings declare its `info` as a string, although it is an object. */
+  netStatus({ info }: { readonly info: { readonly videoCache?: number } | string }): void {
+    this.bufferedMs = typeof info === 'string' ? null : (info.videoCache ?? null);
   }
 
-  /** The page is hidden or closed. */
+  /** The page is hidden or closed. Events are ignored until the next `start`. */
   stop(): void {
+    this.isStarted = false;
     this.reporter.enter('quit');
   }
 }

@@ -354,3 +354,124 @@ test('a claim is repeated while the room moves', async () => {
   last().say({ t: 'ok', c: sent?.['c'], v: 7 });
   expect(await answer).toMatchObject({ ok: true, value: 7 });
 });
+
+test.each(['welcome', 'keys', 'items', 'counters', 'namedCounters', 'lost'] as const)('an exception in the handler %s breaks nothing', async (name) => {
+  client.close();
+  const reported = vi.spyOn(console, 'error').mockImplementation(() => undefined);
+  const called = new Set<string>();
+  const handlers = ['welcome', 'keys', 'items', 'counters', 'namedCounters', 'lost'].map((event) => [event, (): void => {
+    called.add(event);
+    if (event === name) throw new Error('a bug of the application');
+  }]);
+  start({ events: Object.fromEntries(handlers) });
+  cut();
+  welcome({ s: { on: 1, like: 0, lps: 0, v: 1 } });
+  last().say(server.batch);
+  const answer = client.chat('hello');
+  last().say({ ...server.accepted, c: last().sent.at(-1)?.['c'] });
+  expect(await answer).toMatchObject({ ok: true });
+  expect(called.size).toBe(handlers.length);
+  expect(reported).toHaveBeenCalledWith(new Error('a bug of the application'));
+  reported.mockRestore();
+});
+
+test('a handler that closes the client is the last one until the next start', () => {
+  client.close();
+  const keys = vi.fn();
+  start({ events: { welcome: ({ state }) => state && client.close(), keys } });
+  welcome();
+  expect([keys.mock.calls.length, vi.getTimerCount()]).toEqual([0, 0]);
+  client.start();
+  last().events.opened();
+  last().say(server.resumed);
+  expect(keys).toHaveBeenCalledOnce();
+});
+
+test('no call connects or leaves a timer before start or after close', () => {
+  const unstarted = new RoomClient({ edges: ['https://e1.example'], room: 'live/a', events: {}, open: () => expect.unreachable() });
+  client.close();
+  client.like();
+  for (const idle of [client, unstarted]) {
+    idle.wake(true);
+    idle.rename('Mei');
+    idle.setToken('new');
+  }
+  expect([sockets.length, vi.getTimerCount()]).toEqual([1, 0]);
+});
+
+test('a final close ends the timer of likes', () => {
+  client.like();
+  last().events.closed(4005);
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test('a token that arrives for an earlier connection does not replace the current one', async () => {
+  client.close();
+  let respond: (token: string) => void = () => undefined;
+  start({ token: 'one', renew: () => new Promise((resolve) => (respond = resolve)) });
+  last().events.closed(4003);
+  await vi.advanceTimersByTimeAsync(250);
+  client.close();
+  client.start();
+  welcome();
+  const current = last();
+  respond('late');
+  await vi.advanceTimersByTimeAsync(0);
+  expect(last()).toBe(current);
+});
+
+test('a renew function that throws is called again', async () => {
+  client.close();
+  const renew = vi.fn((): Promise<string> => {
+    throw new Error('not signed in');
+  });
+  start({ token: 'one', renew });
+  last().events.closed(4003);
+  await vi.advanceTimersByTimeAsync(750);
+  expect(renew).toHaveBeenCalledTimes(2);
+});
+
+test('close also ends a WebSocket that is being tried beside the event stream', async () => {
+  for (const delay of [250, 500]) {
+    last().events.closed(1006);
+    await vi.advanceTimersByTimeAsync(delay);
+  }
+  const { exchange } = exchanges[0]!;
+  exchange.head(200, 'text/event-stream', null);
+  exchange.part(`data: ${JSON.stringify({ ...server.resumed_stream, hb: 600_000 })}\n\n`);
+  await vi.advanceTimersByTimeAsync(300_000);
+  const close = vi.spyOn(sockets[2]!, 'close');
+  client.close();
+  expect(close).toHaveBeenCalledOnce();
+});
+
+test('setToken keeps the connection, and rejoins after the token has expired', async () => {
+  welcome();
+  client.setToken('two');
+  expect(last().sent.at(-1)).toMatchObject({ t: 'token', token: 'two' });
+  last().say({ t: 'ok', c: last().sent.at(-1)?.['c'] });
+  await vi.advanceTimersByTimeAsync(0);
+  last().events.closed(4003);
+  expect([sockets.length, lost]).toEqual([1, [[null, 4003]]]);
+  client.setToken('three');
+  welcome();
+  expect(last().sent[0]).toMatchObject({ t: 'hello', token: 'three' });
+  last().events.closed(4005);
+  client.setToken('four');
+  expect(sockets).toHaveLength(2);
+});
+
+test("lost has the server's reason, from a WebSocket and from a refused event stream", async () => {
+  client.close();
+  const reasons: (string | undefined)[] = [];
+  start({ events: { lost: (_retry, _code, _way, reason) => reasons.push(reason) } });
+  for (const [code, reason] of [[4013, 'overloaded'], [1006, ''], [1006, '']] as const) {
+    last().events.closed(code, reason);
+    await vi.advanceTimersByTimeAsync(1000);
+  }
+  const { exchange } = exchanges[0]!;
+  exchange.head(403, 'application/problem+json', null);
+  exchange.part('{"detail":"the room is closed"}');
+  exchange.end();
+  expect(reasons).toEqual(['overloaded', undefined, undefined, 'the room is closed']);
+});

@@ -7,6 +7,7 @@
  * `route.ts` says so and `http-socket.ts` takes their place. It names no global but timers: in a mini program
  * `open` and `post` wrap functions of `wx`.
  */
+import { callHandler } from '../base/handler';
 import { readFrame, type Act, type Batch, type Counters, type Frame, type Item, type NamedCounters, type Position, type RoomState, type Welcome, type WelcomeFrame } from './frames';
 import { openByHttp, postByFetch, type Post } from './http-socket';
 import { Outbox, encode, type Answer } from './outbox';
@@ -15,19 +16,19 @@ import { Route, type Way } from './route';
 export type { Act, Counters, Item, Mode, NamedCounters, Position, RoomState, User, Welcome } from './frames';
 export type { Accepted, Answer, Refused } from './outbox';
 
-/** What the client tells the application. */
-export interface Events {
+/** Handlers of the application. They may call the client, and may throw; none is called after `close`. */
+export interface Events<I extends Item = Item> {
   /** In the room: `state` unless all that was missed has been told as items. */
-  welcome?(welcome: Welcome): void;
+  welcome?(welcome: Welcome<I>): void;
   /** Items not told before, oldest first. */
-  items?(items: readonly Item[], leftOut: number): void;
+  items?(items: readonly I[], leftOut: number): void;
   counters?(counters: Counters): void;
   /** All keys of the room, `pin` and `mode` among them: on joining, and when one changes. */
   keys?(keys: ReadonlyMap<string, string>): void;
   /** All named counters: on joining, and when one changes. */
   namedCounters?(counters: NamedCounters): void;
-  /** The connection is lost. It is tried again in so many milliseconds, or never, and by this way. */
-  lost?(retryInMs: number | null, code: number, way: Way): void;
+  /** The connection is lost. It is tried again in so many milliseconds, or never, and by this way. `reason` is the server's. */
+  lost?(retryInMs: number | null, code: number, way: Way, reason?: string): void;
 }
 
 /** A socket as a browser has it, or as it is made of another. */
@@ -40,10 +41,10 @@ export interface Socket {
 export interface SocketEvents {
   opened(): void;
   text(text: string): void;
-  closed(code: number): void;
+  closed(code: number, reason?: string): void;
 }
 
-export interface Options {
+export interface Options<I extends Item = Item> {
   /** Edges to go to, best first: `https://e1.example.org`. */
   readonly edges: readonly string[];
   readonly room: string;
@@ -53,7 +54,7 @@ export interface Options {
   readonly token?: string;
   /** Asks the application for a newer token: a while before the one in use ends, and after it did. */
   readonly renew?: () => Promise<string | null>;
-  readonly events: Events;
+  readonly events: Events<I>;
   /** Opens a socket; a browser's own by default. */
   readonly open?: (url: string, events: SocketEvents) => Socket;
   /** Sends a request, where WebSockets are cut; a browser's own by default. */
@@ -102,15 +103,22 @@ const PAUSES_MS: Readonly<Record<number, number>> = { [NOT_OPEN]: 15_000, [TOO_M
 type Timer = ReturnType<typeof setTimeout> | undefined;
 
 /** See the module. */
-export class RoomClient {
+export class RoomClient<I extends Item = Item> {
+  /** `expired` is closed for lack of a valid token, which `setToken` can remedy. */
+  private phase: 'new' | 'running' | 'expired' | 'closed' = 'new';
+  /** Counts disconnects, so that asynchronous work can tell that its connection is gone. */
+  private generation = 0;
+  /** Events that wait until the frame that caused them is fully applied. */
+  private readonly pending: ((events: Events) => void)[] = [];
   private socket: Socket | null = null;
+  /** A WebSocket that is being opened beside the event stream. */
+  private candidate: Socket | null = null;
   private position: Position | null = null;
   private attempt = 0;
   private renewals = 0;
   private edge = 0;
   private byeAfterMs: number | null = null;
   private edges: readonly string[];
-  private closedForGood = false;
   /** When the welcome came; null outside of the room. */
   private inRoomSince: number | null = null;
   private heardAt = 0;
@@ -134,24 +142,37 @@ export class RoomClient {
   private counters: Counters | null = null;
   private readonly random: () => number;
 
-  constructor(private readonly options: Options) {
+  constructor(private readonly options: Options<I>) {
     this.edges = options.edges;
     this.token = options.token;
     this.name = options.name;
     this.random = options.random ?? Math.random;
   }
 
-  /** Connects, and stays connected until `close`. */
+  /** Connects, and stays connected until `close`. After `close` it resumes where it left off. */
   start(): void {
+    this.phase = 'running';
+    [this.attempt, this.renewals, this.byeAfterMs] = [0, 0, null];
     this.connect();
   }
 
-  /** Leaves for good. */
+  /** Leaves the room. Requests that wait, and all until the next `start`, are refused as `unavailable`. */
   close(): void {
-    this.closedForGood = true;
+    this.phase = 'closed';
     clearTimeout(this.likesTimer);
+    [this.likes, this.likesTimer] = [0, undefined];
     this.disconnect();
     this.outbox.end();
+  }
+
+  /** Takes a newer token without leaving the room, or rejoins a room that was lost for lack of one. */
+  setToken(token: string): void {
+    if (token === this.token) return;
+    this.token = token;
+    if (this.phase === 'expired') this.start();
+    else if (this.inRoomSince !== null) void this.presentToken(token, () => this.connect());
+    // The hello of a connection that is being opened may have the old token.
+    else this.wake(true);
   }
 
   /**
@@ -159,7 +180,7 @@ export class RoomClient {
    * network than before, or one that has said nothing for too long, is replaced.
    */
   wake(isNetworkNew = false): void {
-    if (this.closedForGood || this.retry?.isBidden === true) return;
+    if (this.phase !== 'running' || this.retry?.isBidden === true) return;
     if (this.retry !== null) {
       clearTimeout(this.retry.timer);
       this.retry.run();
@@ -189,9 +210,14 @@ export class RoomClient {
   }
 
   /** Reads up to 50 stored items before an item, or before the `next` of another page. */
-  history(before?: Item | string, limit?: number): Promise<Answer> {
+  history(before?: Item | string, limit?: number): Promise<Answer<I>> {
     const place = typeof before === 'object' ? `${before.ts}-${before.o ?? 0}` : before;
-    return this.send({ t: 'history', c: this.newId(), before: place, n: limit });
+    return this.send({ t: 'history', c: this.newId(), before: place, n: limit }) as Promise<Answer<I>>;
+  }
+
+  /** Lists the members: all in a room of up to 500, otherwise up to 50. */
+  who(): Promise<Answer> {
+    return this.send({ t: 'who', c: this.newId() });
   }
 
   /** Reports the room to its moderators and operators, or the message with this id. */
@@ -217,6 +243,7 @@ export class RoomClient {
 
   /** Counts a like; likes of a second go together. */
   like(): void {
+    if (this.isClosed) return;
     this.likes = Math.min(this.likes + 1, MAX_LIKES);
     if (this.likesTimer !== undefined) return;
     this.sendLikes();
@@ -233,8 +260,12 @@ export class RoomClient {
     }, LIKES_EVERY_MS);
   }
 
+  private get isClosed(): boolean {
+    return this.phase === 'closed' || this.phase === 'expired';
+  }
+
   private send(frame: { readonly c: string } & Record<string, unknown>): Promise<Answer> {
-    if (this.closedForGood) return Promise.resolve({ ok: false, code: 'unavailable' });
+    if (this.isClosed) return Promise.resolve({ ok: false, code: 'unavailable' });
     return this.outbox.send(frame);
   }
 
@@ -250,21 +281,21 @@ export class RoomClient {
   }
 
   /** Opens a connection. Beside another one it takes its place as soon as it is open. */
-  private dial(way: Way, isProbe = false): Socket {
+  private dial(way: Way): Socket {
     let own: Socket | null = null;
     // Events of a socket that was given up mean nothing.
     const isCurrent = (): boolean => own !== null && this.socket === own;
     const events: SocketEvents = {
       opened: () => {
-        if (isProbe && own !== null) this.adopt(own);
+        if (own !== null && own === this.candidate) this.adopt(own);
         if (isCurrent()) this.sayHello();
       },
       text: (text) => {
         if (isCurrent()) this.receive(text);
       },
-      closed: (code) => {
-        if (isCurrent()) this.lost(code);
-        else if (isProbe) this.probeLater();
+      closed: (code, reason) => {
+        if (isCurrent()) this.lost(code, reason || undefined);
+        else if (own !== null && own === this.candidate) this.probeLater();
       },
     };
     if (way === 'http') {
@@ -282,10 +313,11 @@ export class RoomClient {
   /** Looks whether WebSockets get through by now, while the other way is in use. */
   private probeLater(): void {
     clearTimeout(this.probe);
+    this.candidate = null;
     if (this.route.way !== 'http' || this.inRoomSince === null) return;
     this.probe = setTimeout(() => {
       try {
-        this.dial('socket', true);
+        this.candidate = this.dial('socket');
       } catch {
         this.probeLater();
       }
@@ -293,10 +325,7 @@ export class RoomClient {
   }
 
   private adopt(socket: Socket): void {
-    if (this.route.way !== 'http' || this.inRoomSince === null) {
-      socket.close();
-      return;
-    }
+    this.candidate = null;
     this.route.probed();
     this.disconnect();
     this.socket = socket;
@@ -305,13 +334,15 @@ export class RoomClient {
 
   /** Lets the connection go, without a word to the application. */
   private disconnect(): void {
-    const { socket } = this;
-    this.socket = null;
+    const { socket, candidate } = this;
+    this.generation += 1;
+    this.socket = this.candidate = null;
     this.inRoomSince = null;
     this.outbox.disconnected();
     for (const timer of [this.retry?.timer, this.check, this.renewal, this.probe]) clearTimeout(timer);
     this.retry = null;
     socket?.close();
+    candidate?.close();
   }
 
   private sayHello(): void {
@@ -360,6 +391,7 @@ export class RoomClient {
         break;
       case 'ok':
       case 'history':
+      case 'who':
       case 'held':
       case 'err':
         this.outbox.answered(frame);
@@ -370,6 +402,16 @@ export class RoomClient {
       case 'bye':
         this.bidden(frame);
         break;
+    }
+    this.deliver();
+  }
+
+  /** Calls the handlers. If one closes the client, the rest waits for the next `start`, which resumes after it. */
+  private deliver(): void {
+    while (this.phase === 'running') {
+      const event = this.pending.shift();
+      if (event === undefined) return;
+      callHandler(() => event(this.options.events));
     }
   }
 
@@ -392,18 +434,18 @@ export class RoomClient {
     const known = state === undefined ? [] : [...state.chat, ...state.paid];
     if (state !== undefined && hasForgotten) {
       // The whole cluster was restarted and knows less than this member: what was told stays.
-      this.options.events.welcome?.(rest);
+      this.pending.push((events) => events.welcome?.(rest));
       const pin: Item = { t: 'set', id: `pin-${Date.now()}`, ts: this.now(), k: 'pin', v: state.pin ?? '' };
       this.tell([pin, ...known]);
     } else {
       // What the state has is not told again.
       for (const item of known) this.remember(item.id);
-      this.options.events.welcome?.(welcome);
+      this.pending.push((events) => events.welcome?.(welcome));
     }
     if (state !== undefined) this.resetKeys(state);
     this.tell([...(state?.app ?? []), ...(welcome.m ?? [])], welcome.d);
     this.tellCounters(welcome.s);
-    this.options.events.namedCounters?.(welcome.n ?? {});
+    this.pending.push((events) => events.namedCounters?.(welcome.n ?? {}));
     this.outbox.connected();
   }
 
@@ -412,14 +454,14 @@ export class RoomClient {
     this.position = epoch === undefined ? null : { e: epoch, o };
     this.tell(m ?? [], d);
     this.tellCounters(s);
-    if (n !== undefined) this.options.events.namedCounters?.(n);
+    if (n !== undefined) this.pending.push((events) => events.namedCounters?.(n));
   }
 
   private tell(items: readonly Item[], leftOut: Readonly<Record<string, number>> = {}): void {
     const news = items.filter((item) => this.remember(item.id) || item.combo !== undefined);
     const said = Object.entries(leftOut).filter(([lane]) => lane !== AMBIENT);
     const over = said.reduce((sum, [, count]) => sum + Number(count), 0);
-    if (news.length > 0 || over > 0) this.options.events.items?.(news, over);
+    if (news.length > 0 || over > 0) this.pending.push((events) => events.items?.(news, over));
     const changes = news.filter((item) => item.t === 'set');
     if (changes.length > 0) this.changeKeys(changes);
   }
@@ -434,7 +476,8 @@ export class RoomClient {
       if (v === '') this.keys.delete(k);
       else this.keys.set(k, v);
     }
-    this.options.events.keys?.(new Map(this.keys));
+    const keys = new Map(this.keys);
+    this.pending.push((events) => events.keys?.(keys));
   }
 
   /** Whether it is news. */
@@ -451,7 +494,7 @@ export class RoomClient {
   private tellCounters(counters: Counters | undefined): void {
     if (counters === undefined || (this.counters !== null && counters.v < this.counters.v)) return;
     this.counters = counters;
-    this.options.events.counters?.(counters);
+    this.pending.push((events) => events.counters?.(counters));
   }
 
   private bidden(frame: Frame): void {
@@ -463,77 +506,91 @@ export class RoomClient {
     }
   }
 
-  private lost(code: number): void {
+  private lost(code: number, reason?: string): void {
     const livedMs = this.inRoomSince === null ? null : Date.now() - this.inRoomSince;
     this.disconnect();
     if (code === ABNORMAL || code === SILENT) this.route.broken(livedMs);
     if (code === TOKEN_IS_OVER && this.options.renew !== undefined && this.renewals < MAX_RENEWALS) {
-      this.renewThenConnect(this.options.renew);
+      this.renewThenConnect(reason);
       return;
     }
     if (FINAL_CODES.includes(code)) {
-      this.closedForGood = true;
-      this.outbox.end();
-      this.options.events.lost?.(null, code, this.route.way);
+      this.close();
+      if (code === TOKEN_IS_OVER) this.phase = 'expired';
+      callHandler(() => this.options.events.lost?.(null, code, this.route.way, reason));
       return;
     }
     // An edge that worked until the connection was cut is the best one to come back to.
     const isGood = livedMs !== null && code === ABNORMAL && this.byeAfterMs === null;
     if (!isGood) this.edge += 1;
-    this.later(code, () => this.connect());
+    this.later(code, reason, () => this.connect());
   }
 
   /** Asks for a newer token until the application answers; then it is tried. */
-  private renewThenConnect(renew: () => Promise<string | null>): void {
-    this.later(TOKEN_IS_OVER, () => {
+  private renewThenConnect(reason: string | undefined): void {
+    this.later(TOKEN_IS_OVER, reason, () => {
       this.retry = null;
-      void renew().then(
-        (token) => {
-          if (this.closedForGood) return;
+      const { generation } = this;
+      void this.requestToken().then(
+        () => {
+          if (generation !== this.generation) return;
           this.renewals += 1;
-          if (token !== null) this.token = token;
           this.connect();
         },
         () => {
-          if (!this.closedForGood) this.renewThenConnect(renew);
+          if (generation === this.generation) this.renewThenConnect(reason);
         },
       );
     });
   }
 
+  /** Keeps the application's token for the next hello, unless another was set meanwhile. */
+  private async requestToken(): Promise<string | null> {
+    const { token: before, options: { renew } } = this;
+    const token = (await renew?.()) ?? null;
+    if (token !== null && this.token === before) this.token = token;
+    return token;
+  }
+
   /** Runs the next try after a pause, which the server names or which grows. */
-  private later(code: number, run: () => void): void {
+  private later(code: number, reason: string | undefined, run: () => void): void {
     const delay = this.byeAfterMs ?? (PAUSES_MS[code] ?? 0) + retryDelayMs(this.attempt, this.random());
     const isBidden = this.byeAfterMs !== null;
     this.byeAfterMs = null;
     this.attempt += 1;
     this.retry = { timer: setTimeout(run, delay), run, isBidden };
-    this.options.events.lost?.(delay, code, this.route.way);
+    callHandler(() => this.options.events.lost?.(delay, code, this.route.way, reason));
   }
 
   /** Has a newer token ready before the one in use ends. */
   private renewBefore(until: number | undefined): void {
     clearTimeout(this.renewal);
-    const { renew } = this.options;
-    if (until === undefined || renew === undefined) return;
+    if (until === undefined || this.options.renew === undefined) return;
     const leftMs = until - this.now();
     const delay = Math.max(leftMs - RENEW_AHEAD_MS, leftMs / 3, MIN_RENEW_MS);
-    this.renewal = setTimeout(() => void this.renewNow(renew, until), Math.min(delay, MAX_TIMER_MS));
+    this.renewal = setTimeout(() => void this.renewNow(until), Math.min(delay, MAX_TIMER_MS));
   }
 
-  private async renewNow(renew: () => Promise<string | null>, until: number): Promise<void> {
-    const { socket } = this;
-    const token = await renew().catch(() => null);
-    this.token = token ?? this.token;
+  private async renewNow(until: number): Promise<void> {
+    const { generation } = this;
+    const token = await this.requestToken().catch(() => null);
     // The welcome of another connection has set its own time.
-    if (this.socket !== socket) return;
-    if (token !== null && this.route.way === 'http') {
+    if (generation !== this.generation) return;
+    if (token === null) this.renewBefore(until);
+    else await this.presentToken(token, () => this.renewBefore(until));
+  }
+
+  private async presentToken(token: string, refused: () => void): Promise<void> {
+    if (this.route.way === 'http') {
       // An event stream ends with the token that opened it.
       this.connect();
       return;
     }
-    const answer = token === null ? null : await this.send({ t: 'token', c: this.newId(), token });
-    if (this.socket === socket) this.renewBefore(answer?.ok === true ? answer.until : until);
+    const { generation } = this;
+    const answer = await this.send({ t: 'token', c: this.newId(), token });
+    if (generation !== this.generation) return;
+    if (answer.ok) this.renewBefore(answer.until);
+    else refused();
   }
 
   private newId(): string {
@@ -553,6 +610,6 @@ function openBrowserSocket(url: string, events: SocketEvents): Socket {
   socket.onmessage = (message) => {
     if (typeof message.data === 'string') events.text(message.data);
   };
-  socket.onclose = (close) => events.closed(close.code);
+  socket.onclose = (close) => events.closed(close.code, close.reason);
   return { send: (text) => socket.send(text), close: () => socket.close(1000) };
 }

@@ -48,14 +48,14 @@ export interface Item {
 export type NamedCounters = Readonly<Record<string, { readonly v: number; readonly by?: Readonly<Record<string, number>> }>>;
 
 /** A room as a new member is shown it. */
-export interface RoomState {
+export interface RoomState<I extends Item = Item> {
   readonly live: boolean;
   readonly mode?: Mode;
   readonly pin?: string;
   readonly kv?: Readonly<Record<string, { readonly v: string; readonly ver: number }>>;
-  readonly chat: readonly Item[];
-  readonly paid: readonly Item[];
-  readonly app?: readonly Item[];
+  readonly chat: readonly I[];
+  readonly paid: readonly I[];
+  readonly app?: readonly I[];
 }
 
 export interface Counters {
@@ -70,7 +70,7 @@ export interface Position {
   readonly o: number;
 }
 
-export interface Welcome {
+export interface Welcome<I extends Item = Item> {
   readonly sid?: string;
   readonly uid: string;
   /** What this member may do. */
@@ -80,7 +80,7 @@ export interface Welcome {
   readonly recovered: boolean;
   readonly lim?: { readonly chat_ms: number; readonly len: number; readonly rate: number };
   /** The room anew; absent when all that was missed comes as items. */
-  readonly state?: RoomState;
+  readonly state?: RoomState<I>;
 }
 
 /** The fields of a welcome that only the client needs. */

@@ -4,11 +4,14 @@
  * In: the frames a client would send on a WebSocket. Out: the frames of the server, and the same close codes.
  * The hello opens the stream; what else is said goes in requests of its own, which bring their answers.
  */
+import { detailOf, isProblem } from '../base/problem';
 import { readFrame } from './frames';
 import type { Socket, SocketEvents } from './client';
 
 /** What a request reports. */
 export interface Exchange {
+  /** The response is an event stream, which must not time out. */
+  readonly isStream?: boolean;
   /** The head has come. */
   head(status: number, type: string, retryAfterS: number | null): void;
   /** A part of the body. */
@@ -28,8 +31,6 @@ const CODES: Readonly<Record<number, number>> = { 401: 4003, 403: 4005, 404: 400
 const REFUSALS: Readonly<Record<number, string>> = { 400: 'bad_request', 401: 'unauthorised', 403: 'forbidden' };
 /** When to say again what a busy server did not take. */
 const RETRY_MS = 1_000;
-/** What the server's own refusals are written in; others are those of a proxy. */
-const PROBLEM = 'application/problem+json';
 /** The longest event; a stream with a longer one is broken. */
 const MAX_EVENT_CHARS = 1 << 20;
 
@@ -78,22 +79,26 @@ class HttpSocket implements Socket {
 
   /** Reads the room's events until they end. */
   private listen(hello: string): void {
-    let [isStream, rest] = [false, ''];
+    let [isStream, rest, refusal] = [false, '', ''];
     this.request(hello, {
+      isStream: true,
       head: (status, type, retryAfterS) => {
         isStream = status === 200 && type.startsWith('text/event-stream');
         if (isStream) return;
-        this.code = type.startsWith(PROBLEM) ? (CODES[status] ?? ABNORMAL) : ABNORMAL;
+        this.code = isProblem(type) ? (CODES[status] ?? ABNORMAL) : ABNORMAL;
         if (retryAfterS !== null) this.tell({ t: 'bye', code: this.code, after_ms: retryAfterS * 1000 });
       },
       part: (text) => {
-        if (!isStream) return;
+        if (!isStream) {
+          refusal = (refusal + text).slice(0, MAX_EVENT_CHARS);
+          return;
+        }
         const lines = (rest + text).split('\n');
         rest = lines.pop() ?? '';
         for (const line of lines) this.line(line);
         if (rest.length > MAX_EVENT_CHARS) this.end();
       },
-      end: () => this.end(),
+      end: () => this.end(detailOf(refusal)),
     });
   }
 
@@ -124,24 +129,29 @@ class HttpSocket implements Socket {
   }
 
   private request(body: string, exchange: Exchange): void {
-    const stop = this.post(this.url, body, {
-      ...exchange,
-      end: () => {
-        this.stops.delete(stop);
-        if (!this.isOver) exchange.end();
-      },
-    });
+    let abort: (() => void) | undefined;
+    const stop = (): void => abort?.();
+    const end = (): void => {
+      this.stops.delete(stop);
+      if (!this.isOver) exchange.end();
+    };
     this.stops.add(stop);
+    try {
+      abort = this.post(this.url, body, { ...exchange, end });
+    } catch {
+      // Later, like a network error: the caller is in the middle of sending.
+      void Promise.resolve().then(end);
+    }
   }
 
   private tell(frame: object | string): void {
     if (!this.isOver) this.events.text(typeof frame === 'string' ? frame : JSON.stringify(frame));
   }
 
-  private end(): void {
+  private end(reason?: string): void {
     if (this.isOver) return;
     this.close();
-    this.events.closed(this.code);
+    this.events.closed(this.code, reason);
   }
 }
 

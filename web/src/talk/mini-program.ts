@@ -10,6 +10,7 @@ import type { Post } from './http-socket';
 export { LivePlayerQoe } from '../qoe/live-player';
 export { RoomClient } from './client';
 export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
+export type { ItemOf, RoomItem } from './items';
 export { reasonOf } from './pause';
 
 /** A `SocketTask` of WeChat, as far as it is needed. */
@@ -18,7 +19,7 @@ export interface SocketTask {
   close(how: { readonly code: number }): void;
   onOpen(listener: () => void): void;
   onMessage(listener: (message: { readonly data: unknown }) => void): void;
-  onClose(listener: (close: { readonly code?: number }) => void): void;
+  onClose(listener: (close: { readonly code?: number; readonly reason?: string }) => void): void;
   onError(listener: () => void): void;
 }
 
@@ -39,36 +40,45 @@ export interface RequestOptions {
   readonly enableChunked: true;
   /** Not parsed as JSON. */
   readonly dataType: 'text';
+  readonly timeout?: number;
   success(answer: { readonly statusCode: number; readonly header: Headers; readonly data: unknown }): void;
   complete(): void;
 }
 
 /** What opens one or the other. */
 export interface Wx {
-  connectSocket(options: { readonly url: string; readonly protocols: readonly string[] }): SocketTask;
+  connectSocket(options: { readonly url: string; readonly protocols: string[] }): SocketTask;
   request(options: RequestOptions): RequestTask;
 }
 
 /** No close frame came (RFC 6455, 7.1.5): what an error means. */
 const ABNORMAL = 1006;
+/** WeChat ends a request after 60 s by default, even while data arrives. The client detects a dead stream itself. */
+const STREAM_TIMEOUT_MS = 24 * 3_600_000;
 
 /** Opens sockets by `wx.connectSocket`. */
 export function socketsOf(wx: Pick<Wx, 'connectSocket'>): (url: string, events: SocketEvents) => Socket {
   return (url, events) => {
     const task = wx.connectSocket({ url, protocols: [PROTOCOL] });
-    let isOver = false;
-    // After an error a close may come or not, by the version of the base library.
-    const end = (code: number): void => {
-      if (!isOver) events.closed(code);
-      isOver = true;
+    let [isOver, isClosed] = [false, false];
+    const close = (): void => {
+      isClosed = true;
+      task.close({ code: 1000 });
     };
-    task.onOpen(() => events.opened());
+    // After an error a close may come or not, by the version of the base library.
+    const end = (code: number, reason?: string): void => {
+      if (isOver) return;
+      isOver = true;
+      events.closed(code, reason);
+    };
+    // Closing a task that is still connecting can fail, and a mini program has only five sockets.
+    task.onOpen(() => (isClosed ? close() : events.opened()));
     task.onMessage(({ data }) => {
       if (typeof data === 'string') events.text(data);
     });
-    task.onClose(({ code }) => end(code ?? ABNORMAL));
+    task.onClose(({ code, reason }) => end(code ?? ABNORMAL, reason));
     task.onError(() => end(ABNORMAL));
-    return { send: (text) => task.send({ data: text }), close: () => task.close({ code: 1000 }) };
+    return { send: (text) => task.send({ data: text }), close };
   };
 }
 
@@ -90,6 +100,7 @@ export function postsOf(wx: Pick<Wx, 'request'>): Post {
       data: body,
       enableChunked: true,
       dataType: 'text',
+      ...(exchange.isStream === true ? { timeout: STREAM_TIMEOUT_MS } : {}),
       success: ({ statusCode, header, data }) => {
         head(statusCode, header);
         // An answer that came whole was no chunk.

@@ -5,20 +5,23 @@
  * for each. After a reconnect they are sent again one by one, in order, under the same ids: for the server
  * each is the same frame, whether it had come or not. A refusal for being too soon then says how long to wait.
  */
-import type { Frame, Item } from './frames';
+import type { Frame, Item, User } from './frames';
 
 /** What became of something sent. */
-export type Answer = Accepted | Refused;
+export type Answer<I extends Item = Item> = Accepted<I> | Refused;
 
-export interface Accepted {
+export interface Accepted<I extends Item = Item> {
   readonly ok: true;
   readonly id: string;
   readonly fanout: string;
   /** Of `count`: the counter's value right after the addition. */
   readonly value?: number;
   /** Of `history`: the page, oldest first, and the `before` of the next one. */
-  readonly items?: readonly Item[];
+  readonly items?: readonly I[];
   readonly next?: string;
+  /** Of `who`: members, host and moderators first, and how many there are in all. */
+  readonly users?: readonly User[];
+  readonly online?: number;
   /** Of a new token: its end on the server's clock. */
   readonly until?: number;
 }
@@ -39,7 +42,7 @@ const MAX_FRAME_BYTES = 4096;
 const TOO_SOON: readonly string[] = ['rate_limited', 'slow_mode', 'unavailable'];
 const MAX_PAUSE_MS = 10_000;
 /** Kinds that every home recognises again: they are repeated while the room moves, too. */
-const REPEATABLE: readonly unknown[] = ['gift', 'count', 'app', 'history'];
+const REPEATABLE: readonly unknown[] = ['gift', 'count', 'app', 'history', 'who'];
 /** Repetitions of one frame after refusals; then the refusal is its answer. */
 const MAX_RETRIES = 20;
 
@@ -119,6 +122,7 @@ export class Outbox {
 
 function answerOf(frame: Frame): Answer {
   if (frame.t === 'held') return { ok: false, code: 'held' };
+  if (frame.t === 'who') return { ok: true, id: '', fanout: '', users: frame['u'] ?? [], online: frame['on'] } as Answer;
   const { id = '', f: fanout = '', v: value, m: items, next, until, code = 'unavailable', retry_ms: retryMs, why } = frame;
   return (frame.t === 'err' ? { ok: false, code, retryMs, why } : { ok: true, id, fanout, value, items, next, until }) as Answer;
 }

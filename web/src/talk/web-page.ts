@@ -3,6 +3,9 @@ import type { RoomClient } from './client';
 
 export { RoomClient } from './client';
 export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
+export type { ItemOf, RoomItem } from './items';
+// In a mini program the package's name leads to `mini-program.ts`, but the compiler reads the types of this entry.
+export { LivePlayerQoe, postsOf, socketsOf } from './mini-program';
 export { reasonOf } from './pause';
 
 /** Reconnects at once when the browser changes its network or wakes up. The result stops that. */
