@@ -65,6 +65,8 @@ export interface Engine {
   setQuality(quality: Quality): boolean;
   /** Limits its own choice of renditions while it plays. False if that takes another engine. */
   setCeiling(ceiling: Quality): boolean;
+  /** Changes to a newer token while it plays. False if that takes another engine. */
+  setToken(token: string): boolean;
   figures(): Figures;
   destroy(): void;
 }

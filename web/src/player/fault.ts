@@ -20,6 +20,10 @@ export interface Fault {
   readonly kind: FaultKind;
   /** For the overlay and bug reports: what the library or the server said. */
   readonly detail: string;
+  /** Of `denied`: 401 if another token may help, otherwise 403. */
+  readonly status?: number;
+  /** Of `denied`: the server's explanation, if it gave one. */
+  readonly reason?: string;
 }
 
 const SENTENCES: Record<FaultKind, string> = {
@@ -36,7 +40,21 @@ const SENTENCES: Record<FaultKind, string> = {
 
 /** A human sentence for `fault`. */
 export function faultSentence(fault: Fault): string {
+  // The reason of a 401 is about the token's form, which is of no use to a viewer.
+  if (fault.status === 403 && fault.reason !== undefined) return `The server refused playback. ${sentenceOf(fault.reason)}`;
   return SENTENCES[fault.kind];
+}
+
+/** Problem details are lowercase fragments. */
+export function sentenceOf(reason: string): string {
+  return reason.charAt(0).toUpperCase() + reason.slice(1) + (reason.endsWith('.') ? '' : '.');
+}
+
+/** The fault that a failed response stands for. */
+export function faultOfStatus(status: number, detail: string, reason?: string): Fault {
+  const kind = faultKindOfStatus(status);
+  if (kind !== 'denied') return { kind, detail };
+  return reason === undefined ? { kind, detail, status } : { kind, detail: `${detail}: ${reason}`, status, reason };
 }
 
 /** The kind that an HTTP status stands for; status 0 is a request that got no answer. */

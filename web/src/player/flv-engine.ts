@@ -8,10 +8,13 @@
 import mpegts from 'mpegts.js';
 import { Chaser, follow } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents, type Figures } from './engine';
-import { faultKindOfStatus, type FaultKind } from './fault';
+import type { Fault } from './fault';
+import { loaderOf } from './flv-loader';
+import { FlvSource } from './flv-source';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { MAIN } from './renditions';
+import { withToken } from './room';
 
 /** Buffered and not yet shown: the target, and what still counts as live. */
 const TARGET_LATENCY_S = 0.3;
@@ -34,6 +37,7 @@ type Player = ReturnType<typeof mpegts.createPlayer>;
 export class FlvEngine implements Engine {
   readonly library = 'mpegts.js';
   private readonly player: Player;
+  private readonly source: FlvSource;
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly chaser = new Chaser();
   private formatTimer: ReturnType<typeof setTimeout> | undefined;
@@ -44,9 +48,11 @@ export class FlvEngine implements Engine {
     private readonly url: string,
     private readonly events: EngineEvents,
   ) {
+    this.source = new FlvSource(url, (fault) => this.fail(fault));
     this.player = mpegts.createPlayer(
       { type: 'flv', isLive: true, url },
       {
+        customLoader: loaderOf(this.source),
         enableStashBuffer: false,
         lazyLoad: false,
         statisticsInfoReportInterval: REPORT_MS,
@@ -55,9 +61,7 @@ export class FlvEngine implements Engine {
         autoCleanupMinBackwardDuration: 10,
       },
     );
-    this.player.on(mpegts.Events.ERROR, (type: string, detail: string, info: { code?: number; msg?: string }) =>
-      this.onError(type, detail, info),
-    );
+    this.player.on(mpegts.Events.ERROR, (_type: string, detail: string, info: { code?: number; msg?: string }) => this.onError(detail, info));
     this.player.on(mpegts.Events.LOADING_COMPLETE, () => this.finish());
     this.player.on(mpegts.Events.STATISTICS_INFO, (info: { speed?: number }) => {
       this.bitrate.add((info.speed ?? 0) * 1024 * 8 * (REPORT_MS / 1000), REPORT_MS / 1000);
@@ -95,6 +99,11 @@ export class FlvEngine implements Engine {
     return false;
   }
 
+  setToken(token: string): boolean {
+    this.source.moveTo(withToken(this.url, token));
+    return true;
+  }
+
   figures(): Figures {
     const behindS = this.behindS();
     if (behindS === null) return NO_FIGURES;
@@ -113,6 +122,7 @@ export class FlvEngine implements Engine {
   destroy(): void {
     this.over = true;
     clearTimeout(this.formatTimer);
+    this.source.close();
     this.player.destroy();
     this.video.playbackRate = 1;
   }
@@ -122,24 +132,21 @@ export class FlvEngine implements Engine {
     return bufferedAheadS(this.video.buffered, this.video.currentTime);
   }
 
-  private onError(type: string, detail: string, info: { code?: number; msg?: string }): void {
+  private onError(detail: string, info: { code?: number; msg?: string }): void {
     const text = `${detail}: ${info.msg ?? ''} ${info.code ?? ''}`.trim();
-    if (type === mpegts.ErrorTypes.NETWORK_ERROR) {
-      const refused = detail === mpegts.ErrorDetails.NETWORK_STATUS_CODE_INVALID;
-      this.fail(refused ? faultKindOfStatus(info.code ?? 0) : 'network', text);
-    } else if (detail === mpegts.ErrorDetails.MEDIA_MSE_ERROR) {
-      this.fail('decode', text);
+    if (detail === mpegts.ErrorDetails.MEDIA_MSE_ERROR) {
+      this.fail({ kind: 'decode', detail: text });
     } else if (this.formatTimer === undefined) {
       this.formatTimer = setTimeout(() => {
-        if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA) this.fail('codec', text);
+        if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA) this.fail({ kind: 'codec', detail: text });
       }, FORMAT_PATIENCE_MS);
     }
   }
 
-  private fail(kind: FaultKind, detail: string): void {
+  private fail(fault: Fault): void {
     if (this.over) return;
     this.over = true;
-    this.events.fault({ kind, detail });
+    this.events.fault(fault);
   }
 
   private finish(): void {

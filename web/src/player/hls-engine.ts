@@ -10,7 +10,8 @@ import Hls, { ErrorDetails, ErrorTypes, Events } from 'hls.js/light';
 import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
 import { Chaser, follow, shouldJump, StartSkip } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents, type Figures, type Latency } from './engine';
-import { faultKindOfStatus, type Fault } from './fault';
+import { faultOfStatus, type Fault } from './fault';
+import { HlsAccess } from './hls-access';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { Prefetcher } from './prefetch';
@@ -64,6 +65,7 @@ export class HlsEngine implements Engine {
   private readonly prefetcher = new Prefetcher();
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly startSkip = new StartSkip();
+  private readonly access = new HlsAccess();
   private over = false;
 
   /** Whether hls.js can run in this browser. */
@@ -80,7 +82,7 @@ export class HlsEngine implements Engine {
     private readonly events: EngineEvents,
   ) {
     const retry = requestRetry(() => this.hls.pathways.length > 1);
-    this.hls = new Hls(config(lowLatency, retry));
+    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup: this.access.xhrSetup });
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
     this.hls.on(Events.MANIFEST_PARSED, () => {
       // Time 0 is the start of the first playlist loaded, and hls.js stalls on one that reaches further back. A young
@@ -145,6 +147,11 @@ export class HlsEngine implements Engine {
 
   setCeiling(ceiling: Quality): boolean {
     this.hls.autoLevelCapping = this.levelOf(ceiling);
+    return true;
+  }
+
+  setToken(token: string): boolean {
+    this.access.token = token;
     return true;
   }
 
@@ -218,9 +225,11 @@ export class HlsEngine implements Engine {
   }
 
   private onError(data: ErrorData): void {
-    if (!data.fatal || this.over) return;
+    // hls.js would try the other renditions and edges first, which refuse the same viewer.
+    const refusal = this.access.refusalOf(data);
+    if (this.over || (!data.fatal && refusal === null)) return;
     this.over = true;
-    this.events.fault(faultOf(data));
+    this.events.fault(refusal ?? faultOf(data, this.access.isStale(data)));
   }
 
   private finish(certain: boolean): void {
@@ -273,12 +282,12 @@ function config(lowLatency: boolean, errorRetry: RetryConfig): Partial<HlsConfig
   };
 }
 
-function faultOf(data: ErrorData): Fault {
+function faultOf(data: ErrorData, hadOldToken: boolean): Fault {
   const status = data.response?.code;
   const detail = `${data.details}${status ? ` (HTTP ${status})` : ''}: ${data.error.message}`;
   if (CODEC_ERRORS.has(data.details)) return { kind: 'codec', detail };
   if (data.type === ErrorTypes.MEDIA_ERROR || data.type === ErrorTypes.MUX_ERROR) return { kind: 'decode', detail };
   // Only a playlist's 404 says that the room is gone; a segment's says that we were late.
-  if (PLAYLIST_ERRORS.has(data.details)) return { kind: faultKindOfStatus(status ?? 0), detail };
+  if (PLAYLIST_ERRORS.has(data.details) && !hadOldToken) return faultOfStatus(status ?? 0, detail);
   return { kind: 'network', detail };
 }

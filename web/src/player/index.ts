@@ -5,6 +5,7 @@ import { DEFAULT_PROTOCOL, type Protocol } from './protocol';
 import { parseRoom } from './room';
 
 export { Player, type Protocol };
+export { faultSentence, type Fault } from './fault';
 export type { Stats } from './stats';
 export type { State } from './supervisor';
 

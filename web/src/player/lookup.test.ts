@@ -50,7 +50,7 @@ describe('a look-up', () => {
     const status = (code: number, headers = {}) => ({ '/live/demo.m3u8': new Response('', { status: code, headers }) });
     expect(await ask({})).toEqual({ kind: 'absent' });
     expect(await ask({ '/live/demo.m3u8': multivariant() })).toEqual({ kind: 'absent' });
-    expect(await ask(status(403))).toEqual({ kind: 'denied' });
+    expect(await ask(status(403))).toEqual({ kind: 'denied', fault: { kind: 'denied', status: 403, detail: 'the server refused' } });
     expect(await ask(status(503, { 'Retry-After': '2' }))).toEqual({ kind: 'busy', retryAfterMs: 2_000 });
     expect(await ask(status(503, { 'Retry-After': '86400' }))).toEqual({ kind: 'busy', retryAfterMs: MAX_RETRY_AFTER_MS });
     expect(await ask(status(429, { 'Retry-After': 'soon' }))).toEqual({ kind: 'busy', retryAfterMs: 1_000 });

@@ -5,7 +5,8 @@
  * players, so it needs nothing from the server that a viewer does not get, and tells apart what players
  * cannot: a room that is gone, one that ended, one whose publisher is silent, one whose player froze.
  */
-import { faultKindOfStatus } from './fault';
+import { readDetail } from '../base/problem';
+import { faultKindOfStatus, faultOfStatus, type Fault } from './fault';
 
 /** The server may hold a request for a room that is just starting for 10 s. */
 export const LOOKUP_TIMEOUT_MS = 15_000;
@@ -23,44 +24,57 @@ export type Verdict =
   | { readonly kind: 'absent' }
   /** Known, but not to be had right now. */
   | { readonly kind: 'busy'; readonly retryAfterMs: number }
-  | { readonly kind: 'denied' }
+  | { readonly kind: 'denied'; readonly fault: Fault }
   /** No answer, or one that makes no sense. */
   | { readonly kind: 'unreachable'; readonly detail: string };
 
 type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
 /** Looks the room up; never throws. */
-export async function lookUp(multivariantUrl: string, fetcher: Fetch = (url, init) => fetch(url, init)): Promise<Verdict> {
+export async function lookUp(multivariantUrl: string, fetcher: Fetch = (url, init) => fetch(url, init), signal?: AbortSignal): Promise<Verdict> {
   const abort = new AbortController();
-  const timer = setTimeout(() => abort.abort(), LOOKUP_TIMEOUT_MS);
+  const cancel = (): void => abort.abort();
+  const timer = setTimeout(cancel, LOOKUP_TIMEOUT_MS);
+  signal?.addEventListener('abort', cancel);
   const init: RequestInit = { cache: 'no-store', signal: abort.signal };
   try {
     const multivariant = await fetcher(multivariantUrl, init);
-    if (!multivariant.ok) return verdictOfStatus(multivariant);
+    if (!multivariant.ok) return await verdictOfStatus(multivariant);
     const mediaUrl = firstVariant(await multivariant.text(), multivariantUrl);
     if (mediaUrl === null) return { kind: 'unreachable', detail: 'no stream in the multivariant playlist' };
     const media = await fetcher(mediaUrl, init);
-    if (!media.ok) return verdictOfStatus(media);
+    if (!media.ok) return await verdictOfStatus(media);
     return readMediaPlaylist(await media.text());
   } catch (error) {
     return { kind: 'unreachable', detail: error instanceof Error ? error.message : String(error) };
   } finally {
     clearTimeout(timer);
+    signal?.removeEventListener('abort', cancel);
   }
 }
 
-/** Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts. */
-export function lookUpAny(urls: readonly string[], ask = lookUp): Promise<{ url: string; verdict: Verdict }> {
+/**
+ * Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts.
+ * `signal` cancels all requests; the verdict is then `unreachable`.
+ */
+export function lookUpAny(urls: readonly string[], ask = lookUp, signal?: AbortSignal): Promise<{ url: string; verdict: Verdict }> {
   return new Promise((resolve) => {
+    const requests = new AbortController();
+    const finish = (url: string, verdict: Verdict): void => {
+      for (const timer of timers) clearTimeout(timer);
+      signal?.removeEventListener('abort', cancel);
+      resolve({ url, verdict });
+      requests.abort();
+    };
+    const cancel = (): void => finish(urls[0] ?? '', { kind: 'unreachable', detail: 'cancelled' });
     let pending = urls.length;
     const timers = urls.map((url, index) =>
       setTimeout(async () => {
-        const verdict = await ask(url);
-        if (verdict.kind === 'unreachable' && --pending > 0) return;
-        for (const timer of timers) clearTimeout(timer);
-        resolve({ url, verdict });
+        const verdict = await ask(url, undefined, requests.signal);
+        if (verdict.kind !== 'unreachable' || --pending === 0) finish(url, verdict);
       }, index * HEAD_START_MS),
     );
+    signal?.addEventListener('abort', cancel);
   });
 }
 
@@ -82,12 +96,12 @@ export function readMediaPlaylist(text: string): Verdict {
   return { kind: 'live', head: newest ?? '' };
 }
 
-function verdictOfStatus(response: Response): Verdict {
+async function verdictOfStatus(response: Response): Promise<Verdict> {
   switch (faultKindOfStatus(response.status)) {
     case 'not-found':
       return { kind: 'absent' };
     case 'denied':
-      return { kind: 'denied' };
+      return { kind: 'denied', fault: faultOfStatus(response.status, 'the server refused', await readDetail(response)) };
     case 'busy':
       return { kind: 'busy', retryAfterMs: retryAfterMs(response.headers.get('Retry-After')) };
     default:

@@ -45,6 +45,10 @@ export class NativeEngine implements Engine {
     return false;
   }
 
+  setToken(): boolean {
+    return false;
+  }
+
   figures(): Figures {
     const end = this.seekableEndS();
     if (end === null) return NO_FIGURES;

@@ -5,20 +5,21 @@
  * notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
  * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
  */
+import { callHandler } from '../base/handler';
 import { reportQoe } from '../qoe/browser';
 import { qoeUrl } from '../qoe/reporter';
 import { Adapter } from './adapter';
 import { CHASE_PERIOD_MS } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import { HlsEngine } from './hls-engine';
-import { lookUpAny } from './lookup';
+import { lookUp, lookUpAny } from './lookup';
 import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { probe } from './probe';
 import { engineFor, type Abilities, type Protocol } from './protocol';
 import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
-import { endpoints, roomLabel, type Endpoints, type Room } from './room';
+import { endpoints, roomLabel, withToken, type Endpoints, type Room } from './room';
 import type { Stats } from './stats';
 import { Supervisor, type Action, type State } from './supervisor';
 
@@ -26,7 +27,7 @@ const FPS_WINDOW_MS = 2_000;
 /** Share of the target latency below which the buffer is about to run out. */
 const LOW_BUFFER = 0.5;
 
-/** What the page wants to hear. */
+/** Handlers of the page. They may call the player, and may throw. */
 export interface PlayerEvents {
   /** State, volume or muting changed. */
   changed(): void;
@@ -42,12 +43,13 @@ export class Player {
   /** Those at the edges that content steering has offered. */
   private steered: readonly string[] = [];
   private readonly adapter = new Adapter(
-    (name) => probe(playlistUrl(this.urls.hls, name)),
+    (name) => probe(playlistUrl(this.urls.hls, name), this.lifetime.signal),
     () => this.applyCeiling(),
   );
   private isSoundOnly = false;
   private readonly fps = new CounterMeter(FPS_WINDOW_MS);
-  private readonly lifetime = new AbortController();
+  /** From `start` to `destroy`. Outside of it, no call touches the element or the network. */
+  private lifetime = aborted();
   private timer: ReturnType<typeof setInterval> | undefined;
   private engine: Engine | null = null;
   /** Tells an engine that is still being loaded that it is no longer wanted. */
@@ -93,8 +95,12 @@ export class Player {
     return this.soundWasBlocked && this.video.muted;
   }
 
+  /** Plays until `destroy`, after which it may be started again. */
   start({ qoe = true } = {}): void {
-    if (qoe) this.reportState = reportQoe(this, () => qoeUrl(this.origin, roomLabel(this.room), this.token), this.lifetime.signal);
+    this.destroy();
+    this.lifetime = new AbortController();
+    const url = (): string => qoeUrl(this.origin, roomLabel(this.room), this.token);
+    this.reportState = qoe ? reportQoe(this, url, this.lifetime.signal) : undefined;
     this.listen();
     this.timer = setInterval(() => this.tick(), CHASE_PERIOD_MS);
     this.run(this.supervisor.start(performance.now()));
@@ -106,13 +112,26 @@ export class Player {
     this.detach();
   }
 
-  /** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
+  /** Takes another token, and tries again if playback has failed. Only native HLS has to reload for it. */
   setToken(token: string): void {
+    this.renewToken(token);
+    if (this.state.name === 'failed') this.retry();
+  }
+
+  /** Like `setToken`, for a token with the same rights: of all failures, only that of an invalid token is retried. */
+  renewToken(token: string): void {
+    if (token === this.token) return;
+    const hadToken = this.token !== null;
     this.token = token;
-    this.urls = endpoints(this.room, this.origin, token);
-    this.entryUrl = this.urls.hls;
-    this.steered = [];
-    if (this.state.name !== 'paused') this.run(this.supervisor.start(performance.now()));
+    const urls = endpoints(this.room, this.origin, token);
+    this.entryUrl = urls.hls;
+    // The edge that content steering has chosen stays.
+    this.urls = hadToken ? { ...urls, hls: withToken(this.urls.hls, token) } : urls;
+    this.steered = hadToken ? this.steered.map((url) => withToken(url, token)) : [];
+    const { state, engine } = this;
+    const needsReload = engine !== null && !(hadToken && engine.setToken(token));
+    const wasInvalid = state.name === 'failed' && state.fault.status === 401;
+    if (wasInvalid || (needsReload && state.name !== 'paused')) this.run(this.supervisor.start(performance.now()));
   }
 
   setProtocol(protocol: Protocol): void {
@@ -146,8 +165,9 @@ export class Player {
   }
 
   pause(): void {
+    if (!this.isRunning) return;
     this.run(this.supervisor.pause(performance.now()));
-    if (this.state.name === 'paused') this.video.pause();
+    if (this.isRunning && this.state.name === 'paused') this.video.pause();
   }
 
   goLive(): void {
@@ -214,7 +234,7 @@ export class Player {
     on(video, 'play', () => {
       if (this.state.name === 'paused') this.run(supervisor.resume(performance.now()));
     });
-    on(video, 'volumechange', () => this.events.changed());
+    on(video, 'volumechange', () => this.notify());
     on(video, 'error', () => this.onMediaError());
     on(document, 'visibilitychange', () => this.onVisibility());
     on(window, 'online', () => this.run(supervisor.hurry()));
@@ -280,8 +300,17 @@ export class Player {
 
   /** Runs what the supervisor decided and tells the page if that changed its state. */
   private run(actions: readonly Action[]): void {
-    for (const action of actions) this.perform(action);
-    this.notice();
+    // A handler may destroy the player between two actions.
+    for (const action of actions) if (this.isRunning) this.perform(action);
+    if (this.isRunning) this.notice();
+  }
+
+  private get isRunning(): boolean {
+    return !this.lifetime.signal.aborted;
+  }
+
+  private notify(): void {
+    if (this.isRunning) callHandler(() => this.events.changed());
   }
 
   private shown: State | null = null;
@@ -298,7 +327,7 @@ export class Player {
       this.startupMs ??= performance.now() - this.attachedMs;
       void this.learnRenditions();
     }
-    this.events.changed();
+    this.notify();
   }
 
   /** Asks what else there is. Without an answer the stream itself is played as before. */
@@ -309,7 +338,7 @@ export class Player {
     } catch {
       return;
     }
-    this.events.changed();
+    this.notify();
   }
 
   private perform(action: Action): void {
@@ -342,72 +371,73 @@ export class Player {
       ended: (certain) =>
         queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain))),
       steered: (urls) => {
-        this.steered = urls;
-        this.urls = { ...this.urls, hls: urls[0] ?? this.urls.hls };
+        this.steered = urls.map((url) => withToken(url, this.token));
+        this.urls = { ...this.urls, hls: this.steered[0] ?? this.urls.hls };
       },
     };
     try {
-      const engine = await this.createEngine(events);
-      if (engine === null || !isCurrent()) return;
-      this.engine = engine;
-      engine.attach();
+      const create = await this.loadEngine();
+      if (!isCurrent()) return;
+      this.engine = create(events);
+      if (this.engine === null) return;
+      this.engine.attach();
       await this.play();
     } catch (error) {
       if (isCurrent()) events.fault({ kind: 'network', detail: `the player could not be loaded: ${String(error)}` });
     }
   }
 
-  /** Throws if the code of an engine that is loaded on demand cannot be had. */
-  private async createEngine(events: EngineEvents): Promise<Engine | null> {
-    const { hls, flv, wsflv } = this.urls;
-    const { ceiling } = this.adapter;
-    const quality = this.wanted ?? ceiling;
-    this.isSoundOnly = quality === AUDIO;
-    switch (engineFor(this.chosen, this.abilities)) {
-      case 'hls.js': {
-        const url = quality === AUDIO ? playlistUrl(hls, quality) : hls;
-        return new HlsEngine(this.video, url, this.chosen === 'llhls', this.wanted, ceiling, events);
+  /** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
+  private async loadEngine(): Promise<(events: EngineEvents) => Engine | null> {
+    const library = engineFor(this.chosen, this.abilities);
+    const flv = library === 'mpegts.js' ? await import('./flv-engine') : null;
+    return (events) => {
+      const { video, urls, chosen, wanted, adapter: { ceiling } } = this;
+      const quality = wanted ?? ceiling;
+      this.isSoundOnly = quality === AUDIO;
+      if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === 'flv' ? urls.flv : urls.wsflv, quality), events);
+      if (library === 'native') return new NativeEngine(video, quality === null ? urls.hls : playlistUrl(urls.hls, quality), events);
+      if (library === 'hls.js') {
+        return new HlsEngine(video, quality === AUDIO ? playlistUrl(urls.hls, quality) : urls.hls, chosen === 'llhls', wanted, ceiling, events);
       }
-      case 'native':
-        return new NativeEngine(this.video, quality === null ? hls : playlistUrl(hls, quality), events);
-      case 'mpegts.js': {
-        const { FlvEngine } = await import('./flv-engine');
-        return new FlvEngine(this.video, flvUrl(this.chosen === 'flv' ? flv : wsflv, quality), events);
-      }
-      case null:
-        events.fault({ kind: 'unsupported', detail: `no player for ${this.chosen} in this browser` });
-        return null;
-    }
+      events.fault({ kind: 'unsupported', detail: `no player for ${chosen} in this browser` });
+      return null;
+    };
   }
 
   private detach(): void {
     this.attachment += 1;
     this.adapter.interrupt();
-    if (this.engine === null) return;
+    const { engine } = this;
+    if (engine === null) return;
+    this.engine = null;
     const quality = this.playback();
     this.droppedBefore.dropped += quality.dropped;
     this.droppedBefore.frames += quality.frames;
-    this.events.leaving();
-    this.engine.destroy();
-    this.engine = null;
+    callHandler(() => this.events.leaving());
+    engine.destroy();
   }
 
   private async askServer(): Promise<void> {
     const question = ++this.lookUps;
-    const { urls } = this;
-    const { url, verdict } = await lookUpAny([...new Set([urls.hls, ...this.steered, this.entryUrl])]);
-    if (question !== this.lookUps) return;
+    const { urls, token, lifetime: { signal } } = this;
+    const { url, verdict } = await lookUpAny([...new Set([urls.hls, ...this.steered, this.entryUrl])], lookUp, signal);
+    if (signal.aborted || question !== this.lookUps) return;
+    if (verdict.kind === 'denied' && token !== this.token) return this.askServer();
     if (urls === this.urls) this.urls = { ...urls, hls: url };
     this.run(this.supervisor.verdict(performance.now(), verdict));
   }
 
   /** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */
   private async play(): Promise<void> {
-    if (await this.tryToPlay()) return;
+    const { attachment } = this;
+    // By the time the browser decides, the element may belong to another engine or player.
+    const isSettled = async (): Promise<boolean> => (await this.tryToPlay()) || attachment !== this.attachment;
+    if (await isSettled()) return;
     if (!this.video.muted) {
       this.video.muted = true;
       this.soundWasBlocked = true;
-      if (await this.tryToPlay()) return;
+      if (await isSettled()) return;
     }
     this.run(this.supervisor.pause(performance.now()));
   }
@@ -426,4 +456,10 @@ export class Player {
     const quality = this.video.getVideoPlaybackQuality?.();
     return { dropped: quality?.droppedVideoFrames ?? 0, frames: quality?.totalVideoFrames ?? 0 };
   }
+}
+
+function aborted(): AbortController {
+  const controller = new AbortController();
+  controller.abort();
+  return controller;
 }

@@ -8,10 +8,12 @@ const ANSWER_MS = 3_000;
 const DOWNLOAD = { ms: 250, roundTrips: 3 };
 
 /** Seconds of media that arrive in a second; null without an answer. */
-export async function probe(playlistUrl: string): Promise<number | null> {
+export async function probe(playlistUrl: string, signal?: AbortSignal): Promise<number | null> {
   const abort = new AbortController();
   const init: RequestInit = { cache: 'no-store', signal: abort.signal };
-  let timer = setTimeout(() => abort.abort(), ANSWER_MS);
+  const cancel = (): void => abort.abort();
+  let timer = setTimeout(cancel, ANSWER_MS);
+  signal?.addEventListener('abort', cancel);
   try {
     const playlist = await (await fetch(playlistUrl, init)).text();
     const [, durationS, uri] = [...playlist.matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
@@ -31,6 +33,7 @@ export async function probe(playlistUrl: string): Promise<number | null> {
     return null;
   } finally {
     clearTimeout(timer);
-    abort.abort();
+    signal?.removeEventListener('abort', cancel);
+    cancel();
   }
 }

@@ -91,6 +91,11 @@ export function endpoints(room: Room, server: string, token: string | null = nul
   };
 }
 
+/** `url` with another token. A URL without one stays as it is, so the token reaches no further hosts. */
+export function withToken(url: string, token: string | null): string {
+  return token === null ? url : url.replace(/([?&]token=)[^&#]*/, `$1${encodeURIComponent(token)}`);
+}
+
 function isPart(part: string | undefined): part is string {
   return part !== undefined && PART.test(part) && !RESERVED_ENDING.test(part);
 }

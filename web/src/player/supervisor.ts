@@ -374,7 +374,7 @@ export class Supervisor {
         this.waitFor(nowMs, verdict.retryAfterMs);
         break;
       case 'denied':
-        this.fail(nowMs, { kind: 'denied', detail: 'the server refused' });
+        this.fail(nowMs, verdict.fault);
         break;
       case 'unreachable':
         this.reconnect(nowMs, { kind: 'network', detail: verdict.detail });

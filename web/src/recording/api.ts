@@ -1,4 +1,6 @@
 /** The recordings of a room at an edge: their URLs and their JSON. Times are milliseconds since 1970. */
+import { readDetail } from '../base/problem';
+import { sentenceOf } from '../player/fault';
 
 export interface Dvr {
   readonly broadcast: number;
@@ -35,12 +37,27 @@ export interface ChatPage {
 /** The server's limit. */
 const MAX_CLIP_MS = 3_600_000;
 
+/** A request that the edge refused. The message is for viewers. */
+export class RecordingError extends Error {
+  constructor(
+    readonly status: number,
+    /** The server's explanation. */
+    readonly reason: string | undefined,
+  ) {
+    super(explain(status, reason));
+  }
+}
+
 export class Recordings {
   /** `base` is the room's URL: `{server}/{app}/{name}`. */
   constructor(
     private readonly base: string,
-    private readonly token: string | null,
+    private token: string | null,
   ) {}
+
+  setToken(token: string): void {
+    this.token = token;
+  }
 
   url(path: string): string {
     const url = new URL(`${this.base}/${path}`);
@@ -57,7 +74,7 @@ export class Recordings {
     return this.json('recording.json');
   }
 
-  replays(after: number | null): Promise<{ replays: Replay[]; next: number | null }> {
+  replays(after: number | null = null): Promise<{ replays: Replay[]; next: number | null }> {
     return this.json(after === null ? 'replays.json' : `replays.json?after=${after}`);
   }
 
@@ -67,7 +84,7 @@ export class Recordings {
 
   private async json<T>(path: string): Promise<T> {
     const response = await fetch(this.url(path));
-    if (!response.ok) throw new Error(explain(response.status));
+    if (!response.ok) throw new RecordingError(response.status, await readDetail(response));
     return (await response.json()) as T;
   }
 }
@@ -79,7 +96,8 @@ export function clipId(broadcast: number, startMs: number, endMs: number): strin
 }
 
 /** A failure in a viewer's words. */
-export function explain(status: number | undefined): string {
+export function explain(status: number | undefined, reason?: string): string {
+  if (status === 403 && reason !== undefined) return `The server refused playback. ${sentenceOf(reason)}`;
   if (status === 401 || status === 403) return 'This needs a valid token for the room.';
   if (status === 404) return 'This was not recorded, or has been deleted.';
   return 'The recording cannot be played now. Try again in a moment.';

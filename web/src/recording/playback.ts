@@ -1,48 +1,110 @@
 /** Plays a playlist of recorded segments, by hls.js or natively, and positions it by program time. */
 import Hls from 'hls.js/light';
+import { callHandler } from '../base/handler';
+import { HlsAccess } from '../player/hls-access';
 import { explain } from './api';
 
+/** Playback has stopped. `why` is a sentence for viewers; after `status` 401, `setToken` resumes it. */
+export type PlaybackFailed = (why: string, status?: number) => void;
+
 export class Playback {
-  private readonly hls: Hls | null = null;
+  private hls: Hls | null = null;
+  private readonly access = new HlsAccess();
+  private isClosed = false;
+  private isUnauthorized = false;
 
   /** Starts at the program time `startMs`, or at the beginning. */
   constructor(
     private readonly video: HTMLVideoElement & { getStartDate?(): Date },
-    url: string,
-    startMs: number | null,
-    failed: (why: string) => void,
+    private url: string,
+    private startMs: number | null,
+    private readonly failed: PlaybackFailed,
   ) {
-    if (Hls.isSupported()) {
-      const hls = new Hls({ enableWorker: false, lowLatencyMode: false, autoStartLoad: false, backBufferLength: 60 });
-      this.hls = hls;
-      hls.once(Hls.Events.MANIFEST_PARSED, () => hls.startLoad(0));
-      hls.once(Hls.Events.LEVEL_UPDATED, () => startMs !== null && hls.startLoad(this.positionOf(startMs)));
-      hls.on(Hls.Events.ERROR, (_, error) => error.fatal && failed(explain(error.response?.code)));
-      hls.loadSource(url);
-      hls.attachMedia(video);
-    } else {
-      video.src = url;
-      video.onerror = () => failed(explain(undefined));
-      video.onloadedmetadata = () => startMs !== null && this.seek(startMs);
-    }
-    // Where autoplay is not allowed, the viewer has the play button.
-    video.play().catch(() => undefined);
+    this.load(true);
+  }
+
+  /** Takes a newer token. Native HLS, and playback that failed for its token, reload at the current position. */
+  setToken(token: string): void {
+    if (this.isClosed || token === this.access.token) return;
+    this.access.token = token;
+    const url = new URL(this.url);
+    const hadToken = url.searchParams.has('token');
+    url.searchParams.set('token', token);
+    this.url = url.href;
+    if (this.hls === null || this.isUnauthorized || !hadToken) this.reload();
   }
 
   /** Program time of the picture that is shown. */
   get timeMs(): number | null {
-    if (this.video.readyState === this.video.HAVE_NOTHING) return null;
+    if (this.isClosed || this.video.readyState === this.video.HAVE_NOTHING) return null;
     const position = this.video.currentTime;
     const anchor = this.anchor((start) => start.position <= position);
     return anchor === undefined ? null : anchor.timeMs + (position - anchor.position) * 1000;
   }
 
   seek(timeMs: number): void {
-    this.video.currentTime = this.positionOf(timeMs);
+    if (!this.isClosed) this.video.currentTime = this.positionOf(timeMs);
   }
 
+  /** Stops for good. No later call touches the element. */
   close(): void {
+    if (!this.isClosed) this.unload();
+    this.isClosed = true;
+  }
+
+  private load(shouldPlay: boolean): void {
+    const { video, url, startMs } = this;
+    this.isUnauthorized = false;
+    if (Hls.isSupported()) {
+      const hls = new Hls({ enableWorker: false, lowLatencyMode: false, autoStartLoad: false, backBufferLength: 60, xhrSetup: this.access.xhrSetup });
+      this.hls = hls;
+      hls.once(Hls.Events.MANIFEST_PARSED, () => hls.startLoad(0));
+      hls.once(Hls.Events.LEVEL_UPDATED, () => startMs !== null && hls.startLoad(this.positionOf(startMs)));
+      hls.on(Hls.Events.ERROR, (_, error) => {
+        const refusal = this.access.refusalOf(error);
+        if (refusal === null && !error.fatal) return;
+        // Not from within the event: the handler may destroy hls.js.
+        queueMicrotask(() => {
+          if (this.hls !== hls) return;
+          if (this.access.isStale(error)) return this.reload();
+          hls.stopLoad();
+          this.fail(error.response?.code, refusal?.reason);
+        });
+      });
+      hls.loadSource(url);
+      hls.attachMedia(video);
+    } else {
+      video.addEventListener('error', this.onError);
+      video.addEventListener('loadedmetadata', this.onMetadata);
+      video.src = url;
+    }
+    // Where autoplay is not allowed, the viewer has the play button.
+    if (shouldPlay) video.play().catch(() => undefined);
+  }
+
+  private readonly onError = (): void => this.fail();
+
+  private readonly onMetadata = (): void => {
+    if (this.startMs !== null) this.seek(this.startMs);
+  };
+
+  private fail(status?: number, reason?: string): void {
+    this.isUnauthorized = status === 401;
+    callHandler(() => this.failed(explain(status, reason), status));
+  }
+
+  private reload(): void {
+    const shouldPlay = !this.video.paused || this.timeMs === null;
+    this.startMs = this.timeMs ?? this.startMs;
+    this.unload();
+    this.load(shouldPlay);
+  }
+
+  private unload(): void {
+    this.video.removeEventListener('error', this.onError);
+    this.video.removeEventListener('loadedmetadata', this.onMetadata);
     this.hls?.destroy();
+    this.hls = null;
     this.video.removeAttribute('src');
     this.video.load();
   }

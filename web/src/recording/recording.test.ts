@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { clipId, clock, Recordings } from './api';
+import { clipId, clock, Recordings, type ChatPage } from './api';
 import { ChatReplay } from './chat';
 
 test('chat follows the playhead through pages and seeks', async () => {
@@ -29,4 +29,16 @@ test('requests carry the token, links do not', () => {
 
 test('durations read as on a clock', () => {
   expect([0, 65_000, 7_265_000].map(clock)).toEqual(['0:00', '1:05', '2:01:05']);
+});
+
+test('a page of chat that a seek has overtaken is dropped', async () => {
+  const pages: ((page: ChatPage) => void)[] = [];
+  const chat = new ChatReplay(() => new Promise((resolve) => pages.push(resolve)));
+  const calls = [chat.at(100_000), chat.at(500_000), chat.at(500_100)];
+  const [early, late] = [{ at_ms: 90_000, user: 'a' }, { at_ms: 490_000, user: 'b' }];
+  expect(pages).toHaveLength(2);
+  pages[1]?.({ messages: [late], next: null });
+  pages[0]?.({ messages: [early], next: 95_000 });
+  await Promise.all(calls);
+  expect(await chat.at(500_200)).toEqual([late]);
 });

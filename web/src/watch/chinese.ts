@@ -68,6 +68,7 @@ export const CHINESE: Readonly<Record<string, string>> = {
   'See who is live': '查看正在直播',
   'The server is not ready to send this stream yet.': '服务器尚未准备好。',
   'You are not allowed to watch this stream.': '你没有观看权限。',
+  'The server refused playback.': '服务器拒绝了播放。',
   'Ask whoever sent you the link for a new one.': '请向分享者索取新链接。',
   'The connection to the server was lost.': '与服务器的连接已断开。',
   'The server gave an answer that the player does not understand.': '无法识别服务器的响应。',

@@ -1,0 +1,138 @@
+// @vitest-environment jsdom
+/** The life cycle of the player, with the native engine, since jsdom has no MediaSource. `e2e/access.ts` has the others. */
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+
+import { Playback } from '../recording/playback';
+import { faultSentence } from './fault';
+import { Player, type PlayerEvents } from './player';
+
+const PLAYLISTS = '#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nc/main.m3u8\n';
+
+let video: HTMLVideoElement;
+let requests: { url: string; signal: AbortSignal; respond(response: Response): void }[];
+
+beforeEach(() => {
+  vi.useFakeTimers();
+  requests = [];
+  vi.stubGlobal('fetch', (url: string, { signal }: { signal: AbortSignal }) => new Promise((respond) => requests.push({ url, signal, respond })));
+  video = Object.assign(document.createElement('video'), { play: vi.fn(async () => undefined), pause: vi.fn(), load: vi.fn() });
+  Object.defineProperty(video, 'error', { value: null });
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+  vi.restoreAllMocks();
+});
+
+async function started(events: Partial<PlayerEvents> = {}): Promise<Player> {
+  const abilities = { hlsJs: false, nativeHls: true, mpegtsJs: false };
+  const player = new Player(video, { app: 'live', name: 'c' }, 'https://e', abilities, 'hls', { changed: vi.fn(), leaving: vi.fn(), ...events }, 'one');
+  player.start({ qoe: false });
+  await vi.advanceTimersByTimeAsync(0);
+  return player;
+}
+
+/** Playback fails, and the player looks the room up. */
+async function lookUp(): Promise<void> {
+  video.dispatchEvent(new Event('error'));
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(requests).toHaveLength(1);
+}
+
+async function respond(body: string, status = 200): Promise<void> {
+  const response = new Response(body, { status, headers: { 'content-type': status === 200 ? 'text/plain' : 'application/problem+json' } });
+  requests.at(-1)?.respond(response);
+  await vi.advanceTimersByTimeAsync(10);
+}
+
+test('destroy cancels a look-up, and its result starts nothing', async () => {
+  const player = await started();
+  await lookUp();
+  player.destroy();
+  expect(requests[0]?.signal.aborted).toBe(true);
+  await respond(PLAYLISTS);
+  await respond(PLAYLISTS);
+  expect([video.src, vi.getTimerCount()]).toEqual(['', 0]);
+});
+
+test('no call revives a destroyed player, but start does', async () => {
+  const changed = vi.fn();
+  const player = await started({ changed });
+  player.destroy();
+  changed.mockClear();
+  player.setToken('two');
+  player.setProtocol('llhls');
+  player.setQuality('480p');
+  player.retry();
+  player.togglePlay();
+  player.goLive();
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect([video.src, requests, changed.mock.calls, vi.mocked(video.pause).mock.calls]).toEqual(['', [], [], []]);
+  player.start({ qoe: false });
+  player.start({ qoe: false });
+  await vi.advanceTimersByTimeAsync(0);
+  expect([video.src, vi.getTimerCount()]).toEqual(['https://e/live/c/480p.m3u8?token=two', 1]);
+  video.dispatchEvent(new Event('volumechange'));
+  expect(changed).toHaveBeenCalledTimes(3);
+});
+
+test('a refused autoplay does not mute the element after destroy', async () => {
+  let refuse: (error: Error) => void = () => undefined;
+  vi.mocked(video.play).mockImplementation(() => new Promise((_, reject) => (refuse = reject)));
+  (await started()).destroy();
+  refuse(new DOMException('', 'NotAllowedError'));
+  await vi.advanceTimersByTimeAsync(0);
+  expect(video.muted).toBe(false);
+});
+
+test('handlers that throw break nothing', async () => {
+  const reported = vi.spyOn(console, 'error').mockImplementation(() => undefined);
+  const fail = (): void => expect.unreachable();
+  const player = await started({ changed: fail, leaving: fail });
+  expect(video.src).not.toBe('');
+  player.destroy();
+  expect([video.src, reported.mock.calls.length]).toEqual(['', 2]);
+});
+
+test('a handler may destroy the player between two engines', async () => {
+  const player: Player = await started({ leaving: () => player.destroy() });
+  player.setQuality('480p');
+  await vi.advanceTimersByTimeAsync(0);
+  expect(video.src).toBe('');
+});
+
+test('a 403 stops the player with its reason, and a renewed token does not restart it', async () => {
+  const player = await started();
+  await lookUp();
+  await respond('{"detail":"too many sessions"}', 403);
+  player.renewToken('two');
+  await vi.advanceTimersByTimeAsync(600_000);
+  expect(player.state.name === 'failed' && faultSentence(player.state.fault)).toBe('The server refused playback. Too many sessions.');
+  expect(requests).toHaveLength(1);
+  player.setToken('paid');
+  expect(player.state.name).toBe('loading');
+});
+
+test('a 401 counts only for the newest token, and the next one ends it', async () => {
+  const player = await started();
+  await lookUp();
+  player.renewToken('two');
+  await respond('{}', 401);
+  expect([player.state.name, requests.at(-1)?.url]).toEqual(['reconnecting', 'https://e/live/c.m3u8?token=two']);
+  await respond('{}', 401);
+  expect(player.state.name).toBe('failed');
+  player.renewToken('three');
+  await vi.advanceTimersByTimeAsync(0);
+  expect(video.src).toBe('https://e/live/c.m3u8?token=three');
+});
+
+test('a closed recording neither reports nor touches the element', () => {
+  const failed = vi.fn();
+  const playback = new Playback(video, 'https://e/live/c/dvr.m3u8?token=one', 5_000, failed);
+  playback.close();
+  Object.assign(video, { src: 'https://e/next.m3u8', currentTime: 7 });
+  for (const name of ['error', 'loadedmetadata']) video.dispatchEvent(new Event(name));
+  playback.seek(0);
+  playback.close();
+  expect([failed.mock.calls, video.src, video.currentTime]).toEqual([[], 'https://e/next.m3u8', 7]);
+});
