@@ -92,7 +92,7 @@ export class Activities {
       this.credit(user, product.price);
       throw error.code === 'exhausted' ? new Refused(409, 'sold out') : error;
     });
-    await this.notice(product.room, c, `You bought ${product.title}`, user);
+    await this.notice(product.room, c, `You bought ${product.title}`, user).catch(console.error);
     return { coins };
   }
 
@@ -113,7 +113,8 @@ export class Activities {
       }
     };
     after(0, async () => {
-      while (amounts.length > 0 && Date.now() < end) await sleep(PAUSE_MS).then(pay);
+      // A failed look must not end the job, which owes the host the rest.
+      while (amounts.length > 0 && Date.now() < end) await sleep(PAUSE_MS).then(pay).catch(console.error);
       await close();
       await pay();
       for (const amount of amounts) this.credit(host, amount);

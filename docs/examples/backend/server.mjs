@@ -18,9 +18,11 @@ const PRICES = new Map([['rose', 10], ['rocket', 5000]]);
 const WELCOME_COINS = 1000;
 /** How long a session of the app lasts, and how long an order may be used, in seconds. */
 const SESSION_S = 30 * 86_400;
-const ORDER_S = 300;
+const ORDER_S = 60;
 /** A gift sent in the last moment may reach the ledger this much after its order has expired, in seconds. */
 const LEDGER_DELAY_S = 60;
+/** How often expired orders are settled. */
+const SETTLE_EVERY_MS = 5000;
 /** Webhooks older than this are repeats of somebody who listened. */
 const HOOK_AGE_S = 300;
 const MAX_BODY_BYTES = 64 * 1024;
@@ -68,12 +70,13 @@ export function isFromTidewater(secret, header, body) {
 }
 
 /** The back-end as a request handler. */
-export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
+export function backend({ api, apiToken, hookSecret, shopKey, sessionKey, settleEveryMs = SETTLE_EVERY_MS }) {
   const live = new Map(); // room → { since, session, node } of its push
   const wallets = new Map(); // user → coins
   const titles = new Map(); // room → what its host calls it
   const orders = new Map(); // id → an order that is paid, and not yet known to be used
   const activities = new Activities(tidewater, credit);
+  settleLater();
 
   /** Changes a wallet, and returns what is in it then. */
   function credit(user, amount) {
@@ -106,14 +109,24 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
     return tidewater('GET', `/api/v1/orders/${id}`).then(() => true, unknown);
   }
 
-  /** Gives coins back for orders that have expired without a gift. Before that the gift may still be sent. */
-  async function refund(user) {
-    const expired = [...orders.values()].filter((o) => o.user === user && o.exp + LEDGER_DELAY_S < now());
-    for (const order of expired) {
+  /**
+   * Refunds the orders that have expired without a gift, because it was refused or never sent. A client's word that its
+   * gift was refused is not enough: until the order expires, the client can still use it.
+   */
+  async function settle() {
+    for (const order of orders.values()) {
+      if (order.exp + LEDGER_DELAY_S >= now()) continue;
       const used = await isUsed(order);
-      // Two calls at once find the same order: the first to take it off the list pays.
-      if (orders.delete(order.id) && !used) credit(user, order.value);
+      if (!orders.delete(order.id) || used) continue;
+      credit(order.user, order.value);
+      const text = `Your ${order.gift} was not delivered: ${order.value} coins refunded`;
+      if (titles.has(order.room)) activities.notice(order.room, `refund-${order.id}`, text, order.user).catch(console.error);
     }
+  }
+
+  /** While Tidewater is unavailable, orders stay on the list for the next round. */
+  function settleLater() {
+    setTimeout(() => settle().catch(console.error).then(settleLater), settleEveryMs).unref();
   }
 
   const routes = {
@@ -168,12 +181,8 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey }) {
     /** Buys one of the product on a card. */
     'POST /buy': async (request, { id }) => activities.buy(user(request).id, id),
 
-    /** What the caller may spend, with the coins of gifts that were refused or never sent. */
-    'GET /wallet': async (request) => {
-      const { id } = user(request);
-      await refund(id);
-      return { coins: wallets.get(id) ?? 0 };
-    },
+    /** What the caller may spend. */
+    'GET /wallet': async (request) => ({ coins: wallets.get(user(request).id) ?? 0 }),
 
     /** Tidewater asks whether a push may begin, and tells what happens. */
     'POST /hooks': async (request, event, body) => {

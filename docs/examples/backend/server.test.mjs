@@ -1,16 +1,19 @@
 /** The back-end's own rules. Run by `node --test`; with a real Tidewater it is tested in `tests/`. */
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { createServer } from 'node:http';
-import { after, before, mock, test } from 'node:test';
+import { json } from 'node:stream/consumers';
+import { after, before, test } from 'node:test';
 
 import { backend, isFromTidewater, open } from './server.mjs';
 
 const [hookSecret, shopKey, sessionKey] = ['hook', 'shop', 'session'];
 /** Orders of the gifts in the ledger. */
 const ledger = [];
-let tidewater, shop;
+/** Events that the back-end has sent to rooms. */
+const notices = new EventEmitter();
+let tidewater, shop, isDown = false;
 
 async function listen(handler) {
   const server = createServer(handler).listen(0, '127.0.0.1');
@@ -19,7 +22,13 @@ async function listen(handler) {
 }
 
 /** Answers as Tidewater's API does: used orders, and opened rooms. */
-function api(request, response) {
+async function api(request, response) {
+  if (isDown) {
+    response.writeHead(503).end('{"code":"unavailable"}');
+    notices.emit('refused');
+    return;
+  }
+  if (request.url.endsWith('/messages')) notices.emit('notice', await json(request));
   const [, order] = request.url.split('/api/v1/orders/');
   const isUnknown = order !== undefined && !ledger.includes(order);
   response.writeHead(isUnknown ? 404 : 200, { 'content-type': 'application/json' });
@@ -28,7 +37,7 @@ function api(request, response) {
 
 before(async () => {
   tidewater = await listen(api);
-  shop = await listen(backend({ api: tidewater.url, hookSecret, shopKey, sessionKey }));
+  shop = await listen(backend({ api: tidewater.url, hookSecret, shopKey, sessionKey, settleEveryMs: 5 }));
 });
 
 after(() => {
@@ -65,20 +74,25 @@ test('names that every object has are no gifts', async () => {
   assert.equal((await call('GET', '/wallet', session)).coins, 1000);
 });
 
-test('coins of a refused gift come back once', async () => {
+test('a gift that was not delivered is refunded unasked, once, after an outage too', { timeout: 20_000 }, async (t) => {
   const session = await login();
-  const buy = async () => open(shopKey, (await call('POST', '/orders', session, { room: 'live/a', gift: 'rose', count: 2 })).order);
-  const [used] = [await buy(), await buy()];
+  const { room } = await call('POST', '/rooms', session, { title: 'Tea' });
+  const buy = async () => open(shopKey, (await call('POST', '/orders', session, { room, gift: 'rose', count: 2 })).order);
+  const [used, unused] = [await buy(), await buy()];
   ledger.push(used.id);
   assert.equal((await call('GET', '/wallet', session)).coins, 960, 'both may still be given');
-  mock.timers.enable({ apis: ['Date'], now: Date.now() + 400_000 });
-  try {
-    const wallets = await Promise.all([1, 2].map(() => call('GET', '/wallet', session)));
-    assert.equal(Math.max(...wallets.map(({ coins }) => coins)), 980);
-    assert.equal((await call('GET', '/wallet', session)).coins, 980);
-  } finally {
-    mock.timers.reset();
-  }
+  t.mock.method(console, 'error', () => undefined);
+  isDown = true;
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 125_000 });
+  await once(notices, 'refused');
+  isDown = false;
+  const [notice] = await once(notices, 'notice');
+  assert.deepEqual([notice.to, notice.d.text], [unused.user, 'Your rose was not delivered: 20 coins refunded']);
+  // The refund of a later order shows that further rounds have run.
+  await call('POST', '/orders', session, { room, gift: 'rose', count: 1 });
+  t.mock.timers.tick(125_000);
+  await once(notices, 'notice');
+  assert.equal((await call('GET', '/wallet', session)).coins, 980);
 });
 
 test('a room stays live while its encoder reconnects', async () => {

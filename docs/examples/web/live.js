@@ -28,20 +28,20 @@ function write(id, text) {
   element(id).textContent = String(text);
 }
 
-/** @param {string} path @param {object} data */
-function post(path, data) {
+/** A POST, or without `data` a GET. @param {string} path @param {object} [data] */
+function send(path, data) {
   const headers = { authorization: `Bearer ${sessionStorage.getItem('session')}`, 'content-type': 'application/json' };
-  return fetch(path, { method: 'POST', headers, body: JSON.stringify(data) });
+  return fetch(path, data === undefined ? { headers } : { method: 'POST', headers, body: JSON.stringify(data) });
 }
 
-/** The answer to `POST path`; signs in when it is needed, and throws what the back-end says is wrong.
- * @param {string} path @param {object} data */
+/** The back-end's response; signs in when it is needed, and throws what the back-end says is wrong.
+ * @param {string} path @param {object} [data] */
 async function ask(path, data) {
-  let answer = await post(path, data);
+  let answer = await send(path, data);
   if (answer.status === 401) {
-    const signedIn = await post('/login', { name: 'Guest' });
+    const signedIn = await send('/login', { name: 'Guest' });
     sessionStorage.setItem('session', (await signedIn.json()).session);
-    answer = await post(path, data);
+    answer = await send(path, data);
   }
   const json = await answer.json();
   if (!answer.ok) throw new Error(json.error);
@@ -49,8 +49,12 @@ async function ask(path, data) {
 }
 
 /** @param {{ ok: boolean, code?: string }} answer */
-function explain({ ok, code = '' }) {
-  if (!ok && code !== 'held') write('notice', WHY[code] ?? 'Try again in a moment');
+function explain({ ok, code = '' }, more = '') {
+  if (!ok && code !== 'held') write('notice', (WHY[code] ?? 'Try again in a moment') + more);
+}
+
+function showWallet() {
+  ask('/wallet').then(({ coins }) => write('coins', `· ${coins} coins left`), console.error);
 }
 
 /** The room's named counters. @type {Record<string, { v: number, by?: Record<string, number> }>} */
@@ -102,6 +106,8 @@ function show(items) {
     if (item.t === 'clear') for (const [id, { uid }] of lines) if (uid === item.uid) remove(id);
     // Only events of the back-end have no user.
     const isNotice = item.t === 'app' && item.k === 'notice' && item.u === undefined;
+    // A notice for this user alone may report a refund or a prize.
+    if (isNotice && item.to !== undefined) showWallet();
     if (item.t !== 'chat' && item.t !== 'gift' && !isNotice) continue;
     // Gifts in a row are one line, which counts on.
     const id = item.combo ?? item.id;
@@ -127,7 +133,7 @@ function connect(room, { ws, token }) {
     token,
     async renew() {
       const entered = await ask('/enter', { room });
-      player.setToken(entered.token);
+      player.renewToken(entered.token);
       return entered.token;
     },
     events: {
@@ -174,7 +180,7 @@ function listen(room, client) {
     try {
       const { order, coins } = await ask('/orders', { room, gift: 'rose', count: 1 });
       write('coins', `· ${coins} coins left`);
-      explain(await client.gift('rose', 1, order));
+      explain(await client.gift('rose', 1, order), '. Your coins will be refunded');
     } catch (error) {
       write('notice', String(error));
     }

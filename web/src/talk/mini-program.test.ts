@@ -8,7 +8,8 @@ import simulate from 'miniprogram-simulate';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
 import { MINI_PROGRAM, WEB_PAGE, WEB_PLAYER, bundle } from '../../examples.mjs';
-import { postsOf, type RequestOptions, type RequestTask, type SocketTask } from './mini-program';
+import { LivePlayerQoe, postsOf, socketsOf, type RequestOptions, type RequestTask, type SocketTask } from './mini-program';
+import { openByHttp } from './http-socket';
 import server from './server-frames.json';
 
 const PAGE = join(MINI_PROGRAM.folder, '../pages/live/live');
@@ -56,6 +57,7 @@ function backEnd({ url, data, header, success }: Asked): void {
   const isKnown = header.authorization === 'Bearer s1';
   if (path === '/login') success({ statusCode: 200, data: { session: 's1' } });
   else if (!isKnown) success({ statusCode: 401, data: { error: 'sign in first' } });
+  else if (path === '/wallet') success({ statusCode: 200, data: { coins: 1000 } });
   else if (path === '/enter') {
     const play = { flv: 'https://e1.example/live/r9.flv?token=t' };
     success({ statusCode: 200, data: { title: 'Tea', play, ws: 'wss://e1.example/ws', token: 't1' } });
@@ -82,8 +84,12 @@ beforeEach(() => {
 
 afterEach(() => vi.useRealTimers());
 
+let compiled: string | undefined;
+
 function open() {
-  const page = simulate.render(simulate.load(PAGE, { compiler: 'simulate' }), { room: ROOM });
+  // WeChat's own compiler of WXML. Parameters of a page's address arrive percent-encoded.
+  compiled ??= simulate.load(PAGE, { compiler: 'official', rootPath: join(MINI_PROGRAM.folder, '..') });
+  const page = simulate.render(compiled, { room: encodeURIComponent(ROOM) });
   const parent = document.createElement('div');
   page.attach(parent);
   const find = (selector: string): { dom: Element; dispatchEvent(name: string, more?: object): void } => page.querySelector(selector) as never;
@@ -199,4 +205,50 @@ test('a poll is shown, counted and removed', async () => {
   await vi.waitFor(() => expect(task.sent.at(-1)).toMatchObject({ t: 'count', k: 'p1', opt: '0' }));
   task.say(set(2, ''));
   expect(text()).not.toContain('Which tea?');
+});
+
+test.each([200, 500])('a page that is left before the back-end responds %i opens nothing', async (statusCode) => {
+  const requests: Asked[] = [];
+  Object.assign((globalThis as unknown as { wx: object }).wx, { request: (asked: Asked) => requests.push(asked) });
+  vi.useFakeTimers();
+  open().page.detach();
+  requests[0]!.success({ statusCode, data: { play: { flv: 'https://e1.example/live/r9.flv' }, ws: 'wss://e1.example/ws', token: 't1' } });
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect([tasks.length, requests.length, vi.getTimerCount()]).toEqual([0, 1, 0]);
+});
+
+test('a refund updates the wallet', async () => {
+  const { page, text, task } = await inRoom();
+  task.say({ t: 'b', o: 9, m: [{ t: 'app', id: 'k-9', ts: 0, k: 'notice', to: 'u', d: { text: '10 coins refunded' } }] });
+  await vi.waitFor(() => expect(text()).toContain('1000 coins'));
+  expect(text()).toContain('10 coins refunded');
+  page.detach();
+});
+
+test('a socket that opens after it was closed is closed again', () => {
+  const [task, events] = [new Task(''), { opened: vi.fn(), text: vi.fn(), closed: vi.fn() }];
+  const close = vi.spyOn(task, 'close').mockImplementation(() => undefined);
+  socketsOf({ connectSocket: () => task as unknown as SocketTask })('wss://e1.example/ws', events).close();
+  task.on['Open']!({});
+  expect([close.mock.calls.length, events.opened.mock.calls.length]).toEqual([2, 0]);
+});
+
+test("an event stream outlasts WeChat's default timeout, and other requests keep it", () => {
+  const timeouts: (number | undefined)[] = [];
+  const task: RequestTask = { abort: vi.fn(), onHeadersReceived: vi.fn(), onChunkReceived: vi.fn() };
+  const post = postsOf({ request: ({ timeout }) => (timeouts.push(timeout), task) });
+  const socket = openByHttp(post, 'https://e1.example/sse/live/a', { opened: vi.fn(), text: vi.fn(), closed: vi.fn() });
+  socket.send('{"t":"hello"}');
+  socket.send('{"t":"chat","c":"1","x":"hi"}');
+  expect(timeouts).toEqual([86_400_000, undefined]);
+});
+
+test('a late event of the player does not restart its reports', () => {
+  vi.useFakeTimers();
+  const request = vi.fn();
+  const qoe = new LivePlayerQoe({ request });
+  qoe.start('https://e1.example/live/r9.flv');
+  qoe.stop();
+  qoe.stateChanged({ code: 2004 });
+  expect([request.mock.calls.length, vi.getTimerCount()]).toEqual([0, 0]);
 });

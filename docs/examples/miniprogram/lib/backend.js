@@ -11,7 +11,7 @@ function request(path, data) {
   return new Promise((resolve, reject) => {
     wx.request({
       url: BACKEND + path,
-      method: 'POST',
+      method: data === undefined ? 'GET' : 'POST',
       data,
       header: { authorization: `Bearer ${session}` },
       success: ({ statusCode, data: answer }) => resolve({ statusCode, answer }),
@@ -20,7 +20,7 @@ function request(path, data) {
   });
 }
 
-/** The answer to `POST path`; throws what the back-end says is wrong. */
+/** The response to `POST path`, or without `data` to `GET path`; throws what the back-end says is wrong. */
 async function ask(path, data) {
   let { statusCode, answer } = await request(path, data);
   if (statusCode === 401) {

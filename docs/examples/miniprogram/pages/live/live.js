@@ -30,6 +30,8 @@ Component({
 
   lifetimes: {
     attached() {
+      // WeChat passes the parameters of a page's address as they are, percent-encoded.
+      this.room = decodeURIComponent(this.data.room);
       this.keys = new Map();
       this.counters = {};
       this.qoe = new LivePlayerQoe(wx);
@@ -38,17 +40,20 @@ Component({
       this.enter();
     },
     detached() {
+      // Requests that are under way check this when they return.
+      this.isGone = true;
       wx.offNetworkStatusChange(this.onNetwork);
       clearTimeout(this.replay);
       clearTimeout(this.again);
       this.qoe.stop();
-      this.client && this.client.close();
+      if (this.client) this.client.close();
     },
   },
 
   pageLifetimes: {
     show() {
-      this.client && this.client.wake();
+      if (this.client) this.client.wake();
+      if (this.data.src) this.qoe.start(this.data.src);
     },
     hide() {
       this.qoe.stop();
@@ -58,16 +63,17 @@ Component({
   methods: {
     async enter() {
       try {
-        const { title, play, ws, token } = await ask('/enter', { room: this.data.room });
+        const { title, play, ws, token } = await ask('/enter', { room: this.room });
+        if (this.isGone) return;
         this.setData({ title });
         this.play(play.flv);
         this.client = new RoomClient({
           edges: [ws.replace(/^ws/, 'http').replace(/\/ws$/, '')],
-          room: this.data.room,
+          room: this.room,
           token,
           renew: async () => {
-            const entered = await ask('/enter', { room: this.data.room });
-            this.play(entered.play.flv);
+            const entered = await ask('/enter', { room: this.room });
+            if (!this.isGone) this.play(entered.play.flv);
             return entered.token;
           },
           open: socketsOf(wx),
@@ -92,6 +98,7 @@ Component({
         });
         this.client.start();
       } catch (error) {
+        if (this.isGone) return;
         this.setData({ pause: `${error.message}. Trying again in ${REENTER_MS / 1000} s.` });
         this.again = setTimeout(() => this.enter(), REENTER_MS);
       }
@@ -105,6 +112,8 @@ Component({
         if (item.t === 'chat') lines = lines.concat({ ...line, text: item.x });
         // Only events of the back-end have no user.
         if (item.t === 'app' && item.k === 'notice' && !item.u) lines = lines.concat({ ...line, name: 'Shop', text: item.d.text });
+        // A notice for this user alone may report a refund or a prize.
+        if (item.t === 'app' && item.k === 'notice' && !item.u && item.to) this.showWallet();
         if (item.t === 'gift') {
           // Gifts in a row are one line, which counts on.
           const combo = item.combo || item.id;
@@ -116,6 +125,10 @@ Component({
       }
       lines = lines.slice(-MAX_LINES);
       this.setData({ lines, last: lines.length > 0 ? `line-${lines[lines.length - 1].id}` : '' });
+    },
+
+    showWallet() {
+      ask('/wallet').then(({ coins }) => this.setData({ coins }), console.error);
     },
 
     /** Polls, products, red packets and draws: the keys `card.…` of the room, with their counters. */
@@ -151,22 +164,25 @@ Component({
     },
 
     onLike() {
-      this.client && this.client.like();
+      if (this.client) this.client.like();
     },
 
     /** Pays, then gives: the order proves the payment. */
     async onGift(event) {
       const { gift } = event.currentTarget.dataset;
+      if (!this.client) return;
       try {
-        const { order, coins } = await ask('/orders', { room: this.data.room, gift, count: 1 });
+        const { order, coins } = await ask('/orders', { room: this.room, gift, count: 1 });
         this.setData({ coins });
-        this.explain(await this.client.gift(gift, 1, order));
+        this.explain(await this.client.gift(gift, 1, order), '. Your coins will be refunded');
       } catch (error) {
         this.say(error.message);
       }
     },
 
     play(src) {
+      // A pending replay has an older token.
+      clearTimeout(this.replay);
       if (src !== this.data.src) this.qoe.start(src);
       this.setData({ src });
     },
@@ -178,19 +194,18 @@ Component({
     /** The stream has gone: it may be back in a moment, under the same address. */
     onPlayer(event) {
       this.qoe.stateChanged(event.detail);
-      if (!LOST.includes(event.detail.code)) return;
       const { src } = this.data;
-      clearTimeout(this.replay);
+      if (this.isGone || src === '' || !LOST.includes(event.detail.code)) return;
       this.setData({ src: '' });
       this.replay = setTimeout(() => this.play(src), REPLAY_MS);
     },
 
-    explain(answer) {
-      if (!answer.ok && answer.code !== 'held') this.say(WHY[answer.code] || 'Try again in a moment');
+    explain(answer, more = '') {
+      if (!answer.ok && answer.code !== 'held') this.say((WHY[answer.code] || 'Try again in a moment') + more);
     },
 
     say(title) {
-      wx.showToast({ title, icon: 'none' });
+      if (!this.isGone) wx.showToast({ title, icon: 'none' });
     },
   },
 });
