@@ -25,7 +25,7 @@ const CONTENT_SECURITY_POLICY = [
   "base-uri 'none'",
   "form-action 'self'",
 ].join('; ');
-/** Content steering may send the player to any edge. */
+/** Content steering may send the player to any edge, and tokens are renewed at the application's origin. */
 const PLAYER_POLICY = CONTENT_SECURITY_POLICY.replace('ws: wss:', 'http: https: ws: wss:');
 
 /** Puts the policy into the built pages; the dev server needs inline code for hot reload. */
@@ -36,7 +36,7 @@ function contentSecurityPolicy(): Plugin {
     transformIndexHtml: (_html, { path }) => [
       {
         tag: 'meta',
-        attrs: { 'http-equiv': 'Content-Security-Policy', content: path === '/watch.html' ? PLAYER_POLICY : CONTENT_SECURITY_POLICY },
+        attrs: { 'http-equiv': 'Content-Security-Policy', content: ['/watch.html', '/replay.html'].includes(path) ? PLAYER_POLICY : CONTENT_SECURITY_POLICY },
         injectTo: 'head-prepend',
       },
     ],
@@ -88,6 +88,7 @@ export default defineConfig({
   server: {
     proxy: {
       '^/[^/]+/.+\\.(m3u8|m4s|mp4|flv|jpg|json)(\\?.*)?$': { target: EDGE, ws: true },
+      '/healthz': { target: EDGE },
       '^/$': { target: EDGE, bypass: (request) => (wantsJson(request) ? undefined : '/index.html') },
     },
   },
@@ -105,5 +106,5 @@ export default defineConfig({
       },
     },
   },
-  test: { include: ['src/**/*.test.ts'] },
+  test: { include: ['src/**/*.test.ts', 'client/*.test.ts'] },
 } as Parameters<typeof defineConfig>[0]);

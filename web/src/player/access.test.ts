@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
-import { takeToken } from './access';
-import { endpoints } from './room';
+import { takeRenewal, takeToken } from './access';
+import { endpoints, withToken } from './room';
 
 const room = { app: 'live', name: 'c' };
 
@@ -22,6 +22,21 @@ test('the token leaves the address and stays with the tab', () => {
   expect(takeToken(room, page('https://e/watch/live/c', kept))).toBe('a.b.c');
   expect(takeToken({ app: 'live', name: 'd' }, page('https://e/watch/live/d', kept))).toBeNull();
   expect(takeToken(room, page('https://e/watch/live/c?token=x', kept))).toBe('x');
+});
+
+test('the source of new tokens stays with the tab until another link brings a token', () => {
+  const kept = new Map<string, string>();
+  const opened = page('https://e/watch/live/c#token=a&renew=https://app.example', kept);
+  expect([takeRenewal(room, opened).get('renew'), takeToken(room, opened)]).toEqual(['https://app.example', 'a']);
+  expect(opened.location.href).toBe('https://e/watch/live/c');
+  expect(takeRenewal(room, page('https://e/live/c/replay', kept)).get('renew')).toBe('https://app.example');
+  expect(takeRenewal(room, page('https://e/watch/live/c#token=b', kept)).get('renew')).toBeNull();
+  expect(takeRenewal(room, page('https://e/watch/live/c', kept)).get('renew')).toBeNull();
+});
+
+test('a newer token replaces one in a URL, and is never added', () => {
+  expect(withToken('https://e/a.m3u8?token=old&_HLS_msn=4', '$1 b')).toBe('https://e/a.m3u8?token=%241%20b&_HLS_msn=4');
+  expect(withToken('https://cdn/a.m4s?cdn_token=x', 'b')).toBe('https://cdn/a.m4s?cdn_token=x');
 });
 
 test('streams are asked for with the token', () => {

@@ -14,26 +14,54 @@ interface Page {
 
 /** The token of this page for a room, if it has one. */
 export function takeToken(room: Room, page: Page = window): string | null {
-  const key = `tidewater-token ${roomLabel(room)}`;
   const address = new URL(page.location.href);
   const hash = new URLSearchParams(address.hash.slice(1));
   const token = hash.get('token') ?? address.searchParams.get('token');
-  if (token === null || token === '') return kept(page, key);
+  if (token === null || token === '') return kept(page, 'token', room);
   hash.delete('token');
   address.searchParams.delete('token');
   address.hash = hash.toString();
   page.history.replaceState(null, '', address.href);
-  try {
-    page.sessionStorage.setItem(key, token);
-  } catch {
-    // Without storage it is gone after a reload.
-  }
+  keepToken(room, token, page);
   return token;
 }
 
-function kept(page: Page, key: string): string | null {
+/** Keeps a token for a reload, and for the room's other pages. */
+export function keepToken(room: Room, token: string, page: Page = window): void {
+  keep(page, 'token', room, token);
+}
+
+/**
+ * The parameters `renew` and `embedder` of the fragment, which are kept like the token. Call it before `takeToken`: a
+ * link with a token discards those of an earlier link, which may have come from somebody else.
+ */
+export function takeRenewal(room: Room, page: Page = window): URLSearchParams {
+  const address = new URL(page.location.href);
+  const [hash, renewal] = [new URLSearchParams(address.hash.slice(1)), new URLSearchParams()];
+  for (const name of ['renew', 'embedder']) {
+    const value = hash.get(name);
+    if (value !== null) renewal.set(name, value);
+    hash.delete(name);
+  }
+  const text = renewal.toString();
+  if (text === '' && !hash.has('token') && !address.searchParams.has('token')) return new URLSearchParams(kept(page, 'renewal', room) ?? '');
+  address.hash = hash.toString();
+  page.history.replaceState(null, '', address.href);
+  keep(page, 'renewal', room, text);
+  return renewal;
+}
+
+function keep(page: Page, name: string, room: Room, value: string): void {
   try {
-    return page.sessionStorage.getItem(key);
+    page.sessionStorage.setItem(`tidewater-${name} ${roomLabel(room)}`, value);
+  } catch {
+    // Without storage it is gone after a reload.
+  }
+}
+
+function kept(page: Page, name: string, room: Room): string | null {
+  try {
+    return page.sessionStorage.getItem(`tidewater-${name} ${roomLabel(room)}`);
   } catch {
     return null;
   }

@@ -5,6 +5,7 @@
  */
 import './dvr.css';
 import { make } from '../page/element';
+import type { TokenKeeper } from '../page/token-keeper';
 import { clipId, clock, Recordings, type Dvr } from './api';
 import { Playback } from './playback';
 
@@ -22,8 +23,10 @@ interface LivePlayer {
 }
 
 /** Adds the bar below `stage`, for the room at `{server}/{app}/{name}`. */
-export function addSeekBar(stage: HTMLElement, player: LivePlayer, roomUrl: string, token: string | null): void {
-  void new SeekBar(stage, player, new Recordings(roomUrl, token)).poll();
+export function addSeekBar(stage: HTMLElement, player: LivePlayer, roomUrl: string, access: TokenKeeper): void {
+  const bar = new SeekBar(stage, player, new Recordings(roomUrl, access.token));
+  access.subscribe((token) => bar.setToken(token));
+  void bar.poll();
 }
 
 class SeekBar {
@@ -59,6 +62,11 @@ class SeekBar {
     this.video.onkeydown = (event) => event.key.toLowerCase() === 'l' || event.stopPropagation();
     player.video.addEventListener('play', () => this.close());
     setInterval(() => this.draw(), DRAW_INTERVAL_MS);
+  }
+
+  setToken(token: string): void {
+    this.recordings.setToken(token);
+    this.playback?.setToken(token);
   }
 
   async poll(): Promise<void> {

@@ -1,13 +1,15 @@
 /**
  * The replay page: a room's broadcasts, one of them with its chat, and clips of it.
  *
- * In: `/{app}/{name}/replay`, optionally `?broadcast=…` or `?clip=…`, and `#token=…`. Without a query, the newest.
+ * In: `/{app}/{name}/replay`, optionally `?broadcast=…` or `?clip=…`, `#token=…`, and `#renew=…` or
+ * `#embedder=…`. Without a query, the newest.
  */
 import './replay.css';
 import { copyText, thank } from '../page/copy';
 import { byId, make } from '../page/element';
-import { takeToken } from '../player/access';
-import { clipId, clock, Recordings, type Message, type Replay } from './api';
+import { keepAccess } from '../page/renewal';
+import type { TokenKeeper } from '../page/token-keeper';
+import { clipId, clock, RecordingError, Recordings, type Message, type Replay } from './api';
 import { ChatReplay } from './chat';
 import { Playback } from './playback';
 
@@ -15,7 +17,8 @@ const CHAT_INTERVAL_MS = 200;
 const CHAT_RETRY_MS = 3_000;
 
 const [app = '', name = ''] = location.pathname.split('/').slice(-3);
-const recordings = new Recordings(location.origin + location.pathname.replace(/\/replay$/, ''), takeToken({ app, name }));
+const server = location.origin + location.pathname.split('/').slice(0, -3).join('/');
+const recordings = new Recordings(`${server}/${app}/${name}`, null);
 const query = new URLSearchParams(location.search);
 const clip = /^\d+-\d+-\d+$/.exec(query.get('clip') ?? '')?.[0];
 const video = byId('video', HTMLVideoElement);
@@ -26,29 +29,40 @@ byId('title', HTMLElement).textContent = `${app}/${name}`;
 byId('watch', HTMLAnchorElement).href = `../../watch/${app}/${name}`;
 const share = byId('share', HTMLButtonElement);
 share.onclick = async () => thank(share, (await copyText(location.href)) ? 'Link copied' : 'Copy it from the address bar');
-if (!Number.isNaN(current)) play();
-void list(null);
+void keepAccess({ app, name }, server).then((access) => {
+  if (access.token !== null) recordings.setToken(access.token);
+  access.subscribe((token) => recordings.setToken(token));
+  if (!Number.isNaN(current)) play(access);
+  return list(access, null);
+});
 
 function note(text: string): void {
   byId('note', HTMLElement).textContent = text;
 }
 
-async function list(after: number | null): Promise<void> {
+async function list(access: TokenKeeper, after: number | null): Promise<void> {
   const more = byId('more', HTMLButtonElement);
   more.hidden = true;
   try {
     const { replays, next } = await recordings.replays(after);
     if (Number.isNaN(current)) {
-      if (replays[0] === undefined) return next === null ? note('This room has no replays.') : list(next);
+      if (replays[0] === undefined) return next === null ? note('This room has no replays.') : list(access, next);
       current = replays[0].broadcast;
       history.replaceState(null, '', `?broadcast=${current}`);
-      play();
+      play(access);
     }
     byId('replays', HTMLElement).append(...replays.map(replayRow));
     more.hidden = next === null;
-    more.onclick = () => list(next);
+    more.onclick = () => list(access, next);
   } catch (error) {
     note(error instanceof Error ? error.message : String(error));
+    if (!(error instanceof RecordingError && error.status === 401)) return;
+    const unsubscribe = access.subscribe(() => {
+      unsubscribe();
+      note('');
+      void list(access, after);
+    });
+    access.rejected();
   }
 }
 
@@ -62,14 +76,26 @@ function replayRow(replay: Replay): HTMLElement {
   return row;
 }
 
-function play(): void {
+function play(access: TokenKeeper): void {
   video.hidden = false;
   const path = clip === undefined ? `replay/${current}` : `clips/${clip}`;
-  const playback = new Playback(video, recordings.url(`${path}.m3u8`), null, note);
+  let isUnauthorized = false;
+  const playback = new Playback(video, recordings.url(`${path}.m3u8`), null, (why, status) => {
+    note(why);
+    isUnauthorized = status === 401;
+    if (isUnauthorized) access.rejected();
+  });
+  const download = byId('download', HTMLAnchorElement);
   if (clip !== undefined) {
     byId('kind', HTMLElement).textContent = 'Clip';
-    Object.assign(byId('download', HTMLAnchorElement), { href: recordings.url(`${path}.mp4`), hidden: false });
+    Object.assign(download, { href: recordings.url(`${path}.mp4`), hidden: false });
   }
+  access.subscribe((token) => {
+    if (isUnauthorized) note('');
+    isUnauthorized = false;
+    playback.setToken(token);
+    if (clip !== undefined) download.href = recordings.url(`${path}.mp4`);
+  });
   offerClips(playback);
   void followChat(playback);
 }

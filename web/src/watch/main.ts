@@ -2,12 +2,12 @@
  * The player page, assembled: finds the room in the address, builds the player and the parts of the page,
  * and connects the two.
  *
- * In: `/watch/{app}/{name}`, optionally `?protocol=llhls|hls|flv|wsflv`, `?q=480p` and `#token=…`. Out: the page, and
- * `window.tidewater.stats()`. The layout leaves a column for a side panel (`.side` in the style sheet).
+ * In: `/watch/{app}/{name}`, optionally `?protocol=llhls|hls|flv|wsflv`, `?q=480p`, `#token=…`, and `#renew=…` or
+ * `#embedder=…`. Out: the page, and `window.tidewater.stats()`. The layout leaves a column for a side panel (`.side` in
+ * the style sheet).
  */
 import './watch.css';
 import { detectAbilities } from '../player/abilities';
-import { takeToken } from '../player/access';
 import { Player } from '../player/index';
 import { DEFAULT_PROTOCOL, parseProtocol, type Protocol } from '../player/protocol';
 import { parseQuality, type Quality } from '../player/renditions';
@@ -16,6 +16,8 @@ import type { Stats } from '../player/stats';
 import { t } from '../page/language';
 import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
+import { keepAccess } from '../page/renewal';
+import type { TokenKeeper } from '../page/token-keeper';
 import { addSeekBar } from '../recording/dvr';
 import { Card, messageOf } from './card';
 import { Controls } from './controls';
@@ -45,10 +47,10 @@ followViewport();
 const server = serverBase(location);
 const room = roomFromPath(location.pathname);
 if (room === null) showBadName();
-else watch(room);
+else void keepAccess(room, server).then((access) => watch(room, access));
 
-function watch(room: Room): void {
-  const token = takeToken(room);
+function watch(room: Room, access: TokenKeeper): void {
+  const { token } = access;
   const video = byId('video', HTMLVideoElement);
   const abilities = detectAbilities(video);
   const query = new URLSearchParams(location.search);
@@ -82,6 +84,7 @@ function watch(room: Room): void {
     qualities.show(player.renditions, player.quality);
     if (state.name === 'playing') still.clear();
     else stage.wake();
+    if (state.name === 'failed' && state.fault.status === 401) access.rejected();
     if (!player.soundBlocked) rememberSound(video);
   }
 
@@ -116,8 +119,10 @@ function watch(room: Room): void {
   describe(room);
   window.tidewater = { stats: () => player.stats() };
   player.start();
-  addSeekBar(byId('stage', HTMLElement), player, `${server}/${roomLabel(room)}`, token);
-  openPanel(room, server, token, () => player.stats().latency_s);
+  addSeekBar(byId('stage', HTMLElement), player, `${server}/${roomLabel(room)}`, access);
+  const chat = openPanel(room, server, token, () => player.stats().latency_s);
+  access.subscribe((newer, isRenewal) => (isRenewal ? player.renewToken(newer) : player.setToken(newer)));
+  access.subscribe((newer) => chat.setToken(newer));
 }
 
 interface Parts {
