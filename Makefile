@@ -71,6 +71,7 @@ check: check-web lint ## formatting, lints, types, licences, web tests, Promethe
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	cd web && npm run --silent check
+	cd web && npm run --silent check:package
 	node --test --test-reporter=dot docs/examples/backend/server.test.mjs
 	@scripts/check-deploy.sh
 	target/deny/bin/cargo-deny --locked --log-level error check licenses bans sources
