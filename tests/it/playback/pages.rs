@@ -1,4 +1,4 @@
-//! The pages in Chromium: the player's states, its quality menu, and playback from another site.
+//! The pages in Chromium: the player's states, its quality menu, tokens, and playback from another site.
 
 use std::time::Duration;
 
@@ -62,5 +62,23 @@ async fn another_site_plays_with_a_token() -> Result<()> {
     .await?;
     browser("elsewhere.mjs", &["--url", url, "--seconds", "3"]).await?;
     pushing.abort();
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_renew_tokens_and_show_refusals() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings = [
+        "--demo",
+        "--set=auth.token_secret=a secret of thirty-two bytes, here",
+        "--set=auth.allow_guests=false",
+        "--set=record.store=file",
+        "--set=record.min_free=1MiB",
+    ];
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let web = concat!(env!("CARGO_MANIFEST_DIR"), "/../web");
+    let (edge, admin) = (format!("http://{}", ready.http[0]), format!("http://{}", ready.admin));
+    let arguments = ["--prefix", web, "run", "e2e:access", "--", &edge, &admin];
+    tool::run("npm", &arguments, Duration::from_secs(450)).await?;
     node.kill().await
 }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 import simulate from 'miniprogram-simulate';
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 
 import { MINI_PROGRAM, WEB_PAGE, WEB_PLAYER, bundle } from '../../examples.mjs';
 import { LivePlayerQoe, postsOf, socketsOf, type RequestOptions, type RequestTask, type SocketTask } from './mini-program';
@@ -82,16 +82,25 @@ beforeEach(() => {
   });
 });
 
-afterEach(() => vi.useRealTimers());
+let leave = (): void => undefined;
 
-let compiled: string | undefined;
+afterEach(() => {
+  // An open page would reconnect during a later test.
+  leave();
+  vi.useRealTimers();
+});
+
+let compiled: string;
+
+// By WeChat's own compiler of WXML.
+beforeAll(() => void (compiled = simulate.load(PAGE, { compiler: 'official', rootPath: join(MINI_PROGRAM.folder, '..') })), 60_000);
 
 function open() {
-  // WeChat's own compiler of WXML. Parameters of a page's address arrive percent-encoded.
-  compiled ??= simulate.load(PAGE, { compiler: 'official', rootPath: join(MINI_PROGRAM.folder, '..') });
+  // Parameters of a page's address arrive percent-encoded.
   const page = simulate.render(compiled, { room: encodeURIComponent(ROOM) });
   const parent = document.createElement('div');
   page.attach(parent);
+  leave = () => page.detach();
   const find = (selector: string): { dom: Element; dispatchEvent(name: string, more?: object): void } => page.querySelector(selector) as never;
   return { page, find, text: () => parent.textContent ?? '' };
 }
