@@ -94,6 +94,44 @@ var NO_FIGURES = {
 	rendition: null
 };
 // src/player/fault.ts
+var SENTENCES = {
+	"not-found": "Nobody is streaming here right now.",
+	busy: "The server is not ready to send this stream yet.",
+	denied: "You are not allowed to watch this stream. Ask whoever sent you the link for a new one.",
+	network: "The connection to the server was lost.",
+	server: "The server gave an answer that the player does not understand.",
+	frozen: "The picture froze.",
+	decode: "Your browser could not decode the stream. Another protocol may work better.",
+	codec: "Your browser cannot play the video or audio format of this stream.",
+	unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
+};
+/** A human sentence for `fault`. */
+function faultSentence(fault) {
+	if (fault.status === 403 && fault.reason !== void 0) return `The server refused playback. ${sentenceOf(fault.reason)}`;
+	return SENTENCES[fault.kind];
+}
+/** Problem details are lowercase fragments. */
+function sentenceOf(reason) {
+	return reason.charAt(0).toUpperCase() + reason.slice(1) + (reason.endsWith(".") ? "" : ".");
+}
+/** The fault that a failed response stands for. */
+function faultOfStatus(status, detail, reason) {
+	const kind = faultKindOfStatus(status);
+	if (kind !== "denied") return {
+		kind,
+		detail
+	};
+	return reason === void 0 ? {
+		kind,
+		detail,
+		status
+	} : {
+		kind,
+		detail: `${detail}: ${reason}`,
+		status,
+		reason
+	};
+}
 /** The kind that an HTTP status stands for; status 0 is a request that got no answer. */
 function faultKindOfStatus(status) {
 	if (status === 404 || status === 410) return "not-found";
@@ -102,6 +140,98 @@ function faultKindOfStatus(status) {
 	if (status === 0) return "network";
 	return "server";
 }
+// src/base/problem.ts
+/** Problem documents (RFC 9457), in which an edge explains a refusal. */
+var PROBLEM = "application/problem+json";
+/** A longer `detail` is truncated: pages display it. */
+var MAX_DETAIL_CHARS = 300;
+/** Whether a response with this content type is a problem document. Other errors come from a proxy. */
+function isProblem(contentType) {
+	return contentType?.startsWith(PROBLEM) ?? false;
+}
+/** The `detail` of a problem document; undefined if `body` has none. */
+function detailOf(body) {
+	try {
+		const { detail } = JSON.parse(body);
+		return typeof detail === "string" && detail !== "" ? detail.slice(0, MAX_DETAIL_CHARS) : void 0;
+	} catch {
+		return;
+	}
+}
+/** The `detail` of a failed response. Never rejects. */
+async function readDetail(response) {
+	return isProblem(response.headers.get("content-type")) ? detailOf(await response.text().catch(() => "")) : void 0;
+}
+// src/player/room.ts
+/** The app of a name typed without one. */
+var DEFAULT_APP = "live";
+/** First path parts that the server keeps for itself. */
+var RESERVED_APPS = /* @__PURE__ */ new Set([
+	"api",
+	"assets",
+	"console",
+	"healthz",
+	"metrics",
+	"readyz",
+	"route",
+	"sse",
+	"watch",
+	"ws"
+]);
+var PART = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+var RESERVED_ENDING = /\.(m3u8|flv)$/;
+/** Reads `app/name` or a bare `name`; null if the server would not take it. */
+function parseRoom(text) {
+	const parts = text.trim().split("/");
+	const [app, name] = parts.length === 1 ? [DEFAULT_APP, parts[0]] : [parts[0], parts[1]];
+	if (parts.length > 2 || !isPart(app) || !isPart(name) || RESERVED_APPS.has(app)) return null;
+	return {
+		app,
+		name
+	};
+}
+/** `app/name`. */
+function roomLabel(room) {
+	return `${room.app}/${room.name}`;
+}
+/** The room's streams on the server with this base URL, for the holder of a token. */
+function endpoints(room, server, token = null) {
+	const path = `/${room.app}/${room.name}`;
+	const socketServer = server.replace(/^http/, "ws");
+	const query = token === null ? "" : `?token=${encodeURIComponent(token)}`;
+	return {
+		hls: `${server}${path}.m3u8${query}`,
+		flv: `${server}${path}.flv${query}`,
+		wsflv: `${socketServer}${path}.flv${query}`
+	};
+}
+/** `url` with another token. A URL without one stays as it is, so the token reaches no further hosts. */
+function withToken(url, token) {
+	return token === null ? url : url.replace(/([?&]token=)[^&#]*/, `$1${encodeURIComponent(token)}`);
+}
+function isPart(part) {
+	return part !== void 0 && PART.test(part) && !RESERVED_ENDING.test(part);
+}
+// src/player/hls-access.ts
+var HlsAccess = class {
+	/** Replaces the token of the URLs; null while theirs is the newest. */
+	token = null;
+	/** The setting of hls.js with this name. */
+	xhrSetup = (xhr, url) => xhr.open("GET", withToken(url, this.token), true);
+	/** Whether the failed request had a token that has been replaced since. */
+	isStale({ networkDetails: xhr }) {
+		return xhr instanceof XMLHttpRequest && withToken(xhr.responseURL, this.token) !== xhr.responseURL;
+	}
+	/** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */
+	refusalOf(error) {
+		const xhr = error.networkDetails;
+		if (!(xhr instanceof XMLHttpRequest) || !isProblem(xhr.getResponseHeader("content-type")) || this.isStale(error)) return null;
+		const body = xhr.response;
+		const reason = detailOf(body instanceof ArrayBuffer ? new TextDecoder().decode(body) : String(body));
+		const fault = faultOfStatus(xhr.status, `${error.details} (HTTP ${xhr.status})`, reason);
+		return fault.kind === "denied" ? fault : null;
+	}
+};
 // src/player/meter.ts
 /**
 * Rates over a short sliding window, for the overlay: bits per second of media, frames per second.
@@ -325,6 +455,7 @@ var HlsEngine = class {
 	prefetcher = new Prefetcher();
 	bitrate = new SpanMeter(BITRATE_WINDOW_S);
 	startSkip = new StartSkip();
+	access = new HlsAccess();
 	over = false;
 	/** Whether hls.js can run in this browser. */
 	static isSupported() {
@@ -336,7 +467,10 @@ var HlsEngine = class {
 		this.lowLatency = lowLatency;
 		this.events = events;
 		const retry = requestRetry(() => this.hls.pathways.length > 1);
-		this.hls = new Hls(config(lowLatency, retry));
+		this.hls = new Hls({
+			...config(lowLatency, retry),
+			xhrSetup: this.access.xhrSetup
+		});
 		this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
 		this.hls.on(Events.MANIFEST_PARSED, () => {
 			this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
@@ -399,6 +533,10 @@ var HlsEngine = class {
 	}
 	setCeiling(ceiling) {
 		this.hls.autoLevelCapping = this.levelOf(ceiling);
+		return true;
+	}
+	setToken(token) {
+		this.access.token = token;
 		return true;
 	}
 	figures() {
@@ -464,9 +602,10 @@ var HlsEngine = class {
 		return this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
 	}
 	onError(data) {
-		if (!data.fatal || this.over) return;
+		const refusal = this.access.refusalOf(data);
+		if (this.over || !data.fatal && refusal === null) return;
 		this.over = true;
-		this.events.fault(faultOf(data));
+		this.events.fault(refusal ?? faultOf(data, this.access.isStale(data)));
 	}
 	finish(certain) {
 		if (this.over) return;
@@ -511,7 +650,7 @@ function config(lowLatency, errorRetry) {
 		} }
 	};
 }
-function faultOf(data) {
+function faultOf(data, hadOldToken) {
 	const status = data.response?.code;
 	const detail = `${data.details}${status ? ` (HTTP ${status})` : ""}: ${data.error.message}`;
 	if (CODEC_ERRORS.has(data.details)) return {
@@ -522,10 +661,7 @@ function faultOf(data) {
 		kind: "decode",
 		detail
 	};
-	if (PLAYLIST_ERRORS.has(data.details)) return {
-		kind: faultKindOfStatus(status ?? 0),
-		detail
-	};
+	if (PLAYLIST_ERRORS.has(data.details) && !hadOldToken) return faultOfStatus(status ?? 0, detail);
 	return {
 		kind: "network",
 		detail
@@ -568,6 +704,9 @@ var NativeEngine = class {
 		return false;
 	}
 	setCeiling() {
+		return false;
+	}
+	setToken() {
 		return false;
 	}
 	figures() {
@@ -617,6 +756,17 @@ function detectAbilities(video) {
 		nativeHls: NativeEngine.isSupported(video),
 		mpegtsJs: canStream && (mediaSource?.isTypeSupported(BASELINE) ?? false)
 	};
+}
+// src/base/handler.ts
+/** Calls into the application. Uses no global that mini programs lack. */
+/** Runs a handler of the application. Its exception is reported like an uncaught one and never reaches the caller. */
+function callHandler(handler) {
+	try {
+		handler();
+	} catch (error) {
+		if (typeof reportError === "function") reportError(error);
+		else console.error(error);
+	}
 }
 // src/qoe/reporter.ts
 /**
@@ -861,23 +1011,25 @@ var LOOKUP_TIMEOUT_MS = 15e3;
 /** Retry-After beyond this is not waited for. */
 var MAX_RETRY_AFTER_MS = 3e4;
 /** Looks the room up; never throws. */
-async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init)) {
+async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init), signal) {
 	const abort = new AbortController();
-	const timer = setTimeout(() => abort.abort(), LOOKUP_TIMEOUT_MS);
+	const cancel = () => abort.abort();
+	const timer = setTimeout(cancel, LOOKUP_TIMEOUT_MS);
+	signal?.addEventListener("abort", cancel);
 	const init = {
 		cache: "no-store",
 		signal: abort.signal
 	};
 	try {
 		const multivariant = await fetcher(multivariantUrl, init);
-		if (!multivariant.ok) return verdictOfStatus(multivariant);
+		if (!multivariant.ok) return await verdictOfStatus(multivariant);
 		const mediaUrl = firstVariant(await multivariant.text(), multivariantUrl);
 		if (mediaUrl === null) return {
 			kind: "unreachable",
 			detail: "no stream in the multivariant playlist"
 		};
 		const media = await fetcher(mediaUrl, init);
-		if (!media.ok) return verdictOfStatus(media);
+		if (!media.ok) return await verdictOfStatus(media);
 		return readMediaPlaylist(await media.text());
 	} catch (error) {
 		return {
@@ -886,21 +1038,35 @@ async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init)
 		};
 	} finally {
 		clearTimeout(timer);
+		signal?.removeEventListener("abort", cancel);
 	}
 }
-/** Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts. */
-function lookUpAny(urls, ask = lookUp) {
+/**
+* Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts.
+* `signal` cancels all requests; the verdict is then `unreachable`.
+*/
+function lookUpAny(urls, ask = lookUp, signal) {
 	return new Promise((resolve) => {
-		let pending = urls.length;
-		const timers = urls.map((url, index) => setTimeout(async () => {
-			const verdict = await ask(url);
-			if (verdict.kind === "unreachable" && --pending > 0) return;
+		const requests = new AbortController();
+		const finish = (url, verdict) => {
 			for (const timer of timers) clearTimeout(timer);
+			signal?.removeEventListener("abort", cancel);
 			resolve({
 				url,
 				verdict
 			});
+			requests.abort();
+		};
+		const cancel = () => finish(urls[0] ?? "", {
+			kind: "unreachable",
+			detail: "cancelled"
+		});
+		let pending = urls.length;
+		const timers = urls.map((url, index) => setTimeout(async () => {
+			const verdict = await ask(url, void 0, requests.signal);
+			if (verdict.kind !== "unreachable" || --pending === 0) finish(url, verdict);
 		}, index * 700));
+		signal?.addEventListener("abort", cancel);
 	});
 }
 /** The first variant of a multivariant playlist, absolute; null if there is none. */
@@ -924,10 +1090,13 @@ function readMediaPlaylist(text) {
 		head: lines.filter((line) => line.startsWith("#EXT-X-PART:") || line !== "" && !line.startsWith("#")).at(-1) ?? ""
 	};
 }
-function verdictOfStatus(response) {
+async function verdictOfStatus(response) {
 	switch (faultKindOfStatus(response.status)) {
 		case "not-found": return { kind: "absent" };
-		case "denied": return { kind: "denied" };
+		case "denied": return {
+			kind: "denied",
+			fault: faultOfStatus(response.status, "the server refused", await readDetail(response))
+		};
 		case "busy": return {
 			kind: "busy",
 			retryAfterMs: retryAfterMs(response.headers.get("Retry-After"))
@@ -954,13 +1123,15 @@ var DOWNLOAD = {
 	roundTrips: 3
 };
 /** Seconds of media that arrive in a second; null without an answer. */
-async function probe(playlistUrl) {
+async function probe(playlistUrl, signal) {
 	const abort = new AbortController();
 	const init = {
 		cache: "no-store",
 		signal: abort.signal
 	};
-	let timer = setTimeout(() => abort.abort(), ANSWER_MS);
+	const cancel = () => abort.abort();
+	let timer = setTimeout(cancel, ANSWER_MS);
+	signal?.addEventListener("abort", cancel);
 	try {
 		const [, durationS, uri] = [...(await (await fetch(playlistUrl, init)).text()).matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
 		if (uri === void 0) return null;
@@ -979,7 +1150,8 @@ async function probe(playlistUrl) {
 		return null;
 	} finally {
 		clearTimeout(timer);
-		abort.abort();
+		signal?.removeEventListener("abort", cancel);
+		cancel();
 	}
 }
 // src/player/protocol.ts
@@ -997,52 +1169,6 @@ function engineFor(protocol, abilities) {
 	if (unavailable(protocol, abilities) !== null) return null;
 	if (protocol === "flv" || protocol === "wsflv") return "mpegts.js";
 	return abilities.hlsJs ? "hls.js" : "native";
-}
-// src/player/room.ts
-/** The app of a name typed without one. */
-var DEFAULT_APP = "live";
-/** First path parts that the server keeps for itself. */
-var RESERVED_APPS = /* @__PURE__ */ new Set([
-	"api",
-	"assets",
-	"console",
-	"healthz",
-	"metrics",
-	"readyz",
-	"route",
-	"sse",
-	"watch",
-	"ws"
-]);
-var PART = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
-var RESERVED_ENDING = /\.(m3u8|flv)$/;
-/** Reads `app/name` or a bare `name`; null if the server would not take it. */
-function parseRoom(text) {
-	const parts = text.trim().split("/");
-	const [app, name] = parts.length === 1 ? [DEFAULT_APP, parts[0]] : [parts[0], parts[1]];
-	if (parts.length > 2 || !isPart(app) || !isPart(name) || RESERVED_APPS.has(app)) return null;
-	return {
-		app,
-		name
-	};
-}
-/** `app/name`. */
-function roomLabel(room) {
-	return `${room.app}/${room.name}`;
-}
-/** The room's streams on the server with this base URL, for the holder of a token. */
-function endpoints(room, server, token = null) {
-	const path = `/${room.app}/${room.name}`;
-	const socketServer = server.replace(/^http/, "ws");
-	const query = token === null ? "" : `?token=${encodeURIComponent(token)}`;
-	return {
-		hls: `${server}${path}.m3u8${query}`,
-		flv: `${server}${path}.flv${query}`,
-		wsflv: `${socketServer}${path}.flv${query}`
-	};
-}
-function isPart(part) {
-	return part !== void 0 && PART.test(part) && !RESERVED_ENDING.test(part);
 }
 /** No wait is longer. */
 var MAX_DELAY_MS = 8e3;
@@ -1437,10 +1563,7 @@ var Supervisor = class {
 				this.waitFor(nowMs, verdict.retryAfterMs);
 				break;
 			case "denied":
-				this.fail(nowMs, {
-					kind: "denied",
-					detail: "the server refused"
-				});
+				this.fail(nowMs, verdict.fault);
 				break;
 			case "unreachable": this.reconnect(nowMs, {
 				kind: "network",
@@ -1507,10 +1630,11 @@ var Player = class {
 	entryUrl;
 	/** Those at the edges that content steering has offered. */
 	steered = [];
-	adapter = new Adapter((name) => probe(playlistUrl(this.urls.hls, name)), () => this.applyCeiling());
+	adapter = new Adapter((name) => probe(playlistUrl(this.urls.hls, name), this.lifetime.signal), () => this.applyCeiling());
 	isSoundOnly = false;
 	fps = new CounterMeter(FPS_WINDOW_MS);
-	lifetime = new AbortController();
+	/** From `start` to `destroy`. Outside of it, no call touches the element or the network. */
+	lifetime = aborted();
 	timer;
 	engine = null;
 	/** Tells an engine that is still being loaded that it is no longer wanted. */
@@ -1555,8 +1679,12 @@ var Player = class {
 	get soundBlocked() {
 		return this.soundWasBlocked && this.video.muted;
 	}
+	/** Plays until `destroy`, after which it may be started again. */
 	start({ qoe = true } = {}) {
-		if (qoe) this.reportState = reportQoe(this, () => qoeUrl(this.origin, roomLabel(this.room), this.token), this.lifetime.signal);
+		this.destroy();
+		this.lifetime = new AbortController();
+		const url = () => qoeUrl(this.origin, roomLabel(this.room), this.token);
+		this.reportState = qoe ? reportQoe(this, url, this.lifetime.signal) : void 0;
 		this.listen();
 		this.timer = setInterval(() => this.tick(), 100);
 		this.run(this.supervisor.start(performance.now()));
@@ -1566,13 +1694,26 @@ var Player = class {
 		this.lifetime.abort();
 		this.detach();
 	}
-	/** Takes a newer token. Every URL has the token, so a stream that plays is loaded again. */
+	/** Takes another token, and tries again if playback has failed. Only native HLS has to reload for it. */
 	setToken(token) {
+		this.renewToken(token);
+		if (this.state.name === "failed") this.retry();
+	}
+	/** Like `setToken`, for a token with the same rights: of all failures, only that of an invalid token is retried. */
+	renewToken(token) {
+		if (token === this.token) return;
+		const hadToken = this.token !== null;
 		this.token = token;
-		this.urls = endpoints(this.room, this.origin, token);
-		this.entryUrl = this.urls.hls;
-		this.steered = [];
-		if (this.state.name !== "paused") this.run(this.supervisor.start(performance.now()));
+		const urls = endpoints(this.room, this.origin, token);
+		this.entryUrl = urls.hls;
+		this.urls = hadToken ? {
+			...urls,
+			hls: withToken(this.urls.hls, token)
+		} : urls;
+		this.steered = hadToken ? this.steered.map((url) => withToken(url, token)) : [];
+		const { state, engine } = this;
+		const needsReload = engine !== null && !(hadToken && engine.setToken(token));
+		if (state.name === "failed" && state.fault.status === 401 || needsReload && state.name !== "paused") this.run(this.supervisor.start(performance.now()));
 	}
 	setProtocol(protocol) {
 		if (protocol === this.chosen) return;
@@ -1600,8 +1741,9 @@ var Player = class {
 		else this.pause();
 	}
 	pause() {
+		if (!this.isRunning) return;
 		this.run(this.supervisor.pause(performance.now()));
-		if (this.state.name === "paused") this.video.pause();
+		if (this.isRunning && this.state.name === "paused") this.video.pause();
 	}
 	goLive() {
 		if (this.state.name === "paused") this.run(this.supervisor.resume(performance.now()));
@@ -1662,7 +1804,7 @@ var Player = class {
 		on(video, "play", () => {
 			if (this.state.name === "paused") this.run(supervisor.resume(performance.now()));
 		});
-		on(video, "volumechange", () => this.events.changed());
+		on(video, "volumechange", () => this.notify());
 		on(video, "error", () => this.onMediaError());
 		on(document, "visibilitychange", () => this.onVisibility());
 		on(window, "online", () => this.run(supervisor.hurry()));
@@ -1726,8 +1868,14 @@ var Player = class {
 	}
 	/** Runs what the supervisor decided and tells the page if that changed its state. */
 	run(actions) {
-		for (const action of actions) this.perform(action);
-		this.notice();
+		for (const action of actions) if (this.isRunning) this.perform(action);
+		if (this.isRunning) this.notice();
+	}
+	get isRunning() {
+		return !this.lifetime.signal.aborted;
+	}
+	notify() {
+		if (this.isRunning) callHandler(() => this.events.changed());
 	}
 	shown = null;
 	notice() {
@@ -1741,7 +1889,7 @@ var Player = class {
 			this.startupMs ??= performance.now() - this.attachedMs;
 			this.learnRenditions();
 		}
-		this.events.changed();
+		this.notify();
 	}
 	/** Asks what else there is. Without an answer the stream itself is played as before. */
 	async learnRenditions() {
@@ -1751,7 +1899,7 @@ var Player = class {
 		} catch {
 			return;
 		}
-		this.events.changed();
+		this.notify();
 	}
 	perform(action) {
 		switch (action) {
@@ -1778,18 +1926,19 @@ var Player = class {
 			fault: (fault) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.fault(performance.now(), fault))),
 			ended: (certain) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain))),
 			steered: (urls) => {
-				this.steered = urls;
+				this.steered = urls.map((url) => withToken(url, this.token));
 				this.urls = {
 					...this.urls,
-					hls: urls[0] ?? this.urls.hls
+					hls: this.steered[0] ?? this.urls.hls
 				};
 			}
 		};
 		try {
-			const engine = await this.createEngine(events);
-			if (engine === null || !isCurrent()) return;
-			this.engine = engine;
-			engine.attach();
+			const create = await this.loadEngine();
+			if (!isCurrent()) return;
+			this.engine = create(events);
+			if (this.engine === null) return;
+			this.engine.attach();
 			await this.play();
 		} catch (error) {
 			if (isCurrent()) events.fault({
@@ -1798,50 +1947,46 @@ var Player = class {
 			});
 		}
 	}
-	/** Throws if the code of an engine that is loaded on demand cannot be had. */
-	async createEngine(events) {
-		const { hls, flv, wsflv } = this.urls;
-		const { ceiling } = this.adapter;
-		const quality = this.wanted ?? ceiling;
-		this.isSoundOnly = quality === AUDIO;
-		switch (engineFor(this.chosen, this.abilities)) {
-			case "hls.js": {
-				const url = quality === "audio" ? playlistUrl(hls, quality) : hls;
-				return new HlsEngine(this.video, url, this.chosen === "llhls", this.wanted, ceiling, events);
-			}
-			case "native": return new NativeEngine(this.video, quality === null ? hls : playlistUrl(hls, quality), events);
-			case "mpegts.js": {
-				const { FlvEngine } = await import("./flv-engine");
-				return new FlvEngine(this.video, flvUrl(this.chosen === "flv" ? flv : wsflv, quality), events);
-			}
-			case null:
-				events.fault({
-					kind: "unsupported",
-					detail: `no player for ${this.chosen} in this browser`
-				});
-				return null;
-		}
+	/** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
+	async loadEngine() {
+		const library = engineFor(this.chosen, this.abilities);
+		const flv = library === "mpegts.js" ? await import("./flv-engine") : null;
+		return (events) => {
+			const { video, urls, chosen, wanted, adapter: { ceiling } } = this;
+			const quality = wanted ?? ceiling;
+			this.isSoundOnly = quality === AUDIO;
+			if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === "flv" ? urls.flv : urls.wsflv, quality), events);
+			if (library === "native") return new NativeEngine(video, quality === null ? urls.hls : playlistUrl(urls.hls, quality), events);
+			if (library === "hls.js") return new HlsEngine(video, quality === "audio" ? playlistUrl(urls.hls, quality) : urls.hls, chosen === "llhls", wanted, ceiling, events);
+			events.fault({
+				kind: "unsupported",
+				detail: `no player for ${chosen} in this browser`
+			});
+			return null;
+		};
 	}
 	detach() {
 		this.attachment += 1;
 		this.adapter.interrupt();
-		if (this.engine === null) return;
+		const { engine } = this;
+		if (engine === null) return;
+		this.engine = null;
 		const quality = this.playback();
 		this.droppedBefore.dropped += quality.dropped;
 		this.droppedBefore.frames += quality.frames;
-		this.events.leaving();
-		this.engine.destroy();
-		this.engine = null;
+		callHandler(() => this.events.leaving());
+		engine.destroy();
 	}
 	async askServer() {
 		const question = ++this.lookUps;
-		const { urls } = this;
+		const { urls, token, lifetime: { signal } } = this;
 		const { url, verdict } = await lookUpAny([.../* @__PURE__ */ new Set([
 			urls.hls,
 			...this.steered,
 			this.entryUrl
-		])]);
-		if (question !== this.lookUps) return;
+		])], lookUp, signal);
+		if (signal.aborted || question !== this.lookUps) return;
+		if (verdict.kind === "denied" && token !== this.token) return this.askServer();
 		if (urls === this.urls) this.urls = {
 			...urls,
 			hls: url
@@ -1850,11 +1995,13 @@ var Player = class {
 	}
 	/** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */
 	async play() {
-		if (await this.tryToPlay()) return;
+		const { attachment } = this;
+		const isSettled = async () => await this.tryToPlay() || attachment !== this.attachment;
+		if (await isSettled()) return;
 		if (!this.video.muted) {
 			this.video.muted = true;
 			this.soundWasBlocked = true;
-			if (await this.tryToPlay()) return;
+			if (await isSettled()) return;
 		}
 		this.run(this.supervisor.pause(performance.now()));
 	}
@@ -1875,6 +2022,11 @@ var Player = class {
 		};
 	}
 };
+function aborted() {
+	const controller = new AbortController();
+	controller.abort();
+	return controller;
+}
 // src/player/index.ts
 /** The player as applications import it: `tidewater-client/player`. */
 /** Plays a room in a video element until `destroy`; waits for its stream and reconnects by itself. */
@@ -1888,4 +2040,4 @@ function play(video, { edge, room, token, protocol = DEFAULT_PROTOCOL, qoe = tru
 	player.start({ qoe });
 	return player;
 }
-export { Player, play };
+export { Player, faultSentence, play };

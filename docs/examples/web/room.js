@@ -1,3 +1,14 @@
+// src/base/handler.ts
+/** Calls into the application. Uses no global that mini programs lack. */
+/** Runs a handler of the application. Its exception is reported like an uncaught one and never reaches the caller. */
+function callHandler(handler) {
+	try {
+		handler();
+	} catch (error) {
+		if (typeof reportError === "function") reportError(error);
+		else console.error(error);
+	}
+}
 // src/talk/frames.ts
 /** Reads a frame; null if the text is none. */
 function readFrame(text) {
@@ -15,6 +26,24 @@ function dropNulls(value) {
 	for (const [key, field] of Object.entries(value)) if (field === null) Reflect.deleteProperty(value, key);
 	else if (key !== "d" && key !== "p") dropNulls(field);
 }
+// src/base/problem.ts
+/** Problem documents (RFC 9457), in which an edge explains a refusal. */
+var PROBLEM = "application/problem+json";
+/** A longer `detail` is truncated: pages display it. */
+var MAX_DETAIL_CHARS = 300;
+/** Whether a response with this content type is a problem document. Other errors come from a proxy. */
+function isProblem(contentType) {
+	return contentType?.startsWith(PROBLEM) ?? false;
+}
+/** The `detail` of a problem document; undefined if `body` has none. */
+function detailOf(body) {
+	try {
+		const { detail } = JSON.parse(body);
+		return typeof detail === "string" && detail !== "" ? detail.slice(0, MAX_DETAIL_CHARS) : void 0;
+	} catch {
+		return;
+	}
+}
 // src/talk/http-socket.ts
 /**
 * A socket made of an event stream and of requests, for networks that cut WebSocket (docs/rooms.md).
@@ -23,7 +52,7 @@ function dropNulls(value) {
 * The hello opens the stream; what else is said goes in requests of its own, which bring their answers.
 */
 /** No close frame came (RFC 6455, 7.1.5). */
-var ABNORMAL$1 = 1006;
+var ABNORMAL$2 = 1006;
 /** Close codes for the status of a refused hello, as docs/rooms.md compares them. An older edge answers 400. */
 var CODES = {
 	401: 4003,
@@ -40,8 +69,6 @@ var REFUSALS = {
 };
 /** When to say again what a busy server did not take. */
 var RETRY_MS = 1e3;
-/** What the server's own refusals are written in; others are those of a proxy. */
-var PROBLEM = "application/problem+json";
 /** The longest event; a stream with a longer one is broken. */
 var MAX_EVENT_CHARS = 1 << 20;
 /** Opens a room by `post`. The URL is that of its event stream. */
@@ -58,7 +85,7 @@ var HttpSocket = class {
 	credentials = {};
 	isOver = false;
 	/** The code of the last word, if there was one. */
-	code = ABNORMAL$1;
+	code = ABNORMAL$2;
 	constructor(post, url, events) {
 		this.post = post;
 		this.url = url;
@@ -96,12 +123,17 @@ var HttpSocket = class {
 	}
 	/** Reads the room's events until they end. */
 	listen(hello) {
-		let [isStream, rest] = [false, ""];
+		let [isStream, rest, refusal] = [
+			false,
+			"",
+			""
+		];
 		this.request(hello, {
+			isStream: true,
 			head: (status, type, retryAfterS) => {
 				isStream = status === 200 && type.startsWith("text/event-stream");
 				if (isStream) return;
-				this.code = type.startsWith(PROBLEM) ? CODES[status] ?? ABNORMAL$1 : ABNORMAL$1;
+				this.code = isProblem(type) ? CODES[status] ?? ABNORMAL$2 : ABNORMAL$2;
 				if (retryAfterS !== null) this.tell({
 					t: "bye",
 					code: this.code,
@@ -109,20 +141,23 @@ var HttpSocket = class {
 				});
 			},
 			part: (text) => {
-				if (!isStream) return;
+				if (!isStream) {
+					refusal = (refusal + text).slice(0, MAX_EVENT_CHARS);
+					return;
+				}
 				const lines = (rest + text).split("\n");
 				rest = lines.pop() ?? "";
 				for (const line of lines) this.line(line);
 				if (rest.length > MAX_EVENT_CHARS) this.end();
 			},
-			end: () => this.end()
+			end: () => this.end(detailOf(refusal))
 		});
 	}
 	line(line) {
 		if (line.startsWith("data: ")) {
 			const text = line.slice(6);
 			const frame = readFrame(text);
-			if (frame?.t === "bye") this.code = Number(frame["code"] ?? ABNORMAL$1);
+			if (frame?.t === "bye") this.code = Number(frame["code"] ?? ABNORMAL$2);
 			if (!this.isOver) this.events.text(text);
 		} else if (line.startsWith(":")) this.tell({ t: "ping" });
 	}
@@ -144,22 +179,29 @@ var HttpSocket = class {
 		});
 	}
 	request(body, exchange) {
-		const stop = this.post(this.url, body, {
-			...exchange,
-			end: () => {
-				this.stops.delete(stop);
-				if (!this.isOver) exchange.end();
-			}
-		});
+		let abort;
+		const stop = () => abort?.();
+		const end = () => {
+			this.stops.delete(stop);
+			if (!this.isOver) exchange.end();
+		};
 		this.stops.add(stop);
+		try {
+			abort = this.post(this.url, body, {
+				...exchange,
+				end
+			});
+		} catch {
+			Promise.resolve().then(end);
+		}
 	}
 	tell(frame) {
 		if (!this.isOver) this.events.text(typeof frame === "string" ? frame : JSON.stringify(frame));
 	}
-	end() {
+	end(reason) {
 		if (this.isOver) return;
 		this.close();
-		this.events.closed(this.code);
+		this.events.closed(this.code, reason);
 	}
 };
 /** A POST of a browser. The body is plain text, so that another site needs no preflight. */
@@ -202,7 +244,8 @@ var REPEATABLE = [
 	"gift",
 	"count",
 	"app",
-	"history"
+	"history",
+	"who"
 ];
 /** Repetitions of one frame after refusals; then the refusal is its answer. */
 var MAX_RETRIES = 20;
@@ -285,6 +328,13 @@ function answerOf(frame) {
 	if (frame.t === "held") return {
 		ok: false,
 		code: "held"
+	};
+	if (frame.t === "who") return {
+		ok: true,
+		id: "",
+		fanout: "",
+		users: frame["u"] ?? [],
+		online: frame["on"]
 	};
 	const { id = "", f: fanout = "", v: value, m: items, next, until, code = "unavailable", retry_ms: retryMs, why } = frame;
 	return frame.t === "err" ? {
@@ -393,11 +443,11 @@ var MAX_TIMER_MS = 2147483647;
 /** Newer tokens in a row that did not open the room. */
 var MAX_RENEWALS = 8;
 /** Close codes: no close frame came (RFC 6455, 7.1.5); the others as docs/rooms.md has them. */
-var ABNORMAL = 1006;
+var ABNORMAL$1 = 1006;
 var TOKEN_IS_OVER = 4003;
 var NOT_OPEN = 4004;
 var SILENT = 4009;
-var TOO_MANY = 4010;
+var TOO_MANY$1 = 4010;
 /** Codes after which coming again is of no use. */
 var FINAL_CODES = [
 	4001,
@@ -409,19 +459,26 @@ var FINAL_CODES = [
 /** The least pause after codes that time alone mends, if the server names none. */
 var PAUSES_MS = {
 	[NOT_OPEN]: 15e3,
-	[TOO_MANY]: 5e3
+	[TOO_MANY$1]: 5e3
 };
 /** See the module. */
 var RoomClient = class {
 	options;
+	/** `expired` is closed for lack of a valid token, which `setToken` can remedy. */
+	phase = "new";
+	/** Counts disconnects, so that asynchronous work can tell that its connection is gone. */
+	generation = 0;
+	/** Events that wait until the frame that caused them is fully applied. */
+	pending = [];
 	socket = null;
+	/** A WebSocket that is being opened beside the event stream. */
+	candidate = null;
 	position = null;
 	attempt = 0;
 	renewals = 0;
 	edge = 0;
 	byeAfterMs = null;
 	edges;
-	closedForGood = false;
 	/** When the welcome came; null outside of the room. */
 	inRoomSince = null;
 	heardAt = 0;
@@ -451,23 +508,38 @@ var RoomClient = class {
 		this.name = options.name;
 		this.random = options.random ?? Math.random;
 	}
-	/** Connects, and stays connected until `close`. */
+	/** Connects, and stays connected until `close`. After `close` it resumes where it left off. */
 	start() {
+		this.phase = "running";
+		[this.attempt, this.renewals, this.byeAfterMs] = [
+			0,
+			0,
+			null
+		];
 		this.connect();
 	}
-	/** Leaves for good. */
+	/** Leaves the room. Requests that wait, and all until the next `start`, are refused as `unavailable`. */
 	close() {
-		this.closedForGood = true;
+		this.phase = "closed";
 		clearTimeout(this.likesTimer);
+		[this.likes, this.likesTimer] = [0, void 0];
 		this.disconnect();
 		this.outbox.end();
+	}
+	/** Takes a newer token without leaving the room, or rejoins a room that was lost for lack of one. */
+	setToken(token) {
+		if (token === this.token) return;
+		this.token = token;
+		if (this.phase === "expired") this.start();
+		else if (this.inRoomSince !== null) this.presentToken(token, () => this.connect());
+		else this.wake(true);
 	}
 	/**
 	* Tries now rather than later: the device has woken up, or is back on a network. A connection over another
 	* network than before, or one that has said nothing for too long, is replaced.
 	*/
 	wake(isNetworkNew = false) {
-		if (this.closedForGood || this.retry?.isBidden === true) return;
+		if (this.phase !== "running" || this.retry?.isBidden === true) return;
 		if (this.retry !== null) {
 			clearTimeout(this.retry.timer);
 			this.retry.run();
@@ -522,6 +594,13 @@ var RoomClient = class {
 			n: limit
 		});
 	}
+	/** Lists the members: all in a room of up to 500, otherwise up to 50. */
+	who() {
+		return this.send({
+			t: "who",
+			c: this.newId()
+		});
+	}
 	/** Reports the room to its moderators and operators, or the message with this id. */
 	report(reason, { note, message } = {}) {
 		return this.send({
@@ -553,6 +632,7 @@ var RoomClient = class {
 	}
 	/** Counts a like; likes of a second go together. */
 	like() {
+		if (this.isClosed) return;
 		this.likes = Math.min(this.likes + 1, MAX_LIKES);
 		if (this.likesTimer !== void 0) return;
 		this.sendLikes();
@@ -570,8 +650,11 @@ var RoomClient = class {
 			if (this.likes > 0) this.sendLikes();
 		}, LIKES_EVERY_MS);
 	}
+	get isClosed() {
+		return this.phase === "closed" || this.phase === "expired";
+	}
 	send(frame) {
-		if (this.closedForGood) return Promise.resolve({
+		if (this.isClosed) return Promise.resolve({
 			ok: false,
 			code: "unavailable"
 		});
@@ -583,24 +666,24 @@ var RoomClient = class {
 		try {
 			this.socket = this.dial(this.route.way);
 		} catch {
-			this.lost(ABNORMAL);
+			this.lost(ABNORMAL$1);
 		}
 	}
 	/** Opens a connection. Beside another one it takes its place as soon as it is open. */
-	dial(way, isProbe = false) {
+	dial(way) {
 		let own = null;
 		const isCurrent = () => own !== null && this.socket === own;
 		const events = {
 			opened: () => {
-				if (isProbe && own !== null) this.adopt(own);
+				if (own !== null && own === this.candidate) this.adopt(own);
 				if (isCurrent()) this.sayHello();
 			},
 			text: (text) => {
 				if (isCurrent()) this.receive(text);
 			},
-			closed: (code) => {
-				if (isCurrent()) this.lost(code);
-				else if (isProbe) this.probeLater();
+			closed: (code, reason) => {
+				if (isCurrent()) this.lost(code, reason || void 0);
+				else if (own !== null && own === this.candidate) this.probeLater();
 			}
 		};
 		if (way === "http") {
@@ -616,20 +699,18 @@ var RoomClient = class {
 	/** Looks whether WebSockets get through by now, while the other way is in use. */
 	probeLater() {
 		clearTimeout(this.probe);
+		this.candidate = null;
 		if (this.route.way !== "http" || this.inRoomSince === null) return;
 		this.probe = setTimeout(() => {
 			try {
-				this.dial("socket", true);
+				this.candidate = this.dial("socket");
 			} catch {
 				this.probeLater();
 			}
 		}, this.route.nextProbeMs());
 	}
 	adopt(socket) {
-		if (this.route.way !== "http" || this.inRoomSince === null) {
-			socket.close();
-			return;
-		}
+		this.candidate = null;
 		this.route.probed();
 		this.disconnect();
 		this.socket = socket;
@@ -637,8 +718,9 @@ var RoomClient = class {
 	}
 	/** Lets the connection go, without a word to the application. */
 	disconnect() {
-		const { socket } = this;
-		this.socket = null;
+		const { socket, candidate } = this;
+		this.generation += 1;
+		this.socket = this.candidate = null;
 		this.inRoomSince = null;
 		this.outbox.disconnected();
 		for (const timer of [
@@ -649,6 +731,7 @@ var RoomClient = class {
 		]) clearTimeout(timer);
 		this.retry = null;
 		socket?.close();
+		candidate?.close();
 	}
 	sayHello() {
 		const { room, guest } = this.options;
@@ -701,6 +784,7 @@ var RoomClient = class {
 				break;
 			case "ok":
 			case "history":
+			case "who":
 			case "held":
 			case "err":
 				this.outbox.answered(frame);
@@ -709,6 +793,15 @@ var RoomClient = class {
 				this.socket?.send("{\"t\":\"pong\"}");
 				break;
 			case "bye": this.bidden(frame);
+		}
+		this.deliver();
+	}
+	/** Calls the handlers. If one closes the client, the rest waits for the next `start`, which resumes after it. */
+	deliver() {
+		while (this.phase === "running") {
+			const event = this.pending.shift();
+			if (event === void 0) return;
+			callHandler(() => event(this.options.events));
 		}
 	}
 	welcomed(welcome) {
@@ -729,7 +822,7 @@ var RoomClient = class {
 		const { state, ...rest } = welcome;
 		const known = state === void 0 ? [] : [...state.chat, ...state.paid];
 		if (state !== void 0 && hasForgotten) {
-			this.options.events.welcome?.(rest);
+			this.pending.push((events) => events.welcome?.(rest));
 			const pin = {
 				t: "set",
 				id: `pin-${Date.now()}`,
@@ -740,12 +833,12 @@ var RoomClient = class {
 			this.tell([pin, ...known]);
 		} else {
 			for (const item of known) this.remember(item.id);
-			this.options.events.welcome?.(welcome);
+			this.pending.push((events) => events.welcome?.(welcome));
 		}
 		if (state !== void 0) this.resetKeys(state);
 		this.tell([...state?.app ?? [], ...welcome.m ?? []], welcome.d);
 		this.tellCounters(welcome.s);
-		this.options.events.namedCounters?.(welcome.n ?? {});
+		this.pending.push((events) => events.namedCounters?.(welcome.n ?? {}));
 		this.outbox.connected();
 	}
 	batch({ o, e, m, d, s, n }) {
@@ -756,12 +849,12 @@ var RoomClient = class {
 		};
 		this.tell(m ?? [], d);
 		this.tellCounters(s);
-		if (n !== void 0) this.options.events.namedCounters?.(n);
+		if (n !== void 0) this.pending.push((events) => events.namedCounters?.(n));
 	}
 	tell(items, leftOut = {}) {
 		const news = items.filter((item) => this.remember(item.id) || item.combo !== void 0);
 		const over = Object.entries(leftOut).filter(([lane]) => lane !== AMBIENT).reduce((sum, [, count]) => sum + Number(count), 0);
-		if (news.length > 0 || over > 0) this.options.events.items?.(news, over);
+		if (news.length > 0 || over > 0) this.pending.push((events) => events.items?.(news, over));
 		const changes = news.filter((item) => item.t === "set");
 		if (changes.length > 0) this.changeKeys(changes);
 	}
@@ -778,7 +871,8 @@ var RoomClient = class {
 	changeKeys(changes) {
 		for (const { k = "", v = "" } of changes) if (v === "") this.keys.delete(k);
 		else this.keys.set(k, v);
-		this.options.events.keys?.(new Map(this.keys));
+		const keys = new Map(this.keys);
+		this.pending.push((events) => events.keys?.(keys));
 	}
 	/** Whether it is news. */
 	remember(id) {
@@ -793,7 +887,7 @@ var RoomClient = class {
 	tellCounters(counters) {
 		if (counters === void 0 || this.counters !== null && counters.v < this.counters.v) return;
 		this.counters = counters;
-		this.options.events.counters?.(counters);
+		this.pending.push((events) => events.counters?.(counters));
 	}
 	bidden(frame) {
 		const { after_ms: afterMs, edges } = frame;
@@ -803,39 +897,46 @@ var RoomClient = class {
 			this.edge = -1;
 		}
 	}
-	lost(code) {
+	lost(code, reason) {
 		const livedMs = this.inRoomSince === null ? null : Date.now() - this.inRoomSince;
 		this.disconnect();
-		if (code === ABNORMAL || code === SILENT) this.route.broken(livedMs);
+		if (code === ABNORMAL$1 || code === SILENT) this.route.broken(livedMs);
 		if (code === TOKEN_IS_OVER && this.options.renew !== void 0 && this.renewals < MAX_RENEWALS) {
-			this.renewThenConnect(this.options.renew);
+			this.renewThenConnect(reason);
 			return;
 		}
 		if (FINAL_CODES.includes(code)) {
-			this.closedForGood = true;
-			this.outbox.end();
-			this.options.events.lost?.(null, code, this.route.way);
+			this.close();
+			if (code === TOKEN_IS_OVER) this.phase = "expired";
+			callHandler(() => this.options.events.lost?.(null, code, this.route.way, reason));
 			return;
 		}
-		if (!(livedMs !== null && code === ABNORMAL && this.byeAfterMs === null)) this.edge += 1;
-		this.later(code, () => this.connect());
+		if (!(livedMs !== null && code === ABNORMAL$1 && this.byeAfterMs === null)) this.edge += 1;
+		this.later(code, reason, () => this.connect());
 	}
 	/** Asks for a newer token until the application answers; then it is tried. */
-	renewThenConnect(renew) {
-		this.later(TOKEN_IS_OVER, () => {
+	renewThenConnect(reason) {
+		this.later(TOKEN_IS_OVER, reason, () => {
 			this.retry = null;
-			renew().then((token) => {
-				if (this.closedForGood) return;
+			const { generation } = this;
+			this.requestToken().then(() => {
+				if (generation !== this.generation) return;
 				this.renewals += 1;
-				if (token !== null) this.token = token;
 				this.connect();
 			}, () => {
-				if (!this.closedForGood) this.renewThenConnect(renew);
+				if (generation === this.generation) this.renewThenConnect(reason);
 			});
 		});
 	}
+	/** Keeps the application's token for the next hello, unless another was set meanwhile. */
+	async requestToken() {
+		const { token: before, options: { renew } } = this;
+		const token = await renew?.() ?? null;
+		if (token !== null && this.token === before) this.token = token;
+		return token;
+	}
 	/** Runs the next try after a pause, which the server names or which grows. */
-	later(code, run) {
+	later(code, reason, run) {
 		const delay = this.byeAfterMs ?? (PAUSES_MS[code] ?? 0) + retryDelayMs(this.attempt, this.random());
 		const isBidden = this.byeAfterMs !== null;
 		this.byeAfterMs = null;
@@ -845,32 +946,37 @@ var RoomClient = class {
 			run,
 			isBidden
 		};
-		this.options.events.lost?.(delay, code, this.route.way);
+		callHandler(() => this.options.events.lost?.(delay, code, this.route.way, reason));
 	}
 	/** Has a newer token ready before the one in use ends. */
 	renewBefore(until) {
 		clearTimeout(this.renewal);
-		const { renew } = this.options;
-		if (until === void 0 || renew === void 0) return;
+		if (until === void 0 || this.options.renew === void 0) return;
 		const leftMs = until - this.now();
 		const delay = Math.max(leftMs - RENEW_AHEAD_MS, leftMs / 3, MIN_RENEW_MS);
-		this.renewal = setTimeout(() => void this.renewNow(renew, until), Math.min(delay, MAX_TIMER_MS));
+		this.renewal = setTimeout(() => void this.renewNow(until), Math.min(delay, MAX_TIMER_MS));
 	}
-	async renewNow(renew, until) {
-		const { socket } = this;
-		const token = await renew().catch(() => null);
-		this.token = token ?? this.token;
-		if (this.socket !== socket) return;
-		if (token !== null && this.route.way === "http") {
+	async renewNow(until) {
+		const { generation } = this;
+		const token = await this.requestToken().catch(() => null);
+		if (generation !== this.generation) return;
+		if (token === null) this.renewBefore(until);
+		else await this.presentToken(token, () => this.renewBefore(until));
+	}
+	async presentToken(token, refused) {
+		if (this.route.way === "http") {
 			this.connect();
 			return;
 		}
-		const answer = token === null ? null : await this.send({
+		const { generation } = this;
+		const answer = await this.send({
 			t: "token",
 			c: this.newId(),
 			token
 		});
-		if (this.socket === socket) this.renewBefore(answer?.ok === true ? answer.until : until);
+		if (generation !== this.generation) return;
+		if (answer.ok) this.renewBefore(answer.until);
+		else refused();
 	}
 	newId() {
 		const part = () => Math.floor(this.random() * 4294967296).toString(36);
@@ -887,12 +993,176 @@ function openBrowserSocket(url, events) {
 	socket.onmessage = (message) => {
 		if (typeof message.data === "string") events.text(message.data);
 	};
-	socket.onclose = (close) => events.closed(close.code);
+	socket.onclose = (close) => events.closed(close.code, close.reason);
 	return {
 		send: (text) => socket.send(text),
 		close: () => socket.close(1e3)
 	};
 }
+// src/qoe/reporter.ts
+/**
+* Measures start-up, stalls and play time, and reports them as CMCD version 2 events (CTA-5004-B).
+*
+* In: the states of a player. Out: a record when playback starts or stops, and every 30 s between. Each record has
+* only what is new, so any edge can take it. It names no global but timers: mini programs use it too.
+*/
+/** Values of the key `sta`. */
+var STATES$1 = {
+	starting: "s",
+	playing: "p",
+	stalled: "r",
+	paused: "a",
+	ended: "e",
+	failed: "f",
+	quit: "q"
+};
+var CONTENT_TYPE = "application/cmcd";
+var INTERVAL_MS = 3e4;
+/** A shorter wait, as in a seek to the live edge, counts as played. */
+var MIN_STALL_MS = 300;
+var GONE = 410;
+var TOO_MANY = 429;
+var QoeReporter = class {
+	platform;
+	state = "quit";
+	sinceMs = 0;
+	session = {
+		id: "",
+		protocol: "",
+		records: 0
+	};
+	playedMs = 0;
+	stallsMs = [];
+	unsent = [];
+	isWanted = true;
+	timer;
+	constructor(platform) {
+		this.platform = platform;
+	}
+	/** Begins a session: the player is told to play. */
+	start(protocol) {
+		this.enter("quit");
+		this.session = {
+			id: `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`,
+			protocol,
+			records: 0
+		};
+		this.enter("starting");
+	}
+	enter(state) {
+		const before = this.state;
+		if (state === before || state === "stalled" && before !== "playing") return;
+		const lastedMs = this.lap();
+		this.state = state;
+		if (before === "stalled" && state !== "ended" && lastedMs >= MIN_STALL_MS) this.stallsMs.push(Math.round(lastedMs));
+		else if (isActive(before)) this.playedMs += lastedMs;
+		if (isActive(before) === isActive(state) && state !== "failed") return;
+		this.report("ps", {
+			msd: before === "starting" && state === "playing" ? lastedMs : null,
+			ltc: before === "playing" ? this.platform.latencyMs() : null
+		});
+	}
+	/** Reports now, since the page may not run again. A start that waits in the background is not measured. */
+	hide() {
+		if (this.state === "starting") this.enter("paused");
+		else if (isActive(this.state)) this.reportProgress();
+	}
+	reportProgress() {
+		const isPlaying = this.state === "playing";
+		if (isPlaying) this.playedMs += this.lap();
+		this.report("t", { ltc: isPlaying ? this.platform.latencyMs() : null });
+	}
+	/** Time since the last call. */
+	lap() {
+		const since = this.sinceMs;
+		this.sinceMs = this.platform.now();
+		return this.sinceMs - since;
+	}
+	report(event, measured) {
+		const { session } = this;
+		const keys = [
+			`e=${event}`,
+			`sid="${session.id}"`,
+			`sn=${session.records++}`,
+			`sta=${STATES$1[this.state]}`,
+			`ts=${Date.now()}`,
+			"v=2"
+		];
+		keys.push(`org.tidewater-played="${Math.round(this.playedMs)}"`, `org.tidewater-protocol="${session.protocol}"`);
+		for (const [key, ms] of Object.entries(measured)) if (ms !== null && Number.isFinite(ms)) keys.push(`${key}=${Math.max(0, Math.round(ms))}`);
+		if (this.stallsMs.length > 0) keys.push(`bsd=(${this.stallsMs.join(" ")})`);
+		[this.playedMs, this.stallsMs] = [0, []];
+		clearTimeout(this.timer);
+		if (!this.isWanted) return;
+		if (isActive(this.state)) this.timer = setTimeout(() => this.reportProgress(), INTERVAL_MS);
+		this.send([...this.unsent.splice(0), keys.sort().join(",")]);
+	}
+	async send(records) {
+		const status = await this.platform.send(records.join("\n")).catch(() => null);
+		if (status === GONE) this.isWanted = false;
+		else if (status === null || status === TOO_MANY || status >= 500) this.unsent = [...this.unsent, ...records].slice(-10);
+	}
+};
+function isActive(state) {
+	return state === "playing" || state === "stalled";
+}
+// src/qoe/live-player.ts
+/** Connects WeChat's `<live-player>` to a reporter. */
+/** Codes of the event `statechange`. */
+var STATES = {
+	2003: "playing",
+	2004: "playing",
+	2006: "ended",
+	2007: "stalled",
+	2103: "stalled",
+	[-2301]: "failed"
+};
+var FLV_URL = /^(https?:.+)\/([^/?]+\/[^/?]+)\.flv(\?.*)?$/;
+var LivePlayerQoe = class {
+	reporter;
+	url = null;
+	bufferedMs = null;
+	isStarted = false;
+	constructor(wx) {
+		const send = (data) => new Promise((resolve, fail) => {
+			if (this.url === null) fail(/* @__PURE__ */ new Error("no stream of HTTP-FLV"));
+			else wx.request({
+				url: this.url,
+				method: "POST",
+				header: { "content-type": CONTENT_TYPE },
+				data,
+				success: ({ statusCode }) => resolve(statusCode),
+				fail
+			});
+		});
+		this.reporter = new QoeReporter({
+			send,
+			now: () => Date.now(),
+			latencyMs: () => this.bufferedMs
+		});
+	}
+	/** The player is given this URL of HTTP-FLV. Reports go to the same edge with the same credentials. */
+	start(src) {
+		this.stop();
+		this.url = FLV_URL.test(src) ? src.replace(FLV_URL, "$1/qoe/$2$3") : null;
+		this.isStarted = true;
+		this.reporter.start("flv");
+	}
+	/** Takes the `detail` of `statechange`. */
+	stateChanged({ code }) {
+		const state = STATES[code];
+		if (state !== void 0 && this.isStarted) this.reporter.enter(state);
+	}
+	/** Takes the `detail` of `netstatus`. WeChat's typings declare its `info` as a string, although it is an object. */
+	netStatus({ info }) {
+		this.bufferedMs = typeof info === "string" ? null : info.videoCache ?? null;
+	}
+	/** The page is hidden or closed. Events are ignored until the next `start`. */
+	stop() {
+		this.isStarted = false;
+		this.reporter.enter("quit");
+	}
+};
 // src/talk/pause.ts
 var FINAL = {
 	4001: "This page does not fit the server any more. Reload it to chat.",
@@ -916,6 +1186,96 @@ function reasonOf({ until, code, way, isOffline }) {
 	if (way === "http" && WHY[code] === void 0) return "The chat connection does not get through. Trying another way.";
 	return WHY[code] ?? "The chat connection was lost.";
 }
+// src/talk/mini-program.ts
+/**
+* The room client for WeChat mini programs, which have neither `WebSocket` nor `fetch` but functions of `wx`.
+*
+* In: `wx`, or what has the same functions. Out: what `Options.open` and `Options.post` of the client take. `npm
+* run examples` makes one file of both for `docs/examples/miniprogram`.
+*/
+/** No close frame came (RFC 6455, 7.1.5): what an error means. */
+var ABNORMAL = 1006;
+/** WeChat ends a request after 60 s by default, even while data arrives. The client detects a dead stream itself. */
+var STREAM_TIMEOUT_MS = 864e5;
+/** Opens sockets by `wx.connectSocket`. */
+function socketsOf(wx) {
+	return (url, events) => {
+		const task = wx.connectSocket({
+			url,
+			protocols: [PROTOCOL]
+		});
+		let [isOver, isClosed] = [false, false];
+		const close = () => {
+			isClosed = true;
+			task.close({ code: 1e3 });
+		};
+		const end = (code, reason) => {
+			if (isOver) return;
+			isOver = true;
+			events.closed(code, reason);
+		};
+		task.onOpen(() => isClosed ? close() : events.opened());
+		task.onMessage(({ data }) => {
+			if (typeof data === "string") events.text(data);
+		});
+		task.onClose(({ code, reason }) => end(code ?? ABNORMAL, reason));
+		task.onError(() => end(ABNORMAL));
+		return {
+			send: (text) => task.send({ data: text }),
+			close
+		};
+	};
+}
+/** Sends requests by `wx.request`, and reads their answers as they come (base library 2.20.2 or later). */
+function postsOf(wx) {
+	return (url, body, exchange) => {
+		let [hasHead, hasPart] = [false, false];
+		const head = (status, header) => {
+			if (hasHead) return;
+			hasHead = true;
+			const field = (name) => Object.entries(header).find(([key]) => key.toLowerCase() === name)?.[1] ?? "";
+			const retryAfter = Number(field("retry-after") || NaN);
+			exchange.head(status, field("content-type"), Number.isFinite(retryAfter) ? retryAfter : null);
+		};
+		const read = utf8Lines((text) => exchange.part(text));
+		const task = wx.request({
+			url,
+			method: "POST",
+			data: body,
+			enableChunked: true,
+			dataType: "text",
+			...exchange.isStream === true ? { timeout: STREAM_TIMEOUT_MS } : {},
+			success: ({ statusCode, header, data }) => {
+				head(statusCode, header);
+				if (!hasPart && typeof data === "string") exchange.part(data);
+			},
+			complete: () => {
+				read(null);
+				exchange.end();
+			}
+		});
+		task.onHeadersReceived(({ header, statusCode }) => head(statusCode ?? 200, header));
+		task.onChunkReceived(({ data }) => {
+			hasPart = true;
+			read(data);
+		});
+		return () => task.abort();
+	};
+}
+/** Decodes UTF-8 line by line, because a chunk may end within a character; mini programs have no TextDecoder. */
+function utf8Lines(tell) {
+	const NEWLINE = 10;
+	let rest = [];
+	return (chunk) => {
+		rest = rest.concat(Array.from(new Uint8Array(chunk ?? /* @__PURE__ */ new ArrayBuffer(0))));
+		const end = chunk === null ? rest.length : rest.lastIndexOf(NEWLINE) + 1;
+		const escaped = rest.slice(0, end).map((byte) => `%${byte.toString(16).padStart(2, "0")}`);
+		rest = rest.slice(end);
+		try {
+			if (end > 0) tell(decodeURIComponent(escaped.join("")));
+		} catch {}
+	};
+}
 // src/talk/web-page.ts
 /** Reconnects at once when the browser changes its network or wakes up. The result stops that. */
 function followNetwork(client) {
@@ -931,4 +1291,4 @@ function followNetwork(client) {
 	});
 	return () => lifetime.abort();
 }
-export { RoomClient, followNetwork, reasonOf };
+export { LivePlayerQoe, RoomClient, followNetwork, postsOf, reasonOf, socketsOf };

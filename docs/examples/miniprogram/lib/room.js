@@ -1,4 +1,15 @@
 Object.defineProperty(exports, Symbol.toStringTag, { value: "Module" });
+// src/base/handler.ts
+/** Calls into the application. Uses no global that mini programs lack. */
+/** Runs a handler of the application. Its exception is reported like an uncaught one and never reaches the caller. */
+function callHandler(handler) {
+	try {
+		handler();
+	} catch (error) {
+		if (typeof reportError === "function") reportError(error);
+		else console.error(error);
+	}
+}
 // src/talk/frames.ts
 /** Reads a frame; null if the text is none. */
 function readFrame(text) {
@@ -15,6 +26,25 @@ function dropNulls(value) {
 	if (typeof value !== "object" || value === null) return;
 	for (const [key, field] of Object.entries(value)) if (field === null) Reflect.deleteProperty(value, key);
 	else if (key !== "d" && key !== "p") dropNulls(field);
+}
+// src/base/problem.ts
+/** Problem documents (RFC 9457), in which an edge explains a refusal. */
+var PROBLEM = "application/problem+json";
+/** A longer `detail` is truncated: pages display it. */
+var MAX_DETAIL_CHARS = 300;
+/** Whether a response with this content type is a problem document. Other errors come from a proxy. */
+function isProblem(contentType) {
+	var _contentType$startsWi;
+	return (_contentType$startsWi = contentType === null || contentType === void 0 ? void 0 : contentType.startsWith(PROBLEM)) !== null && _contentType$startsWi !== void 0 ? _contentType$startsWi : false;
+}
+/** The `detail` of a problem document; undefined if `body` has none. */
+function detailOf(body) {
+	try {
+		const { detail } = JSON.parse(body);
+		return typeof detail === "string" && detail !== "" ? detail.slice(0, MAX_DETAIL_CHARS) : void 0;
+	} catch (_unused) {
+		return;
+	}
 }
 // \0@oxc-project+runtime@0.156.0/helpers/esm/typeof.js
 function _typeof(o) {
@@ -75,8 +105,6 @@ var REFUSALS = {
 };
 /** When to say again what a busy server did not take. */
 var RETRY_MS = 1e3;
-/** What the server's own refusals are written in; others are those of a proxy. */
-var PROBLEM = "application/problem+json";
 /** The longest event; a stream with a longer one is broken. */
 var MAX_EVENT_CHARS = 1 << 20;
 /** Opens a room by `post`. The URL is that of its event stream. */
@@ -135,13 +163,18 @@ var HttpSocket = class {
 	}
 	/** Reads the room's events until they end. */
 	listen(hello) {
-		let [isStream, rest] = [false, ""];
+		let [isStream, rest, refusal] = [
+			false,
+			"",
+			""
+		];
 		this.request(hello, {
+			isStream: true,
 			head: (status, type, retryAfterS) => {
 				var _CODES$status;
 				isStream = status === 200 && type.startsWith("text/event-stream");
 				if (isStream) return;
-				this.code = type.startsWith(PROBLEM) ? (_CODES$status = CODES[status]) !== null && _CODES$status !== void 0 ? _CODES$status : ABNORMAL$2 : ABNORMAL$2;
+				this.code = isProblem(type) ? (_CODES$status = CODES[status]) !== null && _CODES$status !== void 0 ? _CODES$status : ABNORMAL$2 : ABNORMAL$2;
 				if (retryAfterS !== null) this.tell({
 					t: "bye",
 					code: this.code,
@@ -150,13 +183,16 @@ var HttpSocket = class {
 			},
 			part: (text) => {
 				var _lines$pop;
-				if (!isStream) return;
+				if (!isStream) {
+					refusal = (refusal + text).slice(0, MAX_EVENT_CHARS);
+					return;
+				}
 				const lines = (rest + text).split("\n");
 				rest = (_lines$pop = lines.pop()) !== null && _lines$pop !== void 0 ? _lines$pop : "";
 				for (const line of lines) this.line(line);
 				if (rest.length > MAX_EVENT_CHARS) this.end();
 			},
-			end: () => this.end()
+			end: () => this.end(detailOf(refusal))
 		});
 	}
 	line(line) {
@@ -187,22 +223,29 @@ var HttpSocket = class {
 		});
 	}
 	request(body, exchange) {
-		const stop = this.post(this.url, body, {
-			...exchange,
-			end: () => {
-				this.stops.delete(stop);
-				if (!this.isOver) exchange.end();
-			}
-		});
+		let abort;
+		const stop = () => abort === null || abort === void 0 ? void 0 : abort();
+		const end = () => {
+			this.stops.delete(stop);
+			if (!this.isOver) exchange.end();
+		};
 		this.stops.add(stop);
+		try {
+			abort = this.post(this.url, body, {
+				...exchange,
+				end
+			});
+		} catch (_unused) {
+			Promise.resolve().then(end);
+		}
 	}
 	tell(frame) {
 		if (!this.isOver) this.events.text(typeof frame === "string" ? frame : JSON.stringify(frame));
 	}
-	end() {
+	end(reason) {
 		if (this.isOver) return;
 		this.close();
-		this.events.closed(this.code);
+		this.events.closed(this.code, reason);
 	}
 };
 /** A POST of a browser. The body is plain text, so that another site needs no preflight. */
@@ -246,7 +289,8 @@ var REPEATABLE = [
 	"gift",
 	"count",
 	"app",
-	"history"
+	"history",
+	"who"
 ];
 /** Repetitions of one frame after refusals; then the refusal is its answer. */
 var MAX_RETRIES = 20;
@@ -332,9 +376,17 @@ var Outbox = class {
 	}
 };
 function answerOf(frame) {
+	var _frame$u;
 	if (frame.t === "held") return {
 		ok: false,
 		code: "held"
+	};
+	if (frame.t === "who") return {
+		ok: true,
+		id: "",
+		fanout: "",
+		users: (_frame$u = frame["u"]) !== null && _frame$u !== void 0 ? _frame$u : [],
+		online: frame["on"]
 	};
 	const { id = "", f: fanout = "", v: value, m: items, next, until, code = "unavailable", retry_ms: retryMs, why } = frame;
 	return frame.t === "err" ? {
@@ -468,14 +520,37 @@ var RoomClient = class {
 	constructor(options) {
 		var _options$random;
 		_defineProperty(this, "options", void 0);
+		_defineProperty(
+			this,
+			/** `expired` is closed for lack of a valid token, which `setToken` can remedy. */
+			"phase",
+			"new"
+		);
+		_defineProperty(
+			this,
+			/** Counts disconnects, so that asynchronous work can tell that its connection is gone. */
+			"generation",
+			0
+		);
+		_defineProperty(
+			this,
+			/** Events that wait until the frame that caused them is fully applied. */
+			"pending",
+			[]
+		);
 		_defineProperty(this, "socket", null);
+		_defineProperty(
+			this,
+			/** A WebSocket that is being opened beside the event stream. */
+			"candidate",
+			null
+		);
 		_defineProperty(this, "position", null);
 		_defineProperty(this, "attempt", 0);
 		_defineProperty(this, "renewals", 0);
 		_defineProperty(this, "edge", 0);
 		_defineProperty(this, "byeAfterMs", null);
 		_defineProperty(this, "edges", void 0);
-		_defineProperty(this, "closedForGood", false);
 		_defineProperty(
 			this,
 			/** When the welcome came; null outside of the room. */
@@ -519,16 +594,31 @@ var RoomClient = class {
 		this.name = options.name;
 		this.random = (_options$random = options.random) !== null && _options$random !== void 0 ? _options$random : Math.random;
 	}
-	/** Connects, and stays connected until `close`. */
+	/** Connects, and stays connected until `close`. After `close` it resumes where it left off. */
 	start() {
+		this.phase = "running";
+		[this.attempt, this.renewals, this.byeAfterMs] = [
+			0,
+			0,
+			null
+		];
 		this.connect();
 	}
-	/** Leaves for good. */
+	/** Leaves the room. Requests that wait, and all until the next `start`, are refused as `unavailable`. */
 	close() {
-		this.closedForGood = true;
+		this.phase = "closed";
 		clearTimeout(this.likesTimer);
+		[this.likes, this.likesTimer] = [0, void 0];
 		this.disconnect();
 		this.outbox.end();
+	}
+	/** Takes a newer token without leaving the room, or rejoins a room that was lost for lack of one. */
+	setToken(token) {
+		if (token === this.token) return;
+		this.token = token;
+		if (this.phase === "expired") this.start();
+		else if (this.inRoomSince !== null) this.presentToken(token, () => this.connect());
+		else this.wake(true);
 	}
 	/**
 	* Tries now rather than later: the device has woken up, or is back on a network. A connection over another
@@ -536,7 +626,7 @@ var RoomClient = class {
 	*/
 	wake(isNetworkNew = false) {
 		var _this$retry;
-		if (this.closedForGood || ((_this$retry = this.retry) === null || _this$retry === void 0 ? void 0 : _this$retry.isBidden) === true) return;
+		if (this.phase !== "running" || ((_this$retry = this.retry) === null || _this$retry === void 0 ? void 0 : _this$retry.isBidden) === true) return;
 		if (this.retry !== null) {
 			clearTimeout(this.retry.timer);
 			this.retry.run();
@@ -592,6 +682,13 @@ var RoomClient = class {
 			n: limit
 		});
 	}
+	/** Lists the members: all in a room of up to 500, otherwise up to 50. */
+	who() {
+		return this.send({
+			t: "who",
+			c: this.newId()
+		});
+	}
 	/** Reports the room to its moderators and operators, or the message with this id. */
 	report(reason, { note, message } = {}) {
 		return this.send({
@@ -623,6 +720,7 @@ var RoomClient = class {
 	}
 	/** Counts a like; likes of a second go together. */
 	like() {
+		if (this.isClosed) return;
 		this.likes = Math.min(this.likes + 1, MAX_LIKES);
 		if (this.likesTimer !== void 0) return;
 		this.sendLikes();
@@ -641,8 +739,11 @@ var RoomClient = class {
 			if (this.likes > 0) this.sendLikes();
 		}, LIKES_EVERY_MS);
 	}
+	get isClosed() {
+		return this.phase === "closed" || this.phase === "expired";
+	}
 	send(frame) {
-		if (this.closedForGood) return Promise.resolve({
+		if (this.isClosed) return Promise.resolve({
 			ok: false,
 			code: "unavailable"
 		});
@@ -658,20 +759,20 @@ var RoomClient = class {
 		}
 	}
 	/** Opens a connection. Beside another one it takes its place as soon as it is open. */
-	dial(way, isProbe = false) {
+	dial(way) {
 		let own = null;
 		const isCurrent = () => own !== null && this.socket === own;
 		const events = {
 			opened: () => {
-				if (isProbe && own !== null) this.adopt(own);
+				if (own !== null && own === this.candidate) this.adopt(own);
 				if (isCurrent()) this.sayHello();
 			},
 			text: (text) => {
 				if (isCurrent()) this.receive(text);
 			},
-			closed: (code) => {
-				if (isCurrent()) this.lost(code);
-				else if (isProbe) this.probeLater();
+			closed: (code, reason) => {
+				if (isCurrent()) this.lost(code, reason || void 0);
+				else if (own !== null && own === this.candidate) this.probeLater();
 			}
 		};
 		if (way === "http") {
@@ -689,20 +790,18 @@ var RoomClient = class {
 	/** Looks whether WebSockets get through by now, while the other way is in use. */
 	probeLater() {
 		clearTimeout(this.probe);
+		this.candidate = null;
 		if (this.route.way !== "http" || this.inRoomSince === null) return;
 		this.probe = setTimeout(() => {
 			try {
-				this.dial("socket", true);
+				this.candidate = this.dial("socket");
 			} catch (_unused2) {
 				this.probeLater();
 			}
 		}, this.route.nextProbeMs());
 	}
 	adopt(socket) {
-		if (this.route.way !== "http" || this.inRoomSince === null) {
-			socket.close();
-			return;
-		}
+		this.candidate = null;
 		this.route.probed();
 		this.disconnect();
 		this.socket = socket;
@@ -711,8 +810,9 @@ var RoomClient = class {
 	/** Lets the connection go, without a word to the application. */
 	disconnect() {
 		var _this$retry2;
-		const { socket } = this;
-		this.socket = null;
+		const { socket, candidate } = this;
+		this.generation += 1;
+		this.socket = this.candidate = null;
 		this.inRoomSince = null;
 		this.outbox.disconnected();
 		for (const timer of [
@@ -723,6 +823,7 @@ var RoomClient = class {
 		]) clearTimeout(timer);
 		this.retry = null;
 		socket === null || socket === void 0 || socket.close();
+		candidate === null || candidate === void 0 || candidate.close();
 	}
 	sayHello() {
 		var _this$position, _this$socket3;
@@ -777,6 +878,7 @@ var RoomClient = class {
 				break;
 			case "ok":
 			case "history":
+			case "who":
 			case "held":
 			case "err":
 				this.outbox.answered(frame);
@@ -787,9 +889,18 @@ var RoomClient = class {
 				break;
 			case "bye": this.bidden(frame);
 		}
+		this.deliver();
+	}
+	/** Calls the handlers. If one closes the client, the rest waits for the next `start`, which resumes after it. */
+	deliver() {
+		while (this.phase === "running") {
+			const event = this.pending.shift();
+			if (event === void 0) return;
+			callHandler(() => event(this.options.events));
+		}
 	}
 	welcomed(welcome) {
-		var _welcome$pos$o, _welcome$pos, _welcome$pos2, _welcome$hb, _state$app, _welcome$m, _this$options$events$3, _this$options$events3, _welcome$n;
+		var _welcome$pos$o, _welcome$pos, _welcome$pos2, _welcome$hb, _state$app, _welcome$m;
 		[this.attempt, this.renewals] = [0, 0];
 		this.inRoomSince = Date.now();
 		const hasForgotten = this.position !== null && ((_welcome$pos$o = (_welcome$pos = welcome.pos) === null || _welcome$pos === void 0 ? void 0 : _welcome$pos.o) !== null && _welcome$pos$o !== void 0 ? _welcome$pos$o : 0) < this.position.o;
@@ -808,8 +919,11 @@ var RoomClient = class {
 		const { state, ...rest } = welcome;
 		const known = state === void 0 ? [] : [...state.chat, ...state.paid];
 		if (state !== void 0 && hasForgotten) {
-			var _this$options$events$, _this$options$events, _state$pin;
-			(_this$options$events$ = (_this$options$events = this.options.events).welcome) === null || _this$options$events$ === void 0 || _this$options$events$.call(_this$options$events, rest);
+			var _state$pin;
+			this.pending.push((events) => {
+				var _events$welcome;
+				return (_events$welcome = events.welcome) === null || _events$welcome === void 0 ? void 0 : _events$welcome.call(events, rest);
+			});
 			const pin = {
 				t: "set",
 				id: `pin-${Date.now()}`,
@@ -819,18 +933,23 @@ var RoomClient = class {
 			};
 			this.tell([pin, ...known]);
 		} else {
-			var _this$options$events$2, _this$options$events2;
 			for (const item of known) this.remember(item.id);
-			(_this$options$events$2 = (_this$options$events2 = this.options.events).welcome) === null || _this$options$events$2 === void 0 || _this$options$events$2.call(_this$options$events2, welcome);
+			this.pending.push((events) => {
+				var _events$welcome2;
+				return (_events$welcome2 = events.welcome) === null || _events$welcome2 === void 0 ? void 0 : _events$welcome2.call(events, welcome);
+			});
 		}
 		if (state !== void 0) this.resetKeys(state);
 		this.tell([...(_state$app = state === null || state === void 0 ? void 0 : state.app) !== null && _state$app !== void 0 ? _state$app : [], ...(_welcome$m = welcome.m) !== null && _welcome$m !== void 0 ? _welcome$m : []], welcome.d);
 		this.tellCounters(welcome.s);
-		(_this$options$events$3 = (_this$options$events3 = this.options.events).namedCounters) === null || _this$options$events$3 === void 0 || _this$options$events$3.call(_this$options$events3, (_welcome$n = welcome.n) !== null && _welcome$n !== void 0 ? _welcome$n : {});
+		this.pending.push((events) => {
+			var _events$namedCounters, _welcome$n;
+			return (_events$namedCounters = events.namedCounters) === null || _events$namedCounters === void 0 ? void 0 : _events$namedCounters.call(events, (_welcome$n = welcome.n) !== null && _welcome$n !== void 0 ? _welcome$n : {});
+		});
 		this.outbox.connected();
 	}
 	batch({ o, e, m, d, s, n }) {
-		var _this$position2, _this$options$events$4, _this$options$events4;
+		var _this$position2;
 		const epoch = e !== null && e !== void 0 ? e : (_this$position2 = this.position) === null || _this$position2 === void 0 ? void 0 : _this$position2.e;
 		this.position = epoch === void 0 ? null : {
 			e: epoch,
@@ -838,13 +957,18 @@ var RoomClient = class {
 		};
 		this.tell(m !== null && m !== void 0 ? m : [], d);
 		this.tellCounters(s);
-		if (n !== void 0) (_this$options$events$4 = (_this$options$events4 = this.options.events).namedCounters) === null || _this$options$events$4 === void 0 || _this$options$events$4.call(_this$options$events4, n);
+		if (n !== void 0) this.pending.push((events) => {
+			var _events$namedCounters2;
+			return (_events$namedCounters2 = events.namedCounters) === null || _events$namedCounters2 === void 0 ? void 0 : _events$namedCounters2.call(events, n);
+		});
 	}
 	tell(items, leftOut = {}) {
-		var _this$options$events$5, _this$options$events5;
 		const news = items.filter((item) => this.remember(item.id) || item.combo !== void 0);
 		const over = Object.entries(leftOut).filter(([lane]) => lane !== AMBIENT).reduce((sum, [, count]) => sum + Number(count), 0);
-		if (news.length > 0 || over > 0) (_this$options$events$5 = (_this$options$events5 = this.options.events).items) === null || _this$options$events$5 === void 0 || _this$options$events$5.call(_this$options$events5, news, over);
+		if (news.length > 0 || over > 0) this.pending.push((events) => {
+			var _events$items;
+			return (_events$items = events.items) === null || _events$items === void 0 ? void 0 : _events$items.call(events, news, over);
+		});
 		const changes = news.filter((item) => item.t === "set");
 		if (changes.length > 0) this.changeKeys(changes);
 	}
@@ -859,10 +983,13 @@ var RoomClient = class {
 		}]);
 	}
 	changeKeys(changes) {
-		var _this$options$events$6, _this$options$events6;
 		for (const { k = "", v = "" } of changes) if (v === "") this.keys.delete(k);
 		else this.keys.set(k, v);
-		(_this$options$events$6 = (_this$options$events6 = this.options.events).keys) === null || _this$options$events$6 === void 0 || _this$options$events$6.call(_this$options$events6, new Map(this.keys));
+		const keys = new Map(this.keys);
+		this.pending.push((events) => {
+			var _events$keys;
+			return (_events$keys = events.keys) === null || _events$keys === void 0 ? void 0 : _events$keys.call(events, keys);
+		});
 	}
 	/** Whether it is news. */
 	remember(id) {
@@ -875,10 +1002,12 @@ var RoomClient = class {
 		return true;
 	}
 	tellCounters(counters) {
-		var _this$options$events$7, _this$options$events7;
 		if (counters === void 0 || this.counters !== null && counters.v < this.counters.v) return;
 		this.counters = counters;
-		(_this$options$events$7 = (_this$options$events7 = this.options.events).counters) === null || _this$options$events$7 === void 0 || _this$options$events$7.call(_this$options$events7, counters);
+		this.pending.push((events) => {
+			var _events$counters;
+			return (_events$counters = events.counters) === null || _events$counters === void 0 ? void 0 : _events$counters.call(events, counters);
+		});
 	}
 	bidden(frame) {
 		const { after_ms: afterMs, edges } = frame;
@@ -888,41 +1017,51 @@ var RoomClient = class {
 			this.edge = -1;
 		}
 	}
-	lost(code) {
+	lost(code, reason) {
 		const livedMs = this.inRoomSince === null ? null : Date.now() - this.inRoomSince;
 		this.disconnect();
 		if (code === ABNORMAL$1 || code === SILENT) this.route.broken(livedMs);
 		if (code === TOKEN_IS_OVER && this.options.renew !== void 0 && this.renewals < MAX_RENEWALS) {
-			this.renewThenConnect(this.options.renew);
+			this.renewThenConnect(reason);
 			return;
 		}
 		if (FINAL_CODES.includes(code)) {
-			var _this$options$events$8, _this$options$events8;
-			this.closedForGood = true;
-			this.outbox.end();
-			(_this$options$events$8 = (_this$options$events8 = this.options.events).lost) === null || _this$options$events$8 === void 0 || _this$options$events$8.call(_this$options$events8, null, code, this.route.way);
+			this.close();
+			if (code === TOKEN_IS_OVER) this.phase = "expired";
+			callHandler(() => {
+				var _this$options$events$, _this$options$events;
+				return (_this$options$events$ = (_this$options$events = this.options.events).lost) === null || _this$options$events$ === void 0 ? void 0 : _this$options$events$.call(_this$options$events, null, code, this.route.way, reason);
+			});
 			return;
 		}
 		if (!(livedMs !== null && code === ABNORMAL$1 && this.byeAfterMs === null)) this.edge += 1;
-		this.later(code, () => this.connect());
+		this.later(code, reason, () => this.connect());
 	}
 	/** Asks for a newer token until the application answers; then it is tried. */
-	renewThenConnect(renew) {
-		this.later(TOKEN_IS_OVER, () => {
+	renewThenConnect(reason) {
+		this.later(TOKEN_IS_OVER, reason, () => {
 			this.retry = null;
-			renew().then((token) => {
-				if (this.closedForGood) return;
+			const { generation } = this;
+			this.requestToken().then(() => {
+				if (generation !== this.generation) return;
 				this.renewals += 1;
-				if (token !== null) this.token = token;
 				this.connect();
 			}, () => {
-				if (!this.closedForGood) this.renewThenConnect(renew);
+				if (generation === this.generation) this.renewThenConnect(reason);
 			});
 		});
 	}
+	/** Keeps the application's token for the next hello, unless another was set meanwhile. */
+	async requestToken() {
+		var _await$renew;
+		const { token: before, options: { renew } } = this;
+		const token = (_await$renew = await (renew === null || renew === void 0 ? void 0 : renew())) !== null && _await$renew !== void 0 ? _await$renew : null;
+		if (token !== null && this.token === before) this.token = token;
+		return token;
+	}
 	/** Runs the next try after a pause, which the server names or which grows. */
-	later(code, run) {
-		var _this$byeAfterMs, _PAUSES_MS$code, _this$options$events$9, _this$options$events9;
+	later(code, reason, run) {
+		var _this$byeAfterMs, _PAUSES_MS$code;
 		const delay = (_this$byeAfterMs = this.byeAfterMs) !== null && _this$byeAfterMs !== void 0 ? _this$byeAfterMs : ((_PAUSES_MS$code = PAUSES_MS[code]) !== null && _PAUSES_MS$code !== void 0 ? _PAUSES_MS$code : 0) + retryDelayMs(this.attempt, this.random());
 		const isBidden = this.byeAfterMs !== null;
 		this.byeAfterMs = null;
@@ -932,32 +1071,40 @@ var RoomClient = class {
 			run,
 			isBidden
 		};
-		(_this$options$events$9 = (_this$options$events9 = this.options.events).lost) === null || _this$options$events$9 === void 0 || _this$options$events$9.call(_this$options$events9, delay, code, this.route.way);
+		callHandler(() => {
+			var _this$options$events$2, _this$options$events2;
+			return (_this$options$events$2 = (_this$options$events2 = this.options.events).lost) === null || _this$options$events$2 === void 0 ? void 0 : _this$options$events$2.call(_this$options$events2, delay, code, this.route.way, reason);
+		});
 	}
 	/** Has a newer token ready before the one in use ends. */
 	renewBefore(until) {
 		clearTimeout(this.renewal);
-		const { renew } = this.options;
-		if (until === void 0 || renew === void 0) return;
+		if (until === void 0 || this.options.renew === void 0) return;
 		const leftMs = until - this.now();
 		const delay = Math.max(leftMs - RENEW_AHEAD_MS, leftMs / 3, MIN_RENEW_MS);
-		this.renewal = setTimeout(() => void this.renewNow(renew, until), Math.min(delay, MAX_TIMER_MS));
+		this.renewal = setTimeout(() => void this.renewNow(until), Math.min(delay, MAX_TIMER_MS));
 	}
-	async renewNow(renew, until) {
-		const { socket } = this;
-		const token = await renew().catch(() => null);
-		this.token = token !== null && token !== void 0 ? token : this.token;
-		if (this.socket !== socket) return;
-		if (token !== null && this.route.way === "http") {
+	async renewNow(until) {
+		const { generation } = this;
+		const token = await this.requestToken().catch(() => null);
+		if (generation !== this.generation) return;
+		if (token === null) this.renewBefore(until);
+		else await this.presentToken(token, () => this.renewBefore(until));
+	}
+	async presentToken(token, refused) {
+		if (this.route.way === "http") {
 			this.connect();
 			return;
 		}
-		const answer = token === null ? null : await this.send({
+		const { generation } = this;
+		const answer = await this.send({
 			t: "token",
 			c: this.newId(),
 			token
 		});
-		if (this.socket === socket) this.renewBefore((answer === null || answer === void 0 ? void 0 : answer.ok) === true ? answer.until : until);
+		if (generation !== this.generation) return;
+		if (answer.ok) this.renewBefore(answer.until);
+		else refused();
 	}
 	newId() {
 		const part = () => Math.floor(this.random() * 4294967296).toString(36);
@@ -974,7 +1121,7 @@ function openBrowserSocket(url, events) {
 	socket.onmessage = (message) => {
 		if (typeof message.data === "string") events.text(message.data);
 	};
-	socket.onclose = (close) => events.closed(close.code);
+	socket.onclose = (close) => events.closed(close.code, close.reason);
 	return {
 		send: (text) => socket.send(text),
 		close: () => socket.close(1e3)
@@ -1104,6 +1251,7 @@ var LivePlayerQoe = class {
 		_defineProperty(this, "reporter", void 0);
 		_defineProperty(this, "url", null);
 		_defineProperty(this, "bufferedMs", null);
+		_defineProperty(this, "isStarted", false);
 		const send = (data) => new Promise((resolve, fail) => {
 			if (this.url === null) fail(/* @__PURE__ */ new Error("no stream of HTTP-FLV"));
 			else wx.request({
@@ -1125,20 +1273,22 @@ var LivePlayerQoe = class {
 	start(src) {
 		this.stop();
 		this.url = FLV_URL.test(src) ? src.replace(FLV_URL, "$1/qoe/$2$3") : null;
+		this.isStarted = true;
 		this.reporter.start("flv");
 	}
 	/** Takes the `detail` of `statechange`. */
 	stateChanged({ code }) {
 		const state = STATES[code];
-		if (state !== void 0) this.reporter.enter(state);
+		if (state !== void 0 && this.isStarted) this.reporter.enter(state);
 	}
-	/** Takes the `detail` of `netstatus`. */
+	/** Takes the `detail` of `netstatus`. WeChat's typings declare its `info` as a string, although it is an object. */
 	netStatus({ info }) {
 		var _info$videoCache;
-		this.bufferedMs = (_info$videoCache = info.videoCache) !== null && _info$videoCache !== void 0 ? _info$videoCache : null;
+		this.bufferedMs = typeof info === "string" ? null : (_info$videoCache = info.videoCache) !== null && _info$videoCache !== void 0 ? _info$videoCache : null;
 	}
-	/** The page is hidden or closed. */
+	/** The page is hidden or closed. Events are ignored until the next `start`. */
 	stop() {
+		this.isStarted = false;
 		this.reporter.enter("quit");
 	}
 };
@@ -1175,6 +1325,8 @@ function reasonOf({ until, code, way, isOffline }) {
 */
 /** No close frame came (RFC 6455, 7.1.5): what an error means. */
 var ABNORMAL = 1006;
+/** WeChat ends a request after 60 s by default, even while data arrives. The client detects a dead stream itself. */
+var STREAM_TIMEOUT_MS = 864e5;
 /** Opens sockets by `wx.connectSocket`. */
 function socketsOf(wx) {
 	return (url, events) => {
@@ -1182,20 +1334,25 @@ function socketsOf(wx) {
 			url,
 			protocols: [PROTOCOL]
 		});
-		let isOver = false;
-		const end = (code) => {
-			if (!isOver) events.closed(code);
-			isOver = true;
+		let [isOver, isClosed] = [false, false];
+		const close = () => {
+			isClosed = true;
+			task.close({ code: 1e3 });
 		};
-		task.onOpen(() => events.opened());
+		const end = (code, reason) => {
+			if (isOver) return;
+			isOver = true;
+			events.closed(code, reason);
+		};
+		task.onOpen(() => isClosed ? close() : events.opened());
 		task.onMessage(({ data }) => {
 			if (typeof data === "string") events.text(data);
 		});
-		task.onClose(({ code }) => end(code !== null && code !== void 0 ? code : ABNORMAL));
+		task.onClose(({ code, reason }) => end(code !== null && code !== void 0 ? code : ABNORMAL, reason));
 		task.onError(() => end(ABNORMAL));
 		return {
 			send: (text) => task.send({ data: text }),
-			close: () => task.close({ code: 1e3 })
+			close
 		};
 	};
 }
@@ -1220,6 +1377,7 @@ function postsOf(wx) {
 			data: body,
 			enableChunked: true,
 			dataType: "text",
+			...exchange.isStream === true ? { timeout: STREAM_TIMEOUT_MS } : {},
 			success: ({ statusCode, header, data }) => {
 				head(statusCode, header);
 				if (!hasPart && typeof data === "string") exchange.part(data);
