@@ -18,7 +18,7 @@ export class LivePlayerQoe {
   private readonly reporter: QoeReporter;
   private url: string | null = null;
   private bufferedMs: number | null = null;
-  private isStarted = false;
+  private isDestroyed = false;
 
   constructor(wx: { request(options: QoeRequest): unknown }) {
     const send = (data: string): Promise<number> =>
@@ -33,14 +33,14 @@ export class LivePlayerQoe {
   start(src: string): void {
     this.stop();
     this.url = FLV_URL.test(src) ? src.replace(FLV_URL, '$1/qoe/$2$3') : null;
-    this.isStarted = true;
+    this.isDestroyed = false;
     this.reporter.start('flv');
   }
 
   /** Takes the `detail` of `statechange`. */
   stateChanged({ code }: { readonly code: number }): void {
     const state = STATES[code];
-    if (state !== undefined && this.isStarted) this.reporter.enter(state);
+    if (state !== undefined && !this.isDestroyed) this.reporter.enter(state);
   }
 
   /** Takes the `detail` of `netstatus`. WeChat's typings declare its `info` as a string, although it is an object. */
@@ -48,9 +48,14 @@ export class LivePlayerQoe {
     this.bufferedMs = typeof info === 'string' ? null : (info.videoCache ?? null);
   }
 
-  /** The page is hidden or closed. Events are ignored until the next `start`. */
+  /** The page is hidden. Reports continue when the player plays again. */
   stop(): void {
-    this.isStarted = false;
     this.reporter.enter('quit');
+  }
+
+  /** The page is closed. Late events of the player are ignored. */
+  destroy(): void {
+    this.isDestroyed = true;
+    this.stop();
   }
 }

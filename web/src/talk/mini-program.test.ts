@@ -257,7 +257,18 @@ test('a late event of the player does not restart its reports', () => {
   const request = vi.fn();
   const qoe = new LivePlayerQoe({ request });
   qoe.start('https://e1.example/live/r9.flv');
-  qoe.stop();
+  qoe.destroy();
   qoe.stateChanged({ code: 2004 });
   expect([request.mock.calls.length, vi.getTimerCount()]).toEqual([0, 0]);
+});
+
+test('reports continue when a hidden page plays again', () => {
+  vi.useFakeTimers();
+  const request = vi.fn();
+  const qoe = new LivePlayerQoe({ request });
+  qoe.start('https://e1.example/live/r9.flv');
+  qoe.stop();
+  qoe.stateChanged({ code: 2004 });
+  expect(request).toHaveBeenCalledOnce();
+  qoe.destroy();
 });

@@ -45,7 +45,7 @@ Component({
       wx.offNetworkStatusChange(this.onNetwork);
       clearTimeout(this.replay);
       clearTimeout(this.again);
-      this.qoe.stop();
+      this.qoe.destroy();
       if (this.client) this.client.close();
     },
   },
@@ -53,7 +53,6 @@ Component({
   pageLifetimes: {
     show() {
       if (this.client) this.client.wake();
-      if (this.data.src) this.qoe.start(this.data.src);
     },
     hide() {
       this.qoe.stop();
