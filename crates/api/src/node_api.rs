@@ -277,7 +277,11 @@ impl NodeApi {
         for _ in 0..MAX_HOPS {
             let known = client.nodes().borrow().get(&home).map(|node| node.spec.addr);
             let addr = known.ok_or(Error::Unavailable("the room's home is not in the cluster"))?;
-            let request = match self.wire_version(&home, addr).await? {
+            let version = self.wire_version(&home, addr).await?;
+            if matches!(&request, NodeRequest::Moderate { act, .. } if !act.is_known_to(version)) {
+                return Err(Error::Unavailable(OLDER_HOME));
+            }
+            let request = match version {
                 APPS_SINCE.. => request.clone(),
                 _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
             };
@@ -393,9 +397,6 @@ fn for_version_2(request: NodeRequest) -> Option<NodeRequest> {
     Some(match request {
         NodeRequest::PostMessage { room, cid, user, what } => {
             NodeRequest::PostMessage { room, cid, user, what: what.for_version_2()? }
-        }
-        NodeRequest::Moderate { room, by, act } => {
-            NodeRequest::Moderate { room, by, act: act.for_version_2()? }
         }
         other => other,
     })
@@ -616,7 +617,8 @@ impl Inner {
 }
 
 fn activity(activity: RoomActivity) -> ChatStats {
-    let RoomActivity { members, likes, likes_per_s, edges, head, mode, state, users } = activity;
+    let RoomActivity { members, likes, likes_per_s, edges, head, mode, sanctions, users } =
+        activity;
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     ChatStats {
         members,
@@ -625,7 +627,7 @@ fn activity(activity: RoomActivity) -> ChatStats {
         edges: count(edges),
         head,
         mode,
-        sanctions: count(state.sanctions.len()),
+        sanctions: count(sanctions),
         users,
         held: Vec::new(),
     }

@@ -473,6 +473,10 @@ pub struct Accepted {
     #[prost(uint64, optional, tag = "6")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
+    /// Of a moderator's `list`: a page of bans and mutes.
+    #[prost(message, optional, tag = "7")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sanctions: Option<SanctionPage>,
 }
 
 /// See [`Server::Who`].
@@ -591,8 +595,10 @@ mod client;
 mod codec;
 mod lane;
 mod report;
+mod sanctions;
 
 pub use self::report::{NewReport, Report};
+pub use self::sanctions::{ListedSanction, SanctionPage};
 pub use app::{
     App, CounterValue, CounterValues, HistoryPage, MAX_DATA_BYTES, MAX_PROFILE_BYTES, json_text,
 };

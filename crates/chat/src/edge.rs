@@ -21,6 +21,7 @@ mod message_limits;
 mod metrics;
 mod moderation;
 mod moderation_queue;
+mod removals;
 mod room;
 mod sampler;
 mod tick;

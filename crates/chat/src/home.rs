@@ -52,7 +52,7 @@ pub use self::core::{RetainedState, StreamState};
 pub use self::emotes::EmotePattern;
 pub use self::host::{HomeRoom, Placement, RoomHost};
 use self::metrics::Metrics;
-pub use self::records::RecordStatus;
+pub use self::records::{RecordStatus, StoredKey, StoredState};
 use self::task::{EDGE_QUEUE, EdgeLink, INBOX, Input, Task};
 pub use self::word_list::{ListError, ListStatus, read_list};
 

@@ -11,4 +11,7 @@
 mod backlog;
 pub mod edge;
 pub mod home;
+mod ranks;
+mod receipts;
+mod sanctions;
 mod second_count;

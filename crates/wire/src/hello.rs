@@ -22,7 +22,8 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
 /// * 4: suspended subscriptions, statistics of links, overloaded nodes.
 /// * 5: pushes as protocol-neutral packets, watch time of any playback protocol.
-/// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records.
+/// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records;
+///   penalties and receipts of moderation.
 pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 6 };
 /// The first wire version with application events, named counters, history and replies.
 pub const APPS_SINCE: u16 = 3;

@@ -135,14 +135,14 @@ pub struct Moderate {
     /// The client's id of it.
     #[prost(string, tag = "1")]
     pub c: String,
-    /// `delete clear mute ban pardon kick mode pin set approve reject`.
+    /// `delete clear mute ban unmute unban pardon list kick mode pin set approve reject`.
     #[prost(string, tag = "2")]
     pub a: String,
     /// Of `delete`, `approve`, `reject`: items.
     #[prost(string, repeated, tag = "3")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ids: Vec<String>,
-    /// Of `clear`, `mute`, `ban`, `pardon`, `kick`: the user.
+    /// Of actions on a user: the user. Of `list`: the end of the previous page.
     #[prost(string, optional, tag = "4")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,

@@ -123,8 +123,9 @@ fn server() -> impl Strategy<Value = Server> {
                     n: None,
                 }))
             }),
-        (text(), text(), prop::option::of(number()), text())
-            .prop_map(|(c, id, o, f)| Server::Ok(Accepted { c, id, o, f, v: o, until: o })),
+        (text(), text(), prop::option::of(number()), text()).prop_map(|(c, id, o, f)| Server::Ok(
+            Accepted { c, id, o, f, v: o, until: o, sanctions: None }
+        )),
         (text(), items(), prop::option::of(text()))
             .prop_map(|(c, m, next)| Server::History(HistoryPage { c, m, next })),
         (text(), prop::collection::vec(user(), 0..3), number())

@@ -6,6 +6,7 @@
 //! what was shown.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,7 +17,9 @@ use wire::room::model::{
     Batch, CounterValue, CounterValues, Limits, Mode, People, Position, State, Stats, Value,
     Welcome,
 };
-use wire::room::relay::{Counters, EdgePast, FromHome, MAX_LISTED, ModerationTarget, RoomState};
+use wire::room::relay::{
+    Counters, EdgePast, FromHome, MAX_LISTED, ModerationTarget, PenaltyKind, RoomState,
+};
 use wire::room::text::MAX_MESSAGE;
 use wire::room::{Body, Census, Item, Ring, Role, User};
 
@@ -24,8 +27,11 @@ use super::ClientSource;
 use super::RoomPace;
 use super::message_limits::{CHAT_MS, CHAT_RATE, MessageLimits};
 use super::moderation_queue::ModerationQueue;
+use super::removals::Removal;
 use super::sampler::{Sampler, Selection, Tier};
 use crate::backlog::{self, Backlog};
+use crate::receipts::Receipts;
+use crate::sanctions::Sanctions;
 
 /// Time for which a member that left is still counted: a phone that changes its network reconnects.
 const LEAVE_GRACE_MS: u64 = 15_000;
@@ -75,7 +81,7 @@ pub(crate) struct TickContent {
     /// The batch for all members.
     pub(crate) batch: Batch,
     /// Members whose connections end with it.
-    pub(crate) remove: Vec<ModerationTarget>,
+    pub(crate) remove: Vec<Removal>,
     /// Items for moderators alone.
     pub(crate) for_moderators: Vec<Item>,
     /// Messages that are shown as part of another.
@@ -90,7 +96,12 @@ pub(crate) struct Core {
     epoch: Option<Epoch>,
     lineage: Vec<(Epoch, u64)>,
     ring: Ring,
+    /// Without sanctions.
     state: RoomState,
+    /// Items up to this offset were part of the state when the home sent it.
+    state_offset: u64,
+    pub(super) sanctions: Sanctions,
+    pub(super) receipts: Receipts,
     stats: Stats,
     stats_shown: (Stats, u64),
     tally: Vec<(u64, u64)>,
@@ -103,7 +114,7 @@ pub(crate) struct Core {
     listed: Vec<User>,
     sampler: Sampler,
     moderation: ModerationQueue,
-    remove: Vec<ModerationTarget>,
+    remove: Vec<Removal>,
     /// The epoch is to be told with the next batch.
     epoch_is_news: bool,
     last_tick_ms: Option<u64>,
@@ -133,6 +144,9 @@ impl Core {
             lineage: Vec::new(),
             ring: Ring::default(),
             state: RoomState::default(),
+            state_offset: 0,
+            sanctions: Sanctions::default(),
+            receipts: Receipts::default(),
             stats: Stats::default(),
             stats_shown: (Stats::default(), 0),
             tally: Vec::new(),
@@ -161,7 +175,7 @@ impl Core {
             floor: self.ring.floor(),
             lineage: self.lineage.clone(),
             tally: self.tally.clone(),
-            state: self.state.clone(),
+            state: RoomState { sanctions: self.sanctions.summary(), ..self.state.clone() },
         })
     }
 
@@ -180,7 +194,7 @@ impl Core {
         match message {
             FromHome::Entered { epoch, head, floor, lineage, state } => {
                 self.apply_entered(epoch, head, floor, lineage);
-                self.state = state;
+                self.apply_state(state);
             }
             FromHome::Items(items) => {
                 for item in backlog::decode(&items) {
@@ -208,9 +222,16 @@ impl Core {
                     }
                 }
             }
-            FromHome::State(state) => self.state = state,
+            FromHome::State(state) => self.apply_state(state),
+            FromHome::Penalties(changes) => {
+                changes.into_iter().for_each(|(target, all)| self.sanctions.set(target, all));
+            }
+            FromHome::Receipts(receipts) => self.receipts.extend(receipts),
             FromHome::Counters(counters) => self.apply_counters(counters),
-            FromHome::Remove(target) => self.remove.extend(target),
+            FromHome::Remove(targets) => {
+                let removal = |target| Removal::new(target, &self.sanctions, now_ms);
+                self.remove.extend(targets.into_iter().map(removal));
+            }
             FromHome::Members { users } => {
                 let users = users.iter().filter_map(|bytes| User::decode(&**bytes).ok());
                 self.listed = users.take(MAX_LISTED).collect();
@@ -222,6 +243,11 @@ impl Core {
     /// Shows an item to those here alone.
     pub(crate) fn show(&mut self, item: Item) {
         self.sampler.push(Arc::new(item));
+    }
+
+    fn apply_state(&mut self, state: RoomState) {
+        self.sanctions = Sanctions::from_summary(&state.sanctions);
+        self.state = RoomState { sanctions: Vec::new(), ..state };
     }
 
     fn apply_entered(&mut self, epoch: Epoch, head: u64, floor: u64, lineage: Vec<(Epoch, u64)>) {
@@ -237,12 +263,17 @@ impl Core {
         }
         self.epoch_is_news = self.epoch_is_news || self.epoch.is_some_and(|known| known != epoch);
         self.epoch = Some(epoch);
-        self.lineage = lineage;
+        (self.lineage, self.state_offset) = (lineage, head);
     }
 
     fn apply_item(&mut self, item: Arc<Item>) {
         match &item.body {
-            Some(Body::Set(set)) => drop(self.state.set(set)),
+            _ if item.o.is_some_and(|offset| offset <= self.state_offset) => {}
+            Some(Body::Set(set)) => {
+                // Only the last removal is kept, or the names of removed keys would pile up.
+                self.state.keys.retain(|(key, value, _)| !value.is_empty() && *key != set.k);
+                self.state.set(set);
+            }
             Some(Body::Stream(stream)) => self.state.live = stream.s != "ended",
             _ => {}
         }
@@ -279,11 +310,7 @@ impl Core {
         source: ClientSource,
         replaces: bool,
     ) -> Admission {
-        let banned = |s: &wire::room::relay::Sanction| {
-            s.ban && s.holds(&user.id, source.address, now_unix_ms)
-        };
-        // A host cannot be banned from its room; its token can be revoked.
-        if user.r() < Role::Host && self.state.sanctions.iter().any(banned) {
+        if self.is_banned(now_unix_ms, user, source.address) {
             return Admission::Banned;
         }
         match self.members.get_mut(&user.id) {
@@ -306,6 +333,33 @@ impl Core {
                 self.members_changed = true;
                 Admission::Admitted { is_new: true }
             }
+        }
+    }
+
+    fn is_banned(&self, now_unix_ms: u64, user: &User, address: IpAddr) -> bool {
+        let penalty = self.sanctions.binding(user, address, now_unix_ms);
+        penalty.is_some_and(|penalty| penalty.kind == PenaltyKind::Ban)
+    }
+
+    /// Closes the connections of a member whose ban arrived without an order that reaches them.
+    pub(crate) fn enforce_ban(
+        &mut self,
+        now_ms: u64,
+        now_unix_ms: u64,
+        user: &User,
+        address: IpAddr,
+    ) {
+        if self.is_banned(now_unix_ms, user, address) {
+            let target = ModerationTarget::User(user.id.clone());
+            self.remove.push(Removal::new(target, &self.sanctions, now_ms));
+        }
+    }
+
+    /// As [`Self::enforce_ban`] for all members: bans may have been imposed while the home was unreachable.
+    pub(crate) fn enforce_bans(&mut self, now_ms: u64, now_unix_ms: u64) {
+        let members = self.members.values().map(|it| (Arc::clone(&it.user), it.source.address));
+        for (user, address) in Vec::from_iter(members) {
+            self.enforce_ban(now_ms, now_unix_ms, &user, address);
         }
     }
 
@@ -546,8 +600,6 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use rand::SeedableRng;
     use wire::room::model::{Chat, Gift, Set};
     use wire::room::relay::Sanction;
@@ -693,6 +745,22 @@ mod tests {
         core.apply(0, FromHome::State(RoomState { sanctions: vec![ban], ..RoomState::default() }));
         assert_eq!(admit(&mut core, 499, "b"), Admission::Banned);
         assert_eq!(admit(&mut core, 500, "b"), Admission::Admitted { is_new: true });
+    }
+
+    #[test]
+    fn removals_close_only_connections_that_existed() {
+        let mut core = core();
+        core.apply(100, FromHome::Remove(vec![ModerationTarget::User("u".into())]));
+        let kick = core.tick(400, false).remove.remove(0);
+        let closes = |joined_ms| kick.closes(&user("u"), HERE.address, joined_ms);
+        assert_eq!((closes(99), closes(101)), (true, false));
+
+        core.admit(0, &user("b"), HERE, false);
+        let target = ModerationTarget::User("b".into());
+        let sanctions = vec![Sanction { target, ban: true, until_unix_ms: None }];
+        core.apply(500, FromHome::State(RoomState { sanctions, ..RoomState::default() }));
+        core.enforce_bans(500, 500);
+        assert!(core.tick(800, false).remove[0].closes(&user("b"), HERE.address, 0));
     }
 
     #[test]

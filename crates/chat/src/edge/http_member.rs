@@ -15,7 +15,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::RoomId;
 use wire::room::model::{Accepted, Form, Hello, Position};
-use wire::room::relay::ModerationTarget;
 use wire::room::{Client, Server, User};
 
 use super::handshake::{RETRY_MS, farewell};
@@ -23,7 +22,6 @@ use super::identity::Permissions;
 use super::join::{JoinRejected, JoinRequest, Joined, join};
 use super::metrics::CloseReason;
 use super::room::Decision;
-use super::room::member::is_targeted;
 use super::room::shard::reconnect_delay_ms;
 use super::room::{ReplyTo, RoomRequest, refusal};
 use super::{ChatRoom, ChatRooms, ClientSource};
@@ -115,11 +113,6 @@ impl HttpMember {
         }
     }
 
-    /// Whether one of these is this member.
-    fn is_targeted(&self, targets: &[ModerationTarget]) -> bool {
-        is_targeted(targets, &self.user, self.source)
-    }
-
     /// Waits until the member's token is revoked; for ever if it has none.
     async fn revoked(&self) {
         match &self.grant {
@@ -142,6 +135,7 @@ struct EventStream {
     leaving: watch::Receiver<bool>,
     /// End of the member's token.
     expires: Option<Instant>,
+    joined_ms: u64,
     /// The next tick to be sent.
     cursor: u64,
     /// The position that the next event has as its id.
@@ -153,6 +147,7 @@ struct EventStream {
 impl EventStream {
     fn new(member: HttpMember, from: Option<&Position>) -> Self {
         let (welcome, cursor) = member.room.welcome("", &member.user, member.permissions, from);
+        let joined_ms = member.room.connected(&member.user, member.source);
         let position = welcome.pos.clone().unwrap_or_default();
         let first = Server::Welcome(Box::new(welcome)).write(Form::Json);
         let mut head = format!("retry: {RETRY_MS}\n").into_bytes();
@@ -164,7 +159,17 @@ impl EventStream {
             Instant::now() + Duration::from_millis(left_ms.min(MAX_LISTENING_MS))
         });
         let welcome = Some(head.into());
-        Self { member, changes, leaving, expires, cursor, position, welcome, is_over: false }
+        Self {
+            member,
+            changes,
+            leaving,
+            expires,
+            joined_ms,
+            cursor,
+            position,
+            welcome,
+            is_over: false,
+        }
     }
 
     fn into_stream(self) -> BoxStream<'static, Bytes> {
@@ -196,7 +201,8 @@ impl EventStream {
                 self.position.o = tick.offset();
                 let json = tick.json(&self.member.user.id, self.member.permissions.moderate);
                 let event = event(&self.position, &json);
-                if self.member.is_targeted(&tick.remove) {
+                let HttpMember { user, source, .. } = &self.member;
+                if tick.remove.iter().any(|it| it.closes(user, source.address, self.joined_ms)) {
                     return Some([event, self.end(CloseReason::Removed)].concat().into());
                 }
                 return Some(event);

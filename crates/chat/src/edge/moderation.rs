@@ -1,15 +1,21 @@
 //! Translation of a moderator's frame into an act upon the room. Pure.
 //!
-//! In: a `mod` frame. Out: an [`ModerationAction`] for the home; whether the member may moderate is not decided here.
+//! In: a `mod` frame. Out: an [`ModerationAction`] for the home, or a page of sanctions. Whether the member
+//! may moderate is not decided here.
 
-use wire::room::model::Moderate;
-use wire::room::relay::{ModerationAction, ModerationTarget, Sanction};
+use prost::Message as _;
+use wire::room::model::{ListedSanction, Moderate, SanctionPage};
+use wire::room::relay::{FrameId, ModerationAction, ModerationTarget, PenaltyKind, Sanction};
 use wire::room::text;
+
+use crate::sanctions::{Sanctions, is_active};
 
 /// Items named in one act.
 const MAX_IDS: usize = 100;
 /// The longest id of an item or a user, and the longest key, in bytes.
 const MAX_ID: usize = 128;
+/// Users on a page of sanctions.
+const PAGE_USERS: usize = 50;
 
 /// The act; none if the frame does not say one.
 pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction> {
@@ -27,6 +33,7 @@ pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction
             _ => ModerationAction::Sanction(sanction),
         }
     };
+    let lift = |uid, kind| ModerationAction::Lift(ModerationTarget::User(uid), kind);
     match a.as_str() {
         "delete" => ids().map(ModerationAction::Delete),
         "approve" => ids().map(ModerationAction::Approve),
@@ -34,6 +41,8 @@ pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction
         "clear" => uid.map(ModerationAction::Clear),
         "mute" => uid.map(|uid| sanction(uid, false)),
         "ban" => uid.map(|uid| sanction(uid, true)),
+        "unmute" => uid.map(|uid| lift(uid, PenaltyKind::Mute)),
+        "unban" => uid.map(|uid| lift(uid, PenaltyKind::Ban)),
         "pardon" => uid.map(|uid| ModerationAction::Pardon(ModerationTarget::User(uid))),
         "kick" => uid.map(|uid| ModerationAction::Kick(ModerationTarget::User(uid))),
         "mode" => mode.map(ModerationAction::Mode),
@@ -45,6 +54,33 @@ pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction
         }
         _ => None,
     }
+}
+
+/// The id of a user's frame; the same at every edge and in every build.
+pub(crate) fn frame_id(uid: &str, frame: &Moderate) -> FrameId {
+    let hash = |bytes: &[u8]| {
+        let digest = sha1_smol::Sha1::from(bytes).digest().bytes();
+        digest.first_chunk().copied().map_or(0, u64::from_be_bytes)
+    };
+    // No text has the byte 0xff.
+    let key = hash(&[uid.as_bytes(), frame.c.as_bytes()].join(&0xff));
+    FrameId { key, digest: hash(&frame.encode_to_vec()) }
+}
+
+/// The bans and mutes of the users whose ids sort after `after`.
+pub(crate) fn list(sanctions: &Sanctions, after: &str, now_unix_ms: u64) -> SanctionPage {
+    let mut users = sanctions.users(after);
+    let page = Vec::from_iter(users.by_ref().take(PAGE_USERS));
+    let next = users.next().and(page.last()).map(|&(uid, _)| uid.clone());
+    let all = page.into_iter().flat_map(|(uid, penalties)| {
+        penalties.iter().filter(|it| is_active(it, now_unix_ms)).map(|penalty| ListedSanction {
+            uid: uid.clone(),
+            a: penalty.kind.name().to_owned(),
+            until: penalty.until_unix_ms,
+            by: penalty.by.map(|rank| rank.name().to_owned()),
+        })
+    });
+    SanctionPage { all: all.collect(), next }
 }
 
 fn is_id(text: &str) -> bool {
@@ -59,6 +95,19 @@ mod tests {
 
     fn said(a: &str) -> Moderate {
         Moderate { c: "c".into(), a: a.into(), ..Moderate::default() }
+    }
+
+    #[test]
+    fn pages_list_every_user_once_and_no_address() {
+        let uids = Vec::from_iter((0..2 * PAGE_USERS).map(|number| format!("u{number:03}")));
+        let users = uids.iter().cloned().map(ModerationTarget::User);
+        let targets = users.chain([ModerationTarget::Address([192, 0, 2, 7].into())]);
+        let bans = targets.map(|target| Sanction { target, ban: true, until_unix_ms: None });
+        let sanctions = Sanctions::from_summary(&Vec::from_iter(bans));
+        let first = list(&sanctions, "", 0);
+        let second = list(&sanctions, &first.next.unwrap(), 0);
+        assert_eq!(second.next, None);
+        assert_eq!(Vec::from_iter(first.all.into_iter().chain(second.all).map(|it| it.uid)), uids);
     }
 
     #[test]

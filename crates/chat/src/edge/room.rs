@@ -19,8 +19,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use wire::RoomId;
 use wire::events::EventKind;
-use wire::room::model::{Emit, History, NewReport, Position, Refused, Say, Welcome};
-use wire::room::relay::{AppEvent, MessageContent, ModerationAction};
+use wire::room::model::{
+    Accepted, Emit, History, Moderate, NewReport, Position, Refused, Say, Welcome,
+};
+use wire::room::relay::{APPS_SINCE, AppEvent, FrameId, MessageContent, ModerationAction};
 use wire::room::{Client, Code, Role, Server, User, text};
 
 use self::shard::{ShardMessage, Shards};
@@ -61,15 +63,16 @@ pub(crate) enum RoomAction {
     /// To send something, or to read history.
     Send(MessageContent),
     /// To moderate.
-    Moderate(ModerationAction),
+    Moderate(FrameId, ModerationAction),
 }
 
 impl RoomAction {
-    /// The same for a home of wire version 2; none if it has no such thing.
-    pub(super) fn for_version_2(self) -> Option<Self> {
+    /// The same for a home of this wire version; none if it has no such thing.
+    pub(super) fn for_version(self, version: u16) -> Option<Self> {
         match self {
-            Self::Send(content) => content.for_version_2().map(Self::Send),
-            Self::Moderate(action) => action.for_version_2().map(Self::Moderate),
+            Self::Send(content) if version < APPS_SINCE => content.for_version_2().map(Self::Send),
+            Self::Moderate(_, action) if !action.is_known_to(version) => None,
+            known => Some(known),
         }
     }
 }
@@ -179,6 +182,14 @@ impl ChatRoom {
         (welcome, self.window.read().next())
     }
 
+    /// The start of a connection, in milliseconds of the room. Closes it if a ban has arrived since its admission.
+    pub(super) fn connected(&self, user: &User, source: ClientSource) -> u64 {
+        let mut core = self.core.lock();
+        let now_ms = self.now_ms();
+        core.enforce_ban(now_ms, self.shared.now_unix_ms(), user, source.address);
+        now_ms
+    }
+
     /// The decision about a member's message.
     pub(super) fn decide(
         &self,
@@ -216,13 +227,7 @@ impl ChatRoom {
             },
             Client::Mod(request) if !permissions.moderate => unauthorised(request.c),
             Client::Mod(request) => match self.charge(user, MessageLimits::moderation) {
-                Ok(()) => {
-                    let c = request.c.clone();
-                    match moderation::parse(request, self.shared.now_unix_ms()) {
-                        Some(act) => Decision::Forward(c, RoomAction::Moderate(act)),
-                        None => Decision::Reject(c, Code::BadRequest, None),
-                    }
-                }
+                Ok(()) => self.decide_moderation(user, request),
                 Err(ms) => Decision::Reject(request.c, Code::RateLimited, Some(ms)),
             },
             Client::Who(request) => match self.charge(user, MessageLimits::member_list) {
@@ -259,6 +264,24 @@ impl ChatRoom {
         match self.charge(user, MessageLimits::request) {
             Ok(()) => Decision::Forward(cid, RoomAction::Send(content)),
             Err(ms) => Decision::Reject(cid, Code::RateLimited, Some(ms)),
+        }
+    }
+
+    fn decide_moderation(&self, user: &User, request: Moderate) -> Decision {
+        let (c, now_unix_ms) = (request.c.clone(), self.shared.now_unix_ms());
+        if request.a == "list" {
+            let after = request.uid.unwrap_or_default();
+            let page = moderation::list(&self.core.lock().sanctions, &after, now_unix_ms);
+            return Decision::Reply(Server::Ok(Accepted {
+                c,
+                sanctions: Some(page),
+                ..Accepted::default()
+            }));
+        }
+        let frame = moderation::frame_id(&user.id, &request);
+        match moderation::parse(request, now_unix_ms) {
+            Some(action) => Decision::Forward(c, RoomAction::Moderate(frame, action)),
+            None => Decision::Reject(c, Code::BadRequest, None),
         }
     }
 

@@ -10,10 +10,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use tokio::time::Instant;
 use wire::room::model::{Batch, Form};
-use wire::room::relay::ModerationTarget;
 use wire::room::{Item, Lane, Server};
 
 use super::core::TickContent;
+use super::removals::Removal;
 use transport::websocket::deflate::deflated;
 use transport::websocket::frame::{self, Opcode};
 
@@ -38,7 +38,7 @@ pub(crate) struct Tick {
     batch: Batch,
     bytes: usize,
     /// Members whose connections end now.
-    pub(crate) remove: Vec<ModerationTarget>,
+    pub(crate) remove: Vec<Removal>,
     /// By form, leanness, deflation.
     frames: [OnceLock<Bytes>; 8],
     /// Items for moderators alone, by form, deflation.

@@ -6,6 +6,7 @@
 //! reaches back to it.
 
 mod app_events;
+mod authority;
 mod chat;
 mod counters;
 mod counts;
@@ -13,11 +14,13 @@ mod expiry;
 mod gifts;
 mod keys;
 mod moderation;
+mod penalties;
 mod persistence;
 mod recovery;
 mod reports;
 mod restored;
 mod review;
+mod screening;
 #[cfg(test)]
 mod tests;
 
@@ -36,12 +39,14 @@ use wire::room::relay::{
 use wire::room::{Body, Code, Item, Ring, User};
 use wire::{Epoch, RoomId};
 
+use self::authority::Staff;
 use self::counters::NamedCounters;
 use self::counts::AudienceCounts;
 pub use self::counts::RoomActivity;
 use self::expiry::Expiry;
 use self::gifts::Gifts;
 pub(crate) use self::moderation::ModerationError;
+use self::moderation::ModerationRequest;
 use self::persistence::Persistence;
 pub(crate) use self::persistence::STATE_FULL;
 use self::recovery::Recovery;
@@ -49,11 +54,15 @@ use self::reports::Reports;
 use self::restored::Restored;
 pub(crate) use self::review::AuthoredMessage;
 use self::review::Reviews;
+use self::screening::Approved;
+pub(crate) use self::screening::has_chosen_name;
 use super::EmotePattern;
 use super::filter::Filter;
 use super::ledger::{Committed, EventKind, Gift, LedgerError, Place, Shop};
 use super::records::{Entry, Name};
 use crate::backlog::{self, Backlog};
+use crate::receipts::Receipts;
+use crate::sanctions::Sanctions;
 use crate::second_count::SecondCount;
 
 /// Users whose last message is remembered for slow mode, and the address it came from for moderators. Beyond, the
@@ -94,6 +103,10 @@ pub(crate) enum Output {
     To(EdgeId, FromHome),
     /// Tell all edges.
     All(FromHome),
+    /// Send the whole state to the edges that do not understand changes of it.
+    StateForOlderEdges,
+    /// Notify the application's back-end of a moderation action.
+    Moderated { by: String, action: &'static str, target: String },
     /// Make a gift durable and say what came of it.
     Commit(Gift),
     /// Look whether a gift is durable already, and say so.
@@ -178,6 +191,9 @@ pub struct RetainedState {
     head: u64,
     lineage: Vec<(Epoch, u64)>,
     state: RoomState,
+    sanctions: Sanctions,
+    staff: Staff,
+    receipts: Receipts,
     tally: Vec<(u64, u64)>,
     persistence: Persistence,
     backlog: Backlog,
@@ -191,7 +207,12 @@ pub(crate) struct Core {
     epoch: Epoch,
     lineage: Vec<(Epoch, u64)>,
     ring: Ring,
+    /// Without sanctions; [`Self::room_state`] adds them.
     state: RoomState,
+    sanctions: Sanctions,
+    staff: Staff,
+    receipts: Receipts,
+    approved: Approved,
     edges: BTreeMap<EdgeId, ()>,
     recovery: Option<Recovery>,
     counts: AudienceCounts,
@@ -228,6 +249,10 @@ impl Core {
             lineage: Vec::new(),
             ring: Ring::default(),
             state: RoomState::default(),
+            sanctions: Sanctions::default(),
+            staff: Staff::new(),
+            receipts: Receipts::default(),
+            approved: Approved::new(),
             edges: BTreeMap::new(),
             recovery: moved.then(|| Recovery::new(now)),
             counts: AudienceCounts::default(),
@@ -259,6 +284,9 @@ impl Core {
             head: self.ring.head(),
             lineage,
             state,
+            sanctions: self.sanctions.clone(),
+            staff: self.staff.clone(),
+            receipts: self.receipts.clone(),
             tally: self.counts.reported().tally,
             persistence: self.persistence.retained(),
             backlog: self.backlog.clone(),
@@ -271,7 +299,8 @@ impl Core {
         self.ring = Ring::starting_at(retained.head);
         (self.lineage, self.state) = (retained.lineage, retained.state);
         (self.persistence, self.backlog) = (retained.persistence, retained.backlog);
-        self.restored = retained.restored;
+        (self.sanctions, self.staff) = (retained.sanctions, retained.staff);
+        (self.restored, self.receipts) = (retained.restored, retained.receipts);
         self.counts.unite(&retained.tally);
         self.counts.begin_above(now.unix_ms / 1000);
     }
@@ -308,6 +337,7 @@ impl Core {
         self.epoch = epoch;
         if self.recovery.is_none() {
             out.push(Output::All(self.entered()));
+            out.extend(self.all_penalties().into_iter().map(Output::All));
         }
     }
 
@@ -366,16 +396,27 @@ impl Core {
                 self.handle_message(now, edge, message, client_info, out);
             }
             ToHome::Moderate { request, user, action } => {
-                match self.moderate_as(now, &user, action, out) {
-                    Verdict::Done => self.acknowledge(now, edge, request, out),
-                    refusal => out.push(answer(edge, request, refusal)),
-                }
+                let request =
+                    ModerationRequest { request, user, address: None, frame: None, action };
+                self.moderate_as(now, edge, request, out);
             }
-            ToHome::Members { users } => self.counts.named(edge, users),
+            ToHome::ModerateOnce { request, user, address, frame, action } => {
+                let (address, frame) = (Some(address), Some(frame));
+                let request = ModerationRequest { request, user, address, frame, action };
+                self.moderate_as(now, edge, request, out);
+            }
+            ToHome::Receipts(receipts) => self.receipts.extend(receipts),
+            ToHome::Members { users } => {
+                // The edge's former list must not keep a demoted moderator in office.
+                self.counts.named(edge, Vec::new());
+                let users = users.into_iter().map(|user| self.screen_member(now, user)).collect();
+                self.counts.named(edge, users);
+            }
             ToHome::Likes { total } => self.counts.likes(edge, total),
             ToHome::Presence { census, .. } => self.counts.present(now, edge, census),
             ToHome::MemberJoined { user } => {
                 self.restored.note_reader();
+                let user = self.screen_member(now, user);
                 self.counts.member_joined(now, &user, out);
             }
             ToHome::Backlog(items) => {
@@ -418,7 +459,7 @@ impl Core {
     /// Figures of the room for the API.
     pub(crate) fn activity(&self) -> RoomActivity {
         let mode = self.mode();
-        self.counts.activity(self.edges.len(), self.ring.head(), mode, self.state.clone())
+        self.counts.activity(self.edges.len(), self.ring.head(), mode, self.sanctions.len())
     }
 
     fn handle_message(
@@ -439,7 +480,7 @@ impl Core {
             }
             return;
         }
-        let Ok(user) = User::decode(&*message.user) else {
+        let Ok(mut user) = User::decode(&*message.user) else {
             return out.push(answer(edge, request, refused(Code::BadRequest, None)));
         };
         if message.cid.is_empty() || message.cid.len() > MAX_CID_BYTES {
@@ -447,6 +488,14 @@ impl Core {
         }
         if !message.address.is_unspecified() {
             self.addresses.insert(user.id.clone(), message.address.to_canonical());
+        }
+        if edge != API {
+            let is_chat = matches!(
+                message.content,
+                MessageContent::Chat { .. } | MessageContent::Reply { .. }
+            );
+            self.observe(now, &user);
+            self.screen_name(&mut user, is_chat);
         }
         let message = AuthoredMessage { user, message, client_info };
         let verdict = match &message.message.content {
@@ -467,7 +516,7 @@ impl Core {
                 let report = Report { reason, note, message: id.clone(), ..Report::default() };
                 Some(self.report(now, &message, report, out))
             }
-            MessageContent::Gift { .. } => self.handle_gift(now, edge, &message, out),
+            MessageContent::Gift { .. } => self.screen_gift(now, edge, message, out),
         };
         if let Some(verdict) = verdict {
             self.answer_all(vec![(edge, request)], verdict, out);
@@ -510,7 +559,8 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Arc<Item> {
         let offset = self.ring.head() + 1;
-        let id = id.unwrap_or_else(|| format!("{}-{offset}", base36(self.epoch.0)));
+        let mark = authority::id_mark(&body);
+        let id = id.unwrap_or_else(|| format!("{}-{offset}{mark}", base36(self.epoch.0)));
         let item = Item { body: Some(body), id, o: Some(offset), ts: now.unix_ms };
         out.push(Output::Count(Count::Placed(item.lane())));
         let item = Arc::new(item);
@@ -526,7 +576,7 @@ impl Core {
             head: self.ring.head(),
             floor: self.ring.floor(),
             lineage: self.lineage.clone(),
-            state: self.state.clone(),
+            state: self.room_state(),
         }
     }
 
@@ -539,6 +589,7 @@ impl Core {
         });
         let from = continued.map_or(self.ring.floor(), |past| past.head);
         out.push(Output::To(edge, self.entered()));
+        out.extend(self.all_penalties().into_iter().map(|part| Output::To(edge, part)));
         let missing: Vec<Bytes> = match continued {
             Some(_) => self.ring.since(from),
             None => self.ring.all(),

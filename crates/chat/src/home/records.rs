@@ -1,11 +1,18 @@
 //! Bans, mutes and keys of a room as room records of the control plane, one record each.
+//!
+//! A value is a [`Head`], which every release reads, and then details, which older releases ignore. A record that such
+//! a release has written has no details.
+
+use std::collections::BTreeMap;
 
 use cluster::Client;
 use serde::{Deserialize, Serialize};
 use tracing::{debug, warn};
 use wire::control::{NEVER_EXPIRES, Record, RecordKind, RecordValue};
-use wire::room::relay::{ModerationTarget, Sanction};
+use wire::room::relay::{ModerationTarget, Penalty, Rank, Sanction};
 use wire::{Epoch, RoomId};
+
+use crate::sanctions;
 
 /// Seconds for which a record outlives what it describes, so that an edge's old copy is not taken for news.
 const GRACE_S: u64 = 3_600;
@@ -16,14 +23,92 @@ pub(crate) enum Name {
     Key(String),
     Sanction(ModerationTarget),
     LastRemoval,
+    Staff(String),
 }
 
-/// Value of a record. Stored by position: append only.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Value of a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Entry {
+    /// A key has a `floor` if a moderator set it: the value that the host or back-end had given it, or an empty one.
+    Key {
+        key: String,
+        value: String,
+        version: u64,
+        until_unix_ms: Option<u64>,
+        floor: Option<String>,
+    },
+    Sanction {
+        summary: Sanction,
+        penalties: Vec<Penalty>,
+    },
+    LastRemoval(LastRemoval),
+    Staff(String, StaffMember),
+}
+
+/// The first part of a value. Stored by position: append only. Older releases skip variants that they do not know.
+#[derive(Debug, Serialize, Deserialize)]
+enum Head {
     Key { key: String, value: String, version: u64, until_unix_ms: Option<u64> },
     Sanction(Sanction),
     LastRemoval(LastRemoval),
+    Staff(String, StaffMember),
+}
+
+/// A host or moderator that has been in the room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StaffMember {
+    pub(crate) rank: Rank,
+    pub(crate) until_unix_ms: u64,
+}
+
+/// The stored bans, mutes and keys of a room that are in force.
+#[derive(Debug, Default)]
+pub struct StoredState {
+    /// Penalties by target.
+    pub sanctions: BTreeMap<ModerationTarget, Vec<Penalty>>,
+    /// Keys by name, `mode` and `pin` among them.
+    pub keys: BTreeMap<String, StoredKey>,
+}
+
+/// A key of a room's state.
+#[derive(Debug)]
+pub struct StoredKey {
+    /// Its value.
+    pub value: String,
+    /// Its version.
+    pub version: u64,
+    /// Its end, in milliseconds since 1970.
+    pub until_unix_ms: Option<u64>,
+    /// Whether the host or the back-end set it last.
+    pub is_protected: bool,
+}
+
+impl StoredState {
+    /// The state in a room's records of the kind [`RecordKind::CHAT`].
+    #[must_use]
+    pub fn of(records: &[Record], now_unix_ms: u64) -> Self {
+        let mut state = Self::default();
+        for entry in records.iter().filter_map(|it| Entry::decode(it).or_else(|| assumed_ban(it))) {
+            match entry {
+                Entry::Sanction { summary, mut penalties } => {
+                    penalties.retain(|penalty| sanctions::is_active(penalty, now_unix_ms));
+                    state
+                        .sanctions
+                        .extend((!penalties.is_empty()).then_some((summary.target, penalties)));
+                }
+                Entry::Key { key, value, version, until_unix_ms, floor }
+                    if until_unix_ms.is_none_or(|until| until > now_unix_ms) =>
+                {
+                    let is_protected = floor.is_none();
+                    state
+                        .keys
+                        .insert(key, StoredKey { value, version, until_unix_ms, is_protected });
+                }
+                _ => {}
+            }
+        }
+        state
+    }
 }
 
 /// One tombstone for all that was removed from a room's state.
@@ -73,7 +158,7 @@ impl RecordStatus {
         match Name::parse(&record.id) {
             Some(Name::Sanction(target)) => Self::Ban(target),
             Some(Name::Key(key)) if RESTRICTIONS.contains(&key.as_str()) => Self::Blocking,
-            Some(Name::Key(_) | Name::LastRemoval) => Self::Ignored,
+            Some(Name::Key(_) | Name::LastRemoval | Name::Staff(_)) => Self::Ignored,
             None => Self::Blocking,
         }
     }
@@ -105,20 +190,23 @@ fn entries(room: &RoomId, records: &[Record]) -> Result<Vec<Entry>, ReadError> {
             entries.push(entry);
         } else if record.until_unix_s >= now_s {
             unreadable += 1;
-            match RecordStatus::of(record) {
-                RecordStatus::Blocking => return Err(ReadError::Unreadable(record.id.clone())),
-                RecordStatus::Ban(target) => {
-                    let until_unix_ms = record.until_unix_s.checked_mul(1000);
-                    entries.push(Entry::Sanction(Sanction { target, ban: true, until_unix_ms }));
-                }
-                RecordStatus::Readable | RecordStatus::Ignored => {}
+            if RecordStatus::of(record) == RecordStatus::Blocking {
+                return Err(ReadError::Unreadable(record.id.clone()));
             }
+            entries.extend(assumed_ban(record));
         }
     }
     if unreadable > 0 {
         warn!(%room, unreadable, "room has unreadable records; see tidewater room records");
     }
     Ok(entries)
+}
+
+/// The ban that an unreadable record of a target counts as.
+fn assumed_ban(record: &Record) -> Option<Entry> {
+    let RecordStatus::Ban(target) = RecordStatus::of(record) else { return None };
+    let until_unix_ms = record.until_unix_s.checked_mul(1000);
+    Some(Entry::from(Sanction { target, ban: true, until_unix_ms }))
 }
 
 /// Sets or removes a record for the home under `epoch`.
@@ -163,6 +251,7 @@ impl Name {
             Some(("key", key)) => Self::Key(key.to_owned()),
             Some(("user", uid)) => Self::Sanction(ModerationTarget::User(uid.to_owned())),
             Some(("address", ip)) => Self::Sanction(ModerationTarget::Address(ip.parse().ok()?)),
+            Some(("staff", uid)) => Self::Staff(uid.to_owned()),
             None if id == "removal" => Self::LastRemoval,
             _ => return None,
         })
@@ -173,24 +262,66 @@ impl Name {
             Self::Key(key) => format!("key:{key}"),
             Self::Sanction(ModerationTarget::User(uid)) => format!("user:{uid}"),
             Self::Sanction(ModerationTarget::Address(address)) => format!("address:{address}"),
+            Self::Staff(uid) => format!("staff:{uid}"),
             Self::LastRemoval => "removal".to_owned(),
         }
     }
 }
 
+/// A sanction whose rank is unknown.
+impl From<Sanction> for Entry {
+    fn from(summary: Sanction) -> Self {
+        Self::Sanction { penalties: vec![sanctions::penalty(&summary, None)], summary }
+    }
+}
+
 impl Entry {
     fn decode(record: &Record) -> Option<Self> {
-        postcard::from_bytes(&record.value.0).ok()
+        Self::from_bytes(&record.value.0)
     }
 
-    fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("strings and numbers always serialise")
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (head, details) = postcard::take_from_bytes(bytes).ok()?;
+        Some(match head {
+            Head::Key { key, value, version, until_unix_ms } => {
+                let floor = postcard::from_bytes(details).ok();
+                Self::Key { key, value, version, until_unix_ms, floor }
+            }
+            Head::Sanction(summary) if details.is_empty() => summary.into(),
+            Head::Sanction(summary) => {
+                Self::Sanction { summary, penalties: postcard::from_bytes(details).ok()? }
+            }
+            Head::LastRemoval(removal) => Self::LastRemoval(removal),
+            Head::Staff(uid, member) => Self::Staff(uid, member),
+        })
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        match self.clone() {
+            Self::Key { key, value, version, until_unix_ms, floor } => {
+                let head = Head::Key { key, value, version, until_unix_ms };
+                match floor {
+                    Some(floor) => postcard::to_stdvec(&(head, floor)),
+                    None => postcard::to_stdvec(&head),
+                }
+            }
+            Self::Sanction { summary, penalties } => {
+                postcard::to_stdvec(&(Head::Sanction(summary), penalties))
+            }
+            Self::LastRemoval(removal) => postcard::to_stdvec(&Head::LastRemoval(removal)),
+            Self::Staff(uid, member) => postcard::to_stdvec(&Head::Staff(uid, member)),
+        }
+        .expect("strings and numbers always serialise")
     }
 
     fn until_unix_s(&self) -> Option<u64> {
         Some(match self {
             Self::Key { until_unix_ms, .. } => (*until_unix_ms)? / 1000 + GRACE_S,
-            Self::Sanction(sanction) => sanction.until_unix_ms? / 1000 + 1,
+            Self::Sanction { penalties, .. } => {
+                penalties.iter().try_fold(0, |last, it| Some(it.until_unix_ms?.max(last)))? / 1000
+                    + 1
+            }
+            Self::Staff(_, member) => member.until_unix_ms / 1000 + 1,
             Self::LastRemoval(removal) => removal.at_unix_ms / 1000 + GRACE_S,
         })
     }
@@ -207,9 +338,8 @@ mod tests {
             let record = Record { kind: RecordKind::CHAT, id: id.to_owned(), value, until_unix_s };
             entries(&RoomId::parse("live/a").unwrap(), &[record]).ok()
         };
-        let ban = |target| {
-            Some(vec![Entry::Sanction(Sanction { target, ban: true, until_unix_ms: None })])
-        };
+        let ban =
+            |target| Some(vec![Entry::from(Sanction { target, ban: true, until_unix_ms: None })]);
         for (id, expected) in [
             ("user:a:b", ban(ModerationTarget::User("a:b".into()))),
             ("address:::1", ban(ModerationTarget::Address("::1".parse().unwrap()))),
@@ -223,15 +353,47 @@ mod tests {
         }
     }
 
+    /// The value of a record in release 6562e98.
+    #[derive(Debug, PartialEq, Deserialize)]
+    enum Released {
+        Key { key: String, value: String, version: u64, until_unix_ms: Option<u64> },
+        Sanction(Sanction),
+        LastRemoval(LastRemoval),
+    }
+
     #[test]
-    fn entries_have_these_bytes() {
-        let key =
-            Entry::Key { key: "k".into(), value: "v".into(), version: 2, until_unix_ms: Some(3) };
-        assert_eq!(key.encode(), [0, 1, b'k', 1, b'v', 2, 1, 3]);
+    fn records_keep_their_meaning_in_both_releases() {
+        let key = |floor| Entry::Key {
+            key: "k".into(),
+            value: "v".into(),
+            version: 2,
+            until_unix_ms: Some(3),
+            floor,
+        };
         let target = ModerationTarget::User("u".into());
-        let ban = Entry::Sanction(Sanction { target, ban: true, until_unix_ms: None });
-        assert_eq!(ban.encode(), [1, 0, 1, b'u', 1, 0]);
-        let removal = LastRemoval { epoch: 4, version: 5, at_unix_ms: 6 };
-        assert_eq!(Entry::LastRemoval(removal).encode(), [2, 4, 5, 6]);
+        let ban = Sanction { target, ban: true, until_unix_ms: Some(5) };
+        let mute = Sanction { ban: false, until_unix_ms: None, ..ban.clone() };
+        let penalties = vec![
+            sanctions::penalty(&ban, Some(Rank::Host)),
+            sanctions::penalty(&mute, Some(Rank::Moderator)),
+        ];
+        let both = Entry::Sanction { summary: ban.clone(), penalties };
+        assert_eq!(both.until_unix_s(), None, "the record lasts as long as the mute");
+        let removal = Entry::LastRemoval(LastRemoval { epoch: 4, version: 5, at_unix_ms: 6 });
+        let cases: [(Entry, &[u8], &[u8], Entry); 3] = [
+            (key(None), &[0, 1, b'k', 1, b'v', 2, 1, 3], &[1, b'f'], key(Some("f".into()))),
+            (ban.into(), &[1, 0, 1, b'u', 1, 1, 5], &[2, 1, 1, 5, 1, 2, 0, 0, 0, 1, 1, 0], both),
+            (removal.clone(), &[2, 4, 5, 6], &[], removal),
+        ];
+        for (older, head, details, newer) in cases {
+            assert_eq!(Entry::from_bytes(head), Some(older));
+            let bytes = newer.encode();
+            assert_eq!(bytes, [head, details].concat());
+            assert_eq!(Entry::from_bytes(&bytes), Some(newer));
+            let released = |bytes| postcard::from_bytes::<Released>(bytes).unwrap();
+            assert_eq!(released(&bytes), released(head));
+        }
+        let staff = Entry::Staff("u".into(), StaffMember { rank: Rank::Host, until_unix_ms: 7 });
+        assert_eq!(staff.encode(), [3, 1, b'u', 2, 7]);
     }
 }

@@ -22,13 +22,15 @@ use tracing::{debug, info, warn};
 use wire::RoomId;
 use wire::events::{ClientInfo, CounterResults, StoredMessages};
 use wire::room::relay::{
-    APPS_SINCE, EnterRoom, FromHome, MemberMessage, ModerationAction, ToHome, Verdict,
+    APPS_SINCE, EnterRoom, FromHome, MODERATION_SINCE, MemberMessage, ModerationAction, ToHome,
+    Verdict,
 };
 use wire::room::{Code, text};
 
 use super::StreamState;
 use super::core::{
     API, AuthoredMessage, Core, EdgeId, ModerationError, Now, Output, RoomActivity, Rules,
+    has_chosen_name,
 };
 use super::host::{HomeRoom, Placement};
 use super::ledger::{Committed, Event, EventKind, Gift, LedgerError};
@@ -281,7 +283,7 @@ impl Task {
                 let done = self.core.moderate(now, &by, moderate, &mut self.out).map(|()| {
                     let (verdict, stored) = oneshot::channel();
                     let request = self.register(verdict);
-                    self.core.acknowledge(now, API, request, &mut self.out);
+                    self.core.acknowledge(now, API, request, None, &mut self.out);
                     stored
                 });
                 // The caller may have hung up.
@@ -312,6 +314,11 @@ impl Task {
                 Output::To(edge, message) => self.send(&[edge], &message),
                 Output::All(message) => {
                     self.send(&Vec::from_iter(self.edges.keys().copied()), &message);
+                }
+                Output::StateForOlderEdges => self.send_state_to_older_edges(),
+                Output::Moderated { by, action, target } => {
+                    let detail = || json!({"action": action, "target": target});
+                    self.notify(hooks::Kind::Moderation, &by, detail);
                 }
                 Output::Store(name, entry) => self.store(name, entry),
                 Output::Counters(change) => self.change_counters(change),
@@ -347,6 +354,7 @@ impl Task {
         for &edge in edges {
             let Some(link) = self.edges.get(&edge) else { continue };
             let bytes = match link.version {
+                ..MODERATION_SINCE if message.is_moderation_detail() => continue,
                 APPS_SINCE.. => current.get_or_insert_with(|| Some(encode(message))),
                 _ => older
                     .get_or_insert_with(|| message.clone().for_version_2().as_ref().map(encode)),
@@ -356,6 +364,15 @@ impl Task {
                 self.shared.metrics.lagged();
                 self.leave(edge);
             }
+        }
+    }
+
+    fn send_state_to_older_edges(&mut self) {
+        let older = self.edges.iter().filter(|(_, link)| link.version < MODERATION_SINCE);
+        let older = Vec::from_iter(older.map(|(edge, _)| *edge));
+        // Without the room's past, the state would lift bans.
+        if !older.is_empty() && self.core.is_ready() {
+            self.send(&older, &FromHome::State(self.core.room_state()));
         }
     }
 
@@ -397,7 +414,11 @@ impl Task {
             address: Some(SocketAddr::new(message.message.address, 0)),
             user: message.user.id.clone(),
             session: message.message.cid.clone(),
-            text: message.text().to_owned(),
+            text: message.gift().unwrap_or(message.text()).to_owned(),
+            detail: Some(json!({
+                "kind": if message.gift().is_some() { "gift" } else { "chat" },
+                "name": has_chosen_name(&message.user).then_some(&message.user.n),
+            })),
             ..hooks::Event::new(hooks::Kind::MessageReview, self.id.app(), self.id.name())
         };
         self.commits
@@ -444,13 +465,6 @@ impl Task {
     }
 
     fn note(&self, uid: String, client_info: &ClientInfo, kind: EventKind) {
-        if let EventKind::Moderation { by, action, target } = &kind {
-            self.notify(
-                hooks::Kind::Moderation,
-                by,
-                || json!({"action": action, "target": target}),
-            );
-        }
         if let EventKind::Report(detail) = &kind {
             self.notify(hooks::Kind::Report, &uid, || detail.clone());
         }

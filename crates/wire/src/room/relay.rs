@@ -9,6 +9,7 @@
 //! nodes of the release before are sent in place of new variants.
 
 mod compat;
+mod moderation;
 
 use std::net::IpAddr;
 
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::compat::OLDER_HOME;
+pub use self::moderation::{FrameId, MODERATION_SINCE, Penalty, PenaltyKind, Rank, Receipt};
 use super::census::Census;
 use super::model::{Code, Mode, Set};
 use crate::events::{ClientInfo, Counter, CounterRules, HistoryCursor};
@@ -73,7 +75,7 @@ pub struct EdgePast {
 pub struct RoomState {
     /// Keys with their versions, `mode` and `pin` among them.
     pub keys: Vec<(String, String, u64)>,
-    /// Mutes and bans.
+    /// The strongest mute or ban of each target; [`FromHome::Penalties`] has the details.
     pub sanctions: Vec<Sanction>,
     /// Whether the room has a publisher.
     pub live: bool,
@@ -109,7 +111,7 @@ pub struct Sanction {
 }
 
 /// The target of a sanction.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ModerationTarget {
     /// A user.
     User(String),
@@ -125,14 +127,6 @@ impl ModerationTarget {
             Self::User(user) => user == uid,
             Self::Address(known) => *known == address.to_canonical(),
         }
-    }
-}
-
-impl Sanction {
-    /// Whether it holds for this member now.
-    #[must_use]
-    pub fn holds(&self, uid: &str, address: IpAddr, now_unix_ms: u64) -> bool {
-        self.target.is(uid, address) && self.until_unix_ms.is_none_or(|until| until > now_unix_ms)
     }
 }
 
@@ -181,6 +175,21 @@ pub enum ToHome {
     },
     /// The edge's items for new members; sent before [`Self::History`].
     Backlog(Vec<Bytes>),
+    /// As [`Self::Moderate`], without effect if the frame is a repetition.
+    ModerateOnce {
+        /// The edge's number of it, for the answer.
+        request: u64,
+        /// The user: the Protobuf form of [`super::model::User`].
+        user: Bytes,
+        /// The member's address.
+        address: IpAddr,
+        /// The frame that requests the action.
+        frame: FrameId,
+        /// The action.
+        action: ModerationAction,
+    },
+    /// The receipts of earlier homes; sent before [`Self::History`].
+    Receipts(Vec<Receipt>),
 }
 
 /// Acts of a moderator, or of the application behind the API, upon a room.
@@ -215,6 +224,8 @@ pub enum ModerationAction {
         /// Seconds until it is removed.
         ttl_s: u32,
     },
+    /// As [`Self::Pardon`], for one kind of penalty.
+    Lift(ModerationTarget, PenaltyKind),
 }
 
 impl ModerationAction {
@@ -388,6 +399,10 @@ pub enum FromHome {
     Backlog(Vec<Bytes>),
     /// All named counters.
     NamedCounters(Vec<Counter>),
+    /// All penalties of these targets; an empty list removes them.
+    Penalties(Vec<(ModerationTarget, Vec<Penalty>)>),
+    /// Moderation frames whose effect is stored.
+    Receipts(Vec<Receipt>),
 }
 
 /// Result of a message.

@@ -19,8 +19,7 @@ use socket2::SockRef;
 use tokio::io::ReadBuf;
 use tokio::time::Instant;
 use wire::room::model::{Accepted, Bye, Empty, Form, Refused, client_id};
-use wire::room::relay::ModerationTarget;
-use wire::room::{Client, Code, Role, Server, User};
+use wire::room::{Client, Code, Server, User};
 
 pub(crate) use self::output::{MemberSocket, TickSent};
 use super::{ChatRoom, Decision, RoomAction, refusal};
@@ -28,6 +27,7 @@ use crate::edge::ClientSource;
 use crate::edge::core::PING_MS;
 use crate::edge::identity::{Known, Permissions};
 use crate::edge::metrics::{CloseReason, SentCounts};
+use crate::edge::removals::Removal;
 use crate::edge::tick::{Encoding, framed};
 use transport::socket::ConnectionGuard;
 use transport::socket::Transport;
@@ -61,8 +61,8 @@ const READ_PER_TURN: usize = 16 << 10;
 
 /// See the module.
 pub(crate) struct Member {
-    /// The first tick after it joined.
-    first_tick: u64,
+    /// Start of the connection, in milliseconds of the room.
+    joined_ms: u64,
     _guard: ConnectionGuard,
     _guest_slot: Option<ConcurrencySlot<IpAddr>>,
     pub(crate) user: Arc<User>,
@@ -144,7 +144,7 @@ impl Member {
         // Without it lag is seen later: in the kernel's buffers first.
         let _ = SockRef::from(io.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES);
         let member = Self {
-            first_tick: cursor,
+            joined_ms: 0,
             _guard: guard,
             _guest_slot: guest_slot,
             user,
@@ -192,10 +192,14 @@ impl Member {
         self.flush(ctx)
     }
 
-    /// Whether one of these is this member, in a tick since it joined.
-    pub(crate) fn is_targeted(&self, removals: &[(u64, Vec<ModerationTarget>)]) -> bool {
-        let mut since_joining = removals.iter().filter(|(tick, _)| *tick >= self.first_tick);
-        since_joining.any(|(_, targets)| is_targeted(targets, &self.user, self.source))
+    /// Notes the start of the connection: earlier kicks and bans do not close it.
+    pub(crate) fn start(&mut self, room: &ChatRoom) {
+        self.joined_ms = room.connected(&self.user, self.source);
+    }
+
+    /// Whether one of these closes this connection.
+    pub(crate) fn is_targeted(&self, removals: &[Removal]) -> bool {
+        removals.iter().any(|it| it.closes(&self.user, self.source.address, self.joined_ms))
     }
 
     /// Closes the connection if the member's token has been revoked. Cheap.
@@ -451,14 +455,6 @@ impl Member {
         ctx.room.shared.metrics.refuse(code);
         self.answer(ctx, &refusal(cid, code, retry_ms))
     }
-}
-
-/// Whether one of `targets` is this user. An address is never the host's, which may share it.
-pub(crate) fn is_targeted(targets: &[ModerationTarget], user: &User, source: ClientSource) -> bool {
-    targets.iter().any(|target| {
-        let is_user = matches!(target, ModerationTarget::User(_));
-        target.is(&user.id, source.address) && (is_user || user.r() < Role::Host)
-    })
 }
 
 /// Limits of one message from a client.

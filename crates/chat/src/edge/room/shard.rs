@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
-use wire::room::relay::ModerationTarget;
 use wire::room::{Code, Server};
 
 use super::member::{Member, MemberSocket, Request, ServeContext, TickSent};
 use super::{ChatRoom, ReplyTo, RoomRequest};
 use crate::edge::metrics::{CloseReason, SentCounts};
+use crate::edge::removals::Removal;
+use crate::edge::tick::MAX_TICKS;
 
 /// Members of a room per shard before another begins, up to one per CPU.
 const MEMBERS_PER_SHARD: usize = 256;
@@ -67,10 +68,11 @@ impl Shards {
     pub(crate) async fn add_member(
         &self,
         room: &Arc<ChatRoom>,
-        member: Box<Member>,
+        mut member: Box<Member>,
         socket: MemberSocket,
         ahead: Vec<u8>,
     ) {
+        member.start(room);
         room.shared.metrics.members.inc();
         let join = ShardMessage::Join { member, socket, ahead };
         let start = |queue| drop(room.shared.tasks.spawn(Shard::new(room, queue).run()));
@@ -141,6 +143,8 @@ struct Shard {
     sessions: HashMap<Box<str>, usize>,
     ready: Arc<ReadyQueue>,
     generations: u64,
+    /// The first tick whose removals have not been applied.
+    next_removals: u64,
     scratch: Box<[u8]>,
     sent: SentCounts,
 }
@@ -155,6 +159,7 @@ impl Shard {
             sessions: HashMap::new(),
             ready: Arc::default(),
             generations: 0,
+            next_removals: 0,
             scratch: vec![0; SCRATCH_BYTES].into(),
             sent: SentCounts::default(),
         }
@@ -207,7 +212,8 @@ impl Shard {
     /// Writes the new ticks to all members.
     async fn send_tick(&mut self) {
         let started = Instant::now();
-        let removed = self.removed_members();
+        let (removed, next) = self.removals_since(self.next_removals);
+        self.next_removals = next;
         let newest =
             self.room.window.read().newest().map(|(number, tick)| (number, Arc::clone(tick)));
         let Some((number, tick)) = newest else { return };
@@ -239,14 +245,13 @@ impl Shard {
         self.room.shared.metrics.fanout_seconds.observe(started.elapsed().as_secs_f64());
     }
 
-    /// Members whose connections the newest ticks end, by the number of the tick.
-    fn removed_members(&self) -> Vec<(u64, Vec<ModerationTarget>)> {
+    /// The removals in the window from tick `first` on, and the number of the next tick.
+    fn removals_since(&self, first: u64) -> (Vec<Removal>, u64) {
         let window = self.room.window.read();
         let next = window.next();
-        // More than one tick may have come since the last pass; removing a member twice is harmless.
-        let recent = (next.saturating_sub(4)..next)
-            .filter_map(|n| Some((n, window.get(n).ok()??.remove.clone())));
-        recent.filter(|(_, targets)| !targets.is_empty()).collect()
+        let numbers = first.max(next.saturating_sub(MAX_TICKS as u64))..next;
+        let ticks = numbers.filter_map(|number| window.get(number).ok()?);
+        (ticks.flat_map(|tick| tick.remove.iter().cloned()).collect(), next)
     }
 
     async fn serve_ready(&mut self) {
@@ -308,7 +313,12 @@ impl Shard {
         let connection =
             Box::new(Connection { member, ready, waker, generation: self.generations });
         self.slots[slot] = Some(Slot { socket, connection });
+        // It may have been removed while it waited in the queue.
+        let (removed, _) = self.removals_since(0);
         self.with_member(slot, |member, ctx, forward| {
+            if member.is_targeted(&removed) {
+                return member.close(ctx, CloseReason::Removed, None);
+            }
             if draining {
                 let retry = (reconnect_delay_ms(member.sid()), Vec::new());
                 return member.close(ctx, CloseReason::Draining, Some(retry));

@@ -18,7 +18,8 @@ use tracing::{debug, info};
 use wire::events::EventKind;
 use wire::room::model::{Accepted, Held, HistoryPage};
 use wire::room::relay::{
-    APPS_SINCE, EnterRoom, FromHome, MemberMessage, MessageContent, OLDER_HOME, ToHome, Verdict,
+    APPS_SINCE, EnterRoom, FromHome, MODERATION_SINCE, MemberMessage, MessageContent, OLDER_HOME,
+    ToHome, Verdict,
 };
 use wire::room::{Code, Item, Role, Server, User};
 
@@ -196,14 +197,19 @@ impl RoomTask {
         }
     }
 
-    fn has_older_home(&self) -> bool {
-        self.link.as_ref().is_some_and(|link| link.version < APPS_SINCE)
+    /// The wire version spoken with the home. Without a link nothing is sent, whatever the version.
+    fn home_version(&self) -> u16 {
+        self.link.as_ref().map_or(u16::MAX, |link| link.version)
     }
 
     async fn handle(&mut self, message: FromHome) {
         match message {
             FromHome::RequestHistory => {
-                if !self.has_older_home() {
+                if self.home_version() >= MODERATION_SINCE {
+                    let receipts = self.room.core.lock().receipts.all();
+                    self.send(ToHome::Receipts(receipts));
+                }
+                if self.home_version() >= APPS_SINCE {
                     let backlog = self.room.core.lock().backlog();
                     self.send(ToHome::Backlog(backlog));
                 }
@@ -221,6 +227,8 @@ impl RoomTask {
                 // The home's history comes between the two: members that joined before it would be told that there
                 // is none.
                 if is_whole && std::mem::take(&mut self.has_entered) {
+                    let now_unix_ms = self.room.shared.now_unix_ms();
+                    self.room.core.lock().enforce_bans(self.room.now_ms(), now_unix_ms);
                     self.backoff.reset();
                     self.refusals = 0;
                     if !matches!(*self.room.phase.borrow(), Phase::Connected) {
@@ -287,15 +295,13 @@ impl RoomTask {
                 self.retry_at = self.retry_at.map(|_| Instant::now());
             }
             RoomRequest::Forward { reply_to, user, source, cid, action } => {
-                let action =
-                    if self.has_older_home() { action.for_version_2() } else { Some(action) };
-                let Some(action) = action else {
+                let Some(action) = action.for_version(self.home_version()) else {
                     return reply(reply_to, explained_refusal(cid, Code::Unavailable, OLDER_HOME))
                         .await;
                 };
                 if !matches!(
                     action,
-                    RoomAction::Send(MessageContent::Gift { .. }) | RoomAction::Moderate(_)
+                    RoomAction::Send(MessageContent::Gift { .. }) | RoomAction::Moderate(..)
                 ) && user.r() < Role::Mod
                 {
                     let (now_ms, share) =
@@ -321,7 +327,18 @@ impl RoomTask {
                             MemberMessage { request, user, address, cid: cid.clone(), content };
                         ToHome::MessageFrom(say, client_info)
                     }
-                    RoomAction::Moderate(action) => ToHome::Moderate { request, user, action },
+                    RoomAction::Moderate(frame, action)
+                        if self.home_version() >= MODERATION_SINCE =>
+                    {
+                        ToHome::ModerateOnce {
+                            request,
+                            user,
+                            address: source.address,
+                            frame,
+                            action,
+                        }
+                    }
+                    RoomAction::Moderate(_, action) => ToHome::Moderate { request, user, action },
                 };
                 if self.pending.len() < MAX_PENDING && self.send(message) {
                     self.room.shared.metrics.accepted.inc();

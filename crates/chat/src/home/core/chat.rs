@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use wire::room::model::{Chat, Mode, base36};
-use wire::room::relay::{MemberMessage, MessageContent, Sanction, Verdict};
+use wire::room::relay::{MemberMessage, MessageContent, Verdict};
 use wire::room::{Body, Code, Item, Role, User};
 
 use super::review::AuthoredMessage;
@@ -127,14 +127,7 @@ impl Core {
         user: &User,
         message: &MemberMessage,
     ) -> Option<Verdict> {
-        if user.r() == Role::Host {
-            return None;
-        }
-        let holds = |s: &&Sanction| s.holds(&user.id, message.address, now.unix_ms);
-        let sanction = self.state.sanctions.iter().find(holds)?;
-        let left = sanction.until_unix_ms.map(|until| until.saturating_sub(now.unix_ms));
-        let left = left.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
-        Some(refused(if sanction.ban { Code::Forbidden } else { Code::Muted }, left))
+        self.penalised(now, user, message.address)
     }
 
     fn mode_violation(&self, now: Now, user: &User, text: &str) -> Option<Verdict> {

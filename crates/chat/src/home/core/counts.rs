@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 use wire::room::model::{Join, Mode, base36};
-use wire::room::relay::{Counters, FromHome, MAX_LISTED, MAX_LISTED_BYTES, MAX_TALLY, RoomState};
+use wire::room::relay::{Counters, FromHome, MAX_LISTED, MAX_LISTED_BYTES, MAX_TALLY};
 use wire::room::{Body, Census, Item, Role, User};
 
 use super::{EdgeId, Now, Output};
@@ -50,8 +50,8 @@ pub struct RoomActivity {
     pub head: u64,
     /// Which members may send which messages.
     pub mode: Mode,
-    /// Keys and sanctions.
-    pub state: RoomState,
+    /// Users and addresses that are banned or muted.
+    pub sanctions: usize,
     /// Members by name, as far as they are told: the Protobuf forms of [`User`].
     pub users: Vec<Bytes>,
 }
@@ -229,11 +229,11 @@ impl AudienceCounts {
         edges: usize,
         head: u64,
         mode: Mode,
-        state: RoomState,
+        sanctions: usize,
     ) -> RoomActivity {
         let Counters { on: members, like: likes, lps: likes_per_s, .. } = self.reported;
         let users = self.member_list.clone();
-        RoomActivity { members, likes, likes_per_s, edges, head, mode, state, users }
+        RoomActivity { members, likes, likes_per_s, edges, head, mode, sanctions, users }
     }
 
     fn table(&self) -> Vec<(u64, u64)> {

@@ -1,88 +1,105 @@
 //! The end of timed bans, mutes and keys, whatever the wall clock does meanwhile.
 //!
 //! After a jump of the clock, what this home has timed keeps its remaining duration, and what seemed to have ended
-//! applies again. Records are not rewritten: either reading of the clock may be the wrong one.
+//! applies again. Stored ends are not corrected: either reading of the clock may be the wrong one.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
-use wire::room::relay::{FromHome, ModerationTarget, Sanction};
+use wire::room::relay::{ModerationTarget, Penalty, Rank};
 
 use super::{Core, Now, Output};
+use crate::home::records::Name;
+use crate::sanctions::{Sanctions, Slot, slot};
 
 /// Change of the wall clock against the monotonic one that counts as a jump.
 const JUMP_MS: u64 = 2_000;
-/// Ended sanctions that are remembered; the oldest leaves.
-const MAX_ENDED: usize = 10_000;
+/// Targets whose ended penalties are remembered; those of further ones are forgotten.
+const MAX_ENDED: usize = 20_000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Expiry {
     /// The wall clock less the monotonic one.
     offset_ms: Option<i64>,
-    /// Monotonic ends of the sanctions that were imposed here.
-    ends_ms: HashMap<ModerationTarget, u64>,
-    /// Other sanctions that have ended by the wall clock.
-    ended: VecDeque<Sanction>,
+    /// Monotonic ends of the penalties that were imposed here.
+    ends_ms: HashMap<(ModerationTarget, Slot), u64>,
+    /// Other penalties that have ended by the wall clock.
+    ended: Sanctions,
 }
 
 impl Expiry {
-    /// The sanctions that may only seem to have ended. Their records must stay.
-    pub(super) fn ended(&self) -> impl Iterator<Item = &Sanction> {
-        self.ended.iter()
+    /// The penalties that may only seem to have ended. Their records must stay.
+    pub(super) fn ended(&self) -> &Sanctions {
+        &self.ended
     }
 
-    /// Notes that the sanction on `target` is replaced by one that lasts `until_unix_ms`, or lifted.
-    pub(super) fn replace(
-        &mut self,
-        now: Now,
-        target: &ModerationTarget,
-        until_unix_ms: Option<u64>,
-    ) {
-        self.ended.retain(|sanction| sanction.target != *target);
+    /// Times a new penalty.
+    pub(super) fn start(&mut self, now: Now, target: &ModerationTarget, penalty: &Penalty) {
         // An end that has passed was computed by another clock, and this one may be the wrong one.
-        match until_unix_ms.filter(|until| *until > now.unix_ms) {
-            Some(until) => self
-                .ends_ms
-                .insert(target.clone(), now.ms.saturating_add(until.saturating_sub(now.unix_ms))),
-            None => self.ends_ms.remove(target),
-        };
+        if let Some(until) = penalty.until_unix_ms.filter(|until| *until > now.unix_ms) {
+            let end_ms = now.ms.saturating_add(until - now.unix_ms);
+            self.ends_ms.insert((target.clone(), slot(penalty)), end_ms);
+        }
+    }
+
+    /// Forgets the `lifted` penalties of a target, and the ended ones that the same action lifts.
+    pub(super) fn forget(
+        &mut self,
+        by: Rank,
+        target: &ModerationTarget,
+        matches: impl Fn(&Penalty) -> bool,
+        lifted: &[Penalty],
+    ) {
+        self.ended.lift(by, target, matches);
+        for penalty in lifted {
+            self.ends_ms.remove(&(target.clone(), slot(penalty)));
+        }
     }
 }
 
 impl Core {
-    /// Follows a jump of the wall clock, and lifts the sanctions that have ended.
+    /// Follows a jump of the wall clock, and lifts the penalties that have ended.
     pub(super) fn expire_sanctions(&mut self, now: Now, out: &mut Vec<Output>) {
-        let Expiry { offset_ms, ends_ms, ended } = &mut self.expiry;
-        let sanctions = &mut self.state.sanctions;
         let current_ms = now.unix_ms.wrapping_sub(now.ms).cast_signed();
-        let jump_ms =
-            current_ms.saturating_sub(offset_ms.replace(current_ms).unwrap_or(current_ms));
-        let mut is_changed = false;
-        if jump_ms.unsigned_abs() >= JUMP_MS {
-            sanctions.extend(ended.drain(..));
-            for sanction in sanctions.iter_mut() {
-                if let Some(end_ms) = ends_ms.get(&sanction.target) {
-                    sanction.until_unix_ms =
-                        Some(now.unix_ms.saturating_add(end_ms.saturating_sub(now.ms)));
-                }
+        let before_ms = self.expiry.offset_ms.replace(current_ms).unwrap_or(current_ms);
+        let jump_ms = current_ms.saturating_sub(before_ms);
+        let mut changed = match jump_ms.unsigned_abs() >= JUMP_MS {
+            true => self.follow_jump(now, jump_ms),
+            false => Vec::new(),
+        };
+        let Expiry { ends_ms, ended, .. } = &mut self.expiry;
+        for (target, penalty) in self.sanctions.expire(now.unix_ms) {
+            let was_timed_here = ends_ms.remove(&(target.clone(), slot(&penalty))).is_some();
+            if !was_timed_here && ended.len() < MAX_ENDED {
+                ended.restore(&target, penalty);
             }
-            self.persistence
-                .key_ends
-                .values_mut()
-                .for_each(|end| *end = end.saturating_add_signed(jump_ms));
-            self.counters.read_again(now);
-            is_changed = true;
-        }
-        for sanction in
-            sanctions.extract_if(.., |s| s.until_unix_ms.is_some_and(|until| until <= now.unix_ms))
-        {
-            is_changed = true;
-            if ends_ms.remove(&sanction.target).is_none() {
-                ended.truncate(MAX_ENDED - 1);
-                ended.push_front(sanction);
+            // Older releases read only the strongest penalty of a record, which may be another one now.
+            if !self.sanctions.get(&target).is_empty() {
+                self.persistence.mark(Name::Sanction(target.clone()));
             }
+            changed.push(target);
         }
-        if is_changed {
-            out.push(Output::All(FromHome::State(self.state.clone())));
+        self.send_penalties(&changed, out);
+    }
+
+    /// Returns the targets whose penalties have changed.
+    fn follow_jump(&mut self, now: Now, jump_ms: i64) -> Vec<ModerationTarget> {
+        let mut changed = Vec::new();
+        for (target, penalties) in std::mem::take(&mut self.expiry.ended).iter() {
+            penalties.iter().for_each(|penalty| self.sanctions.restore(target, penalty.clone()));
+            changed.push(target.clone());
         }
+        for ((target, timed), end_ms) in &self.expiry.ends_ms {
+            let mut penalties = self.sanctions.get(target).to_vec();
+            for penalty in penalties.iter_mut().filter(|penalty| slot(penalty) == *timed) {
+                let left_ms = end_ms.saturating_sub(now.ms);
+                penalty.until_unix_ms = Some(now.unix_ms.saturating_add(left_ms));
+            }
+            self.sanctions.set(target.clone(), penalties);
+            changed.push(target.clone());
+        }
+        let key_ends = self.persistence.key_ends.values_mut();
+        key_ends.for_each(|end| *end = end.saturating_add_signed(jump_ms));
+        self.counters.read_again(now);
+        changed
     }
 }

@@ -2,7 +2,7 @@
 
 use wire::room::Body;
 use wire::room::model::Set;
-use wire::room::relay::{FromHome, RoomState};
+use wire::room::relay::{Rank, RoomState};
 
 use super::{Core, Now, Output};
 use crate::home::records::Name;
@@ -21,6 +21,7 @@ impl Core {
     pub(super) fn set(
         &mut self,
         now: Now,
+        by: Rank,
         key: &str,
         value: String,
         ttl_s: Option<u32>,
@@ -40,12 +41,21 @@ impl Core {
         if !value.is_empty() && !BUILT_IN.contains(&key) && counted.count() >= MAX_KEYS {
             return Err("the room has 64 keys already; remove one with an empty value");
         }
+        let floor = (by < Rank::Host).then(|| self.protected_value(key).to_owned());
         let set = self.change_key(now, key, value, out);
+        if let Some(floor) = floor.filter(|_| !set.v.is_empty()) {
+            self.persistence.key_floors.insert(key.to_owned(), floor);
+        }
         if let Some(ttl_s) = ttl_s.filter(|_| !set.v.is_empty()) {
             self.persistence.key_ends.insert(key.to_owned(), now.unix_ms + u64::from(ttl_s) * 1000);
         }
         self.place(now, None, Body::Set(set), out);
         Ok(())
+    }
+
+    /// The value that the host or the back-end gave a key; empty if only moderators have set it.
+    pub(super) fn protected_value(&self, key: &str) -> &str {
+        self.persistence.key_floors.get(key).map_or_else(|| self.state.get(key), String::as_str)
     }
 
     /// Removes keys whose time is over.
@@ -84,11 +94,13 @@ impl Core {
         self.state.set(&set);
         self.drop_empty_keys();
         self.persistence.key_ends.remove(key);
+        self.persistence.key_floors.remove(key);
         match set.v.is_empty() {
             true => self.mark_removed(now, Name::Key(set.k.clone())),
             false => self.persistence.mark(Name::Key(set.k.clone())),
         }
-        out.push(Output::All(FromHome::State(self.state.clone())));
+        // Current edges take the change from its item.
+        out.push(Output::StateForOlderEdges);
         set
     }
 

@@ -1,79 +1,108 @@
-//! Acts of moderators, and of the application behind the API, upon a room.
+//! Moderation actions of members and of the API: checks them, performs each once, and reports them.
+
+use std::net::IpAddr;
 
 use bytes::Bytes;
 use prost::Message as _;
 use wire::events::ClientInfo;
-use wire::room::model::{Chat, Clear, Del, Stream};
-use wire::room::relay::{FromHome, ModerationAction, ModerationTarget, Sanction, Verdict};
-use wire::room::{Body, Code, Role, User};
+use wire::room::model::{Clear, Del, Stream};
+use wire::room::relay::{
+    FrameId, FromHome, ModerationAction, ModerationTarget, PenaltyKind, Rank, Receipt, Verdict,
+};
+use wire::room::{Body, Code, User};
 
-use super::{Core, Count, MAX_USER_BYTES, Now, Output, refused};
+use super::authority::{Actor, user_of};
+use super::{Core, Count, EdgeId, Now, Output, answer, refused};
 use crate::home::StreamState;
 use crate::home::ledger::EventKind;
 use crate::home::records::Name;
+use crate::{ranks, sanctions};
 
-/// Sanctions of one room; beyond, a further one is refused.
-const MAX_SANCTIONS: usize = 10_000;
-/// Items taken back at once.
+/// Items deleted at once.
 const MAX_IDS: usize = 100;
-
-/// Acts of moderators in one room in a second; more are refused for a moment.
+/// Actions in one room in a second; more are refused for a moment.
 const MAX_ACTS_PER_SECOND: u32 = 50;
 
-/// Reasons why a moderator's act is not done.
+/// Reasons why an action is not performed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ModerationError {
-    /// It makes no sense, for the reason given.
+    /// It is invalid, for the reason given.
     Invalid(&'static str),
-    /// Not now: the room finds its past, or moderators do too much.
+    /// The room is recovering its state, or receives too many actions.
     Busy,
 }
 
+/// A member's action, as its edge forwards it. Older edges send neither address nor frame id.
+pub(super) struct ModerationRequest {
+    pub(super) request: u64,
+    pub(super) user: Bytes,
+    pub(super) address: Option<IpAddr>,
+    pub(super) frame: Option<FrameId>,
+    pub(super) action: ModerationAction,
+}
+
+/// The targets of a performed action.
+enum Targets {
+    /// Ids of items, a key, or the mode.
+    Text(String),
+    /// Users and addresses.
+    Members(Vec<ModerationTarget>),
+}
+
 impl Core {
-    /// Performs a member's request if the member may make it.
+    /// Performs a member's request if the member may make it, and responds.
     pub(super) fn moderate_as(
         &mut self,
         now: Now,
-        user: &Bytes,
-        moderate: ModerationAction,
+        edge: EdgeId,
+        request: ModerationRequest,
         out: &mut Vec<Output>,
-    ) -> Verdict {
-        let Ok(user) = User::decode(&**user) else { return refused(Code::BadRequest, None) };
-        if self.targets_superior(&user, &moderate) {
-            out.push(Output::Count(Count::Refused(Code::Forbidden)));
-            return refused(Code::Forbidden, None);
-        }
-        let refusal = match self.moderate(now, &user.id, moderate, out) {
-            Ok(()) => return Verdict::Done,
-            Err(ModerationError::Invalid(why)) => Verdict::invalid(Code::BadRequest, why),
-            Err(ModerationError::Busy) => refused(Code::RateLimited, Some(1000)),
-        };
-        out.extend(refusal.code().map(|code| Output::Count(Count::Refused(code))));
-        refusal
-    }
-
-    /// Whether an act is upon a member that this moderator has no power over: the host, other moderators.
-    fn targets_superior(&self, by: &User, moderate: &ModerationAction) -> bool {
-        let rank = by.r().max(Role::Mod);
-        let over = |uid: &str| uid != by.id && self.counts.role_of(uid) >= rank;
-        let of =
-            |target: &ModerationTarget| matches!(target, ModerationTarget::User(uid) if over(uid));
-        match moderate {
-            ModerationAction::Clear(uid) => over(uid),
-            ModerationAction::Kick(target) => of(target),
-            ModerationAction::Sanction(sanction)
-            | ModerationAction::SanctionWithAddress(sanction) => of(&sanction.target),
-            ModerationAction::Delete(ids) => self.ring.all().iter().any(|item| match &item.body {
-                Some(Body::Chat(Chat { u: Some(author), .. })) => {
-                    author.id != by.id && author.r() >= rank && ids.contains(&item.id)
-                }
-                _ => false,
-            }),
-            _ => false,
+    ) {
+        let number = request.request;
+        match self.perform_once(now, request, out) {
+            Ok(receipt) => self.acknowledge(now, edge, number, receipt, out),
+            Err(refusal) => {
+                out.extend(refusal.code().map(|code| Output::Count(Count::Refused(code))));
+                out.push(answer(edge, number, refusal));
+            }
         }
     }
 
-    /// Does it.
+    fn perform_once(
+        &mut self,
+        now: Now,
+        request: ModerationRequest,
+        out: &mut Vec<Output>,
+    ) -> Result<Option<Receipt>, Verdict> {
+        let ModerationRequest { user, address, frame, action, .. } = request;
+        let busy = || refused(Code::RateLimited, Some(1000));
+        let user = User::decode(&*user).map_err(|_| refused(Code::BadRequest, None))?;
+        if !self.is_ready() {
+            return Err(busy());
+        }
+        self.observe(now, &user);
+        if let Some(receipt) = frame.and_then(|frame| self.receipts.find(frame, now.unix_ms)) {
+            self.persistence.await_again(record_of(&action));
+            return Ok(Some(receipt));
+        }
+        let address = address.or_else(|| self.addresses.get(&user.id).copied());
+        if let Some(refusal) = self.penalised(now, &user, address.unwrap_or([0; 4].into())) {
+            return Err(refusal);
+        }
+        let actor = Actor { id: &user.id, rank: ranks::acting(user.r()) };
+        if !self.permits(now, actor, &action) {
+            return Err(refused(Code::Forbidden, None));
+        }
+        self.moderate_by(now, actor, action, out).map_err(|error| match error {
+            ModerationError::Invalid(why) => Verdict::invalid(Code::BadRequest, why),
+            ModerationError::Busy => busy(),
+        })?;
+        let receipt = frame.map(|frame| Receipt { frame, at_unix_ms: now.unix_ms });
+        self.receipts.extend(receipt);
+        Ok(receipt)
+    }
+
+    /// Performs an action of the back-end.
     ///
     /// # Errors
     /// [`ModerationError`].
@@ -81,153 +110,132 @@ impl Core {
         &mut self,
         now: Now,
         by: &str,
-        moderate: ModerationAction,
+        action: ModerationAction,
         out: &mut Vec<Output>,
     ) -> Result<(), ModerationError> {
-        // Before its past is found the room's order does not go on.
-        if self.recovery.is_some()
-            || !self.knows_state()
+        self.moderate_by(now, Actor { id: by, rank: Rank::Backend }, action, out)
+    }
+
+    /// Whether the room has its records and what edges knew of its past.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.recovery.is_none() && self.knows_state()
+    }
+
+    fn moderate_by(
+        &mut self,
+        now: Now,
+        actor: Actor<'_>,
+        action: ModerationAction,
+        out: &mut Vec<Output>,
+    ) -> Result<(), ModerationError> {
+        if !self.is_ready()
             || self.persistence.is_full()
             || !self.acts.take(MAX_ACTS_PER_SECOND, now.ms)
         {
             return Err(ModerationError::Busy);
         }
         self.persistence.changed.clear();
-        let (action, target) =
-            self.perform(now, moderate, out).map_err(ModerationError::Invalid)?;
-        let kind = EventKind::Moderation { by: by.to_owned(), action: action.to_owned(), target };
-        out.push(Output::Note(by.to_owned(), ClientInfo::default(), kind));
+        let (action, targets) =
+            self.perform(now, actor.rank, action, out).map_err(ModerationError::Invalid)?;
+        // Events outlive the erasure of a user, so they hold no address. The webhook is not stored.
+        let (target, with_addresses) = match targets {
+            Targets::Text(text) => (text.clone(), text),
+            Targets::Members(all) => (
+                Vec::from_iter(all.iter().filter_map(user_of)).join(" "),
+                Vec::from_iter(all.iter().map(target_name)).join(" "),
+            ),
+        };
+        let by = actor.id.to_owned();
+        out.push(Output::Moderated { by: by.clone(), action, target: with_addresses });
+        let kind = EventKind::Moderation { by: by.clone(), action: action.to_owned(), target };
+        out.push(Output::Note(by, ClientInfo::default(), kind));
         Ok(())
     }
 
-    /// Performs the act. Returns what was done and its target, or what is wrong with it.
+    /// Returns the name of the action and its targets, or what is wrong with it.
     fn perform(
         &mut self,
         now: Now,
-        moderate: ModerationAction,
+        by: Rank,
+        action: ModerationAction,
         out: &mut Vec<Output>,
-    ) -> Result<(&'static str, String), &'static str> {
-        Ok(match moderate {
+    ) -> Result<(&'static str, Targets), &'static str> {
+        use Targets::{Members, Text};
+        let with_address = matches!(action, ModerationAction::SanctionWithAddress(_));
+        Ok(match action {
             ModerationAction::Delete(ids) if ids.is_empty() || ids.len() > MAX_IDS => {
                 return Err("name 1 to 100 ids");
             }
             ModerationAction::Delete(ids) => {
                 let target = ids.join(" ");
                 self.place(now, None, Body::Del(Del { ids }), out);
-                ("delete", target)
+                ("delete", Text(target))
             }
             ModerationAction::Clear(uid) => {
                 self.drop_held(now, &uid, out);
                 self.place(now, None, Body::Clear(Clear { uid: uid.clone() }), out);
-                ("clear", uid)
+                ("clear", Text(uid))
             }
-            ModerationAction::Sanction(Sanction {
-                target: ModerationTarget::User(uid), ..
-            })
-            | ModerationAction::SanctionWithAddress(Sanction {
-                target: ModerationTarget::User(uid),
-                ..
-            }) if self.counts.role_of(&uid) == Role::Host => {
-                return Err("the host of a room is not muted or banned in it; revoke its token");
-            }
-            ModerationAction::Sanction(sanction) => {
-                self.apply_sanctions(now, vec![sanction], out)?
-            }
-            ModerationAction::SanctionWithAddress(sanction) => {
-                let address = self
-                    .address_of(&sanction.target)
-                    .map(|target| Sanction { target, ..sanction.clone() });
-                self.apply_sanctions(now, std::iter::once(sanction).chain(address).collect(), out)?
+            ModerationAction::Sanction(sanction)
+            | ModerationAction::SanctionWithAddress(sanction) => {
+                let targets = self.impose(now, by, &sanction, with_address, out)?;
+                (sanctions::penalty(&sanction, None).kind.name(), Members(targets))
             }
             ModerationAction::Pardon(target) => {
-                let address = self.address_of(&target);
-                for lifted in address.into_iter().chain([target.clone()]).filter(is_valid) {
-                    self.state.sanctions.retain(|sanction| sanction.target != lifted);
-                    self.expiry.replace(now, &lifted, None);
-                    self.mark_removed(now, Name::Sanction(lifted));
-                }
-                out.push(Output::All(FromHome::State(self.state.clone())));
-                ("pardon", target_name(&target))
+                self.pardon(now, by, &target, None, out);
+                ("pardon", Members(vec![target]))
+            }
+            ModerationAction::Lift(target, kind) => {
+                self.pardon(now, by, &target, Some(kind), out);
+                (if kind == PenaltyKind::Ban { "unban" } else { "unmute" }, Members(vec![target]))
             }
             ModerationAction::Kick(target) => {
-                let name = target_name(&target);
-                out.push(Output::All(FromHome::Remove(vec![target])));
-                ("kick", name)
+                out.push(Output::All(FromHome::Remove(vec![target.clone()])));
+                ("kick", Members(vec![target]))
             }
             ModerationAction::Mode(mode) => {
                 let text = serde_json::to_string(&mode).unwrap_or_default();
-                self.set(now, "mode", text.clone(), None, out)?;
-                ("mode", text)
+                self.set(now, by, "mode", text.clone(), None, out)?;
+                ("mode", Text(text))
             }
             ModerationAction::Set(key, value) => {
-                self.set(now, &key, value, None, out)?;
-                ("set", key)
+                self.set(now, by, &key, value, None, out)?;
+                ("set", Text(key))
             }
             ModerationAction::SetFor { key, value, ttl_s } => {
-                self.set(now, &key, value, Some(ttl_s), out)?;
-                ("set", key)
+                self.set(now, by, &key, value, Some(ttl_s), out)?;
+                ("set", Text(key))
             }
-            ModerationAction::Approve(ids) => ("approve", self.decide(now, &ids, true, out)?),
-            ModerationAction::Reject(ids) => ("reject", self.decide(now, &ids, false, out)?),
+            ModerationAction::Approve(ids) => ("approve", Text(self.decide(now, &ids, true, out)?)),
+            ModerationAction::Reject(ids) => ("reject", Text(self.decide(now, &ids, false, out)?)),
         })
-    }
-
-    /// Puts these on one user.
-    fn apply_sanctions(
-        &mut self,
-        now: Now,
-        sanctions: Vec<Sanction>,
-        out: &mut Vec<Output>,
-    ) -> Result<(&'static str, String), &'static str> {
-        if !sanctions.iter().all(|sanction| is_valid(&sanction.target)) {
-            return Err("a user's id has up to 128 bytes");
-        }
-        let stays = |known: &Sanction| sanctions.iter().all(|new| new.target != known.target);
-        if self.state.sanctions.iter().filter(|known| stays(known)).count() + sanctions.len()
-            > MAX_SANCTIONS
-        {
-            return Err("the room has 10000 bans and mutes already; pardon some");
-        }
-        self.state.sanctions.retain(stays);
-        let banned: Vec<ModerationTarget> =
-            sanctions.iter().filter(|s| s.ban).map(|s| s.target.clone()).collect();
-        let action = if banned.is_empty() { "mute" } else { "ban" };
-        let targets: Vec<String> = sanctions.iter().map(|s| target_name(&s.target)).collect();
-        if !banned.is_empty() {
-            out.push(Output::All(FromHome::Remove(banned)));
-        }
-        for sanction in sanctions {
-            self.persistence.mark(Name::Sanction(sanction.target.clone()));
-            self.expiry.replace(now, &sanction.target, sanction.until_unix_ms);
-            self.state.sanctions.push(sanction);
-        }
-        out.push(Output::All(FromHome::State(self.state.clone())));
-        Ok((action, targets.join(" ")))
-    }
-
-    /// The address a user spoke from last.
-    fn address_of(&self, target: &ModerationTarget) -> Option<ModerationTarget> {
-        match target {
-            ModerationTarget::User(uid) => {
-                self.addresses.get(uid).copied().map(ModerationTarget::Address)
-            }
-            ModerationTarget::Address(_) => None,
-        }
     }
 
     /// Takes the new state of the stream.
     pub(crate) fn stream(&mut self, now: Now, state: StreamState, out: &mut Vec<Output>) {
         self.state.live = state != StreamState::Ended;
-        // A state that lacks the room's past would lift the bans at the edges.
+        // Edges that wait receive the state when they are admitted.
         if self.recovery.is_none() {
-            out.push(Output::All(FromHome::State(self.state.clone())));
             self.place(now, None, Body::Stream(Stream { s: state.as_str().to_owned() }), out);
         }
     }
 }
 
-fn is_valid(target: &ModerationTarget) -> bool {
-    !matches!(target, ModerationTarget::User(uid) if uid.len() > MAX_USER_BYTES)
+/// The record that an action changes.
+fn record_of(action: &ModerationAction) -> Option<Name> {
+    Some(match action {
+        ModerationAction::Sanction(sanction) | ModerationAction::SanctionWithAddress(sanction) => {
+            Name::Sanction(sanction.target.clone())
+        }
+        ModerationAction::Pardon(target) | ModerationAction::Lift(target, _) => {
+            Name::Sanction(target.clone())
+        }
+        ModerationAction::Mode(_) => Name::Key("mode".to_owned()),
+        ModerationAction::Set(key, _) | ModerationAction::SetFor { key, .. } => {
+            Name::Key(key.clone())
+        }
+        _ => return None,
+    })
 }
 
 fn target_name(target: &ModerationTarget) -> String {

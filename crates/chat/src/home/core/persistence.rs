@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use wire::Epoch;
 use wire::room::Code;
 use wire::room::model::Set;
-use wire::room::relay::{FromHome, RoomState, Verdict};
+use wire::room::relay::{FromHome, Receipt, RoomState, Sanction, Verdict};
 
 use super::{Core, EdgeId, Now, Output, answer, refused};
 use crate::home::records::{Entry, LastRemoval, Name, Written};
+use crate::sanctions::{self, Sanctions};
 
 /// Time for which an act waits for its records; then it is answered `unavailable`, and stays in force.
 pub(super) const STORE_TIMEOUT_MS: u64 = 5_000;
@@ -28,6 +29,8 @@ pub(super) struct Persistence {
     pub(super) last_removal: LastRemoval,
     /// Ends of keys, in milliseconds since 1970.
     pub(super) key_ends: BTreeMap<String, u64>,
+    /// Keys that a moderator set last, with the value that the host or back-end had given them, if any.
+    pub(super) key_floors: BTreeMap<String, String>,
     /// The records that the current act has changed.
     pub(super) changed: Vec<Name>,
     /// Whether this task has read the records.
@@ -51,6 +54,7 @@ struct Waiter {
     changed: Vec<Name>,
     writes_left: usize,
     until_ms: u64,
+    receipt: Option<Receipt>,
 }
 
 impl Persistence {
@@ -60,6 +64,11 @@ impl Persistence {
         if !self.unsaved.iter().skip(usize::from(self.is_writing)).any(|known| *known == name) {
             self.unsaved.push_back(name);
         }
+    }
+
+    /// Makes the repetition of an action wait for its record, as the first request did.
+    pub(super) fn await_again(&mut self, name: Option<Name>) {
+        self.changed = Vec::from_iter(name.filter(|name| self.unsaved.contains(name)));
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -91,19 +100,33 @@ impl Core {
 
     /// Takes the room's records. Changes that were made before they came stay.
     pub(crate) fn load(&mut self, now: Now, entries: Vec<Entry>, out: &mut Vec<Output>) {
-        let before = self.state.clone();
+        let (before, sanctions_before) = (self.room_state(), std::mem::take(&mut self.sanctions));
         let changed: HashSet<_> = self.persistence.unsaved.iter().cloned().collect();
         let has_key = |key: &String| changed.contains(&Name::Key(key.clone()));
         self.state.keys.retain(|(key, ..)| has_key(key));
-        self.state.sanctions.retain(|s| changed.contains(&Name::Sanction(s.target.clone())));
+        self.persistence.key_floors.retain(|key, _| has_key(key));
+        for name in &changed {
+            if let Name::Sanction(target) = name {
+                self.sanctions.set(target.clone(), sanctions_before.get(target).to_vec());
+            }
+        }
         for entry in entries {
             match entry {
-                Entry::Key { key, value, version, until_unix_ms } if !has_key(&key) => {
+                Entry::Key { key, value, version, until_unix_ms, floor } if !has_key(&key) => {
+                    self.persistence.key_floors.extend(floor.map(|floor| (key.clone(), floor)));
                     self.persistence.key_ends.extend(until_unix_ms.map(|end| (key.clone(), end)));
                     self.state.keys.push((key, value, version));
                 }
-                Entry::Sanction(s) if !changed.contains(&Name::Sanction(s.target.clone())) => {
-                    self.state.sanctions.push(s);
+                Entry::Sanction { summary: Sanction { target, .. }, penalties }
+                    if !changed.contains(&Name::Sanction(target.clone())) =>
+                {
+                    self.sanctions.set(target, penalties);
+                }
+                Entry::Staff(uid, member)
+                    if member.until_unix_ms > now.unix_ms
+                        && !changed.contains(&Name::Staff(uid.clone())) =>
+                {
+                    self.staff.entry(uid).or_insert(member);
                 }
                 Entry::LastRemoval(stored) => {
                     let removal = &mut self.persistence.last_removal;
@@ -117,8 +140,10 @@ impl Core {
         if let Some(epoch) = self.persistence.inherited.take() {
             self.inherit(epoch, &before);
         }
-        if self.recovery.is_none() && self.state != before {
-            out.push(Output::All(FromHome::State(self.state.clone())));
+        let is_changed = self.state.keys != before.keys || self.sanctions != sanctions_before;
+        if self.recovery.is_none() && is_changed {
+            out.push(Output::All(FromHome::State(self.room_state())));
+            out.extend(self.all_penalties().into_iter().map(Output::All));
             self.announce_keys(now, &before, out);
             self.expire_keys(now, out);
         }
@@ -133,14 +158,20 @@ impl Core {
         for (k, v, ver) in state.keys.iter().cloned() {
             if self.state.set(&Set { k: k.clone(), v, ver }) {
                 self.persistence.key_ends.remove(&k);
+                self.persistence.key_floors.remove(&k);
                 added.push(Name::Key(k));
             }
         }
         self.drop_empty_keys();
-        let known: HashSet<_> = self.state.sanctions.iter().map(|s| s.target.clone()).collect();
-        for sanction in state.sanctions.iter().filter(|s| !known.contains(&s.target)) {
-            self.state.sanctions.push(sanction.clone());
-            added.push(Name::Sanction(sanction.target.clone()));
+        for (target, penalties) in Sanctions::from_summary(&state.sanctions).iter() {
+            for penalty in penalties {
+                if !self.sanctions.has(target, penalty.kind)
+                    && !self.expiry.ended().has(target, penalty.kind)
+                {
+                    self.sanctions.restore(target, penalty.clone());
+                    added.push(Name::Sanction(target.clone()));
+                }
+            }
         }
         match self.persistence.is_loaded {
             true => self.persistence.unsaved.extend(added),
@@ -166,14 +197,22 @@ impl Core {
         now: Now,
         edge: EdgeId,
         request: u64,
+        receipt: Option<Receipt>,
         out: &mut Vec<Output>,
     ) {
         let changed = std::mem::take(&mut self.persistence.changed);
         if changed.is_empty() || !self.has_unsaved() {
-            return out.push(answer(edge, request, Verdict::Done));
+            return confirm(edge, request, receipt, out);
         }
         let (writes_left, until_ms) = (self.persistence.unsaved.len(), now.ms + STORE_TIMEOUT_MS);
-        self.persistence.waiters.push(Waiter { edge, request, changed, writes_left, until_ms });
+        self.persistence.waiters.push(Waiter {
+            edge,
+            request,
+            changed,
+            writes_left,
+            until_ms,
+            receipt,
+        });
         self.save(now, out);
     }
 
@@ -191,7 +230,7 @@ impl Core {
             && let Some(name) = persistence.unsaved.front().cloned()
         {
             persistence.is_writing = true;
-            let entry = self.entry(&name);
+            let entry = self.entry(now, &name);
             out.push(Output::Store(name, entry));
         }
     }
@@ -199,7 +238,8 @@ impl Core {
     /// Takes the result of a write.
     pub(crate) fn written(&mut self, now: Now, written: Written, out: &mut Vec<Output>) {
         // A removal that was marked during the write needs no space, and its tombstone is only a safeguard.
-        let needs_space = |name: &Name| *name != Name::LastRemoval && self.entry(name).is_some();
+        let needs_space =
+            |name: &Name| *name != Name::LastRemoval && self.entry(now, name).is_some();
         let first = self.persistence.unsaved.front().filter(|name| needs_space(name)).cloned();
         let persistence = &mut self.persistence;
         let Persistence { unsaved, waiters, .. } = persistence;
@@ -210,8 +250,11 @@ impl Core {
             }
             Written::Unsupported => waiters.iter_mut().for_each(|waiter| waiter.writes_left = 0),
             Written::Refused => {
-                // Removals behind it make room.
+                // Removals behind it make room. A rank is not worth keeping the room open for.
                 unsaved.rotate_left(1);
+                if matches!(unsaved.back(), Some(Name::Staff(_))) {
+                    unsaved.pop_back();
+                }
                 let is_refused = |waiter: &mut Waiter| {
                     first.as_ref().is_some_and(|name| waiter.changed.contains(name))
                 };
@@ -224,7 +267,7 @@ impl Core {
             Written::Unavailable => {}
         }
         let done = waiters.extract_if(.., |waiter| waiter.writes_left == 0);
-        out.extend(done.map(|waiter| answer(waiter.edge, waiter.request, Verdict::Done)));
+        done.for_each(|waiter| confirm(waiter.edge, waiter.request, waiter.receipt, out));
         persistence.is_writing = false;
         persistence.is_unsupported = written == Written::Unsupported;
         let has_urgent = written == Written::Refused && !persistence.waiters.is_empty();
@@ -234,23 +277,31 @@ impl Core {
         self.save(now, out);
     }
 
-    fn entry(&self, name: &Name) -> Option<Entry> {
+    fn entry(&self, now: Now, name: &Name) -> Option<Entry> {
         match name {
             Name::Key(name) => {
                 let (key, value, version) =
                     self.state.keys.iter().find(|(key, ..)| key == name)?.clone();
                 let until_unix_ms = self.persistence.key_ends.get(name).copied();
-                Some(Entry::Key { key, value, version, until_unix_ms })
+                let floor = self.persistence.key_floors.get(name).cloned();
+                Some(Entry::Key { key, value, version, until_unix_ms, floor })
             }
-            Name::Sanction(target) => self
-                .state
-                .sanctions
-                .iter()
-                .chain(self.expiry.ended())
-                .find(|s| s.target == *target)
-                .cloned()
-                .map(Entry::Sanction),
+            Name::Sanction(target) => {
+                let penalties =
+                    [self.sanctions.get(target), self.expiry.ended().get(target)].concat();
+                let active = penalties.iter().filter(|it| sanctions::is_active(it, now.unix_ms));
+                let summary = sanctions::summary(target, active)
+                    .or_else(|| sanctions::summary(target, &penalties))?;
+                Some(Entry::Sanction { summary, penalties })
+            }
+            Name::Staff(uid) => Some(Entry::Staff(uid.clone(), *self.staff.get(uid)?)),
             Name::LastRemoval => Some(Entry::LastRemoval(self.persistence.last_removal)),
         }
     }
+}
+
+/// Confirms an action. Edges receive its receipt only now: the next home must repeat what was not stored.
+fn confirm(edge: EdgeId, request: u64, receipt: Option<Receipt>, out: &mut Vec<Output>) {
+    out.extend(receipt.map(|receipt| Output::All(FromHome::Receipts(vec![receipt]))));
+    out.push(answer(edge, request, Verdict::Done));
 }

@@ -107,10 +107,9 @@ impl Core {
         if let Some(Body::Chat(chat)) = reported.and_then(|item| item.body.as_ref()) {
             (report.u, report.x) = (chat.u.clone(), Some(chat.x.clone()));
         }
-        let reports = &mut self.reports;
-        reports.known.insert(key, now.ms);
-        reports.count += 1;
-        let id = format!("r{}-{}", base36(now.unix_ms), reports.count);
+        self.reports.known.insert(key, now.ms);
+        self.reports.count += 1;
+        let id = format!("r{}-{}", base36(now.unix_ms), self.reports.count);
         let detail = json!({
             "id": id,
             "reason": report.reason,
@@ -124,6 +123,12 @@ impl Core {
             from.client_info.clone(),
             EventKind::Report(detail),
         ));
+        // A report may quote what it reports, so it is accepted; only operators see such text.
+        report.note = report.note.filter(|note| self.text_violation(note).is_none());
+        if self.text_violation(&report.reason).is_some() {
+            "other".clone_into(&mut report.reason);
+        }
+        let reports = &mut self.reports;
         let item =
             Item { body: Some(Body::Report(Box::new(report))), id, o: None, ts: now.unix_ms }
                 .encode_shared();

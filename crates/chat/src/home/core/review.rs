@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hooks::Review;
 use wire::events::ClientInfo;
 use wire::room::model::{Del, base36};
-use wire::room::relay::{FromHome, MemberMessage, Verdict};
+use wire::room::relay::{FromHome, MemberMessage, MessageContent, Verdict};
 use wire::room::{Body, Code, Item, User};
 
 use super::{Core, Count, EdgeId, MAX_WAITERS, Now, Output, refused};
@@ -33,6 +33,16 @@ pub(crate) struct AuthoredMessage {
     pub(crate) message: MemberMessage,
     /// Its source.
     pub(crate) client_info: ClientInfo,
+}
+
+impl AuthoredMessage {
+    /// The name of its gift, if it is one.
+    pub(crate) fn gift(&self) -> Option<&str> {
+        match &self.message.content {
+            MessageContent::Gift { gift, .. } => Some(gift),
+            _ => None,
+        }
+    }
 }
 
 /// All that waits in one room.
@@ -119,7 +129,10 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Option<Verdict> {
         if self.reviews.request.len() >= MAX_ASKED {
-            return Some(self.hold(now, message, None, out));
+            return Some(match message.gift() {
+                Some(_) => refused(Code::Unavailable, Some(1000)),
+                None => self.hold(now, message, None, out),
+            });
         }
         self.reviews.next += 1;
         let (number, waiters) = (self.reviews.next, vec![(edge, message.message.request)]);
@@ -137,6 +150,20 @@ impl Core {
         }
         while let Some((ReviewRequest { message, waiters, .. }, word)) = self.reviews.next_decided()
         {
+            if word == Review::Allow {
+                self.approved.add(&message);
+            }
+            if message.gift().is_some() {
+                // A gift has one waiter, and cannot be held for moderators.
+                let verdict = match (word, waiters.first()) {
+                    (Review::Allow, Some(&(edge, _))) => self.handle_gift(now, edge, &message, out),
+                    _ => Some(refused(Code::Filtered, None)),
+                };
+                if let Some(verdict) = verdict {
+                    self.answer_all(waiters, verdict, out);
+                }
+                continue;
+            }
             // The user may have been muted meanwhile.
             let sanctioned = self.sanctioned(now, &message.user, &message.message);
             let verdict = match (sanctioned, word) {
@@ -219,6 +246,7 @@ impl Core {
             let HeldMessage { message, .. } = &held;
             if is_accepted(&held) && self.sanctioned(now, &message.user, &message.message).is_none()
             {
+                self.approved.add(message);
                 self.publish(now, message, out);
             }
         }

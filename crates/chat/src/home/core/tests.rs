@@ -13,6 +13,8 @@ use super::*;
 use crate::home::emotes::is_emotes;
 use crate::home::ledger::Paid;
 
+mod ranks;
+mod screening;
 mod state;
 mod waiting;
 
@@ -368,7 +370,7 @@ fn moderation_reaches_the_address() {
     let by = out.iter().any(|o| matches!(o, Output::Note(by, ..) if by == "m"));
     assert!(by, "who did it is kept: {out:?}");
     send(&mut core, 3, moderate(ModerationAction::Pardon(ModerationTarget::User("t".into()))));
-    assert!(core.state.sanctions.is_empty(), "the address is let go with its user");
+    assert!(core.room_state().sanctions.is_empty(), "the address is let go with its user");
     assert_eq!(
         code(&send(&mut core, 4, moderate(ModerationAction::Delete(vec![])))),
         Some(Code::BadRequest)
@@ -422,7 +424,7 @@ fn past_of(core: &Core, floor: u64) -> EdgePast {
         floor,
         lineage: core.lineage.clone(),
         tally: vec![(77, 40)],
-        state: core.state.clone(),
+        state: core.room_state(),
     }
 }
 

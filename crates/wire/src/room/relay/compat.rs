@@ -1,8 +1,8 @@
-//! Messages for nodes of wire version 2, which end a stream at a variant that they do not know.
+//! Messages for nodes of older wire versions, which end a stream at a variant that they do not know.
 
 use bytes::Bytes;
 
-use super::{FromHome, MessageContent, ModerationAction, Verdict};
+use super::{APPS_SINCE, FromHome, MODERATION_SINCE, MessageContent, ModerationAction, Verdict};
 use crate::room::model::{Body, Del, Item};
 
 /// Cause of the refusal of a request that such a home cannot read.
@@ -21,10 +21,14 @@ impl MessageContent {
 }
 
 impl ModerationAction {
-    /// The action for a home of wire version 2; none if it has no such thing.
+    /// Whether a home of this wire version can read the action.
     #[must_use]
-    pub fn for_version_2(self) -> Option<Self> {
-        (!matches!(self, Self::SetFor { .. })).then_some(self)
+    pub fn is_known_to(&self, version: u16) -> bool {
+        match self {
+            Self::SetFor { .. } => version >= APPS_SINCE,
+            Self::Lift(..) => version >= MODERATION_SINCE,
+            _ => true,
+        }
     }
 }
 
@@ -40,6 +44,12 @@ impl Verdict {
 }
 
 impl FromHome {
+    /// Whether it is only for edges of [`MODERATION_SINCE`] or later. Older ones receive [`Self::State`].
+    #[must_use]
+    pub fn is_moderation_detail(&self) -> bool {
+        matches!(self, Self::Penalties(_) | Self::Receipts(_))
+    }
+
     /// The message for an edge of wire version 2; none if it is not sent.
     #[must_use]
     pub fn for_version_2(self) -> Option<Self> {

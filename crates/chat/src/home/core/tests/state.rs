@@ -18,7 +18,7 @@ pub(super) fn store(core: &mut Core, ms: u64, out: &mut Vec<Output>, records: &m
 }
 
 fn request(action: ModerationAction) -> ToHome {
-    ToHome::Moderate { request: 1, user: user("m", Role::Mod), action }
+    ToHome::Moderate { request: 1, user: user("h", Role::Host), action }
 }
 
 fn act(core: &mut Core, records: &mut Records, action: ModerationAction) {
@@ -54,10 +54,10 @@ fn stale_edges_do_not_undo_a_pardon() {
     let (mut old, mut records) = (core(Rules::default()), Records::new());
     act(&mut old, &mut records, ModerationAction::Sanction(ban("a")));
     act(&mut old, &mut records, ModerationAction::Sanction(ban("b")));
-    let stale = old.state.clone();
+    let stale = old.room_state();
     act(&mut old, &mut records, ModerationAction::Pardon(ban("a").target));
     for records_first in [true, false] {
-        assert_eq!(next_home(&records, &stale, records_first).state.sanctions, [ban("b")]);
+        assert_eq!(next_home(&records, &stale, records_first).room_state().sanctions, [ban("b")]);
     }
 }
 
@@ -69,8 +69,8 @@ fn unstored_bans_are_taken_from_edges() {
     old.poll(at(STORE_TIMEOUT_MS), &mut out);
     assert_eq!(code(&out), Some(Code::Unavailable));
     for records_first in [true, false] {
-        let next = next_home(&Records::new(), &old.state, records_first);
-        assert!(next.state.sanctions == [ban("a")] && next.has_unsaved());
+        let next = next_home(&Records::new(), &old.room_state(), records_first);
+        assert!(next.room_state().sanctions == [ban("a")] && next.has_unsaved());
     }
 }
 
@@ -78,7 +78,7 @@ fn unstored_bans_are_taken_from_edges() {
 fn keys_expire_at_the_next_home() {
     let (mut old, mut records) = (core(Rules::default()), Records::new());
     act(&mut old, &mut records, set("card", "tea", Some(5)));
-    let mut next = next_home(&records, &old.state, true);
+    let mut next = next_home(&records, &old.room_state(), true);
     next.poll(at(4_999), &mut Vec::new());
     assert_eq!(next.state.get("card"), "tea");
     next.poll(at(5_000), &mut Vec::new());
@@ -119,7 +119,7 @@ fn room_is_closed_until_its_records_are_read() {
     home.stream(at(0), StreamState::Live, &mut out);
     home.poll(at(60_000), &mut out);
     assert!(states(&out).is_empty(), "edges would admit banned members");
-    home.load(at(60_000), vec![Entry::Sanction(ban("a"))], &mut out);
+    home.load(at(60_000), vec![Entry::from(ban("a"))], &mut out);
     home.poll(at(60_001), &mut out);
     assert_eq!(states(&out), [[ban("a")]]);
     assert_eq!(code(&send(&mut home, 60_002, chat(3, "a", "c", "hi"))), Some(Code::Forbidden));
@@ -147,7 +147,7 @@ fn full_state_fails_additions_but_not_removals() {
     let full = Verdict::invalid(Code::BadRequest, STATE_FULL);
     assert_eq!(act_when_full(0, ModerationAction::Sanction(ban("b"))), [full]);
     assert_eq!(act_when_full(2_000, ModerationAction::Pardon(ban("a").target)), [Verdict::Done]);
-    assert_eq!(core.state.sanctions, [ban("b")]);
+    assert_eq!(core.room_state().sanctions, [ban("b")]);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn timed_bans_and_keys_keep_their_duration_through_jumps_of_the_clock() {
     const AHEAD_MS: u64 = 8 * 3_600_000;
     let ahead = |ms| Now { ms, unix_ms: at(ms).unix_ms + AHEAD_MS };
     let timed = |uid, until: Now| Sanction { until_unix_ms: Some(until.unix_ms), ..ban(uid) };
-    let stored = ["stored", "pardoned"].map(|uid| Entry::Sanction(timed(uid, at(60_000))));
+    let stored = ["stored", "pardoned"].map(|uid| Entry::from(timed(uid, at(60_000))));
     let (mut core, mut out) = (core(Rules::default()), Vec::new());
     core.load(at(0), stored.into(), &mut out);
     core.handle(at(0), 1, request(set("pin", "sale", Some(60))), &mut out);
@@ -199,10 +199,13 @@ fn timed_bans_and_keys_keep_their_duration_through_jumps_of_the_clock() {
         &mut out,
     );
     core.poll(at(2_000), &mut out);
-    assert_eq!(core.state.sanctions, [timed("new", at(30_000)), timed("stored", at(60_000))]);
+    assert_eq!(
+        core.room_state().sanctions,
+        [timed("new", at(30_000)), timed("stored", at(60_000))]
+    );
     assert_eq!(core.state.get("pin"), "sale");
     core.poll(at(60_000), &mut out);
-    assert_eq!((core.state.sanctions.len(), core.state.get("pin")), (0, ""));
+    assert_eq!((core.room_state().sanctions.len(), core.state.get("pin")), (0, ""));
 }
 
 #[test]
@@ -219,7 +222,8 @@ fn ban_from_a_right_clock_outlives_a_home_whose_clock_is_ahead() {
     store(&mut core, 0, &mut out, &mut records);
     core.poll(at(1_000), &mut out);
     for ban in bans {
-        assert!(core.state.sanctions.contains(&ban));
-        assert_eq!(records.get(&Name::Sanction(ban.target.clone())), Some(&Entry::Sanction(ban)));
+        assert!(core.room_state().sanctions.contains(&ban));
+        let stored = &records[&Name::Sanction(ban.target.clone())];
+        assert!(matches!(stored, Entry::Sanction { summary, .. } if *summary == ban));
     }
 }

@@ -11,7 +11,7 @@ fn reviewed() -> Core {
 }
 
 /// The numbers of the questions to the back-end.
-fn questions(out: &[Output]) -> Vec<u64> {
+pub(super) fn questions(out: &[Output]) -> Vec<u64> {
     let request = out.iter().filter_map(|output| match output {
         Output::Review(number, _) => Some(*number),
         _ => None,
@@ -19,14 +19,14 @@ fn questions(out: &[Output]) -> Vec<u64> {
     request.collect()
 }
 
-fn word(core: &mut Core, ms: u64, number: u64, word: Review) -> Vec<Output> {
+pub(super) fn word(core: &mut Core, ms: u64, number: u64, word: Review) -> Vec<Output> {
     let mut out = Vec::new();
     core.reviewed(at(ms), number, word, &mut out);
     out
 }
 
 /// Items for moderators alone.
-fn aside(out: &[Output]) -> Vec<Item> {
+pub(super) fn aside(out: &[Output]) -> Vec<Item> {
     let bytes = out.iter().filter_map(|output| match output {
         Output::All(FromHome::Ambient(items)) | Output::To(_, FromHome::Ambient(items)) => {
             Some(items)
@@ -166,7 +166,6 @@ fn hosts_cannot_be_moderated() {
         ("m", Role::Mod, "h", false),
         ("m", Role::Mod, "n", false),
         ("m", Role::Mod, "u", true),
-        ("m", Role::Mod, "m", true),
         ("h", Role::Host, "m", true),
         // A member whose token lets it moderate is no more than a moderator.
         ("x", Role::Member, "n", false),
