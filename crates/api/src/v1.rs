@@ -19,6 +19,7 @@ mod pushes;
 mod recordings;
 mod records;
 mod revocations;
+mod sanctions;
 mod source;
 mod talk;
 mod targets;
@@ -99,6 +100,7 @@ pub(crate) fn routes() -> Routes {
         .merge(recordings::routes())
         .merge(records::routes())
         .merge(revocations::routes())
+        .merge(sanctions::routes())
         .merge(source::routes())
         .merge(talk::routes())
         .merge(targets::routes())

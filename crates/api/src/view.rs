@@ -7,6 +7,7 @@ pub(crate) mod format;
 mod links;
 mod recordings;
 mod records;
+mod sanctions;
 pub mod schemas;
 mod state;
 mod tasks;
@@ -22,6 +23,7 @@ pub use self::recordings::{
     Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
 };
 pub use self::records::{RecordUsage, RoomRecord, RoomRecords, RoomUsage};
+pub use self::sanctions::{ChatKey, ChatState, Penalty, Sanction, Sanctions};
 pub use self::state::{
     ClusterConfig, ClusterSetting, FileValue, Ledger, LedgerLoss, LedgerMove, LedgerRestore,
     LedgerTask, NewClusterConfig, NodeFault, RecordingStore, Upgrade,

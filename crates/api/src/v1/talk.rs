@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 use wire::RoomId;
 use wire::node_api::{ChatStats, NodeRequest, NodeResponse};
 use wire::room::model::{Mode, User};
-use wire::room::relay::{ModerationAction, ModerationTarget, Sanction};
+use wire::room::relay::{ModerationAction, ModerationTarget, PenaltyKind, Sanction};
 use wire::room::text::{self, BadText};
 
 use super::{ApiResult, Routes, json, router};
@@ -91,7 +91,27 @@ enum Moderation {
         #[schema(value_type = Option<format::Unsigned>)]
         seconds: Option<u64>,
     },
-    /// Lift a mute or a ban.
+    /// Lift mutes; bans stay.
+    #[schema(title = "Unmute")]
+    Unmute {
+        /// User ID.
+        #[schema(min_length = 1)]
+        user: Option<String>,
+        /// IP address.
+        #[schema(value_type = Option<String>, format = "ipv4")]
+        address: Option<IpAddr>,
+    },
+    /// Lift bans; mutes stay.
+    #[schema(title = "Unban")]
+    Unban {
+        /// User ID.
+        #[schema(min_length = 1)]
+        user: Option<String>,
+        /// IP address.
+        #[schema(value_type = Option<String>, format = "ipv4")]
+        address: Option<IpAddr>,
+    },
+    /// Lift all mutes and bans.
     #[schema(title = "Pardon")]
     Pardon {
         /// User ID.
@@ -152,7 +172,7 @@ struct Interaction {
     /// Active chat restrictions.
     #[schema(value_type = schemas::Mode)]
     mode: Mode,
-    /// Number of mutes and bans.
+    /// Number of users and addresses that are muted or banned.
     sanctions: u32,
 }
 
@@ -271,6 +291,12 @@ fn act(moderation: Moderation) -> ApiResult<ModerationAction> {
         Moderation::Clear { user } => ModerationAction::Clear(user),
         Moderation::Mute { user, address, seconds } => sanction(user, address, seconds, false)?,
         Moderation::Ban { user, address, seconds } => sanction(user, address, seconds, true)?,
+        Moderation::Unmute { user, address } => {
+            ModerationAction::Lift(target(user, address)?, PenaltyKind::Mute)
+        }
+        Moderation::Unban { user, address } => {
+            ModerationAction::Lift(target(user, address)?, PenaltyKind::Ban)
+        }
         Moderation::Pardon { user, address } => ModerationAction::Pardon(target(user, address)?),
         Moderation::Kick { user, address } => ModerationAction::Kick(target(user, address)?),
         Moderation::Mode(mode) => ModerationAction::Mode(mode),
