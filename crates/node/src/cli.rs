@@ -12,6 +12,7 @@ mod disaster;
 mod events;
 mod forward;
 mod key;
+mod moderation;
 mod node;
 mod pull;
 mod recording;
@@ -155,7 +156,7 @@ pub fn main() -> ExitCode {
         Err(error) => {
             // One line an error: problems of a configuration are several errors.
             for line in format!("{error:#}").lines() {
-                telemetry::stderr::print(&format!("error: {line}"));
+                telemetry::stderr::print(&format!("error: {}", table::printable(line)));
             }
             ExitCode::from(FAILURE)
         }

@@ -9,7 +9,7 @@ use wire::RoomId;
 use super::{
     Ask,
     client::Client,
-    table::table,
+    table::{printable, table},
     token::{escaped, lifetime},
 };
 use crate::config::Sources;
@@ -84,7 +84,7 @@ pub(super) struct Target {
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
     #[command(flatten)]
-    ask: Ask,
+    pub(super) ask: Ask,
 }
 
 #[derive(Debug, Args)]
@@ -145,7 +145,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
 }
 
 impl Target {
-    fn path(&self, rest: &str) -> String {
+    pub(super) fn path(&self, rest: &str) -> String {
         format!("/api/v1/rooms/{}/{rest}", self.room)
     }
 
@@ -154,10 +154,10 @@ impl Target {
         Client::new(&self.ask, sources)?.post(&self.path("messages"), &message)
     }
 
-    fn report(&self, json: &Value, words: &str) {
+    pub(super) fn report(&self, json: &Value, words: &str) {
         match self.ask.json {
             true => println!("{json}"),
-            false => println!("{}: {words}", self.room),
+            false => println!("{}: {}", self.room, printable(words)),
         }
     }
 }

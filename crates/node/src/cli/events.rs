@@ -102,6 +102,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Client::new(&ask, sources)?
                 .delete(&format!("/api/v1/users/{}", super::token::escaped(&user)))?;
             if !ask.json {
+                let user = super::table::printable(&user);
                 println!("{user} is erased; exports follow within export.erasure_interval");
             }
             Ok(())

@@ -9,7 +9,7 @@ use super::{
     Ask,
     client::Client,
     forward, pull, records,
-    table::{or_dash, table},
+    table::{or_dash, printable, table},
     transcode,
 };
 use crate::{
@@ -111,6 +111,8 @@ pub(super) enum Command {
     },
     #[command(flatten)]
     Chat(super::chat::Command),
+    #[command(flatten)]
+    Moderation(super::moderation::Command),
 }
 
 /// Orders of `room list`.
@@ -198,6 +200,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Ok(())
         }
         Command::Chat(command) => super::chat::execute(command, sources),
+        Command::Moderation(command) => super::moderation::execute(command, sources),
         Command::Show { room, ask } => show(&room, &ask, sources),
     }
 }
@@ -320,16 +323,16 @@ fn show(room: &RoomId, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     ];
     for (name, value) in publisher {
         if let Some(value) = value {
-            println!("{name:<7}  {value}");
+            println!("{name:<7}  {}", printable(&value));
         }
     }
     // A node of an older build has its one warning in the advice alone.
     let advice = room.advice.iter().filter(|_| room.warnings.is_empty());
     for view::Warning { code, text, severity } in &room.warnings {
-        println!("{:<7}  {text} [{code}]", severity.name());
+        println!("{:<7}  {} [{code}]", severity.name(), printable(text));
     }
     for text in advice {
-        println!("warning  {text}");
+        println!("warning  {}", printable(text));
     }
     Ok(())
 }
@@ -349,7 +352,7 @@ fn show_stream(stream: &view::Stream) {
         println!("audio    {codec} {hz} Hz, {channels} channels, {}", kbps(audio.bitrate_bps));
     }
     for warning in &stream.warnings {
-        println!("warning  {warning}");
+        println!("warning  {}", printable(warning));
     }
 }
 

@@ -133,7 +133,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
                 Client::new(&ask, sources)?.post("/api/v1/revocations", &body)?;
             match ask.json {
                 true => println!("{}", serde_json::to_string(&made)?),
-                false => println!("{}", revoked_what(&made)),
+                false => println!("{}", super::table::printable(&revoked_what(&made))),
             }
             Ok(())
         }
