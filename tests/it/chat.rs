@@ -11,3 +11,4 @@ pub(crate) mod protections;
 mod reconnects;
 mod room_state;
 mod rooms;
+mod sanctions;

@@ -55,7 +55,7 @@ pub(crate) async fn closed(more: &[&str]) -> Result<(tempfile::TempDir, Tidewate
 }
 
 /// Asks the same until the answer is so, as often as the server lets it.
-async fn until(
+pub(super) async fn until(
     member: &mut Member,
     frame: &Value,
     is_so: impl Fn(&Value) -> bool,
