@@ -3,6 +3,7 @@ import { barChart } from '../page/chart';
 import { make, makeButton } from '../page/element';
 import { factList } from '../page/facts';
 import { ask, type Events, type Qoe, type Stats } from './api';
+import { reportActions } from './moderation';
 import { count, seconds } from './words';
 
 const MINUTE_MS = 60_000;
@@ -23,7 +24,10 @@ export class Analytics {
   private readonly lists = make('div');
   private readonly buttons = (Object.keys(SERIES) as Series[]).map((series) => makeButton('quiet small', SERIES[series], () => this.draw(series)));
 
-  constructor(holder: HTMLElement) {
+  constructor(
+    holder: HTMLElement,
+    private readonly changed: () => void,
+  ) {
     const choice = make('div', 'series');
     choice.append(...this.buttons);
     holder.append(make('h3', '', 'Last hour'), choice, this.chart, this.lists);
@@ -34,7 +38,7 @@ export class Analytics {
     this.room = room;
     try {
       const [stats, reports] = await Promise.all([ask<Stats>('GET', `rooms/${room}/stats?since=1h`), ask<Events>('GET', `reports?since=1h&room=${room}`)]);
-      if (room === this.room) this.fill(stats.minutes, [...sums(stats), ...reportList(reports)]);
+      if (room === this.room) this.fill(stats.minutes, [...sums(stats), ...reportList(room, reports, this.changed)]);
     } catch (error) {
       if (room === this.room) this.fill(this.minutes, [make('p', 'dim', `No statistics: ${error instanceof Error ? error.message : ''}`)]);
     }
@@ -78,12 +82,12 @@ function experience(qoe: Qoe): [string, string][] {
   ];
 }
 
-function reportList({ events, next }: Events): HTMLElement[] {
+function reportList(room: string, { events, next }: Events, changed: () => void): HTMLElement[] {
   const lines = events.slice(-MAX_ROWS).reverse().map(({ at_ms: atMs, user, detail }) => {
     const { reason, note, message, author, text } = detail as Report;
     const line = make('div', 'report');
     const subject = message === null ? 'The room' : `${author ?? 'Message'}: ${text ?? message}`;
-    line.append(make('p', 'dim', `${clock(atMs)} · ${reason} · by ${user}`), make('p', '', subject), make('p', 'dim', note ?? ''));
+    line.append(make('p', 'dim', `${clock(atMs)} · ${reason} · by ${user}`), make('p', '', subject), make('p', 'dim', note ?? ''), reportActions(room, message, author, changed));
     return line;
   });
   return lines.length === 0 ? [] : [make('h3', '', `Reports: ${count(events.length)}${next === null ? '' : ' or more'}`), ...lines];

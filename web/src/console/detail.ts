@@ -9,6 +9,7 @@ import { factList, warningBox } from '../page/facts';
 import { Analytics } from './analytics';
 import { ask, targets, viewers, type Node, type Room, type Target, type Viewers } from './api';
 import { confirm } from './confirm';
+import { Moderation } from './moderation';
 import { targetList } from './targets';
 import { count, duration, notes, streamFacts } from './words';
 
@@ -19,7 +20,8 @@ export class Detail {
   private shown: string | null = null;
   private readonly panel = byId('detail', HTMLElement);
   private readonly body = byId('detail-body', HTMLElement);
-  private readonly analytics = new Analytics(byId('analytics', HTMLElement));
+  private readonly analytics = new Analytics(byId('analytics', HTMLElement), () => this.changed());
+  private readonly moderation = new Moderation(byId('moderation', HTMLElement));
 
   constructor(
     private readonly changed: () => void,
@@ -50,6 +52,7 @@ export class Detail {
     document.body.classList.add('beside');
     if (isNew) this.body.replaceChildren(this.actions(room, origins), ...this.facts(room, null, null));
     void this.analytics.show(room.room);
+    void this.moderation.show(room.room);
     const [seen, pushedTo] = await Promise.all([viewers(room.room).catch(() => null), targets(room.room).catch(() => null)]);
     if (this.shown === room.room) this.body.replaceChildren(this.actions(room, origins), ...this.facts(room, seen, pushedTo));
   }

@@ -113,10 +113,20 @@ export interface Mode {
   readonly links?: boolean;
 }
 
+/** A ban or mute of a user; `until` is its end in milliseconds since 1970. */
+export interface ListedSanction {
+  readonly uid: string;
+  readonly a: 'ban' | 'mute';
+  readonly until?: number;
+  readonly by?: 'mod' | 'host' | 'api';
+}
+
 /** What a moderator does. */
 export type Act =
   | { readonly a: 'delete' | 'approve' | 'reject'; readonly ids: readonly string[] }
-  | { readonly a: 'clear' | 'pardon' | 'kick'; readonly uid: string }
+  | { readonly a: 'clear' | 'pardon' | 'unban' | 'unmute' | 'kick'; readonly uid: string }
+  /** A page of bans and mutes; `uid` is the `next` of the previous page. */
+  | { readonly a: 'list'; readonly uid?: string }
   /** For `s` seconds, or until a pardon; with `net` the address the user spoke from, too. */
   | { readonly a: 'mute' | 'ban'; readonly uid: string; readonly s?: number; readonly net?: boolean }
   | { readonly a: 'mode'; readonly mode: Mode }

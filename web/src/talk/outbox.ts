@@ -5,7 +5,7 @@
  * for each. After a reconnect they are sent again one by one, in order, under the same ids: for the server
  * each is the same frame, whether it had come or not. A refusal for being too soon then says how long to wait.
  */
-import type { Frame, Item } from './frames';
+import type { Frame, Item, ListedSanction } from './frames';
 
 /** What became of something sent. */
 export type Answer = Accepted | Refused;
@@ -21,6 +21,8 @@ export interface Accepted {
   readonly next?: string;
   /** Of a new token: its end on the server's clock. */
   readonly until?: number;
+  /** Of a moderator's `list`. */
+  readonly sanctions?: { readonly all: readonly ListedSanction[]; readonly next?: string };
 }
 
 export interface Refused {
@@ -119,8 +121,8 @@ export class Outbox {
 
 function answerOf(frame: Frame): Answer {
   if (frame.t === 'held') return { ok: false, code: 'held' };
-  const { id = '', f: fanout = '', v: value, m: items, next, until, code = 'unavailable', retry_ms: retryMs, why } = frame;
-  return (frame.t === 'err' ? { ok: false, code, retryMs, why } : { ok: true, id, fanout, value, items, next, until }) as Answer;
+  const { id = '', f: fanout = '', v: value, m: items, next, until, sanctions, code = 'unavailable', retry_ms: retryMs, why } = frame;
+  return (frame.t === 'err' ? { ok: false, code, retryMs, why } : { ok: true, id, fanout, value, items, next, until, sanctions }) as Answer;
 }
 
 /** A frame as text, without halves of emoji, which `slice` leaves behind and JSON cannot carry. */

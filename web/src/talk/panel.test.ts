@@ -106,3 +106,25 @@ test('a pinned text appears', () => {
   say(server.pinned);
   expect(element('talk-pin').textContent).toBe('be kind');
 });
+
+test('a moderator lists sanctions and lifts one', async () => {
+  const respond = async (response: object): Promise<object> => {
+    const request = JSON.parse(FakeWebSocket.last.sent.at(-1) ?? '') as { c: string };
+    say({ ...response, c: request.c });
+    await vi.advanceTimersByTimeAsync(0);
+    return request;
+  };
+  const rows = (): string[] => [...document.querySelectorAll('#sanctions span')].map((row) => row.textContent);
+  expect(element('talk-moderation').hidden).toBe(true);
+  say({ ...server.welcome, may: ['chat', 'moderate'] });
+  element<HTMLDialogElement>('moderation').showModal = () => undefined;
+  element('talk-moderation').click();
+  const all = [{ uid: '<b>u</b>', a: 'mute', by: 'mod' }, { uid: '<b>u</b>', a: 'ban', by: 'host' }];
+  expect(await respond({ t: 'ok', sanctions: { all } })).toMatchObject({ t: 'mod', a: 'list' });
+  document.querySelector<HTMLElement>('#sanctions button')?.click();
+  expect(await respond({ t: 'ok' })).toMatchObject({ a: 'unmute', uid: '<b>u</b>' });
+  document.querySelector<HTMLElement>('#sanctions button')?.click();
+  await respond({ t: 'err', code: 'forbidden' });
+  expect(rows()).toEqual(['<b>u</b>Banned · No end · by the host']);
+  expect(element('moderation-note').textContent).toBe('Your rank does not allow that.');
+});

@@ -12,11 +12,12 @@ import { roomLabel, type Room } from '../player/room';
 import { Composer } from './composer';
 import { Danmaku } from './danmaku';
 import { MessageList } from './list';
-import { actsOn } from './moderation';
+import { actsOn, refusalOf } from './moderation';
 import { outlookOf, reasonOf, waitOf, type Pause } from './pause';
 import { askForReport } from './report';
+import { SanctionDialog } from './sanctions';
 import { setting } from './settings';
-import { RoomClient, followNetwork, type Act, type Answer, type Item, type Welcome } from './web-page';
+import { RoomClient, followNetwork, type Act, type Answer, type Item, type Mode, type Welcome } from './web-page';
 
 /** Characters of a message, where the server names no limit. */
 const MAX_LENGTH = 200;
@@ -91,6 +92,7 @@ class Panel {
   private readonly older = byId('talk-older', HTMLButtonElement);
   private readonly pin = byId('talk-pin', HTMLElement);
   private readonly danmaku = new Danmaku(byId('danmaku', HTMLElement));
+  private readonly sanctions = new SanctionDialog((act) => this.client.moderate(act));
   private may: readonly string[] = [];
   /** Where history goes on after a page that had no message before this one. */
   private skipped: { readonly oldest: Item; readonly next: string | undefined } | null = null;
@@ -119,6 +121,10 @@ class Panel {
   welcomed({ uid, state, lim, may = [] }: Welcome): void {
     this.may = may;
     this.list.viewer.id = uid;
+    this.sanctions.opener.hidden = !may.includes('moderate');
+    // The header has space for two buttons.
+    byId('talk-report', HTMLButtonElement).hidden = may.includes('moderate');
+    for (const { u } of state?.chat ?? []) if (u !== undefined) this.sanctions.remember(u);
     // Users have the names of their tokens.
     byId('name-row', HTMLElement).hidden = !uid.startsWith('~');
     if (state !== undefined) {
@@ -138,7 +144,8 @@ class Panel {
 
   showKeys(keys: ReadonlyMap<string, string>): void {
     this.pin.hidden = !keys.has('pin');
-    this.pin.replaceChildren(keys.get('pin') ?? '', ...this.moderation({ Unpin: { a: 'pin', v: '' } }));
+    this.pin.replaceChildren(keys.get('pin') ?? '', ...this.moderation({ Unpin: [{ a: 'pin', v: '' }] }));
+    this.sanctions.showMode(JSON.parse(keys.get('mode') ?? '{}') as Mode);
     const gifts = this.may.includes('gift') ? (keys.get('gifts') ?? GIFTS) : '';
     this.composer.offer(gifts, (gift) => void this.explain(this.client.gift(gift, 1)));
   }
@@ -175,6 +182,7 @@ class Panel {
     for (const item of items) {
       if (item.t === 'del') this.remove(({ id, message = id }) => item.ids?.includes(message) ?? false);
       if (item.t === 'clear') this.remove(({ u }) => u?.id === item.uid);
+      if (item.u !== undefined) this.sanctions.remember(item.u);
       this.list.append(item);
       if (item.t === 'chat') this.fly(item);
     }
@@ -210,9 +218,17 @@ class Panel {
     });
   }
 
-  private moderation(acts: Record<string, Act>): HTMLElement[] {
+  private moderation(acts: Record<string, readonly Act[]>): HTMLElement[] {
     if (!this.may.includes('moderate')) return [];
-    return Object.entries(acts).map(([label, act]) => makeButton('quiet small', t(label), () => void this.explain(this.client.moderate(act))));
+    return Object.entries(acts).map(([label, steps]) => makeButton('quiet small', t(label), () => void this.moderate(steps)));
+  }
+
+  private async moderate(steps: readonly Act[]): Promise<void> {
+    for (const act of steps) {
+      const answer = await this.client.moderate(act);
+      this.note.textContent = answer.ok ? '' : t(refusalOf(answer.code));
+      if (!answer.ok) return;
+    }
   }
 
   private async send(text: string, replyTo?: string): Promise<boolean> {
