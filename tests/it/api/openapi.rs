@@ -211,8 +211,13 @@ async fn call_access_and_chat(api: &mut Caller) -> Result<()> {
     ] {
         api.call(request, body).await?;
     }
+    for action in [json!({"action": "mute", "user": "u9"}), json!({"action": "pin", "text": "hi"})]
+    {
+        let response = http::post(api.admin, "/api/v1/rooms/live/a/moderation", &action).await?;
+        ensure!(response.status == 204, "{action}: {}", response.text());
+    }
     let lists = "keys admin-tokens revocations forbidden events events/totals ~/history ~/members \
-        ~/counters ~/counters/poll/entries ~/stats";
+        ~/counters ~/counters/poll/entries ~/stats ~/sanctions ~/state";
     for path in lists.split_whitespace() {
         api.list(path).await?;
     }
