@@ -20,9 +20,9 @@ SELECT id FROM events WHERE at_ms = $1 AND kind = $2 AND room = $3 AND user_id =
 /// Age from which the digest of a batch may have been forgotten, with a wide margin for clocks that differ.
 const OLD_MS: u64 = 3_600_000;
 
-/// Whether an event goes through the outbox. Reports do not: a late one could outlast the erasure of its user.
+/// Whether an event goes through the outbox.
 pub(crate) fn is_durable(event: &Event) -> bool {
-    matches!(event.kind, EventKind::MODERATION | EventKind::AUDIT)
+    matches!(event.kind, EventKind::MODERATION | EventKind::AUDIT | EventKind::PRIVATE_EVENT)
 }
 
 /// For an old batch of an outbox, a query that has a row if it was stored before. Batches are stored whole, so the

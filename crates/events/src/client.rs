@@ -322,23 +322,46 @@ impl Client {
         }
     }
 
-    /// Erases a user from the store, then stores the event by which exports follow.
+    /// A page of the users that watched the filter's room.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn attendance(
+        &self,
+        filter: EventFilter,
+        after: Id,
+        limit: u16,
+    ) -> Result<Vec<wire::events::Attendance>, Refusal> {
+        match self.request(Request::Attendance { filter, after, limit }, QUERY_TIMEOUT).await? {
+            Response::Attendance(users) => Ok(users),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Erases a user from the store, and stores the event by which exports follow.
     ///
     /// # Errors
     /// [`Refusal::Unavailable`]: a part may be erased, and another call does the rest. [`Refusal::Invalid`].
     pub async fn erase(&self, user: Id) -> Result<(), Refusal> {
-        while let Response::Changed(1..) =
-            self.request(Request::Erase(user.clone()), QUERY_TIMEOUT).await?
-        {}
+        self.erase_rows(&user).await?;
         let erasure = Event {
             kind: EventKind::ERASURE,
             at_unix_ms: unix_ms(),
             room: None,
-            user,
+            user: user.clone(),
             client_info: ClientInfo::default(),
             detail: Detail::default(),
         };
-        self.store_events(vec![erasure]).await
+        self.store_events(vec![erasure]).await?;
+        // Until the store had that event, it still accepted late events of the user.
+        self.erase_rows(&user).await
+    }
+
+    async fn erase_rows(&self, user: &Id) -> Result<(), Refusal> {
+        while let Response::Changed(1..) =
+            self.request(Request::Erase(user.clone()), QUERY_TIMEOUT).await?
+        {}
+        Ok(())
     }
 
     /// Counts events that are dropped.

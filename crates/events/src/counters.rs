@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use wire::RoomId;
 use wire::events::{
     Adder, Addition, Counter, CounterChange, CounterEntry, CounterRefusal, CounterResults,
-    CounterRules, MAX_COUNTER_VALUE, MAX_COUNTERS,
+    CounterRules, CounterUpdate, MAX_COUNTER_VALUE, MAX_COUNTERS,
 };
 use wire::room::Code;
 
@@ -90,6 +90,7 @@ impl<'a> RoomCounters<'a> {
         let results = match change {
             CounterChange::Add(all) => all.iter().map(|add| self.add(add, &mut known)).collect(),
             CounterChange::Set { name, rules: Some(rules) } => vec![self.set(name, rules, now_ms)],
+            CounterChange::Update(update) => vec![self.update(update, now_ms)],
             CounterChange::Set { name, rules: None } => {
                 if let Some(StoredCounter { id, counter, .. }) = self.by_name.remove(name) {
                     self.writes
@@ -115,7 +116,8 @@ impl<'a> RoomCounters<'a> {
         let options: BTreeMap<_, _> = rules.options.iter().map(|name| (name.clone(), 0)).collect();
         if let Some(StoredCounter { counter, is_changed, .. }) = self.by_name.get_mut(name) {
             if counter.once != once || !counter.options.keys().eq(options.keys()) {
-                return refuse(Code::Duplicate, "once and options of a counter cannot change");
+                let why = "once and options of a counter cannot change; use PATCH to keep them";
+                return refuse(Code::Duplicate, why);
             }
             (counter.open_to, counter.max, counter.until_unix_ms) = (open_to, max, until_unix_ms);
             *is_changed = true;
@@ -139,6 +141,20 @@ impl<'a> RoomCounters<'a> {
         self.writes.push(write(INSERT, &counter).text(self.room.as_str()).text(name));
         self.by_name.insert(name.to_owned(), StoredCounter { id: 0, counter, is_changed: false });
         Ok(0)
+    }
+
+    fn update(&mut self, update: &CounterUpdate, now_ms: i64) -> Result<u64, CounterRefusal> {
+        let Some(StoredCounter { counter, is_changed, .. }) = self.by_name.get_mut(&update.name)
+        else {
+            return refuse(Code::UnknownCounter, "the room has no such counter");
+        };
+        counter.open_to = update.open_to.unwrap_or(counter.open_to);
+        counter.max = update.max.or(counter.max);
+        if let Some(ttl_s) = update.ttl_s {
+            counter.until_unix_ms = unsigned(now_ms) + u64::from(ttl_s) * 1000;
+        }
+        *is_changed = true;
+        Ok(counter.value)
     }
 
     fn add(&mut self, addition: &Addition, known: &mut Entries) -> Result<u64, CounterRefusal> {

@@ -6,13 +6,13 @@
 //! A deletion may arrive before its message, so it leaves a tombstone in `message_deletions`: the id of a message, or
 //! a user whose messages are deleted up to its time.
 
-use serde_json::{Map, Value};
 use wire::RoomId;
-use wire::events::{Detail, Event, EventKind, HistoryCursor, StoredMessages};
-use wire::room::{Body, Item};
+use wire::events::{Event, HistoryCursor, StoredMessages};
+use wire::room::Item;
 
 use crate::query::{PRUNE_BATCH, Query};
 use crate::rows::{BadRow, Columns};
+use crate::visibility::{self, Removal};
 
 /// Time by which tombstones outlive the messages of their age, which are pruned in portions.
 const TOMBSTONE_MARGIN_MS: i64 = 86_400_000;
@@ -51,76 +51,40 @@ const PRUNE: &str = "
 DELETE FROM messages WHERE (room, at_ms, pos) IN
     (SELECT room, at_ms, pos FROM messages WHERE at_ms < $1 LIMIT $2)";
 
-/// Kind and detail of the event that records a message or an application event: the item's fields, its `x` as `text`.
-#[must_use]
-pub fn event_of(item: &Item) -> (EventKind, Option<Value>) {
-    let is_app = matches!(item.body, Some(Body::App(_)));
-    let kind = if is_app { EventKind::APP } else { EventKind::CHAT };
-    let Ok(Value::Object(mut fields)) = serde_json::to_value(item) else { return (kind, None) };
-    fields.retain(|name, _| name != "t" && name != "ts");
-    rename(&mut fields, "x", "text");
-    let mut detail = Value::Object(fields);
-    if Detail::new(detail.to_string()).is_err()
-        && let Some(id) = item.author()
-    {
-        // The content matters more than name and profile.
-        detail["u"] = serde_json::json!({ "id": id });
-    }
-    (kind, Some(detail))
-}
-
 /// The statements by which an event changes the history.
 pub(crate) fn changes(event: &Event) -> Vec<Query> {
-    let changes = match event.kind {
-        EventKind::CHAT | EventKind::APP => insertion(event).map(|query| vec![query]),
-        EventKind::MODERATION => deletions(event),
-        _ => None,
-    };
-    changes.unwrap_or_default()
+    let Some(room) = event.room.as_ref().map(RoomId::as_str) else { return Vec::new() };
+    let removals = visibility::removals(event);
+    let deletions = removals.iter().filter_map(|it| deletion(room, it, event.at_unix_ms));
+    insertion(room, event).into_iter().chain(deletions.flatten()).collect()
 }
 
-fn insertion(event: &Event) -> Option<Query> {
-    let mut fields: Map<String, Value> = serde_json::from_str(event.detail.as_str()).ok()?;
-    rename(&mut fields, "text", "x");
-    fields.insert("t".to_owned(), event.kind.name().into());
-    fields.insert("ts".to_owned(), event.at_unix_ms.into());
-    let json = Value::Object(fields).to_string();
-    let item: Item = serde_json::from_str(&json).ok()?;
-    let place =
-        Query::new(INSERT).text(event.room.as_ref()?.as_str()).unsigned(item.ts).unsigned(item.o?);
+fn insertion(room: &str, event: &Event) -> Option<Query> {
+    let item = visibility::item_of(event)?;
+    let json = serde_json::to_string(&item).ok()?;
+    let place = Query::new(INSERT).text(room).unsigned(item.ts).unsigned(item.o?);
     Some(place.text(storable(&item.id)?).text(event.user.as_str()).text(&json))
 }
 
-fn deletions(event: &Event) -> Option<Vec<Query>> {
-    let detail: Value = serde_json::from_str(event.detail.as_str()).ok()?;
-    let (room, target) = (event.room.as_ref()?.as_str(), detail["target"].as_str()?);
+fn deletion(room: &str, removal: &Removal, at_ms: u64) -> Option<[Query; 2]> {
     let tombstone = |is_user: bool, target| {
-        let query = Query::new(TOMBSTONE).text(room).number(is_user.into());
-        query.text(target).unsigned(event.at_unix_ms)
+        Query::new(TOMBSTONE).text(room).number(is_user.into()).text(target).unsigned(at_ms)
     };
-    match detail["action"].as_str()? {
-        "delete" => {
-            let ids = target.split(' ').filter_map(storable);
-            let delete = |id| [tombstone(false, id), Query::new(DELETE).text(room).text(id)];
-            Some(ids.flat_map(delete).collect())
+    match removal {
+        Removal::Item(id) => {
+            Some([tombstone(false, storable(id)?), Query::new(DELETE).text(room).text(id)])
         }
-        "clear" => Some(vec![
-            tombstone(true, storable(target)?),
-            Query::new(CLEAR).text(room).text(storable(target)?).unsigned(event.at_unix_ms),
+        Removal::Cleared(user) => Some([
+            tombstone(true, storable(user)?),
+            Query::new(CLEAR).text(room).text(user).unsigned(at_ms),
         ]),
-        _ => None,
+        Removal::Banned(_) => None,
     }
 }
 
 /// An id that can be in the table. PostgreSQL fails a whole transaction over a NUL.
 fn storable(id: &str) -> Option<&str> {
     (!id.is_empty() && !id.contains('\0')).then_some(id)
-}
-
-fn rename(fields: &mut Map<String, Value>, from: &str, to: &str) {
-    if let Some(value) = fields.remove(from) {
-        fields.insert(to.to_owned(), value);
-    }
 }
 
 /// Selects the items before a place, newest first, for [`item`].

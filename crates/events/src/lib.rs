@@ -15,15 +15,17 @@
 //! A store that cannot be written answers gifts with "unavailable" at once and comes back by itself.
 //! Does not know rooms: what a gift looks like, combos and their order are the room layer's.
 
+mod attendance;
 mod backup;
 mod batches;
 mod client;
 mod counters;
+pub mod csv;
 pub mod erasure;
 mod error;
 pub mod export;
 mod gifts;
-pub mod history;
+mod history;
 mod identity;
 mod location;
 mod log;
@@ -42,6 +44,7 @@ mod stats;
 mod status;
 mod store;
 mod sums;
+pub mod visibility;
 mod write_queue;
 
 pub use backup::{backup, copy, note_backup};

@@ -15,6 +15,8 @@ pub(crate) trait Engine {
     type Failure;
     /// The sums of gifts, written for this engine's query planner.
     const TOTALS: Totals;
+    /// The statement of [`crate::attendance`], which reads JSON.
+    const ATTENDANCE: &'static str;
 
     /// The rows of a query.
     async fn select<T>(

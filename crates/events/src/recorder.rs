@@ -2,7 +2,7 @@
 //!
 //! In: events, one at a time. Out: batches to the ledger's node. What does not fit into the queue is
 //! dropped, and so is a batch that could not be delivered for [`MAX_DELIVERY_TIME`]; both are counted. Gifts do
-//! not come this way, and moderation and audit events go through the [`outbox`] where there is one.
+//! not come this way, and moderation, audit and private events go through the [`outbox`] where there is one.
 
 mod outbox;
 

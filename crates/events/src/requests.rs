@@ -1,6 +1,6 @@
 //! Requests other than those about single gifts, which both engines serve with the same statements.
 
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 use wire::events::{
     BroadcastKey, Broadcasts, CounterChange, Cursor, Event, EventFilter, GiftTotal, LogRequest,
     MAX_PAGE, REPEAT_WINDOW_MS, Refusal, Request, Response, Totals,
@@ -11,7 +11,7 @@ use crate::counters::RoomCounters;
 use crate::query::{Engine, Query};
 use crate::rows::{self, unix_ms};
 use crate::write_queue::{Job, Outcome, events_of};
-use crate::{batches, counters, erasure, history, log, schema, stats, sums};
+use crate::{attendance, batches, counters, erasure, history, log, schema, stats, sums};
 
 /// Serves a request that only reads.
 pub(crate) async fn read<E: Engine>(engine: &E, request: &Request) -> Result<Outcome, E::Failure> {
@@ -50,6 +50,9 @@ pub(crate) async fn read<E: Engine>(engine: &E, request: &Request) -> Result<Out
             let stats = stats::read(engine, filter, *after, *limit).await?;
             let rows = stats::watch_time(engine, filter, &stats).await?;
             Response::StatsByProtocol(Box::new(stats), rows)
+        }
+        Request::Attendance { filter, after, limit } => {
+            Response::Attendance(attendance::read(engine, filter, after, *limit).await?)
         }
         Request::Log(request) => {
             return Ok(log::read(engine, request).await?.ok_or_else(unhandled));
@@ -136,29 +139,34 @@ pub(crate) async fn store_events<'a, E: Engine>(
             Ok((engine.change(vec![batches::claim(job)]).await? > 0).then_some(job))
         });
     }
-    let new: Vec<&Job> = try_join_all(claims).await?.into_iter().flatten().collect();
-    engine
-        .change(new.iter().flat_map(|job| insertions(&job.from, events_of(job))).collect())
-        .await?;
+    let oldest_ms = jobs.iter().flat_map(events_of).map(|event| event.at_unix_ms).min();
+    let (new, erased) =
+        try_join(try_join_all(claims), erasure::Recent::read(engine, oldest_ms)).await?;
+    let new: Vec<&Job> = new.into_iter().flatten().collect();
+    let mut changes = Vec::new();
+    for job in &new {
+        for event in events_of(job).iter().filter_map(|event| erased.apply(event)) {
+            changes.extend(insertions(&job.from, &event));
+        }
+    }
+    engine.change(changes).await?;
     Ok(new.into_iter().flat_map(events_of).collect())
 }
 
-fn insertions(from: &NodeId, events: &[Event]) -> Vec<Query> {
-    let inserts = events.iter().map(|event| {
-        Query::new(schema::INSERT_EVENT)
-            .unsigned(event.at_unix_ms)
-            .number(event.kind.0.into())
-            .text(event.room.as_ref().map_or("", RoomId::as_str))
-            .text(event.user.as_str())
-            .client_info(&event.client_info)
-            .text(event.detail.as_str())
-            .text(from.as_str())
-    });
-    let shares = events.iter().filter_map(rows::broadcast_share).map(|(room, columns)| {
+fn insertions(from: &NodeId, event: &Event) -> Vec<Query> {
+    let insert = Query::new(schema::INSERT_EVENT)
+        .unsigned(event.at_unix_ms)
+        .number(event.kind.0.into())
+        .text(event.room.as_ref().map_or("", RoomId::as_str))
+        .text(event.user.as_str())
+        .client_info(&event.client_info)
+        .text(event.detail.as_str())
+        .text(from.as_str());
+    let share = rows::broadcast_share(event).map(|(room, columns)| {
         let insert = Query::new(schema::INSERT_BROADCAST).text(room.as_str());
         columns.into_iter().fold(insert, Query::number)
     });
-    inserts.chain(events.iter().flat_map(history::changes)).chain(shares).collect()
+    [insert].into_iter().chain(history::changes(event)).chain(share).collect()
 }
 
 /// Changes the counters of a room. Needs a transaction that excludes other changes to them.
@@ -179,13 +187,16 @@ pub(crate) async fn change_counters<E: Engine>(
     Ok(Response::Counters(results))
 }
 
-/// The statements of a request whose response is the number of rows they change.
-pub(crate) fn changes(request: &Request) -> Option<Vec<Query>> {
-    match request {
-        Request::Erase(user) => Some(erasure::portion(user)),
+/// Serves a request whose response is the number of rows it changes. Needs a transaction.
+pub(crate) async fn change<E: Engine>(
+    engine: &E,
+    request: &Request,
+) -> Result<Outcome, E::Failure> {
+    Ok(Ok(Response::Changed(match request {
+        Request::Erase(user) => erasure::erase_portion(engine, user).await?,
         Request::Log(LogRequest::Save { name, expected, state }) => {
-            Some(vec![log::save(name, expected, state)])
+            engine.change(vec![log::save(name, expected, state)]).await?
         }
-        _ => None,
-    }
+        _ => return Ok(Err(Refusal::Invalid("request is not handled by the writer".to_owned()))),
+    })))
 }

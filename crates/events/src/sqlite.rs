@@ -183,10 +183,21 @@ pub(crate) fn open(path: &Path) -> Result<Connection, OpenError> {
     connection.pragma_update(None, "journal_mode", "WAL")?;
     connection.pragma_update(None, "synchronous", "FULL")?;
     connection.pragma_update(None, "journal_size_limit", WAL_LIMIT_BYTES)?;
+    // Deleted text must not stay readable in free pages.
+    connection.pragma_update(None, "secure_delete", "ON")?;
     connection.set_prepared_statement_cache_capacity(32);
     migrate(&mut connection)?;
     connection.execute_batch(schema::ADDITIONS)?;
+    // A full disk must not keep the file from being read; without the index, erasures are only slower.
+    if let Err(error) = connection.execute_batch(crate::erasure::ADDRESS_INDEX) {
+        tracing::warn!(%error, "cannot create the index for erasures");
+    }
     Ok(connection)
+}
+
+/// Empties the write-ahead log, which holds earlier versions of pages. Returns false if a reader still uses it.
+pub(crate) fn truncate_wal(connection: &Connection) -> rusqlite::Result<bool> {
+    connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| Ok(!row.get::<_, bool>(0)?))
 }
 
 fn migrate(connection: &mut Connection) -> Result<(), OpenError> {

@@ -173,6 +173,7 @@ impl Store {
             | Request::Stats { .. }
             | Request::StatsByProtocol { .. }
             | Request::Reports { .. }
+            | Request::Attendance { .. }
             | Request::Log(_)
             | Request::Totals(_)
             | Request::Broadcasts { .. }

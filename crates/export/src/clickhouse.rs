@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use events::erasure::KEPT;
+use events::erasure::{KEPT, target_prefix};
 use transport::documents::Documents;
 use wire::events::ERASED_USER;
 
@@ -17,6 +17,9 @@ use crate::{Error, Result};
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Users in one mutation, which must fit the server's `max_query_size`.
 const USERS_PER_MUTATION: usize = 500;
+/// [`events::erasure::without_address`] in SQL: the releases that stored addresses wrote `target` last.
+const WITHOUT_ADDRESS: &str =
+    r#"detail = replaceRegexpOne(detail, ' [0-9a-f]*[.:][0-9a-f.:]*"[}]$', '"}')"#;
 
 /// The table and the way to it.
 pub struct ClickHouse {
@@ -81,6 +84,15 @@ impl ClickHouse {
                 .await?;
             let anonymous = format!("user = '{ERASED_USER}', detail = ''");
             self.change(format!("ALTER TABLE {table} UPDATE {anonymous} {rows} = 'gift'")).await?;
+        }
+        let targets = erasures
+            .0
+            .keys()
+            .map(|user| format!("position(detail, {}) > 0", literal(&target_prefix(user))));
+        for targets in Vec::from_iter(targets).chunks(USERS_PER_MUTATION) {
+            let rows = format!("type = 'moderation' AND ({})", targets.join(" OR "));
+            self.change(format!("ALTER TABLE {table} UPDATE {WITHOUT_ADDRESS} WHERE {rows}"))
+                .await?;
         }
         Ok(())
     }

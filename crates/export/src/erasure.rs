@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
-use events::erasure::KEPT;
+use events::erasure::{KEPT, without_address};
 use wire::events::{ERASED_USER, EventKind};
 
 use crate::row::Row;
@@ -36,6 +36,12 @@ impl Erasures {
     pub(crate) fn apply(&self, rows: &mut Vec<Row>) -> bool {
         let mut has_changed = false;
         rows.retain_mut(|row| {
+            if row.kind == EventKind::MODERATION.name()
+                && let Some(detail) =
+                    without_address(&row.detail, |user| self.covers(user, row.at_ms))
+            {
+                (row.detail, has_changed) = (detail, true);
+            }
             if !self.covers(&row.user, row.at_ms) || KEPT.iter().any(|kind| kind.name() == row.kind)
             {
                 return true;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use store::Store;
 use time::OffsetDateTime;
 use tokio::task::spawn_blocking;
+use wire::events::EventKind;
 
 use crate::erasure::Erasures;
 use crate::row::Row;
@@ -60,10 +61,11 @@ impl ParquetFiles {
         let key = format!("{folder}/{name}");
         let file = self.0.get(&key).await?;
         let kept = spawn_blocking(move || {
-            if !parquet::decode(file.clone(), |name| name == "user")?
-                .iter()
-                .any(|row| erasures.0.contains_key(&row.user))
-            {
+            if !parquet::decode(file.clone(), |name| name == "user" || name == "type")?.iter().any(
+                |row| {
+                    erasures.0.contains_key(&row.user) || row.kind == EventKind::MODERATION.name()
+                },
+            ) {
                 return Ok(None);
             }
             let mut rows = parquet::decode(file, |_| true)?;

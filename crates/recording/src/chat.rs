@@ -5,10 +5,12 @@
 
 use std::collections::{HashMap, HashSet};
 
+use events::visibility::{self, Removal};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use wire::events::{Cursor, Event, EventFilter, EventKind, MAX_PAGE, Record};
+use wire::events::{Cursor, ERASED_USER, EventFilter, EventKind, MAX_PAGE, Record};
+use wire::room::Body;
 
 use crate::Result;
 use crate::index::{self, Index};
@@ -64,7 +66,7 @@ pub(crate) async fn collect(events: &dyn Events, index: &Index) -> Result<Vec<Me
     let (mut log, mut after) = (Log::default(), None);
     for _ in 0..MAX_PAGES {
         let page = events.page(&filter, after).await?;
-        page.iter().for_each(|record| log.add(&record.event, span.end));
+        page.iter().for_each(|record| log.add(record, span.end));
         after = page.last().map(|record| record.cursor);
         if page.len() < usize::from(MAX_PAGE) {
             break;
@@ -100,50 +102,51 @@ pub async fn erase(store: &Store, is_erased: impl Fn(&Message) -> bool) -> Resul
 
 #[derive(Default)]
 struct Log {
-    /// With the ids of chat messages.
-    messages: Vec<(Option<String>, Message)>,
+    /// With the ids of their items.
+    messages: Vec<(String, Message)>,
     deleted: HashSet<String>,
     /// Time up to which a user's messages are removed.
     cleared: HashMap<String, u64>,
 }
 
 impl Log {
-    fn add(&mut self, event: &Event, end_ms: u64) {
-        let detail: Value = serde_json::from_str(event.detail.as_str()).unwrap_or_default();
-        let text =
-            |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-        let (at_ms, target) = (event.at_unix_ms, detail["target"].as_str().unwrap_or_default());
-        match (event.kind, detail["action"].as_str()) {
-            (EventKind::MODERATION, Some("delete")) => {
-                self.deleted.extend(target.split(' ').map(str::to_owned));
+    fn add(&mut self, record: &Record, end_ms: u64) {
+        let at_ms = record.event.at_unix_ms;
+        for removal in visibility::removals(&record.event) {
+            match removal {
+                Removal::Item(id) => drop(self.deleted.insert(id)),
+                Removal::Cleared(user) | Removal::Banned(user) => {
+                    self.cleared.insert(user, at_ms);
+                }
             }
-            (EventKind::MODERATION, Some("clear" | "ban")) => {
-                self.cleared.insert(target.to_owned(), at_ms);
-            }
-            (EventKind::CHAT | EventKind::GIFT, _)
-                if at_ms <= end_ms && self.messages.len() < MAX_MESSAGES =>
-            {
-                let message = Message {
-                    at_ms,
-                    user: event.user.as_str().to_owned(),
-                    name: text(&detail["sender"]["n"]),
-                    text: text(&detail["text"]),
-                    gift: text(&detail["gift"]),
-                    count: detail["count"].as_u64(),
-                };
-                self.messages.push((text(&detail["id"]), message));
-            }
-            _ => {}
+        }
+        if at_ms <= end_ms && self.messages.len() < MAX_MESSAGES {
+            self.messages.extend(message(record));
         }
     }
 
     fn finish(self) -> Vec<Message> {
-        let is_shown = |(id, message): &(Option<String>, Message)| match id {
-            Some(id) => {
-                !self.deleted.contains(id) && self.cleared.get(&message.user) < Some(&message.at_ms)
-            }
-            None => message.gift.is_some(),
+        let is_shown = |(id, message): &(String, Message)| {
+            let is_cleared = self.cleared.get(&message.user) >= Some(&message.at_ms);
+            !self.deleted.contains(id) && (message.gift.is_some() || !is_cleared)
         };
         self.messages.into_iter().filter(is_shown).map(|(_, message)| message).collect()
     }
+}
+
+/// The chat message or gift of a record, with the id of its item.
+fn message(Record { cursor, event, .. }: &Record) -> Option<(String, Message)> {
+    let (at_ms, user) = (event.at_unix_ms, event.user.as_str().to_owned());
+    let message = Message { at_ms, user, name: None, text: None, gift: None, count: None };
+    let nonempty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+    if event.kind == EventKind::GIFT && message.user != ERASED_USER {
+        let detail: Value = serde_json::from_str(event.detail.as_str()).ok()?;
+        let name = detail["sender"]["n"].as_str().and_then(nonempty);
+        let (gift, count) = (Some(detail["gift"].as_str()?.to_owned()), detail["count"].as_u64());
+        return Some((events::export::id(*cursor), Message { name, gift, count, ..message }));
+    }
+    let item = visibility::item_of(event)?;
+    let Some(Body::Chat(chat)) = item.body else { return None };
+    let name = chat.u.and_then(|user| nonempty(&user.n));
+    Some((item.id, Message { name, text: Some(chat.x), ..message }))
 }

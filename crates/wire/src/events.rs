@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::counter::{
     Adder, Addition, Counter, CounterChange, CounterEntry, CounterRefusal, CounterResults,
-    CounterRules, MAX_COUNTER_TTL_S, MAX_COUNTER_VALUE, MAX_COUNTERS,
+    CounterRules, CounterUpdate, MAX_COUNTER_TTL_S, MAX_COUNTER_VALUE, MAX_COUNTERS,
 };
 pub use self::history::{HistoryCursor, StoredMessages};
 pub use self::kind::{AddressClass, ClientKind, EventKind};
@@ -258,6 +258,21 @@ pub struct Broadcasts {
     pub watched_s: u64,
 }
 
+/// The viewing sessions of one user, added up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attendance {
+    /// The user.
+    pub user: String,
+    /// Number of sessions.
+    pub sessions: u64,
+    /// Their watch time.
+    pub watched_ms: u64,
+    /// Start of the first one, in milliseconds since the Unix epoch.
+    pub first_unix_ms: u64,
+    /// End of the last one.
+    pub last_unix_ms: u64,
+}
+
 /// A question. The number comes back with the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestFrame {
@@ -388,6 +403,15 @@ pub enum Request {
         /// Maximum number of minutes.
         limit: u16,
     },
+    /// Viewing sessions by user, in the order of the users' ids: [`Response::Attendance`].
+    Attendance {
+        /// The room, and the time range in which the sessions ended.
+        filter: EventFilter,
+        /// Users after this one; empty from the beginning.
+        after: Id,
+        /// Maximum number of users.
+        limit: u16,
+    },
 }
 
 /// Answers.
@@ -427,6 +451,8 @@ pub enum Response {
     State(Detail),
     /// Statistics, and the rows for [`RoomStats::with_rows`].
     StatsByProtocol(Box<RoomStats>, Vec<WatchTime>),
+    /// Users with their sessions; a page that is not full is the last.
+    Attendance(Vec<Attendance>),
 }
 
 /// Reasons why there is no answer.
@@ -477,6 +503,9 @@ impl Request {
     #[must_use]
     pub fn since(&self) -> u16 {
         match self {
+            Self::Counters { change: CounterChange::Update(_), .. } | Self::Attendance { .. } => {
+                crate::hello::SALES_SINCE
+            }
             Self::Counters { .. }
             | Self::CounterEntries { .. }
             | Self::History { .. }
@@ -527,6 +556,7 @@ impl Request {
             | Self::Stats { limit, .. }
             | Self::StatsByProtocol { limit, .. }
             | Self::Reports { limit, .. }
+            | Self::Attendance { limit, .. }
             | Self::Broadcasts { limit, .. }
                 if !(1..=MAX_PAGE).contains(limit) =>
             {

@@ -23,7 +23,10 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 4: suspended subscriptions, statistics of links, overloaded nodes.
 /// * 5: pushes as protocol-neutral packets, watch time of any playback protocol.
 /// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 6 };
+/// * 7: values of gifts from the API, partial updates of counters, erasure from rooms, attendance.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 7 };
+/// The first wire version with values of gifts from the API, updates of counters, erasure from rooms and attendance.
+pub const SALES_SINCE: u16 = 7;
 /// The first wire version with application events, named counters, history and replies.
 pub const APPS_SINCE: u16 = 3;
 

@@ -171,6 +171,13 @@ async fn exports_answer_the_manual_and_erase_users() -> Result<()> {
         stats(30_000, 90_000),
         stats(60_000, 120_000),
         event(EventKind::CHAT, ANN, 5, &json!({"text": "a\n\"b\" 🌹"})),
+        event(
+            EventKind::MODERATION,
+            "m",
+            6,
+            &json!({"action": "ban", "target": format!("{ANN} 192.0.2.7")}),
+        ),
+        event(EventKind::MODERATION, "m", 7, &json!({"action": "ban", "target": "bob 192.0.2.8"})),
     ];
     fixture.ask(Request::StoreEvents(events)).await?;
     fixture.give(ANN, 520).await?;
@@ -219,6 +226,9 @@ async fn exports_answer_the_manual_and_erase_users() -> Result<()> {
         r#""view","cy",0,0"#,
     ];
     fixture.expect(&[left], &rows).await?;
+    let addresses = "SELECT detail LIKE '%192.0.2%', detail LIKE '%安\"}' FROM events
+                     WHERE type = 'moderation' ORDER BY at_ms";
+    fixture.expect(&[addresses], &["0,1", "1,0"]).await?;
     node.kill().await
 }
 

@@ -8,14 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{try_join, try_join_all, try_join3};
 use tokio_postgres::Client;
-use wire::events::{PositionUpdate, Refusal, Request, Response};
+use wire::events::{PositionUpdate, Request, Response};
 use wire::{Epoch, RoomId};
 
 use super::queries::{Failure, IDS_LOCK};
 use super::{backlog, statement};
 use crate::gifts::{self, Commit, Now};
 use crate::identity::{self, Guard};
-use crate::query::Engine as _;
 use crate::rows::unsigned;
 use crate::write_queue::{Batch, Job, Outcome};
 use crate::{requests, stats, sums};
@@ -80,7 +79,9 @@ pub(super) async fn apply(
             Step::Gifts => store(client, batch, now).await,
             Step::TakeOvers => take_over(client, jobs, now).await,
             Step::Counters => change_counters(client, jobs, now).await,
-            Step::Change => try_join_all(jobs.iter().map(|job| change(client, job))).await,
+            Step::Change => {
+                try_join_all(jobs.iter().map(|job| requests::change(client, &job.request))).await
+            }
         }
     };
     // Every writer holds this lock: exports wait for it, and it identifies the session of a frozen node.
@@ -194,11 +195,4 @@ async fn change_counters(client: &Client, jobs: &[Job], now: Now) -> Result<Vec<
         try_join(lock_rooms(client, LOCK_COUNTERS, changed), try_join_all(rooms)).await?;
     let in_order: BTreeMap<usize, Response> = rooms.into_iter().flatten().collect();
     Ok(in_order.into_values().map(Ok).collect())
-}
-
-async fn change(client: &Client, job: &Job) -> Result<Outcome, Failure> {
-    Ok(match requests::changes(&job.request) {
-        Some(changes) => Ok(Response::Changed(client.change(changes).await?)),
-        None => Err(Refusal::Invalid("request is not handled by the writer".to_owned())),
-    })
 }

@@ -67,6 +67,11 @@ async fn attempt(client: &Client) -> Result<i64, Error> {
     }
     if found <= schema::VERSION {
         client.batch_execute(schema::ADDITIONS).await?;
+        // Even with IF NOT EXISTS, the statement would lock the table at every connection.
+        let exists = "SELECT 1 WHERE to_regclass('events_addresses') IS NOT NULL";
+        if statement::row_or_none(client, exists, &[]).await?.is_none() {
+            client.batch_execute(crate::erasure::ADDRESS_INDEX).await?;
+        }
     }
     client.batch_execute("COMMIT").await?;
     Ok(found)

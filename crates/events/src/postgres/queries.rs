@@ -43,6 +43,7 @@ impl Engine for Client {
     type Row<'a> = Row;
     type Failure = Failure;
     const TOTALS: Totals = schema::POSTGRES_TOTALS;
+    const ATTENDANCE: &'static str = crate::attendance::POSTGRES;
 
     async fn select<T>(
         &self,

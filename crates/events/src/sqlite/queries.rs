@@ -19,6 +19,7 @@ impl Engine for Connection {
     type Row<'a> = Row<'a>;
     type Failure = Failure;
     const TOTALS: Totals = schema::SQLITE_TOTALS;
+    const ATTENDANCE: &'static str = crate::attendance::SQLITE;
 
     async fn select<T>(
         &self,

@@ -8,10 +8,10 @@ use std::time::Duration;
 use rusqlite::{Connection, TransactionBehavior};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use wire::events::{Refusal, Request, Response};
+use wire::events::{Request, Response};
 
-use super::File;
 use super::queries::Failure;
+use super::{File, truncate_wal};
 use crate::gifts::{self, Commit, Now};
 use crate::identity::{self, Guard};
 use crate::query::{Engine as _, Query};
@@ -23,6 +23,8 @@ use crate::{requests, schema, stats};
 
 /// Longest wait for a batch: the retention may change meanwhile.
 const IDLE: Duration = Duration::from_secs(3);
+/// Pause between attempts to empty the write-ahead log after an erasure: each blocks writes while it waits for readers.
+const TRUNCATE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Writes until there are no senders any more.
 pub(super) fn run(
@@ -33,7 +35,11 @@ pub(super) fn run(
     mut status: Status,
 ) {
     let mut backlog = Backlog::new();
+    let mut truncate_at: Option<Instant> = None;
     loop {
+        if truncate_at.is_some_and(|at| at <= Instant::now()) {
+            truncate_at = remove_old_pages(&mut file);
+        }
         if backlog.wait().is_some_and(|wait| wait.is_zero()) {
             backlog.note(runtime.block_on(transact(&mut file, sums::add_portion)));
         }
@@ -55,6 +61,9 @@ pub(super) fn run(
             Ok(ledger) => {
                 timer.observe_duration();
                 status.note_commit(&batch);
+                if completes_erasure(&batch, &ledger) {
+                    truncate_at = truncate_at.or_else(|| remove_old_pages(&mut file));
+                }
                 batch.respond(ledger);
             }
             Err(why) => {
@@ -69,6 +78,18 @@ pub(super) fn run(
     {
         tracing::warn!(%error, "event store not closed cleanly");
     }
+}
+
+fn completes_erasure(batch: &Batch, outcomes: &[Outcome]) -> bool {
+    batch.ledger.iter().zip(outcomes).any(|(job, outcome)| {
+        matches!((&job.request, outcome), (Request::Erase(_), Ok(Response::Changed(0))))
+    })
+}
+
+/// Empties the write-ahead log, or returns the time of the next attempt.
+fn remove_old_pages(file: &mut File) -> Option<Instant> {
+    let is_done = file.connection().is_ok_and(|it| truncate_wal(it).unwrap_or(false));
+    (!is_done).then(|| Instant::now() + TRUNCATE_PAUSE)
 }
 
 /// Runs `work` in a transaction that excludes all other writers of the file.
@@ -128,10 +149,7 @@ async fn apply(engine: &Connection, batch: &Batch, now: Now) -> Result<Vec<Outco
             Request::Counters { room, change } => {
                 Ok(requests::change_counters(engine, room, change, now_ms).await?)
             }
-            request if let Some(changes) = requests::changes(request) => {
-                Ok(Response::Changed(engine.change(changes).await?))
-            }
-            _ => Err(Refusal::Invalid("request is not handled by the writer".to_owned())),
+            request => requests::change(engine, request).await?,
         });
     }
     let events = requests::store_events(engine, &batch.events).await?;

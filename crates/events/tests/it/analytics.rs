@@ -53,6 +53,8 @@ async fn check(store: &Store) {
     minutes(store).await;
     cursors(store).await;
     erasure(store).await;
+    erasure_of_addresses_and_late_events(store).await;
+    attendance(store).await;
 }
 
 /// Asks until the store is connected.
@@ -159,4 +161,59 @@ async fn erasure(store: &Store) {
     assert!(matches!(history, Response::History(page) if page.items.is_empty()));
     let reports = ask(store, Request::Reports { filter: all_of("e"), after: None, limit: 9 }).await;
     assert_eq!(reports, Response::Records(left[3..].to_vec()));
+}
+
+async fn erasure_of_addresses_and_late_events(store: &Store) {
+    let in_room = |kind, user, after_ms, detail: Value| Event {
+        room: Some(room("late")),
+        user: Id::clip(user),
+        ..with_detail(kind, after_ms, &detail)
+    };
+    let ban = |after_ms, target| {
+        in_room(EventKind::MODERATION, "m", after_ms, json!({"action": "ban", "target": target}))
+    };
+    let chat = |o| in_room(EventKind::CHAT, "a \"b", o, json!({"id": "m", "o": o, "text": "x"}));
+    let before = vec![ban(1, "a \"b 192.0.2.7"), ban(2, "a \"b c 192.0.2.8")];
+    ask(store, Request::StoreEvents(before)).await;
+    while ask(store, Request::Erase(Id::clip("a \"b"))).await != Response::Changed(0) {}
+    let erasure = Event { user: Id::clip("a \"b"), ..event(EventKind::ERASURE, HOUR_MS + 5) };
+    ask(store, Request::StoreEvents(vec![erasure])).await;
+    ask(store, Request::StoreEvents(vec![ban(3, "a \"b 2001:db8::1"), chat(4), chat(6)])).await;
+    let export = Request::Export { filter: all_of("late"), after: None, limit: 9 };
+    let Response::Records(left) = ask(store, export).await else { panic!() };
+    let details = left.iter().map(|record| events::export::object(record)["detail"].take());
+    assert_eq!(
+        Vec::from_iter(details.map(|detail| detail.get("target").unwrap_or(&detail["o"]).clone())),
+        [json!("a \"b"), json!("a \"b c 192.0.2.8"), json!("a \"b"), json!(6)]
+    );
+}
+
+async fn attendance(store: &Store) {
+    let view = |name, user, end_ms, detail: Value| Event {
+        room: Some(room(name)),
+        user: Id::clip(user),
+        ..with_detail(EventKind::VIEW, end_ms, &detail)
+    };
+    let views = vec![
+        view("class", "bob", 9_000, json!({"watched_ms": 2_000})),
+        view("class", "bob", 5_000, json!({"watched_ms": 4_000})),
+        view("class", "ann", 7_000, json!({})),
+        view("class", "", 7_000, json!({"watched_ms": 1})),
+        view("other", "bob", 7_000, json!({"watched_ms": 1})),
+    ];
+    ask(store, Request::StoreEvents(views)).await;
+    for (after, expected) in [
+        ("", vec![("ann", 1, 0, 7_000, 7_000)]),
+        ("ann", vec![("bob", 2, 6_000, 1_000, 9_000)]),
+        ("bob", vec![]),
+    ] {
+        let page =
+            Request::Attendance { filter: all_of("class"), after: Id::clip(after), limit: 1 };
+        let Response::Attendance(users) = ask(store, page).await else { panic!() };
+        let found = users.iter().map(|it| {
+            let (first, last) = (it.first_unix_ms - HOUR_MS, it.last_unix_ms - HOUR_MS);
+            (it.user.as_str(), it.sessions, it.watched_ms, first, last)
+        });
+        assert_eq!(Vec::from_iter(found), expected);
+    }
 }

@@ -293,7 +293,7 @@ impl ledger::Ledger for LedgerAdapter {
             }
             Kind::Report(detail) => (EventKind::REPORT, Some(detail)),
             Kind::Health(detail) => (EventKind::HEALTH, Some(detail)),
-            Kind::Message(item) => events::history::event_of(&item),
+            Kind::Message(item) => events::visibility::event_of(&item),
             Kind::Moderation { by, action, target } => {
                 let detail = serde_json::json!({ "by": by, "action": action, "target": target });
                 (EventKind::MODERATION, Some(detail))

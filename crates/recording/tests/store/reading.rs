@@ -68,6 +68,35 @@ async fn full_spool_refuses_until_uploaded() -> Result<()> {
 }
 
 #[tokio::test]
+async fn replay_has_names_and_omits_what_moderators_removed() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let fixture = Fixture::open(dir.path())?;
+    fixture.record(0..2, 5).await?;
+    let (chat, gift, act) = (EventKind::CHAT, EventKind::GIFT, EventKind::MODERATION);
+    let rose = r#"{"gift":"rose","count":1,"sender":{"n":"Giver"}}"#;
+    let events = [
+        (chat, "ann", r#"{"id":"k-1","o":1,"text":"hi","u":{"id":"ann","n":"Ann"}}"#),
+        (chat, "troll", r#"{"id":"k-2","o":2,"text":"spam"}"#),
+        (gift, "ann", rose),
+        (gift, "troll", rose),
+        (gift, "~erased", rose),
+        (act, "m", r#"{"action":"delete","target":"g2"}"#),
+        (act, "m", r#"{"action":"ban","target":"troll 2001:db8::1"}"#),
+    ];
+    let records = events.into_iter().zip(0..).map(|((kind, user, detail), id)| {
+        let (at_unix_ms, user) = (START_MS + 500 + id, wire::events::Id::clip(user));
+        let (client_info, detail) = (Default::default(), Detail::clip(detail));
+        let cursor = wire::events::Cursor { at_unix_ms, is_event: kind != gift, id };
+        let event = Event { kind, at_unix_ms, room: None, user, client_info, detail };
+        Record { cursor, node: None, event }
+    });
+    let messages = fixture.library(records.collect()).chat(&fixture.id).await?;
+    let shown = Vec::from_iter(messages.iter().map(|it| (it.user.as_str(), it.name.as_deref())));
+    assert_eq!(shown, [("ann", Some("Ann")), ("troll", Some("Giver"))]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn archived_chat_outlives_the_events() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let fixture = Fixture::open(dir.path())?;

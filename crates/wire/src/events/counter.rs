@@ -45,6 +45,19 @@ pub struct CounterRules {
     pub ttl_s: u32,
 }
 
+/// A change of some rules of an existing counter; the others stay as they are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CounterUpdate {
+    /// The counter.
+    pub name: String,
+    /// The least trusted sender that may add.
+    pub open_to: Option<Adder>,
+    /// The highest value.
+    pub max: Option<u64>,
+    /// Seconds from now until it is removed.
+    pub ttl_s: Option<u32>,
+}
+
 /// A counter. Its JSON is the stored form, and that of the API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counter {
@@ -110,6 +123,8 @@ pub enum CounterChange {
         /// Its rules.
         rules: Option<CounterRules>,
     },
+    /// Changes some rules of a counter.
+    Update(CounterUpdate),
 }
 
 /// The answer to a [`CounterChange`].
@@ -137,6 +152,7 @@ impl CounterChange {
                 Err(format!("more than {MAX_BATCH} additions at once"))
             }
             Self::Set { name, rules: Some(rules) } => rules.check(name),
+            Self::Update(update) => check_limits(update.max, update.ttl_s),
             _ => Ok(()),
         }
     }
@@ -150,12 +166,16 @@ impl CounterRules {
         if self.options.len() > MAX_OPTIONS {
             return Err(format!("a counter has up to {MAX_OPTIONS} options"));
         }
-        if self.max > Some(MAX_COUNTER_VALUE) {
-            return Err(format!("max is at most {MAX_COUNTER_VALUE}"));
-        }
-        if !(1..=MAX_COUNTER_TTL_S).contains(&self.ttl_s) {
-            return Err(format!("ttl is from 1 to {MAX_COUNTER_TTL_S} seconds"));
-        }
-        Ok(())
+        check_limits(self.max, Some(self.ttl_s))
     }
+}
+
+fn check_limits(max: Option<u64>, ttl_s: Option<u32>) -> Result<(), String> {
+    if max > Some(MAX_COUNTER_VALUE) {
+        return Err(format!("max is at most {MAX_COUNTER_VALUE}"));
+    }
+    if ttl_s.is_some_and(|ttl_s| !(1..=MAX_COUNTER_TTL_S).contains(&ttl_s)) {
+        return Err(format!("ttl is from 1 to {MAX_COUNTER_TTL_S} seconds"));
+    }
+    Ok(())
 }

@@ -31,9 +31,10 @@ impl EventKind {
     pub const REPORT: Self = Self(14);
     pub const ERASURE: Self = Self(15);
     pub const HEALTH: Self = Self(16);
+    pub const PRIVATE_EVENT: Self = Self(17);
 
     /// Every kind this build knows, in the order of their numbers.
-    pub const NAMES: [&'static str; 17] = [
+    pub const NAMES: [&'static str; 18] = [
         "join",
         "leave",
         "publish",
@@ -51,6 +52,7 @@ impl EventKind {
         "report",
         "erasure",
         "health",
+        "private_event",
     ];
 
     /// Its name; `other` for one this build does not know.

@@ -92,14 +92,22 @@ impl File {
         })
     }
 
+    /// Removes the batch. Users' data must not stay in the write-ahead log, where no erasure would reach it.
     pub(super) fn remove_batch(&mut self) -> Result<(), FileError> {
-        self.transact(|connection, bytes| {
+        let has_user_data = self.transact(|connection, bytes| {
+            let mut has_user_data = false;
             for row in oldest(connection)?.into_iter().filter(|row| row.is_sent) {
+                let event = decode_message::<Event>("Event", &row.event);
+                has_user_data |= !event.is_ok_and(|event| event.kind == EventKind::AUDIT);
                 connection.execute("DELETE FROM events WHERE id = $1", [row.id])?;
                 *bytes = bytes.saturating_sub(row.event.len());
             }
-            Ok(())
-        })
+            Ok(has_user_data)
+        })?;
+        if let Some(connection) = self.connection.as_ref().filter(|_| has_user_data) {
+            crate::sqlite::truncate_wal(connection)?;
+        }
+        Ok(())
     }
 
     fn transact<T>(
@@ -143,7 +151,9 @@ fn open(path: &Path) -> Result<(Connection, usize), FileError> {
         VERSION => {}
         found => return Err(FileError::Version { path: path.to_owned(), found }),
     }
-    connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL")?;
+    connection.execute_batch(
+        "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA secure_delete = ON",
+    )?;
     let size = "SELECT COALESCE(SUM(LENGTH(event)), 0) FROM events";
     let bytes: i64 = connection.query_row(size, [], |row| row.get(0))?;
     Ok((connection, usize::try_from(bytes).unwrap_or(0)))
