@@ -356,6 +356,15 @@ impl Rooms {
         self.sequencers.moderate(room, by, action).await
     }
 
+    /// Erases a user from the chat of all rooms at home here.
+    ///
+    /// # Errors
+    /// [`ChatError`].
+    pub async fn erase_user(&self, uid: &str) -> Result<(), ChatError> {
+        let rooms = self.registry.rooms().iter().map(|room| room.id().clone()).collect();
+        self.sequencers.erase(rooms, uid).await
+    }
+
     /// Activity of a room's members, if it is ordered here.
     pub async fn activity(&self, room: &RoomId) -> Option<RoomActivity> {
         self.sequencers.activity(room).await

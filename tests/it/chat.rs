@@ -7,6 +7,7 @@ mod frames;
 mod hostile_members;
 pub(crate) mod members;
 mod moderation;
+mod paid;
 pub(crate) mod protections;
 mod reconnects;
 mod room_state;

@@ -51,7 +51,7 @@ pub(crate) use idempotency::IdempotencyCache;
 use problem::Problem;
 use routes::{Rule, Rules};
 use telemetry::Metrics;
-pub use v1::{EventPage, EventSums};
+pub use v1::EventSums;
 
 /// The largest request body, in bytes. The API takes small JSON objects.
 pub const MAX_BODY_BYTES: usize = 64 << 10;

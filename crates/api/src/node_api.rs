@@ -3,6 +3,7 @@
 //! In: requests at any node's API, and those of other nodes. Out: the answer of this process where it is responsible,
 //! else of the node that is. So every command works at every node. The responsible node comes from the control plane.
 
+mod erasure;
 pub mod links;
 pub mod probe;
 
@@ -31,8 +32,8 @@ use wire::{
         TaskStatus, ViewerStats, Warning, clip,
     },
     room::{
-        User,
-        relay::{APPS_SINCE, OLDER_HOME},
+        Code, User,
+        relay::{APPS_SINCE, OLDER_HOME, SALES_SINCE, Verdict},
     },
     service::Serving,
 };
@@ -278,6 +279,10 @@ impl NodeApi {
             let known = client.nodes().borrow().get(&home).map(|node| node.spec.addr);
             let addr = known.ok_or(Error::Unavailable("the room's home is not in the cluster"))?;
             let request = match self.wire_version(&home, addr).await? {
+                ..SALES_SINCE if needs_sales_version(&request) => {
+                    let verdict = Verdict::invalid(Code::Unavailable, OLDER_HOME);
+                    return Ok(NodeResponse::Posted { verdict });
+                }
                 APPS_SINCE.. => request.clone(),
                 _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
             };
@@ -386,6 +391,10 @@ async fn exchange(
     sender.write_message(request).await?;
     sender.finish();
     receiver.read_response(MAX_NODE_RESPONSE_BYTES, limit).await
+}
+
+fn needs_sales_version(request: &NodeRequest) -> bool {
+    matches!(request, NodeRequest::PostMessage { what, .. } if what.needs_sales_version())
 }
 
 /// A request about a room for a home of wire version 2; none if it has no such thing.
@@ -529,6 +538,9 @@ impl Inner {
             },
             NodeRequest::Moderate { room, by, act } => {
                 origin.moderate(&room, &by, act).await.map(|()| NodeResponse::Moderated)
+            }
+            NodeRequest::EraseUser { user } => {
+                origin.erase_user(&user).await.map(|()| NodeResponse::Moderated)
             }
             NodeRequest::ChatStats { room } => {
                 Ok(NodeResponse::ChatStats { figures: origin.activity(&room).await.map(activity) })

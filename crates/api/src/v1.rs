@@ -7,6 +7,7 @@
 //! cluster where it is another node.
 
 mod analytics;
+mod attendance;
 mod cluster;
 mod condition;
 mod counters;
@@ -61,7 +62,7 @@ const RTMP_PORT: u16 = 1935;
 /// Items on a page, unless the caller asks for fewer.
 const PAGE: u16 = 100;
 
-pub use self::events::{Page as EventPage, Sums as EventSums};
+pub use self::events::Sums as EventSums;
 
 type ApiResult<T> = Result<T, Problem>;
 pub(crate) type Routes = utoipa_axum::router::OpenApiRouter<AdminState>;
@@ -89,6 +90,7 @@ pub(crate) fn tagged(tag: &str, mut routes: Routes) -> Routes {
 pub(crate) fn routes() -> Routes {
     router!("Rooms": rooms, room, place)
         .merge(analytics::routes())
+        .merge(attendance::routes())
         .merge(cluster::routes())
         .merge(counters::routes())
         .merge(events::routes())

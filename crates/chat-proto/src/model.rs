@@ -198,29 +198,6 @@ pub struct Chat {
     pub re: Option<String>,
 }
 
-/// See [`Body::Gift`].
-#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
-pub struct Gift {
-    /// The user.
-    #[prost(message, optional, tag = "1")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub u: Option<User>,
-    /// What.
-    #[prost(string, tag = "2")]
-    pub g: String,
-    /// Number of gifts, in all of a combo so far.
-    #[prost(uint32, tag = "3")]
-    pub n: u32,
-    /// The combo it goes on.
-    #[prost(string, optional, tag = "4")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub combo: Option<String>,
-    /// Time for which the combo stays open, in milliseconds.
-    #[prost(uint32, optional, tag = "5")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub end: Option<u32>,
-}
-
 /// See [`Body::Join`]: one user, or how many.
 #[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
 pub struct Join {
@@ -248,6 +225,10 @@ pub struct Clear {
     /// The user.
     #[prost(string, tag = "1")]
     pub uid: String,
+    /// Whether the user is erased, which also removes its gifts and the events addressed to it.
+    #[prost(bool, tag = "2")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub erased: bool,
 }
 
 /// See [`Body::Set`]. Under the key `mode`, the value is the JSON of [`Mode`]; under `pin`, a text.
@@ -388,6 +369,10 @@ pub struct Welcome {
     #[prost(message, optional, tag = "15")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub n: Option<CounterValues>,
+    /// For hosts: the room's gift totals.
+    #[prost(btree_map = "string, message", tag = "16")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub gifts: BTreeMap<String, GiftTotal>,
 }
 
 /// Messages that a member may send.
@@ -544,6 +529,10 @@ pub struct Batch {
     #[prost(message, optional, tag = "6")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub n: Option<CounterValues>,
+    /// For hosts: the gift totals that have changed.
+    #[prost(btree_map = "string, message", tag = "7")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub gifts: BTreeMap<String, GiftTotal>,
 }
 
 /// A room's counters.
@@ -589,6 +578,7 @@ fn counts<'de, D: Deserializer<'de>>(d: D) -> Result<BTreeMap<u32, u32>, D::Erro
 mod app;
 mod client;
 mod codec;
+mod gift;
 mod lane;
 mod report;
 
@@ -598,6 +588,7 @@ pub use app::{
 };
 pub use client::{Client, Count, Emit, Give, Hello, History, Like, Moderate, Renew, Say, Who};
 pub use codec::{BadFrame, Form, client_id, read_hello};
+pub use gift::{Gift, GiftTotal};
 pub use lane::{Code, Lane};
 
 #[cfg(test)]

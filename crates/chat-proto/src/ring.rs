@@ -87,9 +87,7 @@ impl Ring {
             self.floor = offset - 1;
         }
         self.head = offset;
-        if matches!(item.body, Some(Body::Del(_) | Body::Clear(_))) {
-            self.forget(|kept| item.deletes(kept));
-        }
+        self.apply_deletion(item);
         self.queues[queue(item.lane())].push_back(Kept::new(now_ms, item));
         self.expire(now_ms);
         true
@@ -155,14 +153,18 @@ impl Ring {
     /// The item with this id.
     #[must_use]
     pub fn find(&self, id: &str) -> Option<&Arc<Item>> {
-        self.queues.iter().flatten().map(|kept| &kept.item).find(|item| item.id == id)
+        self.iter().find(|item| item.id == id)
+    }
+
+    /// All of it, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Item>> {
+        self.queues.iter().flatten().map(|kept| &kept.item)
     }
 
     /// All of it, oldest first.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Item>> {
-        let mut all: Vec<_> =
-            self.queues.iter().flatten().map(|kept| Arc::clone(&kept.item)).collect();
+        let mut all: Vec<_> = self.iter().cloned().collect();
         all.sort_by_key(|item| item.o);
         all
     }
@@ -186,14 +188,18 @@ impl Ring {
         self.floor = if low.1 >= high.0 { low.0.min(high.0) } else { high.0 };
         self.head = high.1;
         for kept in by_offset.into_values() {
+            // A ring that was behind still has what another one has deleted.
+            self.apply_deletion(&kept.item);
             self.queues[queue(kept.item.lane())].push_back(kept);
         }
         self.expire(now_ms);
     }
 
-    fn forget(&mut self, is_gone: impl Fn(&Item) -> bool) {
-        for queue in &mut self.queues {
-            queue.retain(|kept| !is_gone(&kept.item));
+    fn apply_deletion(&mut self, item: &Item) {
+        if matches!(item.body, Some(Body::Del(_) | Body::Clear(_))) {
+            for queue in &mut self.queues {
+                queue.retain(|kept| !item.deletes(&kept.item));
+            }
         }
     }
 }
@@ -270,8 +276,18 @@ mod tests {
         let mut ring = Ring::default();
         (1..=6).for_each(|o| assert!(ring.push(0, &chat(o))));
         ring.push(0, &item(7, Body::Del(Del { ids: vec!["i2".into()] })));
-        ring.push(0, &item(8, Body::Clear(Clear { uid: "u0".into() })));
+        ring.push(0, &item(8, Body::Clear(Clear { uid: "u0".into(), erased: false })));
         assert_eq!(offsets(&ring.after(0).unwrap().items), [1, 4, 5, 7, 8]);
+    }
+
+    #[test]
+    fn union_does_not_restore_deleted_items() {
+        let mut behind = Ring::default();
+        (1..=2).for_each(|o| assert!(behind.push(0, &chat(o))));
+        let mut ahead = behind.clone();
+        ahead.push(0, &item(3, Body::Del(Del { ids: vec!["i1".into()] })));
+        behind.unite(0, &ahead.all(), ahead.floor(), ahead.head());
+        assert_eq!(offsets(&behind.all()), [2, 3]);
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Items for new members: the last messages however old, and application events within their time to live. Pure.
+//! Items for new members: the last messages however old, application events within their time to live, and gifts
+//! for hosts. Pure.
 //!
 //! The home and every edge keep one from the room's items. A new home unites those of the edges with the stored
 //! history.
@@ -9,6 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use wire::room::{Body, Item};
+
+use crate::gift_log::GiftLog;
 
 /// Limits of messages; beyond them the oldest goes, here and below.
 const CHAT: Limit = Limit { items: 50, bytes: 48 << 10 };
@@ -29,6 +32,9 @@ pub(crate) struct Backlog {
     chat: Queue,
     events: Queue,
     direct: Queue,
+    pub(crate) gifts: GiftLog,
+    /// The message whose text is pinned, so that its author is known after it has left `chat`.
+    pinned: Option<Arc<Item>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -40,7 +46,11 @@ struct Queue {
 impl Backlog {
     /// Takes the next item of the room.
     pub(crate) fn push(&mut self, item: &Arc<Item>) {
+        self.gifts.push(item);
         match &item.body {
+            Some(Body::Set(set)) if set.k == "pin" => {
+                self.pinned = self.chat.items.iter().rfind(|it| has_text(it, &set.v)).cloned();
+            }
             Some(Body::Chat(_)) => self.chat.push(item, CHAT),
             Some(Body::App(app)) if app.until.is_some() => match app.to {
                 Some(_) => self.direct.push(item, DIRECT),
@@ -57,10 +67,26 @@ impl Backlog {
 
     /// Takes items of any age and order, deletions among them.
     pub(crate) fn merge(&mut self, items: impl IntoIterator<Item = Arc<Item>>) {
-        let mut all: Vec<_> = std::mem::take(self).all().cloned().chain(items).collect();
+        let mut all: Vec<_> = self.all().cloned().chain(items).collect();
+        self.clear_queues();
         all.sort_by_key(|item| (item.ts, item.o));
         let mut seen = HashSet::new();
         all.iter().filter(|item| seen.insert(&item.id)).for_each(|item| self.push(item));
+    }
+
+    /// Takes the backlog of the home. Gifts are merged, because homes of earlier releases send none.
+    pub(crate) fn replace(&mut self, items: &[Bytes]) {
+        self.clear_queues();
+        decode(items).for_each(|item| self.push(&item));
+    }
+
+    fn clear_queues(&mut self) {
+        (self.chat, self.events, self.direct) = Default::default();
+    }
+
+    /// The message that was pinned last, if it was known then.
+    pub(crate) fn pinned(&self) -> Option<&Arc<Item>> {
+        self.pinned.as_ref()
     }
 
     /// The last messages, oldest first.
@@ -78,12 +104,14 @@ impl Backlog {
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Item>> {
-        [&self.chat, &self.events, &self.direct].into_iter().flat_map(|queue| &queue.items)
+        let queues = [&self.chat, &self.events, &self.direct].into_iter();
+        queues.flat_map(|queue| &queue.items).chain(self.gifts.combos())
     }
 
     /// All items, for another node.
     pub(crate) fn encode(&self) -> Vec<Bytes> {
-        self.all().map(|item| item.encode_shared()).collect()
+        let totals = self.gifts.totals_as_items().map(|item| item.encode_shared());
+        self.all().map(|item| item.encode_shared()).chain(totals).collect()
     }
 }
 
@@ -108,6 +136,11 @@ impl Queue {
             stays
         });
     }
+}
+
+/// Whether an item is a chat message with this text.
+pub(crate) fn has_text(item: &Item, text: &str) -> bool {
+    matches!(&item.body, Some(Body::Chat(chat)) if chat.x == text)
 }
 
 /// The items of another node that can be read.

@@ -13,6 +13,7 @@
 mod core;
 mod handshake;
 pub mod home_link;
+mod host_gifts;
 mod http_member;
 mod identity;
 mod join;

@@ -13,6 +13,7 @@
 
 mod core;
 mod emotes;
+mod erasure;
 pub mod filter;
 mod host;
 pub mod ledger;
@@ -37,18 +38,18 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tracing::{Instrument, debug, debug_span};
 use wire::endpoint::Peer;
+use wire::room::User;
 use wire::room::relay::{
     EnterRoom, FromHome, MAX_ENTER_BYTES, MAX_MESSAGE_BYTES, MemberMessage, MessageContent,
     ModerationAction, SILENCE_MS, ToHome, Verdict,
 };
-use wire::room::{Role, User};
 use wire::service::{Service, Serving, Stream, StreamKind};
 use wire::stream::{Receiver, Sender};
 use wire::{NodeId, RoomId};
 
 pub use self::core::RoomActivity;
 use self::core::{ModerationError, Rules, STATE_FULL};
-pub use self::core::{RetainedState, StreamState};
+pub use self::core::{RetainedState, StreamState, is_valid_gift};
 pub use self::emotes::EmotePattern;
 pub use self::host::{HomeRoom, Placement, RoomHost};
 use self::metrics::Metrics;
@@ -110,6 +111,7 @@ pub struct Sequencers {
     rules: watch::Sender<Rules>,
     metrics: Arc<Metrics>,
     next_edge: AtomicU64,
+    recent_erasures: erasure::RecentErasures,
     tasks: TaskTracker,
     list_status: watch::Sender<ListStatus>,
     _list: Option<AbortOnDropHandle<()>>,
@@ -157,6 +159,7 @@ impl Sequencers {
             rules,
             metrics,
             next_edge: AtomicU64::new(core::API + 1),
+            recent_erasures: erasure::RecentErasures::default(),
             tasks: TaskTracker::new(),
             list_status,
             _list: list,
@@ -354,23 +357,5 @@ impl Service for Sequencers {
             }
             .instrument(span),
         )
-    }
-}
-
-/// A gift the ledger has, as it was asked for.
-fn as_message(gift: &ledger::Gift) -> MemberMessage {
-    let role = [Role::Member, Role::Mod, Role::Host]
-        .into_iter()
-        .find(|role| format!("{role:?}").eq_ignore_ascii_case(&gift.role))
-        .unwrap_or(Role::Guest);
-    let user =
-        User { id: gift.uid.clone(), n: gift.name.clone(), r: role.into(), ..User::default() };
-    let (name, count, order) = (gift.gift.clone(), gift.count, gift.order.clone());
-    MemberMessage {
-        request: 0,
-        user: user.encode_to_vec().into(),
-        address: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        cid: gift.cid.clone(),
-        content: MessageContent::Gift { gift: name, count, order },
     }
 }

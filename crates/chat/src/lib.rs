@@ -10,5 +10,6 @@
 
 mod backlog;
 pub mod edge;
+mod gift_log;
 pub mod home;
 mod second_count;

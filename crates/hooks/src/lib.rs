@@ -78,11 +78,13 @@ pub enum Kind {
     Health,
     /// A viewer has reported a room or a message.
     Report,
+    /// A member has sent an event that is for the back-end only.
+    PrivateEvent,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -95,6 +97,7 @@ impl Kind {
         Self::Moderation,
         Self::Health,
         Self::Report,
+        Self::PrivateEvent,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -113,6 +116,7 @@ impl Kind {
             Self::Moderation => "on_moderation",
             Self::Health => "on_health",
             Self::Report => "on_report",
+            Self::PrivateEvent => "on_private_event",
         }
     }
 

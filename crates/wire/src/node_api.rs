@@ -138,6 +138,12 @@ pub enum NodeRequest {
         /// Most links in the response; at most [`MAX_LISTED_LINKS`] are returned.
         limit: u16,
     },
+    /// Erases a user from the chat of an origin's rooms; the response is [`NodeResponse::Moderated`]. Of nodes that
+    /// speak wire version [`crate::room::relay::SALES_SINCE`].
+    EraseUser {
+        /// The user.
+        user: String,
+    },
 }
 
 /// The response to a [`NodeRequest`].

@@ -205,6 +205,8 @@ async fn call_access_and_chat(api: &mut Caller) -> Result<()> {
         ("POST ~/messages", json!({"t": "gift", "c": "2", "u": user, "g": "rose", "order": "A-1"})),
         ("POST ~/messages", json!({"t": "count", "c": "3", "k": "poll", "opt": "tea"})),
         ("GET ~/counters/poll", Value::Null),
+        ("PATCH ~/counters/poll", json!({"max": 9})),
+        ("GET ~/attendance", Value::Null),
         ("GET ~/interaction", Value::Null),
         ("GET orders/A-1", Value::Null),
         ("GET reports", Value::Null),

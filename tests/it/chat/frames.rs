@@ -112,7 +112,7 @@ fn settle(value: &mut Value) {
                     ("sid", Value::String(sid)) if !sid.is_empty() => *value = json!("5e55"),
                     ("e", _) => *value = json!("k3"),
                     ("id", Value::String(id)) if !id.starts_with('~') => {
-                        let number = id.rsplit('-').next().unwrap_or_default();
+                        let number = id.split('-').nth(1).unwrap_or(id);
                         *value = json!(format!("k3-{number}"));
                     }
                     ("s", Value::Object(_)) => {

@@ -27,6 +27,10 @@ export interface Item {
   readonly pts?: number;
   readonly g?: string;
   readonly combo?: string;
+  /** Of a gift, for hosts: the price paid for its combo so far. */
+  readonly value?: number;
+  /** Of a `clear`: the user is erased, so its gifts are removed too. */
+  readonly erased?: boolean;
   readonly ids?: readonly string[];
   readonly uid?: string;
   readonly k?: string;
@@ -81,6 +85,7 @@ export interface Welcome {
   readonly lim?: { readonly chat_ms: number; readonly len: number; readonly rate: number };
   /** The room anew; absent when all that was missed comes as items. */
   readonly state?: RoomState;
+  readonly gifts?: GiftTotals;
 }
 
 /** The fields of a welcome that only the client needs. */
@@ -102,7 +107,11 @@ export interface Batch {
   readonly d?: Readonly<Record<string, number>>;
   readonly s?: Counters;
   readonly n?: NamedCounters;
+  readonly gifts?: GiftTotals;
 }
+
+/** For hosts: number and value of the room's gifts, by kind. A batch has the kinds that changed. */
+export type GiftTotals = Readonly<Record<string, { readonly n: number; readonly value: number }>>;
 
 /** Restrictions on messages; each holds when it is set. */
 export interface Mode {

@@ -164,13 +164,17 @@ fn counts_view(counts: RoomCounts) -> StatsTotals {
     }
 }
 
-/// Erase a user from the event store, exports and chat replays.
+/// Erase a user from the event store, open rooms, exports and chat replays.
 #[utoipa::path(delete, path = "/users/{id}", security(("bearer" = [Moderate])),
     params(("id" = format::Id, Path)), responses((status = 204)))]
 async fn erase(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<StatusCode> {
     let user = Id::new(id).map_err(|error| Problem::unprocessable(format!("user: {error}")))?;
-    match state.events.erase(user).await {
-        Ok(()) => Ok(StatusCode::NO_CONTENT),
+    match state.events.erase(user.clone()).await {
+        // After the store, from which a room that opens meanwhile reads its last messages.
+        Ok(()) => match state.node_api.erase_user(&state.client, user.as_str()).await {
+            Ok(()) => Ok(StatusCode::NO_CONTENT),
+            Err(error) => Err(Problem::unavailable(format!("not erased from all rooms: {error}"))),
+        },
         Err(Refusal::Invalid(why)) => Err(Problem::unprocessable(why)),
         Err(refusal) => Err(events::problem(&refusal)),
     }

@@ -12,12 +12,14 @@ use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use wire::RoomId;
-use wire::events::{Adder, Counter, CounterChange, CounterEntry, CounterRules, Name};
+use wire::events::{
+    Adder, Counter, CounterChange, CounterEntry, CounterRules, CounterUpdate, Name,
+};
 use wire::room::relay::MessageContent;
 use wire::room::{Code, User};
 
 use super::events::{event_query, page_limit, problem};
-use super::{ApiResult, Routes, messages, optional_json, room_of, router};
+use super::{ApiResult, Routes, json, messages, optional_json, room_of, router};
 use crate::{
     AdminState,
     problem::Problem,
@@ -28,7 +30,7 @@ use crate::{
 const TTL_S: u32 = 7 * 86_400;
 
 pub(super) fn routes() -> Routes {
-    router!("Counters": list, show, set, remove, entries)
+    router!("Counters": list, show, set, update, remove, entries)
 }
 
 type CounterPath = Path<(String, String, String)>;
@@ -49,6 +51,21 @@ struct NewCounter {
     #[schema(value_type = Vec<format::Identifier>)]
     options: Vec<String>,
     /// Seconds until the counter is removed; 7 days by default.
+    #[schema(value_type = Option<format::Lifetime>)]
+    ttl: Option<u32>,
+}
+
+/// Changes to the rules of a counter. Rules that are not named stay as they are.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct CounterChanges {
+    /// The least trusted kind of sender that may add; `api` closes the counter.
+    #[schema(value_type = Option<format::Adder>)]
+    open_to: Option<Adder>,
+    /// Maximum value.
+    #[schema(value_type = Option<format::Unsigned>)]
+    max: Option<u64>,
+    /// Seconds from now until the counter is removed.
     #[schema(value_type = Option<format::Lifetime>)]
     ttl: Option<u32>,
 }
@@ -100,7 +117,7 @@ async fn show(
     find(&state, &room_of(&app, &name)?, &id).await.map(Json)
 }
 
-/// Create a counter or change its rules.
+/// Create a counter, or replace all its rules.
 #[utoipa::path(put, path = "/rooms/{app}/{name}/counters/{id}", security(("bearer" = [Rooms])),
     params(("id" = format::Identifier, Path)), request_body = Option<NewCounter>,
     responses((status = 200, body = schemas::Counter)))]
@@ -113,7 +130,26 @@ async fn set(
     let room = room_of(&app, &name)?;
     let NewCounter { open_to, once, max, options, ttl } = optional_json(&headers, &body)?;
     let rules = CounterRules { open_to, once, max, options, ttl_s: ttl.unwrap_or(TTL_S) };
-    change(&state, &room, &id, Some(rules)).await?;
+    change(&state, &room, MessageContent::SetCounter { name: id.clone(), rules: Some(rules) })
+        .await?;
+    find(&state, &room, &id).await.map(Json)
+}
+
+/// Change some rules of a counter, for example to close it.
+#[utoipa::path(patch, path = "/rooms/{app}/{name}/counters/{id}", security(("bearer" = [Rooms])),
+    params(("id" = format::Identifier, Path)), request_body = CounterChanges,
+    responses((status = 200, body = schemas::Counter)))]
+async fn update(
+    State(state): State<AdminState>,
+    Path((app, name, id)): CounterPath,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Json<Counter>> {
+    let room = room_of(&app, &name)?;
+    let CounterChanges { open_to, max, ttl } = json(&headers, &body)?;
+    find(&state, &room, &id).await?;
+    let update = CounterUpdate { name: id.clone(), open_to, max, ttl_s: ttl };
+    change(&state, &room, MessageContent::UpdateCounter(update)).await?;
     find(&state, &room, &id).await.map(Json)
 }
 
@@ -126,7 +162,7 @@ async fn remove(
 ) -> ApiResult<StatusCode> {
     let room = room_of(&app, &name)?;
     find(&state, &room, &id).await?;
-    change(&state, &room, &id, None).await?;
+    change(&state, &room, MessageContent::SetCounter { name: id, rules: None }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -148,13 +184,7 @@ async fn entries(
     Ok(Json(Entries { entries, next }))
 }
 
-async fn change(
-    state: &AdminState,
-    room: &RoomId,
-    name: &str,
-    rules: Option<CounterRules>,
-) -> ApiResult<()> {
-    let what = MessageContent::SetCounter { name: name.to_owned(), rules };
+async fn change(state: &AdminState, room: &RoomId, what: MessageContent) -> ApiResult<()> {
     messages::send(state, room, "counter".to_owned(), &User::default(), what).await.map(drop)
 }
 

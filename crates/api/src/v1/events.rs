@@ -46,15 +46,15 @@ pub(super) struct EventQuery {
 }
 
 /// A page of gifts and events.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Events)]
-pub struct Page {
+struct Page {
     /// Records in the export format, oldest first.
     #[schema(value_type = Vec<schemas::Event>)]
-    pub events: Vec<Value>,
+    events: Vec<Value>,
     /// Value of `after` for the next page; null on the last page.
     #[schema(required)]
-    pub next: Option<String>,
+    next: Option<String>,
 }
 
 /// Gift totals of a time range.

@@ -4,6 +4,8 @@
 //! room's home made of it. The same id again is the same message: a shop that got no answer asks again.
 //! The application is trusted: its gifts need no signed order. Any node may be asked: it asks the home.
 
+mod sale;
+
 use auth::AdminScope::{Read, Rooms};
 use axum::{
     Json,
@@ -22,7 +24,7 @@ use wire::{
     room::{
         Code, Item, User,
         model::json_text,
-        relay::{AppEvent, MessageContent, Verdict},
+        relay::{AppEvent, MessageContent, OLDER_HOME, Verdict},
         text,
     },
 };
@@ -90,6 +92,11 @@ enum Message {
         /// ID of the shop order, which can be redeemed once.
         #[schema(value_type = Option<format::Id>)]
         order: Option<String>,
+        /// Price paid for all `n` gifts, in the smallest unit of the shop's currency.
+        #[schema(value_type = Option<format::Unsigned>)]
+        value: Option<u64>,
+        /// A signed order, as members send it. Its ID and value are used in place of `order` and `value`.
+        auth: Option<String>,
     },
     /// An application event.
     #[schema(title = "AppMessage")]
@@ -227,10 +234,16 @@ fn message(mut body: Map<String, Value>) -> ApiResult<Message> {
     let known: &[&str] = match body.get("t").and_then(Value::as_str) {
         // `to` stays, to be refused: chat is always public.
         Some("chat") => &["t", "c", "u", "x", "pts", "re", "to"],
-        Some("gift") => &["t", "c", "u", "g", "n", "order"],
+        Some("gift") => &["t", "c", "u", "g", "n", "order", "value", "auth"],
         _ => &[],
     };
-    body.retain(|name, _| known.is_empty() || known.contains(&name.as_str()));
+    body.retain(|name, field| match name.as_str() {
+        _ if known.is_empty() => true,
+        // With another type, these are still such fields of the shop.
+        "value" if !field.is_u64() => false,
+        "auth" if !field.is_string() => false,
+        name => known.contains(&name),
+    });
     serde_json::from_value(body.into()).map_err(|e| Problem::bad_request(format!("body: {e}")))
 }
 
@@ -253,8 +266,12 @@ fn content(what: Message) -> ApiResult<MessageContent> {
                 .map_err(|error| invalid(Code::BadRequest, &error.to_string()))?;
             MessageContent::chat(text, pts, re)
         }
-        Message::Gift { g, n, order, .. } => {
-            MessageContent::Gift { gift: g, count: n.unwrap_or(1), order }
+        Message::Gift { g, n, order, value, auth, .. } => {
+            let (gift, count) = (g, n.unwrap_or(1));
+            match sale::payment(order.clone(), value, auth) {
+                Some(payment) => MessageContent::Sale { gift, count, payment },
+                None => MessageContent::Gift { gift, count, order },
+            }
         }
         Message::App { k, d, lane, ttl, to, .. } => MessageContent::App(AppEvent {
             kind: k,
@@ -279,14 +296,34 @@ pub(super) async fn send(
     user: &User,
     what: MessageContent,
 ) -> ApiResult<Verdict> {
-    let user = user.encode_to_vec().into();
-    let post = NodeRequest::PostMessage { room: room.clone(), cid, user, what };
-    match ask_home(state, room, post).await? {
-        NodeResponse::Posted { verdict } => match verdict {
-            Verdict::Refused { code, retry_ms } => Err(rejection(code, retry_ms)),
-            Verdict::Invalid { code, why } => Err(invalid(code, &why)),
-            verdict => Ok(verdict),
-        },
+    let mut verdict = post(state, room, &cid, user, what.clone()).await?;
+    if let MessageContent::Sale { gift, count, payment } = what
+        && verdict == Verdict::invalid(Code::Unavailable, OLDER_HOME)
+    {
+        let sale = sale::Sale { room, cid: &cid, user, gift: &gift, count };
+        let order = sale.commit(state, payment).await?;
+        verdict =
+            post(state, room, &cid, user, MessageContent::Gift { gift, count, order }).await?;
+    }
+    match verdict {
+        Verdict::Refused { code, retry_ms } => Err(rejection(code, retry_ms)),
+        Verdict::Invalid { code: Code::Unavailable, why } => Err(Problem::unavailable(why)),
+        Verdict::Invalid { code, why } => Err(invalid(code, &why)),
+        verdict => Ok(verdict),
+    }
+}
+
+async fn post(
+    state: &AdminState,
+    room: &RoomId,
+    cid: &str,
+    user: &User,
+    what: MessageContent,
+) -> ApiResult<Verdict> {
+    let (cid, user) = (cid.to_owned(), user.encode_to_vec().into());
+    let request = NodeRequest::PostMessage { room: room.clone(), cid, user, what };
+    match ask_home(state, room, request).await? {
+        NodeResponse::Posted { verdict } => Ok(verdict),
         other => Err(unexpected(&other)),
     }
 }

@@ -83,6 +83,15 @@ impl Item {
         }
     }
 
+    /// Whether this user wrote it, is its only recipient, or is reported in it.
+    #[must_use]
+    pub fn involves(&self, uid: &str) -> bool {
+        match &self.body {
+            Some(Body::Report(report)) => report.u.as_ref().is_some_and(|user| user.id == uid),
+            _ => self.author() == Some(uid) || self.recipient() == Some(uid),
+        }
+    }
+
     /// End of its time to live, in milliseconds since 1970.
     #[must_use]
     pub fn until_unix_ms(&self) -> Option<u64> {
@@ -99,11 +108,12 @@ impl Item {
             && self.until_unix_ms().is_none_or(|until| until > now_unix_ms)
     }
 
-    /// Whether it deletes another item. Clearing a user leaves its gifts.
+    /// Whether it deletes another item. Clearing a user leaves its gifts; erasing it does not.
     #[must_use]
     pub fn deletes(&self, other: &Self) -> bool {
         match &self.body {
             Some(Body::Del(del)) => del.ids.contains(&other.id),
+            Some(Body::Clear(clear)) if clear.erased => other.involves(&clear.uid),
             Some(Body::Clear(clear)) => {
                 other.lane() != Lane::Money && other.author() == Some(clear.uid.as_str())
             }

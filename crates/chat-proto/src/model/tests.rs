@@ -35,10 +35,18 @@ fn body() -> impl Strategy<Value = Body> {
         (user(), text(), prop::option::of(number()), prop::option::of(any::<u32>()))
             .prop_map(|(u, x, pts, n)| Body::Chat(Chat { u, re: n.map(|_| x.clone()), x, pts, n })),
         (user(), text(), any::<u32>(), prop::option::of(text()), prop::option::of(any::<u32>()))
-            .prop_map(|(u, g, n, combo, end)| Body::Gift(Gift { u, g, n, combo, end })),
+            .prop_map(|(u, g, n, combo, end)| Body::Gift(Gift {
+                u,
+                g,
+                n,
+                combo,
+                end,
+                value: end.map(u64::from),
+                total: None
+            })),
         (user(), prop::option::of(any::<u32>())).prop_map(|(u, n)| Body::Join(Join { u, n })),
         prop::collection::vec(text(), 0..3).prop_map(|ids| Body::Del(Del { ids })),
-        text().prop_map(|uid| Body::Clear(Clear { uid })),
+        text().prop_map(|uid| Body::Clear(Clear { erased: uid.is_empty(), uid })),
         (text(), text(), number()).prop_map(|(k, v, ver)| Body::Set(Set { k, v, ver })),
         text().prop_map(|s| Body::Stream(Stream { s })),
         (user(), text()).prop_map(|(u, x)| Body::Wait(Chat { u, x, ..Chat::default() })),
@@ -121,6 +129,7 @@ fn server() -> impl Strategy<Value = Server> {
                     may: vec!["chat".into()],
                     until: recovered.then_some(9),
                     n: None,
+                    gifts: [("rose".into(), GiftTotal { n: 2, value: 20 })].into(),
                 }))
             }),
         (text(), text(), prop::option::of(number()), text())
@@ -144,7 +153,7 @@ fn server() -> impl Strategy<Value = Server> {
             })),
         (number(), items(), stats(), counts(), counters()).prop_map(|(o, m, s, d, n)| {
             let e = m.first().map(|item| item.id.clone());
-            Server::B(Batch { o, m, s, d, e, n })
+            Server::B(Batch { o, m, s, d, e, n, gifts: BTreeMap::new() })
         }),
         Just(Server::Ping(Empty {})),
         (any::<u32>(), prop::option::of(any::<u32>()), prop::collection::vec(text(), 0..3))

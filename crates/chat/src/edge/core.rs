@@ -17,11 +17,13 @@ use wire::room::model::{
     Welcome,
 };
 use wire::room::relay::{Counters, EdgePast, FromHome, MAX_LISTED, ModerationTarget, RoomState};
+use wire::room::ring::PAID_MS;
 use wire::room::text::MAX_MESSAGE;
 use wire::room::{Body, Census, Item, Ring, Role, User};
 
 use super::ClientSource;
 use super::RoomPace;
+use super::host_gifts::{HostGifts, HostTick};
 use super::message_limits::{CHAT_MS, CHAT_RATE, MessageLimits};
 use super::moderation_queue::ModerationQueue;
 use super::sampler::{Sampler, Selection, Tier};
@@ -82,6 +84,8 @@ pub(crate) struct TickContent {
     pub(crate) merged: u32,
     /// Items for single users.
     pub(crate) direct: HashMap<String, Vec<Item>>,
+    /// Gifts for hosts.
+    pub(crate) for_hosts: HostTick,
 }
 
 #[derive(Debug)]
@@ -108,6 +112,7 @@ pub(crate) struct Core {
     epoch_is_news: bool,
     last_tick_ms: Option<u64>,
     backlog: Backlog,
+    host_gifts: HostGifts,
     /// Items of the next tick for single users; the home limits their rate.
     direct: HashMap<String, Vec<Item>>,
     counters: CounterValues,
@@ -146,6 +151,7 @@ impl Core {
             epoch_is_news: false,
             last_tick_ms: None,
             backlog: Backlog::default(),
+            host_gifts: HostGifts::default(),
             direct: HashMap::new(),
             counters: CounterValues::default(),
             counters_are_news: false,
@@ -189,10 +195,7 @@ impl Core {
                     }
                 }
             }
-            FromHome::Backlog(items) => {
-                self.backlog = Backlog::default();
-                backlog::decode(&items).for_each(|item| self.backlog.push(&item));
-            }
+            FromHome::Backlog(items) => self.backlog.replace(&items),
             FromHome::NamedCounters(counters) => {
                 let values = counters
                     .into_iter()
@@ -243,10 +246,12 @@ impl Core {
     fn apply_item(&mut self, item: Arc<Item>) {
         match &item.body {
             Some(Body::Set(set)) => drop(self.state.set(set)),
+            Some(Body::Clear(clear)) if clear.erased => self.moderation.erase(&clear.uid),
             Some(Body::Stream(stream)) => self.state.live = stream.s != "ended",
             _ => {}
         }
         self.backlog.push(&item);
+        self.host_gifts.push(&item);
         match item.recipient() {
             Some(uid) if self.is_connected(uid) => {
                 self.direct.entry(uid.to_owned()).or_default().push(Item::clone(&item));
@@ -431,6 +436,7 @@ impl Core {
             || self.epoch_is_news
             || self.stats_are_due(now_ms)
             || !self.direct.is_empty()
+            || self.host_gifts.has_news(self.backlog.gifts.totals())
             || self.counters_are_due(now_ms)
     }
 
@@ -458,8 +464,10 @@ impl Core {
     pub(crate) fn tick(&mut self, now_ms: u64, is_reduced: bool) -> TickContent {
         self.last_tick_ms = Some(now_ms);
         let tier = self.tier(is_reduced);
-        let Selection { items, left_out: d, merged } = self.sampler.tick(now_ms, tier);
-        let m = items.into_iter().map(Arc::unwrap_or_clone).collect();
+        let Selection { items, left_out: d, merged, gifts_left_out } =
+            self.sampler.tick(now_ms, tier);
+        let m = items.iter().map(|item| item.for_role(Role::Member)).collect();
+        let for_hosts = self.host_gifts.tick(self.backlog.gifts.totals(), gifts_left_out);
         let mut s = None;
         if self.stats_are_due(now_ms) {
             self.stats_shown = (self.stats, now_ms);
@@ -477,7 +485,8 @@ impl Core {
             self.counters.clone()
         });
         let direct = std::mem::take(&mut self.direct);
-        TickContent { batch: Batch { o, m, s, d, e, n }, direct, remove, for_moderators, merged }
+        let batch = Batch { o, m, s, d, e, n, ..Batch::default() };
+        TickContent { batch, direct, remove, for_moderators, merged, for_hosts }
     }
 
     /// The answer to a hello.
@@ -497,7 +506,7 @@ impl Core {
             (Some(_), Some(_)) => ResumeOutcome::Recovered,
             (Some(_), None) => ResumeOutcome::Lost,
         };
-        let state = missed.is_none().then(|| self.snapshot(now_ms, now_unix_ms, &user.id));
+        let state = missed.is_none().then(|| self.snapshot(now_ms, now_unix_ms, user));
         let mut missed = missed.unwrap_or_default();
         missed.items.retain(|item| item.is_visible_to(&user.id, now_unix_ms));
         let chat_ms = if user.r() >= Role::Mod { CHAT_MS / 10 } else { CHAT_MS };
@@ -510,13 +519,17 @@ impl Core {
             recovered: resumed == ResumeOutcome::Recovered,
             lim: Some(Limits { chat_ms, len: MAX_MESSAGE as u32, rate: CHAT_RATE }),
             state,
-            m: missed.items.into_iter().map(Arc::unwrap_or_clone).collect(),
+            m: missed.items.iter().map(|item| item.for_role(user.r())).collect(),
             d: missed.left_out,
             edges,
             s: Some(self.stats),
             may: Vec::new(),
             until: None,
             n: (!self.counters.all.is_empty()).then(|| self.counters.clone()),
+            gifts: match user.r() {
+                Role::Host => self.backlog.gifts.totals().clone(),
+                _ => Default::default(),
+            },
         };
         (welcome, resumed)
     }
@@ -529,9 +542,16 @@ impl Core {
         holds.then_some(position.o)
     }
 
-    fn snapshot(&self, now_ms: u64, now_unix_ms: u64, uid: &str) -> State {
-        let paid = self.ring.gifts(now_ms).into_iter().map(Arc::unwrap_or_clone).collect();
-        let (chat, app) = (self.backlog.chat(), self.backlog.events(uid, now_unix_ms));
+    fn snapshot(&self, now_ms: u64, now_unix_ms: u64, user: &User) -> State {
+        let paid = match user.r() {
+            Role::Host => {
+                let combos = self.backlog.gifts.combos().iter();
+                combos.filter(|it| it.ts.saturating_add(PAID_MS) > now_unix_ms).cloned().collect()
+            }
+            _ => self.ring.gifts(now_ms),
+        };
+        let paid = paid.iter().map(|item| item.for_role(user.r())).collect();
+        let (chat, app) = (self.backlog.chat(), self.backlog.events(&user.id, now_unix_ms));
         let mode = serde_json::from_str::<Mode>(self.state.get("mode")).unwrap_or_default();
         let pin = Some(self.state.get("pin").to_owned()).filter(|pin| !pin.is_empty());
         let others = self

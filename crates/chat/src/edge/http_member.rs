@@ -194,7 +194,7 @@ impl EventStream {
                     self.position.e = epoch.to_owned();
                 }
                 self.position.o = tick.offset();
-                let json = tick.json(&self.member.user.id, self.member.permissions.moderate);
+                let json = tick.json(&self.member.user, self.member.permissions.moderate);
                 let event = event(&self.position, &json);
                 if self.member.is_targeted(&tick.remove) {
                     return Some([event, self.end(CloseReason::Removed)].concat().into());

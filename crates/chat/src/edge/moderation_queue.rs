@@ -56,6 +56,13 @@ impl ModerationQueue {
         self.reports.retain(|(at, _)| at + HELD_MS > now_ms);
     }
 
+    /// Forgets the messages of an erased user, and the reports that quote them.
+    pub(crate) fn erase(&mut self, uid: &str) {
+        self.held.retain(|(_, item)| !item.involves(uid));
+        self.reports.retain(|(_, item)| !item.involves(uid));
+        self.new.retain(|item| !item.involves(uid));
+    }
+
     /// Whether there is something to tell.
     pub(crate) fn has_new(&self) -> bool {
         !self.new.is_empty()

@@ -2,8 +2,8 @@
 //!
 //! In: items as they come from the home, how many members there are, the time. Out: for each tick the items to show
 //! and the number left out, by lane. Control is never left out; gifts and trusted voices wait a little and are
-//! counted when they waited too long; chat is sampled by weight, one message a user, equal texts merged; arrivals
-//! are the first to go.
+//! counted when too many wait, the cheapest gifts first; chat is sampled by weight, one message a user, equal texts
+//! merged; arrivals are the first to go.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -14,12 +14,13 @@ use rand::rngs::SmallRng;
 use wire::room::{Body, Item, Lane, Role};
 
 use super::RoomPace;
+use crate::gift_log::cheapest;
 
 /// Gifts shown a second; combos count once.
 const MONEY_PER_SECOND: f64 = 10.0;
 /// Messages of the host and moderators shown a second.
 const TRUSTED_PER_SECOND: f64 = 5.0;
-/// Gifts that wait: two seconds' worth. Beyond, the oldest is counted as left out.
+/// Gifts that wait: two seconds' worth. Beyond, the cheapest is counted as left out.
 const MAX_MONEY: usize = 20;
 /// Trusted messages that wait: a second's worth. Beyond, the oldest is counted as left out.
 const MAX_TRUSTED: usize = 5;
@@ -85,6 +86,8 @@ pub(crate) struct Selection {
     pub(crate) left_out: BTreeMap<u32, u32>,
     /// Messages that are shown as part of another.
     pub(crate) merged: u32,
+    /// Gifts among the items of their lane that are left out.
+    pub(crate) gifts_left_out: u32,
 }
 
 /// A text that was shown, and how often it was said since.
@@ -104,6 +107,7 @@ pub(crate) struct Sampler {
     chat: Vec<Arc<Item>>,
     ambient: VecDeque<Arc<Item>>,
     left_out: BTreeMap<u32, u32>,
+    gifts_left_out: u32,
     /// Number of items that may be shown now: money, trusted, chat.
     allowance: [f64; 3],
     last_ms: u64,
@@ -123,6 +127,7 @@ impl Sampler {
             chat: Vec::new(),
             ambient: VecDeque::new(),
             left_out: BTreeMap::new(),
+            gifts_left_out: 0,
             allowance: [MONEY_PER_SECOND, TRUSTED_PER_SECOND, f64::MAX],
             last_ms: 0,
             recent_texts: HashMap::new(),
@@ -139,8 +144,7 @@ impl Sampler {
                 self.control.push(item);
             }
             Lane::Money => {
-                if let Some(waiting) =
-                    self.money.iter_mut().find(|known| is_same_combo(known, &item))
+                if let Some(waiting) = self.money.iter_mut().find(|known| known.shares_combo(&item))
                 {
                     // Its count has all of the earlier one's.
                     *waiting = item;
@@ -148,7 +152,8 @@ impl Sampler {
                 }
                 self.money.push_back(item);
                 if self.money.len() > MAX_MONEY {
-                    self.money.pop_front();
+                    let dropped = cheapest(&self.money).and_then(|at| self.money.remove(at));
+                    self.gifts_left_out += u32::from(dropped.is_some_and(|it| it.gift().is_some()));
                     self.leave_out(Lane::Money);
                 }
             }
@@ -219,6 +224,7 @@ impl Sampler {
         }
         chosen.items.sort_by_key(|item| item.o.unwrap_or(u64::MAX));
         chosen.left_out = std::mem::take(&mut self.left_out);
+        chosen.gifts_left_out = std::mem::take(&mut self.gifts_left_out);
         self.shown_ms.retain(|_, at| *at + SHOWN_LATELY_MS > now_ms);
         chosen
     }
@@ -304,7 +310,7 @@ impl Sampler {
     /// Removes a deleted item that was not shown yet.
     fn take_back(&mut self, item: &Item) {
         let is_gone = |known: &Item| item.deletes(known);
-        self.money.retain(|known| matches!(known.body, Some(Body::Gift(_))) || !is_gone(known));
+        self.money.retain(|known| !is_gone(known));
         self.chat.retain(|known| !is_gone(known));
         self.trusted.retain(|known| !is_gone(known));
         for repeats_recent_text in self.recent_texts.values_mut() {
@@ -321,13 +327,6 @@ fn take(waiting: &mut VecDeque<Arc<Item>>, charge: &mut f64) -> Vec<Arc<Item>> {
     let count = (*charge as usize).min(waiting.len());
     *charge -= count as f64;
     waiting.drain(..count).collect()
-}
-
-fn is_same_combo(a: &Item, b: &Item) -> bool {
-    match (&a.body, &b.body) {
-        (Some(Body::Gift(a)), Some(Body::Gift(b))) => a.combo.is_some() && a.combo == b.combo,
-        _ => false,
-    }
 }
 
 /// The item, as said so many times.
@@ -470,11 +469,32 @@ mod tests {
     }
 
     #[test]
+    fn cheap_gifts_are_left_out_first() {
+        let mut sampler = sampler();
+        for o in 1..=120 {
+            let value = Some(if o % 12 == 1 { 5_000 } else { 10 });
+            let body = Some(Body::Gift(Gift { value, ..Gift::default() }));
+            sampler.push(Arc::new(Item { body, id: format!("g{o}"), o: Some(o), ts: 0 }));
+        }
+        let shown = [0, 1_000].map(|ms| sampler.tick(ms, Tier::of(10, false)).items).concat();
+        assert_eq!(shown.iter().filter(|item| item.value() == 5_000).count(), 10);
+    }
+
+    #[test]
+    fn deleted_gifts_are_not_shown() {
+        let mut sampler = sampler();
+        sampler.push(gift(1, "c", 1));
+        let body = Some(Body::Del(wire::room::model::Del { ids: vec!["g1".into()] }));
+        sampler.push(Arc::new(Item { body, id: "d".into(), o: Some(2), ts: 0 }));
+        assert_eq!(sampler.tick(50, Tier::of(10, false)).items.len(), 1);
+    }
+
+    #[test]
     fn deleted_items_are_not_shown() {
         let mut sampler = sampler();
         sampler.push(chat(1, 1, "oops"));
         sampler.push(chat(2, 2, "fine"));
-        let body = Some(Body::Clear(Clear { uid: "u1".into() }));
+        let body = Some(Body::Clear(Clear { uid: "u1".into(), erased: false }));
         sampler.push(Arc::new(Item { body, id: "c".into(), o: Some(3), ts: 0 }));
         let shown: Vec<_> = sampler.tick(50, Tier::of(10, false)).items;
         assert_eq!(shown.iter().map(|i| i.o.unwrap()).collect::<Vec<_>>(), [2, 3]);

@@ -11,9 +11,10 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use wire::room::model::{Batch, Form};
 use wire::room::relay::ModerationTarget;
-use wire::room::{Item, Lane, Server};
+use wire::room::{Item, Lane, Role, Server, User};
 
 use super::core::TickContent;
+use super::host_gifts::HostTick;
 use transport::websocket::deflate::deflated;
 use transport::websocket::frame::{self, Opcode};
 
@@ -45,22 +46,32 @@ pub(crate) struct Tick {
     for_moderators: Option<Box<(Batch, [OnceLock<Bytes>; 4])>>,
     /// Items for single users.
     direct: HashMap<String, Vec<Item>>,
+    for_hosts: HostTick,
 }
 
 impl Tick {
     pub(crate) fn new(at: Instant, made: TickContent) -> Self {
-        let TickContent { batch, remove, for_moderators, direct, merged: _ } = made;
+        let TickContent { batch, remove, for_moderators, direct, for_hosts, merged: _ } = made;
         let bytes = prost::Message::encoded_len(&batch);
         let for_moderators = (!for_moderators.is_empty()).then(|| {
             let batch = Batch { o: batch.o, m: for_moderators, ..Batch::default() };
             Box::new((batch, Default::default()))
         });
-        Self { at, batch, bytes, remove, frames: Default::default(), for_moderators, direct }
+        Self {
+            at,
+            batch,
+            bytes,
+            remove,
+            frames: Default::default(),
+            for_moderators,
+            direct,
+            for_hosts,
+        }
     }
 
     /// Whether all its items are for moderators or single users.
     pub(crate) fn is_private(&self) -> bool {
-        let Batch { m, s, d, e, n, o: _ } = &self.batch;
+        let Batch { m, s, d, e, n, o: _, gifts: _ } = &self.batch;
         (self.for_moderators.is_some() || self.has_direct())
             && m.is_empty()
             && s.is_none()
@@ -74,11 +85,18 @@ impl Tick {
         !self.direct.is_empty()
     }
 
-    /// The batch of a user that has items of its own in this tick.
-    pub(crate) fn batch_of(&self, uid: &str) -> Option<Batch> {
-        let own = self.direct.get(uid)?;
-        let mut batch = self.batch.clone();
-        batch.m.extend_from_slice(own);
+    /// The batch of a user for whom it differs from that of all members.
+    pub(crate) fn batch_of(&self, user: &User, lean: bool) -> Option<Batch> {
+        let own = self.direct.get(&user.id);
+        let has_gifts = user.r() == Role::Host && self.for_hosts.changes(&self.batch);
+        if own.is_none() && !has_gifts {
+            return None;
+        }
+        let mut batch = if lean { self.lean() } else { self.batch.clone() };
+        if has_gifts {
+            self.for_hosts.apply(&mut batch);
+        }
+        batch.m.extend(own.into_iter().flatten().cloned());
         batch.m.sort_by_key(|item| item.o.unwrap_or(u64::MAX));
         Some(batch)
     }
@@ -103,8 +121,8 @@ impl Tick {
     }
 
     /// The tick as a JSON payload, for an event stream; with what only moderators are sent, for one.
-    pub(crate) fn json(&self, uid: &str, moderates: bool) -> Vec<u8> {
-        let mut batch = self.batch_of(uid).unwrap_or_else(|| self.batch.clone());
+    pub(crate) fn json(&self, user: &User, moderates: bool) -> Vec<u8> {
+        let mut batch = self.batch_of(user, false).unwrap_or_else(|| self.batch.clone());
         if let Some(for_moderators) = self.for_moderators.as_ref().filter(|_| moderates) {
             batch.m.extend(for_moderators.0.m.iter().cloned());
         }

@@ -9,8 +9,10 @@ mod app_events;
 mod chat;
 mod counters;
 mod counts;
+mod erasure;
 mod expiry;
 mod gifts;
+mod inherited;
 mod keys;
 mod moderation;
 mod persistence;
@@ -39,8 +41,11 @@ use wire::{Epoch, RoomId};
 use self::counters::NamedCounters;
 use self::counts::AudienceCounts;
 pub use self::counts::RoomActivity;
+pub(crate) use self::erasure::Erasure;
 use self::expiry::Expiry;
 use self::gifts::Gifts;
+pub use self::gifts::is_valid_gift;
+use self::inherited::Inherited;
 pub(crate) use self::moderation::ModerationError;
 use self::persistence::Persistence;
 pub(crate) use self::persistence::STATE_FULL;
@@ -196,6 +201,8 @@ pub(crate) struct Core {
     recovery: Option<Recovery>,
     counts: AudienceCounts,
     gifts: Gifts,
+    inherited: Inherited,
+    missed_erasures: Vec<Erasure>,
     reviews: Reviews,
     reports: Reports,
     rules: Rules,
@@ -232,6 +239,8 @@ impl Core {
             recovery: moved.then(|| Recovery::new(now)),
             counts: AudienceCounts::default(),
             gifts: Gifts::default(),
+            inherited: Inherited::new(),
+            missed_erasures: Vec::new(),
             reviews: Reviews::default(),
             reports: Reports::new(),
             rules,
@@ -280,6 +289,7 @@ impl Core {
     pub(crate) fn load_history(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
         let stored: Vec<_> = backlog::decode(items).collect();
         self.restored.add(&stored);
+        self.inherited.add(&stored);
         // The ring has deletions that may not be stored yet.
         self.backlog.merge(stored.into_iter().chain(self.ring.all()));
         if self.recovery.is_none() {
@@ -405,6 +415,7 @@ impl Core {
             self.expire_keys(now, out);
             self.counters.poll(now, out);
             self.check_restored(now, out);
+            self.place_unplaced(now, out);
         }
         self.save(now, out);
         self.counts.poll(now, out);
@@ -451,9 +462,9 @@ impl Core {
         let message = AuthoredMessage { user, message, client_info };
         let verdict = match &message.message.content {
             MessageContent::App(event) => Some(self.app_event(now, edge, &message, event, out)),
-            MessageContent::Count { .. } | MessageContent::SetCounter { .. } => {
-                self.change_counter(now, edge, message, out)
-            }
+            MessageContent::Count { .. }
+            | MessageContent::SetCounter { .. }
+            | MessageContent::UpdateCounter(_) => self.change_counter(now, edge, message, out),
             &MessageContent::History { before, limit } => {
                 let is_free = self.history_pages.take(MAX_PAGES_PER_SECOND, now.ms);
                 out.extend(is_free.then_some(Output::History { edge, request, before, limit }));
@@ -467,7 +478,9 @@ impl Core {
                 let report = Report { reason, note, message: id.clone(), ..Report::default() };
                 Some(self.report(now, &message, report, out))
             }
-            MessageContent::Gift { .. } => self.handle_gift(now, edge, &message, out),
+            MessageContent::Gift { .. } | MessageContent::Sale { .. } => {
+                self.handle_gift(now, edge, &message, out)
+            }
         };
         if let Some(verdict) = verdict {
             self.answer_all(vec![(edge, request)], verdict, out);
@@ -593,6 +606,11 @@ impl<K: Clone + Eq + std::hash::Hash, V> Recent<K, V> {
 
     fn get(&self, key: &K) -> Option<&V> {
         self.values.get(key)
+    }
+
+    fn remove_keys(&mut self, is_removed: impl Fn(&K) -> bool) {
+        self.values.retain(|key, _| !is_removed(key));
+        self.order.retain(|key| !is_removed(key));
     }
 
     fn insert(&mut self, key: K, value: V) {

@@ -126,7 +126,7 @@ pub struct Gift {
     pub count: u32,
     /// The shop's order, if one came with it; checked by the home before this.
     pub order: Option<String>,
-    /// Price paid, in the smallest unit of the shop's currency, by its order; else 0.
+    /// Price paid, in the smallest unit of the shop's currency, by its order or the API; else 0.
     pub value: u64,
     /// Source of the giver's connection.
     pub client_info: ClientInfo,
@@ -235,6 +235,8 @@ pub enum EventKind {
     },
     /// A message or an application event has its place in the order.
     Message(Arc<Item>),
+    /// A member sent an event that is for the back-end only.
+    PrivateEvent(Box<Item>),
     /// A viewer reported the room or a message, with these details.
     Report(serde_json::Value),
     /// The health of the stream changed to this.

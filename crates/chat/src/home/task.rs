@@ -26,14 +26,13 @@ use wire::room::relay::{
 };
 use wire::room::{Code, text};
 
-use super::StreamState;
 use super::core::{
     API, AuthoredMessage, Core, EdgeId, ModerationError, Now, Output, RoomActivity, Rules,
 };
 use super::host::{HomeRoom, Placement};
 use super::ledger::{Committed, Event, EventKind, Gift, LedgerError};
 use super::records::{Entry, Written};
-use super::{Sequencers, as_message};
+use super::{Sequencers, StreamState};
 use crate::second_count::SecondCount;
 
 /// Inputs of one room before their senders wait.
@@ -61,6 +60,8 @@ pub(super) enum Input {
         oneshot::Sender<Result<oneshot::Receiver<Verdict>, ModerationError>>,
     ),
     Activity(oneshot::Sender<RoomActivity>),
+    /// An erasure of a user; the answer is whether the room was ready for it.
+    Erase(String, oneshot::Sender<bool>),
 }
 
 /// The way to an edge.
@@ -76,6 +77,8 @@ pub(super) struct EdgeLink {
 enum Answered {
     Committed(Gift, Result<Committed, LedgerError>),
     Found(Gift, Result<Option<Committed>, LedgerError>),
+    /// Gifts that the ledger has without a place.
+    Unplaced(Vec<Committed>),
     /// The application's verdict on a message.
     Reviewed(u64, Review),
     Records(Vec<Entry>),
@@ -106,6 +109,7 @@ pub(super) struct Task {
     empty_since: Option<Instant>,
     out: Vec<Output>,
     logged_orders: SecondCount,
+    is_recovering_gifts: bool,
     /// Time of the last warning about a full room state.
     warned_full: Option<Instant>,
 }
@@ -123,6 +127,7 @@ impl Task {
         let moved = room.has_moved() && retained.is_none();
         let now = now(started);
         let mut core = Core::new(now, room.id().clone(), room.epoch(), moved, known);
+        core.set_missed_erasures(shared.recent_erasures.list());
         if let Some(retained) = retained {
             core.restore(now, retained);
         }
@@ -142,6 +147,7 @@ impl Task {
             empty_since: Some(started),
             out: Vec::new(),
             logged_orders: SecondCount::default(),
+            is_recovering_gifts: false,
             warned_full: None,
         }
     }
@@ -210,7 +216,17 @@ impl Task {
     fn answered(&mut self, answered: Answered) {
         let (now, out) = (now(self.started), &mut self.out);
         match answered {
-            Answered::Committed(gift, result) => self.core.committed(now, &gift, result, out),
+            Answered::Committed(gift, result) => {
+                let is_in_doubt = matches!(result, Err(LedgerError::Unavailable { .. }));
+                self.core.committed(now, &gift, result, out);
+                if is_in_doubt {
+                    self.recover_gifts();
+                }
+            }
+            Answered::Unplaced(gifts) => {
+                self.is_recovering_gifts = false;
+                self.core.set_unplaced(gifts);
+            }
             Answered::Found(gift, result) => self.core.found(now, &gift, result, out),
             Answered::Reviewed(number, word) => self.core.reviewed(now, number, word, out),
             Answered::Records(entries) => {
@@ -286,6 +302,9 @@ impl Task {
                 });
                 // The caller may have hung up.
                 let _ = answer.send(done);
+            }
+            Input::Erase(uid, answer) => {
+                let _ = answer.send(self.core.erase(now, &uid, &mut self.out));
             }
             Input::Activity(answer) => {
                 let _ = answer.send(self.core.activity());
@@ -416,12 +435,13 @@ impl Task {
         });
     }
 
-    /// Gives out what a home before this one committed and did not give out, as soon as the ledger says
-    /// what that is.
+    /// Asks the ledger, until it responds, for the gifts that were committed and not given out.
     fn recover_gifts(&mut self) {
         let Some(ledger) = self.shared.ledger.clone() else { return };
-        let (room, shared) = (self.id.clone(), Arc::clone(&self.shared));
-        let epoch = self.room.epoch();
+        if std::mem::replace(&mut self.is_recovering_gifts, true) {
+            return;
+        }
+        let (room, epoch) = (self.id.clone(), self.room.epoch());
         self.commits.spawn(async move {
             let left = loop {
                 match ledger.unmarked(room.clone(), epoch).await {
@@ -436,10 +456,7 @@ impl Task {
                     }
                 }
             };
-            for committed in left {
-                shared.resend(&room, committed).await;
-            }
-            None
+            Some(Answered::Unplaced(left))
         });
     }
 
@@ -450,6 +467,12 @@ impl Task {
                 by,
                 || json!({"action": action, "target": target}),
             );
+        }
+        if let EventKind::PrivateEvent(item) = &kind
+            && let Ok(fields) = serde_json::to_value(item)
+        {
+            let detail = || json!({"id": fields["id"], "k": fields["k"], "d": fields["d"]});
+            self.notify(hooks::Kind::PrivateEvent, &uid, detail);
         }
         if let EventKind::Report(detail) = &kind {
             self.notify(hooks::Kind::Report, &uid, || detail.clone());
@@ -507,18 +530,6 @@ impl Task {
                 false
             }
         }
-    }
-}
-
-impl Sequencers {
-    /// Has a gift given out that an earlier home left.
-    async fn resend(&self, room: &RoomId, committed: Committed) {
-        let Some(inbox) = self.inbox(room) else { return };
-        let gift = committed.gift;
-        let message = as_message(&gift);
-        let (answer, _) = oneshot::channel();
-        // By the ordinary path: the ledger finds it committed and without a place.
-        let _ = inbox.send(Input::Post(Box::new(message), answer)).await;
     }
 }
 

@@ -294,6 +294,9 @@ impl ledger::Ledger for LedgerAdapter {
             Kind::Report(detail) => (EventKind::REPORT, Some(detail)),
             Kind::Health(detail) => (EventKind::HEALTH, Some(detail)),
             Kind::Message(item) => events::visibility::event_of(&item),
+            Kind::PrivateEvent(item) => {
+                (EventKind::PRIVATE_EVENT, events::visibility::event_of(&item).1)
+            }
             Kind::Moderation { by, action, target } => {
                 let detail = serde_json::json!({ "by": by, "action": action, "target": target });
                 (EventKind::MODERATION, Some(detail))

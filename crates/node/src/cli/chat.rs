@@ -93,9 +93,12 @@ pub(super) struct Counter {
     target: Target,
     /// The counter; without it, all are listed
     name: Option<String>,
-    /// Create it or change its rules, as in {"open_to":"members","once":true,"max":100}
+    /// Create it or replace all its rules, as in {"open_to":"members","once":true,"max":100}
     #[arg(value_name = "JSON", value_parser = json_value, group = "action")]
     rules: Option<Value>,
+    /// Change only these rules, as in {"open_to":"api"}
+    #[arg(long, value_name = "JSON", value_parser = json_value, requires = "name", group = "action")]
+    update: Option<Value>,
     /// Write its entries, one JSON object a line
     #[arg(long, requires = "name", group = "action")]
     entries: bool,
@@ -177,7 +180,7 @@ fn show_history(page: &Value, ask: &Ask) {
 }
 
 fn counter(command: Counter, sources: Sources) -> anyhow::Result<()> {
-    let Counter { target, name, rules, entries, remove } = command;
+    let Counter { target, name, rules, update, entries, remove } = command;
     let client = Client::new(&target.ask, sources)?;
     let one = name.as_ref().map(|name| format!("/{}", escaped(name))).unwrap_or_default();
     let path = target.path(&format!("counters{one}"));
@@ -195,9 +198,10 @@ fn counter(command: Counter, sources: Sources) -> anyhow::Result<()> {
         }
         return Ok(());
     }
-    let answer: Value = match rules {
-        Some(rules) => client.put(&path, &rules)?,
-        None => client.get(&path)?,
+    let answer: Value = match (rules, update) {
+        (Some(rules), _) => client.put(&path, &rules)?,
+        (None, Some(changes)) => client.patch(&path, &changes)?,
+        (None, None) => client.get(&path)?,
     };
     let counters = answer.get("counters").map_or(std::slice::from_ref(&answer), list);
     let row = |counter: &Value| {

@@ -99,6 +99,19 @@ impl Client {
         Ok(serde_json::from_slice(&answer)?)
     }
 
+    /// `PATCH path` with `body` as JSON.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub(super) fn patch<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> anyhow::Result<T> {
+        let answer = self.send(Method::PATCH, path, serde_json::to_vec(body)?)?;
+        Ok(serde_json::from_slice(&answer)?)
+    }
+
     /// `POST path` with `body` as JSON, where there is nothing to answer but success.
     ///
     /// # Errors

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::{Subcommand, ValueEnum};
+use events::csv;
+use serde_json::Value;
 use wire::RoomId;
 
 use super::{Ask, client::Client, table::table};
 use crate::{
     admin::{
-        EventPage, EventSums,
+        EventSums,
         view::{BroadcastTotals, Broadcasts},
     },
     config::{Config, EventStore, Sources},
@@ -29,7 +31,24 @@ pub(super) enum Command {
         /// Of this room alone
         #[arg(long, value_name = "APP/NAME", value_parser = RoomId::parse)]
         room: Option<RoomId>,
-        /// How: one JSON object a line
+        /// Output format
+        #[arg(long, value_enum, default_value_t = Format::Jsonl)]
+        format: Format,
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Write the watch time of each user in a room to standard output
+    Attendance {
+        /// The room
+        #[arg(value_name = "APP/NAME", value_parser = RoomId::parse)]
+        room: RoomId,
+        /// Count sessions that ended from this time on: 2026-11-22T18:00:00Z, 2026-11-22, or 24h (ago)
+        #[arg(long, value_name = "WHEN")]
+        since: String,
+        /// Count sessions that ended before this time; by default, now
+        #[arg(long, value_name = "WHEN")]
+        until: Option<String>,
+        /// Output format
         #[arg(long, value_enum, default_value_t = Format::Jsonl)]
         format: Format,
         #[command(flatten)]
@@ -56,7 +75,7 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Erase a user from the event store, exports and replays; cannot be undone
+    /// Erase a user from the event store, open rooms, exports and replays; cannot be undone
     Erase {
         /// The user's id
         user: String,
@@ -81,13 +100,21 @@ pub(super) enum Command {
 pub(super) enum Format {
     /// One JSON object a line.
     Jsonl,
+    /// Comma-separated values that are safe to open in a spreadsheet.
+    Csv,
 }
 
 pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
     match command {
-        Command::Export { since, until, room, format: Format::Jsonl, ask } => {
+        Command::Export { since, until, room, format, ask } => {
             let query = query(Some(&since), until.as_deref(), room.as_ref())?;
-            export(&Client::new(&ask, sources)?, &query)
+            let path = format!("/api/v1/events?{query}");
+            export(&Client::new(&ask, sources)?, &path, "events", format, &csv::EVENTS)
+        }
+        Command::Attendance { room, since, until, format, ask } => {
+            let query = query(Some(&since), until.as_deref(), None)?;
+            let path = format!("/api/v1/rooms/{room}/attendance?{query}");
+            export(&Client::new(&ask, sources)?, &path, "users", format, &csv::ATTENDANCE)
         }
         Command::Totals { since, until, room, ask } => {
             let query = query(since.as_deref(), until.as_deref(), room.as_ref())?;
@@ -145,18 +172,29 @@ fn query(
 }
 
 /// Page by page, so that memory does not grow with what is exported.
-fn export(client: &Client, query: &str) -> anyhow::Result<()> {
+fn export(
+    client: &Client,
+    path: &str,
+    list: &str,
+    format: Format,
+    columns: &[csv::Column],
+) -> anyhow::Result<()> {
     use std::io::Write as _;
-    let mut after = String::new();
+    let (mut out, mut after) = (std::io::stdout().lock(), String::new());
     loop {
-        let page: EventPage = client.get(&format!("/api/v1/events?{query}{after}"))?;
-        let mut out = std::io::stdout().lock();
-        for event in &page.events {
-            writeln!(out, "{event}")?;
+        let page: Value = client.get(&format!("{path}{after}"))?;
+        if format == Format::Csv && after.is_empty() {
+            write!(out, "{}", csv::header(columns))?;
+        }
+        for object in page[list].as_array().into_iter().flatten() {
+            match format {
+                Format::Jsonl => writeln!(out, "{object}")?,
+                Format::Csv => write!(out, "{}", csv::line(columns, object))?,
+            }
         }
         out.flush()?;
-        match page.next {
-            Some(next) => after = format!("&after={next}"),
+        match page["next"].as_str() {
+            Some(next) => after = format!("&after={}", super::token::escaped(next)),
             None => return Ok(()),
         }
     }

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 pub use self::compat::OLDER_HOME;
 use super::census::Census;
 use super::model::{Code, Mode, Set};
-use crate::events::{ClientInfo, Counter, CounterRules, HistoryCursor};
-pub use crate::hello::APPS_SINCE;
+use crate::events::{ClientInfo, Counter, CounterRules, CounterUpdate, HistoryCursor};
+pub use crate::hello::{APPS_SINCE, SALES_SINCE};
 use crate::{Epoch, NodeId, RoomId};
 
 /// The longest message either way: a whole ring.
@@ -305,6 +305,31 @@ pub enum MessageContent {
         /// Id of the message.
         message: Option<String>,
     },
+    /// A gift with its payment. Of the API alone.
+    Sale {
+        /// The gift.
+        gift: String,
+        /// Their number.
+        count: u32,
+        /// What was paid.
+        payment: Payment,
+    },
+    /// Changes some rules of a named counter. Of the API alone.
+    UpdateCounter(CounterUpdate),
+}
+
+/// The payment for a gift that the application's back-end has sold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Payment {
+    /// As the back-end states it.
+    Stated {
+        /// Id of the order.
+        order: Option<String>,
+        /// Price paid, in the smallest unit of the shop's currency.
+        value: u64,
+    },
+    /// A signed order, which the home verifies.
+    Signed(String),
 }
 
 impl MessageContent {
@@ -598,6 +623,11 @@ mod tests {
         assert_eq!(hex(&MessageContent::App(event)), "03016b013102010300");
         let count = MessageContent::Count { name: "k".into(), option: String::new(), amount: -1 };
         assert_eq!(hex(&count), "04016b0001");
+        let payment = Payment::Stated { order: None, value: 5 };
+        let sale = MessageContent::Sale { gift: "g".into(), count: 2, payment };
+        assert_eq!(hex(&sale), "08016702000005");
+        let update = CounterUpdate { name: "k".into(), open_to: None, max: Some(3), ttl_s: None };
+        assert_eq!(hex(&MessageContent::UpdateCounter(update)), "09016b00010300");
         assert_eq!(hex(&MessageContent::History { before: None, limit: 9 }), "060009");
         assert_eq!(hex(&ModerationAction::set("k".into(), "v".into(), Some(3))), "0a016b017603");
         assert_eq!(hex(&Verdict::invalid(Code::Exhausted, "x")), "050e0178");

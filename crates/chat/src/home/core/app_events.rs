@@ -4,18 +4,21 @@ use serde_json::Value;
 use wire::room::model::{App, MAX_DATA_BYTES};
 use wire::room::relay::{AppEvent, Verdict};
 use wire::room::text::{IDENTIFIER, is_identifier};
-use wire::room::{Body, Code, Lane, Role};
+use wire::room::{Body, Code, Item, Lane, Role};
 
 use super::review::AuthoredMessage;
 use super::{API, Core, EdgeId, MAX_USER_BYTES, Now, Output, refused};
+use crate::home::ledger::EventKind;
 
 /// The key of the room's state that lists the kinds which members may send.
 const MEMBER_KINDS: &str = "events";
+/// The key that lists the kinds which members send to the back-end only.
+const PRIVATE_KINDS: &str = "private_events";
 /// Deepest nesting of data: parsers of clients refuse a whole batch over a deep one.
 const MAX_DEPTH: u32 = 16;
 /// The longest time to live, in seconds.
 const MAX_TTL_S: u32 = 86_400;
-/// Events for single members in one room in a second; more are refused for a moment.
+/// Events for single members or the back-end in one room in a second; more are refused for a moment.
 const MAX_DIRECT_PER_SECOND: u32 = 400;
 
 impl Core {
@@ -33,13 +36,17 @@ impl Core {
         }
         // The same at every home, so that a retry after a move finds the first.
         let id = format!("a{:016x}", message.digest());
-        if let Some(offset) = self.find(&id).and_then(|item| item.o) {
-            return Verdict::Placed { id, offset };
+        let known = self.find(&id).map(|item| super::placed(item));
+        if let Some(verdict) = known.or_else(|| self.inherited.find(now, &message.user.id, &id)) {
+            return verdict;
         }
         if edge != API
             && let Some(refusal) = self.member_violation(now, message, event)
         {
             return refusal;
+        }
+        if edge != API && event.to.is_none() && self.lists(PRIVATE_KINDS, &event.kind) {
+            return self.private_event(now, id, message, event, out);
         }
         let lane = match message.user.r() {
             _ if edge == API => event.lane,
@@ -66,6 +73,29 @@ impl Core {
         self.remember(message, verdict)
     }
 
+    /// Passes an event to the back-end and the event store. It gets no place, so no edge ever has it.
+    fn private_event(
+        &mut self,
+        now: Now,
+        id: String,
+        message: &AuthoredMessage,
+        event: &AppEvent,
+        out: &mut Vec<Output>,
+    ) -> Verdict {
+        if !self.direct_events.take(MAX_DIRECT_PER_SECOND, now.ms) {
+            return refused(Code::RateLimited, Some(1000));
+        }
+        let (u, k, d) = (Some(message.user.clone()), event.kind.clone(), event.data.clone());
+        let body = Some(Body::App(App { u, k, d, ..App::default() }));
+        let kind = EventKind::PrivateEvent(Box::new(Item { body, id, o: None, ts: now.unix_ms }));
+        out.push(Output::Note(message.user.id.clone(), message.client_info.clone(), kind));
+        self.remember(message, Verdict::Done)
+    }
+
+    fn lists(&self, key: &str, kind: &str) -> bool {
+        self.state.get(key).split([',', ' ']).any(|listed| listed == kind)
+    }
+
     fn member_violation(
         &self,
         now: Now,
@@ -79,7 +109,7 @@ impl Core {
         if event.to.is_some() || event.ttl_s.is_some() {
             return Some(Verdict::invalid(Code::Unauthorised, "to and ttl are for moderators"));
         }
-        if !self.state.get(MEMBER_KINDS).split([',', ' ']).any(|kind| kind == event.kind) {
+        if !self.lists(MEMBER_KINDS, &event.kind) && !self.lists(PRIVATE_KINDS, &event.kind) {
             let why = "the room's key \"events\" does not list this kind";
             return Some(Verdict::invalid(Code::Unauthorised, why));
         }

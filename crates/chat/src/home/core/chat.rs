@@ -35,7 +35,8 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Option<Verdict> {
         let user = &message.user;
-        if let Some(known) = self.repetition(&message) {
+        let inherited = || self.inherited.find(now, &user.id, &message.short_digest());
+        if let Some(known) = self.repetition(&message).or_else(inherited) {
             return Some(known);
         }
         if let Some(request) = self.reviews.join_waiting(&message, edge) {
@@ -102,7 +103,9 @@ impl Core {
         message: &AuthoredMessage,
         out: &mut Vec<Output>,
     ) -> Verdict {
-        let item = self.append(now, None, Body::Chat(message.chat()), out);
+        let (epoch, offset) = (base36(self.epoch.0), self.ring.head() + 1);
+        let id = format!("{epoch}-{offset}-{}", message.short_digest());
+        let item = self.append(now, Some(id), Body::Chat(message.chat()), out);
         let verdict = placed(&item);
         out.push(message.note(item));
         verdict
@@ -198,6 +201,11 @@ impl AuthoredMessage {
             hash.update(&[0xff]);
         }
         hash.digest().bytes().first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+
+    /// The end of a chat message's id. It only has to tell apart the recent messages of one user.
+    fn short_digest(&self) -> String {
+        base36(self.digest() >> 32)
     }
 
     /// The event that records its item.

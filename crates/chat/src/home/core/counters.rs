@@ -113,6 +113,7 @@ impl Core {
         };
         let change = match (message.content, Id::new(user.id), Id::new(message.cid)) {
             (MessageContent::SetCounter { name, rules }, ..) => CounterChange::Set { name, rules },
+            (MessageContent::UpdateCounter(update), ..) => CounterChange::Update(update),
             (MessageContent::Count { name, option, amount }, Ok(user), Ok(client_id))
                 if is_identifier(&name) && (option.is_empty() || is_identifier(&option)) =>
             {

@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use wire::room::model;
-use wire::room::relay::{MessageContent, Verdict};
+use wire::room::model::{self, GiftTotal};
+use wire::room::relay::{MessageContent, Payment, Verdict};
 use wire::room::{Body, Code, Role, User};
 
 use super::review::AuthoredMessage;
 use super::{
-    Committed, Core, Count, EdgeId, Gift, LedgerError, MAX_WAITERS, Now, Output, Place, Recent,
-    answer, refused,
+    API, Committed, Core, Count, EdgeId, Gift, LedgerError, MAX_WAITERS, Now, Output, Place,
+    Recent, answer, refused,
 };
 
 /// Time for which a combo waits for its next gift.
@@ -43,6 +43,8 @@ pub(super) struct Gifts {
     lookups: HashMap<(String, String), (Verdict, Waiters)>,
     placed: Recent<u64, Verdict>,
     combos: BTreeMap<(String, String), Combo>,
+    /// Gifts that the ledger has without a place, until the room's order can continue.
+    unplaced: Vec<Committed>,
 }
 
 impl Default for Gifts {
@@ -52,14 +54,16 @@ impl Default for Gifts {
             lookups: HashMap::new(),
             placed: Recent::new(MAX_PLACED),
             combos: BTreeMap::new(),
+            unplaced: Vec::new(),
         }
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Combo {
     id: String,
     count: u32,
+    value: u64,
     until_ms: u64,
 }
 
@@ -68,22 +72,28 @@ impl Gifts {
         self.combos.retain(|_, combo| combo.until_ms > now.ms);
     }
 
-    /// The combo this gift belongs to, and how many there are in it now.
-    fn combine(&mut self, now: Now, gift: &Gift, id: &str) -> Option<(String, u32)> {
+    /// Ends the combos of an erased user.
+    pub(super) fn erase(&mut self, uid: &str) {
+        self.combos.retain(|(giver, _), _| giver != uid);
+    }
+
+    /// The combo of this gift, with the gift added.
+    fn combine(&mut self, now: Now, gift: &Gift, id: &str) -> Option<Combo> {
         let key = (gift.uid.clone(), gift.gift.clone());
         let is_full = self.combos.len() >= MAX_COMBOS;
         let combo = match self.combos.get_mut(&key).filter(|combo| combo.until_ms > now.ms) {
             Some(combo) => combo,
             None if is_full => return None,
             None => {
-                let combo = Combo { id: id.to_owned(), count: 0, until_ms: 0 };
+                let combo = Combo { id: id.to_owned(), count: 0, value: 0, until_ms: 0 };
                 self.combos.insert(key.clone(), combo);
                 self.combos.get_mut(&key)?
             }
         };
         combo.count = combo.count.saturating_add(gift.count);
+        combo.value = combo.value.saturating_add(gift.value);
         combo.until_ms = now.ms + COMBO_MS;
-        Some((combo.id.clone(), combo.count))
+        Some(combo.clone())
     }
 }
 
@@ -100,11 +110,10 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Option<Verdict> {
         let AuthoredMessage { user, message, client_info } = message;
-        let MessageContent::Gift { gift, count, order } = &message.content else {
+        let Some((gift, count, payment)) = parts(&message.content, edge) else {
             return Some(refused(Code::BadRequest, None));
         };
-        let count = *count;
-        if gift.is_empty() || gift.len() > MAX_GIFT_BYTES || !(1..=MAX_COUNT).contains(&count) {
+        if !is_valid_gift(gift, count) {
             return Some(refused(Code::UnknownGift, None));
         }
         let mut request = Gift {
@@ -115,19 +124,19 @@ impl Core {
             role: role_name(user.r()).to_owned(),
             profile: user.p.clone(),
             cid: message.cid.clone(),
-            gift: gift.clone(),
+            gift: gift.to_owned(),
             count,
-            order: order.clone(),
+            order: None,
             value: 0,
             client_info: client_info.clone(),
             at_unix_ms: now.unix_ms,
         };
-        let is_closed = edge != super::API && order.is_none() && !self.rules.open_gifts;
-        if is_closed {
+        let is_unsigned = matches!(payment, Payment::Stated { .. });
+        if edge != API && is_unsigned && !self.rules.open_gifts {
             return Some(Verdict::invalid(Code::BadOrder, "the gift has no order"));
         }
         let sanctioned = self.sanctioned(now, user, message);
-        let refusal = sanctioned.or_else(|| self.check_order(now, edge, &mut request));
+        let refusal = sanctioned.or_else(|| self.pay(now, edge, payment, &mut request));
         let key = (user.id.clone(), message.cid.clone());
         let gifts = &mut self.gifts;
         let is_full = gifts.pending.len() + gifts.lookups.len() >= MAX_PENDING;
@@ -154,24 +163,23 @@ impl Core {
         None
     }
 
-    /// The shop's verdict on a gift's order, which is put in its place; a refusal if it is none.
-    fn check_order(&self, now: Now, edge: EdgeId, request: &mut Gift) -> Option<Verdict> {
-        match (&request.order, &self.rules.shop) {
-            // The application behind the API sells by itself; its order numbers are taken as they are.
-            _ if edge == super::API => None,
-            (Some(_), Some(shop)) => match shop.check(request, now.unix_ms) {
-                Ok(paid) => {
-                    (request.order, request.value) = (Some(paid.order), paid.value);
-                    None
+    /// Puts the order and value of a payment into a gift, or refuses it.
+    fn pay(&self, now: Now, edge: EdgeId, payment: Payment, gift: &mut Gift) -> Option<Verdict> {
+        match (payment, &self.rules.shop) {
+            (Payment::Stated { order, value }, _) => (gift.order, gift.value) = (order, value),
+            (Payment::Signed(order), Some(shop)) => {
+                gift.order = Some(order);
+                match shop.check(gift, now.unix_ms) {
+                    Ok(paid) => (gift.order, gift.value) = (Some(paid.order), paid.value),
+                    Err(why) => return Some(Verdict::invalid(Code::BadOrder, why)),
                 }
-                Err(why) => Some(Verdict::invalid(Code::BadOrder, why)),
-            },
-            _ if self.rules.open_gifts => {
-                request.order = None;
-                None
             }
-            _ => Some(Verdict::invalid(Code::BadOrder, "room.shop_key is not set")),
+            (Payment::Signed(_), None) if edge != API && self.rules.open_gifts => {}
+            (Payment::Signed(_), None) => {
+                return Some(Verdict::invalid(Code::BadOrder, "room.shop_key is not set"));
+            }
         }
+        None
     }
 
     /// The ledger has answered whether it has a gift that would be refused.
@@ -224,13 +232,20 @@ impl Core {
         self.answer_all(waiters, verdict, out);
     }
 
+    /// Takes the gifts that the ledger has without a place: those of an earlier home, and those whose commit
+    /// seemed to fail.
+    pub(crate) fn set_unplaced(&mut self, gifts: Vec<Committed>) {
+        self.gifts.unplaced = gifts;
+    }
+
+    pub(super) fn place_unplaced(&mut self, now: Now, out: &mut Vec<Output>) {
+        for committed in std::mem::take(&mut self.gifts.unplaced) {
+            self.hand_out(now, committed, out);
+        }
+    }
+
     /// Gives a committed gift its place, unless it has one.
-    pub(crate) fn hand_out(
-        &mut self,
-        now: Now,
-        committed: Committed,
-        out: &mut Vec<Output>,
-    ) -> Verdict {
+    fn hand_out(&mut self, now: Now, committed: Committed, out: &mut Vec<Output>) -> Verdict {
         let Committed { id: number, gift, place } = committed;
         let id = format!("g{number}");
         if let Some(place) = place {
@@ -239,26 +254,65 @@ impl Core {
         if let Some(known) = self.gifts.placed.get(&number) {
             return known.clone();
         }
-        let user = User {
-            id: gift.uid.clone(),
-            n: gift.name.clone(),
-            p: gift.profile.clone(),
-            r: role_named(&gift.role).into(),
-            ..User::default()
-        };
-        let (combo, n) = match self.gifts.combine(now, &gift, &id) {
-            Some((combo, n)) => (Some(combo), n),
-            None => (None, gift.count),
-        };
-        let end = combo.is_some().then_some(COMBO_MS as u32);
         out.push(Output::Given(id.clone(), gift.clone()));
-        let body = Body::Gift(model::Gift { u: Some(user), g: gift.gift, n, combo, end });
-        let verdict = self.place(now, Some(id), body, out);
+        // An earlier home may have placed it and died before the ledger knew.
+        let verdict = match self.find(&id) {
+            Some(item) => super::placed(item),
+            None => {
+                let body = Body::Gift(self.gift_item(now, gift, &id));
+                self.place(now, Some(id), body, out)
+            }
+        };
         if let Verdict::Placed { offset, .. } = verdict {
             out.push(Output::Mark(number, Place { epoch: self.epoch, offset }));
         }
         self.gifts.placed.insert(number, verdict.clone());
         verdict
+    }
+
+    /// Adds a gift to its combo and to the total of its kind.
+    fn gift_item(&mut self, now: Now, gift: Gift, id: &str) -> model::Gift {
+        let before = self.backlog.gifts.totals().get(&gift.gift).copied().unwrap_or_default();
+        let total = GiftTotal {
+            n: before.n.saturating_add(gift.count.into()),
+            value: before.value.saturating_add(gift.value),
+        };
+        let (combo, n, value) = match self.gifts.combine(now, &gift, id) {
+            Some(Combo { id, count, value, .. }) => (Some(id), count, value),
+            None => (None, gift.count, gift.value),
+        };
+        let r = role_named(&gift.role).into();
+        model::Gift {
+            u: Some(User { id: gift.uid, n: gift.name, p: gift.profile, r, ..User::default() }),
+            g: gift.gift,
+            n,
+            end: combo.is_some().then_some(COMBO_MS as u32),
+            combo,
+            value: (value > 0).then_some(value),
+            total: Some(total),
+        }
+    }
+}
+
+/// Whether a home accepts this name and number of gifts.
+#[must_use]
+pub fn is_valid_gift(gift: &str, count: u32) -> bool {
+    (1..=MAX_GIFT_BYTES).contains(&gift.len()) && (1..=MAX_COUNT).contains(&count)
+}
+
+/// Name, number and payment of a gift. Only the application's back-end is trusted to state a payment.
+fn parts(content: &MessageContent, edge: EdgeId) -> Option<(&str, u32, Payment)> {
+    match content {
+        MessageContent::Sale { gift, count, payment } if edge == API => {
+            Some((gift, *count, payment.clone()))
+        }
+        MessageContent::Gift { gift, count, order: Some(order) } if edge != API => {
+            Some((gift, *count, Payment::Signed(order.clone())))
+        }
+        MessageContent::Gift { gift, count, order } => {
+            Some((gift, *count, Payment::Stated { order: order.clone(), value: 0 }))
+        }
+        _ => None,
     }
 }
 
@@ -268,8 +322,11 @@ fn unavailable(retry_after: Duration) -> Verdict {
 }
 
 fn is_same(kept: &Gift, request: &Gift) -> bool {
-    (&kept.uid, &kept.cid, &kept.gift, kept.count)
-        == (&request.uid, &request.cid, &request.gift, request.count)
+    // A node of an earlier release may have passed either request on without its value.
+    let is_same_value = kept.value == request.value || kept.value == 0 || request.value == 0;
+    is_same_value
+        && (&kept.uid, &kept.cid, &kept.gift, kept.count)
+            == (&request.uid, &request.cid, &request.gift, request.count)
 }
 
 fn role_name(role: Role) -> &'static str {

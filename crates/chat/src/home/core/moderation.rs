@@ -118,7 +118,7 @@ impl Core {
             }
             ModerationAction::Clear(uid) => {
                 self.drop_held(now, &uid, out);
-                self.place(now, None, Body::Clear(Clear { uid: uid.clone() }), out);
+                self.place(now, None, Body::Clear(Clear { uid: uid.clone(), erased: false }), out);
                 ("clear", uid)
             }
             ModerationAction::Sanction(Sanction {

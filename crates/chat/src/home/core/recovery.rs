@@ -109,6 +109,7 @@ impl Core {
             self.unite(now, &edges, past.epoch);
             self.inherit(past.epoch, &past.state);
             self.backlog.merge(found.backlog.iter().cloned().chain(self.ring.all()));
+            self.inherited.add(self.backlog.all().chain(self.ring.iter()));
         }
         for past in edges.values().filter_map(|found| found.past.as_ref()) {
             self.counts.unite(&past.tally);
@@ -121,6 +122,7 @@ impl Core {
         if let Some((_, past)) = newest {
             self.announce_keys(now, &past.state, out);
         }
+        self.erase_missed(now, out);
         for (edge, message, client_info) in waiting {
             self.handle_message(now, edge, message, client_info, out);
         }

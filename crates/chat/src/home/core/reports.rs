@@ -56,6 +56,15 @@ impl Reports {
         self.items.retain(|(at_ms, _)| now.ms < at_ms + RECENT_MS);
     }
 
+    /// Forgets the reports about an erased user, and that it has reported. Returns whether there were any about it.
+    pub(super) fn erase(&mut self, uid: &str) -> bool {
+        self.known.remove_keys(|(reporter, ..)| reporter == uid);
+        self.by_reporter.remove_keys(|reporter| reporter == uid);
+        let before = self.items.len();
+        self.items.retain(|(_, item)| !Item::decode_shared(item).is_ok_and(|it| it.involves(uid)));
+        self.items.len() < before
+    }
+
     /// Charges the rate limits. The error is the time until the next report, in milliseconds.
     fn charge(&mut self, now: Now, from: &AuthoredMessage) -> Result<(), u32> {
         // A guest can have a new id at any time.

@@ -13,6 +13,7 @@ use super::*;
 use crate::home::emotes::is_emotes;
 use crate::home::ledger::Paid;
 
+mod moves;
 mod state;
 mod waiting;
 
@@ -85,6 +86,16 @@ fn code(out: &[Output]) -> Option<Code> {
     }
 }
 
+/// The id of a chat message up to its digest, and its offset.
+fn position(verdict: &Verdict) -> (&str, u64) {
+    let Verdict::Placed { id, offset } = verdict else { panic!("{verdict:?}") };
+    (id.rsplit_once('-').unwrap().0, *offset)
+}
+
+fn positions(out: &[Output]) -> Vec<(&str, u64)> {
+    verdicts(out).into_iter().map(position).collect()
+}
+
 fn send(core: &mut Core, ms: u64, message: ToHome) -> Vec<Output> {
     let mut out = Vec::new();
     core.handle(at(ms), 1, message, &mut out);
@@ -101,13 +112,13 @@ fn messages_are_placed_before_acknowledgement() {
     let ack =
         out.iter().position(|o| matches!(o, Output::To(1, FromHome::Result { request: 9, .. })));
     assert!(place.unwrap() < ack.unwrap());
-    assert_eq!(verdicts(&out), [&Verdict::Placed { id: "5-1".into(), offset: 1 }]);
+    assert_eq!(positions(&out), [("5-1", 1)]);
     let join_waiting = send(&mut core, 2, chat(10, "u", "c1", "hi"));
     assert_eq!(verdicts(&join_waiting), verdicts(&out), "the same client id is the same message");
     assert!(items(&join_waiting).is_empty());
     assert_eq!(code(&send(&mut core, 2, chat(10, "u", "c1", "ho"))), Some(Code::Duplicate));
     let other = send(&mut core, 2, chat(11, "v", "c1", "hi"));
-    assert_eq!(verdicts(&other), [&Verdict::Placed { id: "5-2".into(), offset: 2 }]);
+    assert_eq!(positions(&other), [("5-2", 2)]);
 }
 
 #[test]
@@ -457,7 +468,7 @@ fn a_new_home_goes_on_where_the_edges_rings_end() {
     new.poll(at(RECOVERY_MS), &mut out);
     assert_eq!(new.lineage, [(Epoch(5), 11)]);
     assert_eq!((new.ring.floor(), new.ring.head()), (0, 12));
-    assert_eq!(verdicts(&out), [&Verdict::Placed { id: "9-12".into(), offset: 12 }]);
+    assert_eq!(positions(&out), [("9-12", 12)]);
     assert_eq!(new.state.get("pin"), "welcome");
     let to_first = out.iter().find_map(|o| match o {
         Output::To(1, FromHome::Items(items)) => Some(items.len()),

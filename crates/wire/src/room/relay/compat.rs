@@ -9,6 +9,12 @@ use crate::room::model::{Body, Del, Item};
 pub const OLDER_HOME: &str = "the room's home runs an older release";
 
 impl MessageContent {
+    /// Whether only homes of wire version [`super::SALES_SINCE`] or later can read it.
+    #[must_use]
+    pub fn needs_sales_version(&self) -> bool {
+        matches!(self, Self::Sale { .. } | Self::UpdateCounter(_))
+    }
+
     /// The content for a home of wire version 2; none if it has no such thing.
     #[must_use]
     pub fn for_version_2(self) -> Option<Self> {

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use wire::room::Server;
+use wire::room::{Role, Server};
 
 use super::{MAX_LAG, Member, SentCounts, ServeContext};
 use crate::edge::metrics::CloseReason;
@@ -73,8 +73,10 @@ impl MemberSocket {
 
     /// Notes after every turn of the member what the next tick needs to know of it.
     pub(crate) fn update(&mut self, member: &Member) {
-        self.is_plain =
-            member.out.is_empty() && member.closing.is_none() && !member.permissions.moderate;
+        self.is_plain = member.out.is_empty()
+            && member.closing.is_none()
+            && !member.permissions.moderate
+            && member.user.r() != Role::Host;
     }
 
     /// Whether the last buffer of `out` can be withdrawn: the first may be half sent, and more may be encrypted.
@@ -178,7 +180,7 @@ impl Member {
                 return Err(LeftWindow);
             }
             ctx.socket.cursor += 1;
-            if let Some(batch) = tick.batch_of(&self.user.id) {
+            if let Some(batch) = tick.batch_of(&self.user, self.lean) {
                 self.out.push_back(framed(&Server::B(batch), ctx.socket.encoding));
                 ctx.sent.frames += 1;
             } else if !tick.is_private() {

@@ -163,16 +163,16 @@ fn late_deletions_leave_the_restored_backlog() {
     next.poll(at(1_000), &mut out);
     let before = HistoryCursor { at_unix_ms: at(2).unix_ms, offset: 3 };
     assert!(out.contains(&Output::CheckHistory(before)), "{out:?}");
-    items.remove(0);
+    let deleted = Item::decode_shared(&items.remove(0)).unwrap().id;
     out.clear();
     next.history_checked(
         at(1_001),
         Some(wire::events::StoredMessages { items, next: None }),
         &mut out,
     );
-    let deletion = Body::Del(wire::room::model::Del { ids: vec!["5-1".into()] });
+    let deletion = Body::Del(wire::room::model::Del { ids: vec![deleted] });
     assert_eq!(super::items(&out)[0].body, Some(deletion));
-    assert_eq!(Vec::from_iter(next.backlog.all().map(|item| &item.id)), ["5-2", "9-1"]);
+    assert_eq!(Vec::from_iter(next.backlog.all().map(|item| &item.id[..3])), ["5-2", "9-1"]);
 }
 
 #[test]

@@ -53,12 +53,11 @@ fn messages_wait_for_back_end_review() {
     // The messages of one user keep their order; other users do not wait for them.
     assert!(word(&mut core, 5, two, Review::Allow).is_empty());
     let theirs = word(&mut core, 6, other, Review::Allow);
-    assert_eq!(verdicts(&theirs), [&Verdict::Placed { id: "5-1".into(), offset: 1 }]);
+    assert_eq!(positions(&theirs), [("5-1", 1)]);
     let both = word(&mut core, 7, one, Review::Allow);
-    let placed = |offset| Verdict::Placed { id: format!("5-{offset}"), offset };
-    assert_eq!(verdicts(&both), [&placed(2), &placed(2), &placed(3)]);
+    assert_eq!(positions(&both), [("5-2", 2), ("5-2", 2), ("5-3", 3)]);
     let known = send(&mut core, 8, chat(5, "u", "c1", "hi"));
-    assert_eq!(verdicts(&known), [&placed(2)], "the same later is the same");
+    assert_eq!(positions(&known), [("5-2", 2)], "the same later is the same");
 }
 
 #[test]
@@ -245,5 +244,5 @@ fn bans_survive_an_empty_room() {
     new.restore(at(100_000), old.retained());
     assert_eq!(code(&send(&mut new, 100_001, chat(1, "t", "c", "hi"))), Some(Code::Forbidden));
     let out = send(&mut new, 100_002, chat(1, "u", "c", "hi"));
-    assert_eq!(verdicts(&out), [&Verdict::Placed { id: "5-4".into(), offset: 4 }]);
+    assert_eq!(positions(&out), [("5-4", 4)]);
 }
