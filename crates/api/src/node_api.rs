@@ -3,6 +3,7 @@
 //! In: requests at any node's API, and those of other nodes. Out: the answer of this process where it is responsible,
 //! else of the node that is. So every command works at every node. The responsible node comes from the control plane.
 
+mod erasure;
 pub mod links;
 pub mod probe;
 
@@ -31,8 +32,8 @@ use wire::{
         TaskStatus, ViewerStats, Warning, clip,
     },
     room::{
-        User,
-        relay::{APPS_SINCE, OLDER_HOME},
+        Code, User,
+        relay::{APPS_SINCE, OLDER_HOME, SALES_SINCE, Verdict},
     },
     service::Serving,
 };
@@ -285,6 +286,10 @@ impl NodeApi {
                 return Err(Error::Unavailable(OLDER_HOME));
             }
             let request = match version {
+                ..SALES_SINCE if needs_sales_version(&request) => {
+                    let verdict = Verdict::invalid(Code::Unavailable, OLDER_HOME);
+                    return Ok(NodeResponse::Posted { verdict });
+                }
                 APPS_SINCE.. => request.clone(),
                 _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
             };
@@ -393,6 +398,10 @@ async fn exchange(
     sender.write_message(request).await?;
     sender.finish();
     receiver.read_response(MAX_NODE_RESPONSE_BYTES, limit).await
+}
+
+fn needs_sales_version(request: &NodeRequest) -> bool {
+    matches!(request, NodeRequest::PostMessage { what, .. } if what.needs_sales_version())
 }
 
 /// A request about a room for a home of wire version 2; none if it has no such thing.
@@ -534,6 +543,9 @@ impl Inner {
             },
             NodeRequest::Moderate { room, by, act } => {
                 origin.moderate(&room, &by, act).await.map(|()| NodeResponse::Moderated)
+            }
+            NodeRequest::EraseUser { user } => {
+                origin.erase_user(&user).await.map(|()| NodeResponse::Moderated)
             }
             NodeRequest::ChatStats { room } => {
                 Ok(NodeResponse::ChatStats { figures: origin.activity(&room).await.map(activity) })

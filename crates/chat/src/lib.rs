@@ -10,6 +10,7 @@
 
 mod backlog;
 pub mod edge;
+mod gift_log;
 pub mod home;
 mod ranks;
 mod receipts;

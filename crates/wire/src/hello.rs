@@ -22,9 +22,12 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
 /// * 4: suspended subscriptions, statistics of links, overloaded nodes.
 /// * 5: pushes as protocol-neutral packets, watch time of any playback protocol.
-/// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records;
-///   penalties and receipts of moderation.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 6 };
+/// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records.
+/// * 7: values of gifts from the API, partial updates of counters, erasure from rooms, attendance; penalties and
+///   receipts of moderation; the session registry.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 7 };
+/// The first wire version with values of gifts from the API, updates of counters, erasure from rooms and attendance.
+pub const SALES_SINCE: u16 = 7;
 /// The first wire version with application events, named counters, history and replies.
 pub const APPS_SINCE: u16 = 3;
 

@@ -140,6 +140,12 @@ pub enum NodeRequest {
     },
     /// Reports sessions of viewers. Sent to a control node that speaks [`crate::sessions::SESSIONS_SINCE`].
     Sessions(crate::sessions::Report),
+    /// Erases a user from the chat of an origin's rooms; the response is [`NodeResponse::Moderated`]. Of nodes that
+    /// speak wire version [`crate::room::relay::SALES_SINCE`].
+    EraseUser {
+        /// The user.
+        user: String,
+    },
 }
 
 /// The response to a [`NodeRequest`].

@@ -189,7 +189,7 @@ impl EventStream {
                     self.position.e = epoch.to_owned();
                 }
                 self.position.o = tick.offset();
-                let json = tick.json(&self.member.user.id, self.member.permissions.moderate);
+                let json = tick.json(&self.member.user, self.member.permissions.moderate);
                 let event = event(&self.position, &json);
                 let HttpMember { user, source, .. } = &self.member;
                 if tick.remove.iter().any(|it| it.closes(user, source.address, self.joined_ms)) {

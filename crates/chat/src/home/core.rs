@@ -10,8 +10,10 @@ mod authority;
 mod chat;
 mod counters;
 mod counts;
+mod erasure;
 mod expiry;
 mod gifts;
+mod inherited;
 mod keys;
 mod moderation;
 mod penalties;
@@ -43,8 +45,11 @@ use self::authority::Staff;
 use self::counters::NamedCounters;
 use self::counts::AudienceCounts;
 pub use self::counts::RoomActivity;
+pub(crate) use self::erasure::Erasure;
 use self::expiry::Expiry;
 use self::gifts::Gifts;
+pub use self::gifts::is_valid_gift;
+use self::inherited::Inherited;
 pub(crate) use self::moderation::ModerationError;
 use self::moderation::ModerationRequest;
 use self::persistence::Persistence;
@@ -217,6 +222,8 @@ pub(crate) struct Core {
     recovery: Option<Recovery>,
     counts: AudienceCounts,
     gifts: Gifts,
+    inherited: Inherited,
+    missed_erasures: Vec<Erasure>,
     reviews: Reviews,
     reports: Reports,
     rules: Rules,
@@ -257,6 +264,8 @@ impl Core {
             recovery: moved.then(|| Recovery::new(now)),
             counts: AudienceCounts::default(),
             gifts: Gifts::default(),
+            inherited: Inherited::new(),
+            missed_erasures: Vec::new(),
             reviews: Reviews::default(),
             reports: Reports::new(),
             rules,
@@ -309,6 +318,7 @@ impl Core {
     pub(crate) fn load_history(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
         let stored: Vec<_> = backlog::decode(items).collect();
         self.restored.add(&stored);
+        self.inherited.add(&stored);
         // The ring has deletions that may not be stored yet.
         self.backlog.merge(stored.into_iter().chain(self.ring.all()));
         if self.recovery.is_none() {
@@ -446,6 +456,7 @@ impl Core {
             self.expire_keys(now, out);
             self.counters.poll(now, out);
             self.check_restored(now, out);
+            self.place_unplaced(now, out);
         }
         self.save(now, out);
         self.counts.poll(now, out);
@@ -500,9 +511,9 @@ impl Core {
         let message = AuthoredMessage { user, message, client_info };
         let verdict = match &message.message.content {
             MessageContent::App(event) => Some(self.app_event(now, edge, &message, event, out)),
-            MessageContent::Count { .. } | MessageContent::SetCounter { .. } => {
-                self.change_counter(now, edge, message, out)
-            }
+            MessageContent::Count { .. }
+            | MessageContent::SetCounter { .. }
+            | MessageContent::UpdateCounter(_) => self.change_counter(now, edge, message, out),
             &MessageContent::History { before, limit } => {
                 let is_free = self.history_pages.take(MAX_PAGES_PER_SECOND, now.ms);
                 out.extend(is_free.then_some(Output::History { edge, request, before, limit }));
@@ -517,6 +528,7 @@ impl Core {
                 Some(self.report(now, &message, report, out))
             }
             MessageContent::Gift { .. } => self.screen_gift(now, edge, message, out),
+            MessageContent::Sale { .. } => self.handle_gift(now, edge, &message, out),
         };
         if let Some(verdict) = verdict {
             self.answer_all(vec![(edge, request)], verdict, out);
@@ -644,6 +656,11 @@ impl<K: Clone + Eq + std::hash::Hash, V> Recent<K, V> {
 
     fn get(&self, key: &K) -> Option<&V> {
         self.values.get(key)
+    }
+
+    fn remove_keys(&mut self, is_removed: impl Fn(&K) -> bool) {
+        self.values.retain(|key, _| !is_removed(key));
+        self.order.retain(|key| !is_removed(key));
     }
 
     fn insert(&mut self, key: K, value: V) {

@@ -173,7 +173,7 @@ impl Core {
             }
             ModerationAction::Clear(uid) => {
                 self.drop_held(now, &uid, out);
-                self.place(now, None, Body::Clear(Clear { uid: uid.clone() }), out);
+                self.place(now, None, Body::Clear(Clear { uid: uid.clone(), erased: false }), out);
                 ("clear", Text(uid))
             }
             ModerationAction::Sanction(sanction)
