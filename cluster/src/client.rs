@@ -97,6 +97,8 @@ pub(crate) struct Shared {
     subscribers: SubscriberCounts,
     /// Time of the last message from a control node elsewhere.
     last_contact: parking_lot::Mutex<Instant>,
+    /// See [`Client::suspect`].
+    suspected: tokio::sync::watch::Sender<Option<NodeId>>,
 }
 
 impl Shared {
@@ -179,6 +181,7 @@ impl Client {
             record_support: records::SupportCache::default(),
             subscribers: SubscriberCounts::default(),
             last_contact: parking_lot::Mutex::new(Instant::now()),
+            suspected: tokio::sync::watch::Sender::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(heartbeat::run(Arc::clone(&shared)));
@@ -250,6 +253,15 @@ impl Client {
     #[must_use]
     pub fn watch_room(&self, room: &RoomId) -> RoomWatch {
         watch::watch_room(self, room)
+    }
+
+    /// Reports that a node has stopped responding in another role. If it is the control node in use, requests and the
+    /// watch leave it without waiting for their own time limits, so that this node learns of a failover with the others.
+    pub fn suspect(&self, node: &NodeId, address: SocketAddr) {
+        if self.shared.link.local(node).is_none() {
+            self.shared.link.note_failure(&(node.clone(), address), String::new());
+            self.shared.suspected.send_replace(Some(node.clone()));
+        }
     }
 
     /// The node table, kept up to date.

@@ -27,6 +27,8 @@ use crate::view::Watcher;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// A watch that says nothing for this long is dead: it says how far it has come twice a second.
 const SILENCE: Duration = Duration::from_secs(2);
+/// The same for a node that is suspected of having failed.
+const SUSPECT_SILENCE: Duration = Duration::from_millis(700);
 /// A watch that is behind what the leader had applied this long ago is at a control node that the
 /// leader does not reach.
 const MAX_LAG: Duration = Duration::from_secs(2);
@@ -304,8 +306,16 @@ impl<'a> Session<'a> {
             Ok(stream) => stream,
             Err(error) => return error.into(),
         };
+        let mut suspected = self.shared.suspected.subscribe();
+        let (mut heard, mut limit) = (Instant::now(), SILENCE);
         while !self.is_lagging() {
+            let left = limit.saturating_sub(heard.elapsed());
             tokio::select! {
+                Ok(()) = suspected.changed() => {
+                    if suspected.borrow().as_ref() == Some(&target.0) {
+                        limit = SUSPECT_SILENCE;
+                    }
+                }
                 () = self.shared.rooms.wake.notified() => {
                     for request in self.changes() {
                         if let Err(error) = sender.write_message(&request).await {
@@ -313,9 +323,10 @@ impl<'a> Session<'a> {
                         }
                     }
                 }
-                event = receiver.read_response::<WatchEvent>(MAX_RESPONSE_BYTES, SILENCE) => {
+                event = receiver.read_response::<WatchEvent>(MAX_RESPONSE_BYTES, left) => {
                     match event {
                         Ok(event) => {
+                            (heard, limit) = (Instant::now(), SILENCE);
                             self.shared.note_contact();
                             self.take(event);
                         }

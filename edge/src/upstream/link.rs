@@ -139,8 +139,10 @@ impl Link<'_> {
                 }
                 Err(error) => {
                     self.slot.is_cut_off.send_replace(true);
-                    let home = self.slot.home.lock().as_ref().map(|(home, _)| home.to_string());
+                    let target = self.slot.home.lock().clone();
+                    let home = target.as_ref().map(|(home, _)| home.to_string());
                     if started.elapsed() > MAX_PAUSE {
+                        target.inspect(|(home, address)| self.inner.client.suspect(home, *address));
                         self.backoff.reset();
                         warn!(home, %error, "subscription to the home lost; retrying");
                     } else {
