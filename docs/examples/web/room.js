@@ -336,7 +336,7 @@ function answerOf(frame) {
 		users: frame["u"] ?? [],
 		online: frame["on"]
 	};
-	const { id = "", f: fanout = "", v: value, m: items, next, until, code = "unavailable", retry_ms: retryMs, why } = frame;
+	const { id = "", f: fanout = "", v: value, m: items, next, until, sanctions, code = "unavailable", retry_ms: retryMs, why } = frame;
 	return frame.t === "err" ? {
 		ok: false,
 		code,
@@ -349,7 +349,8 @@ function answerOf(frame) {
 		value,
 		items,
 		next,
-		until
+		until,
+		sanctions
 	};
 }
 /** A frame as text, without halves of emoji, which `slice` leaves behind and JSON cannot carry. */
@@ -1122,7 +1123,7 @@ var LivePlayerQoe = class {
 	reporter;
 	url = null;
 	bufferedMs = null;
-	isStarted = false;
+	isDestroyed = false;
 	constructor(wx) {
 		const send = (data) => new Promise((resolve, fail) => {
 			if (this.url === null) fail(/* @__PURE__ */ new Error("no stream of HTTP-FLV"));
@@ -1145,22 +1146,26 @@ var LivePlayerQoe = class {
 	start(src) {
 		this.stop();
 		this.url = FLV_URL.test(src) ? src.replace(FLV_URL, "$1/qoe/$2$3") : null;
-		this.isStarted = true;
+		this.isDestroyed = false;
 		this.reporter.start("flv");
 	}
 	/** Takes the `detail` of `statechange`. */
 	stateChanged({ code }) {
 		const state = STATES[code];
-		if (state !== void 0 && this.isStarted) this.reporter.enter(state);
+		if (state !== void 0 && !this.isDestroyed) this.reporter.enter(state);
 	}
 	/** Takes the `detail` of `netstatus`. WeChat's typings declare its `info` as a string, although it is an object. */
 	netStatus({ info }) {
 		this.bufferedMs = typeof info === "string" ? null : info.videoCache ?? null;
 	}
-	/** The page is hidden or closed. Events are ignored until the next `start`. */
+	/** The page is hidden. Reports continue when the player plays again. */
 	stop() {
-		this.isStarted = false;
 		this.reporter.enter("quit");
+	}
+	/** The page is closed. Late events of the player are ignored. */
+	destroy() {
+		this.isDestroyed = true;
+		this.stop();
 	}
 };
 // src/talk/pause.ts

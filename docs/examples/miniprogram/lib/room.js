@@ -388,7 +388,7 @@ function answerOf(frame) {
 		users: (_frame$u = frame["u"]) !== null && _frame$u !== void 0 ? _frame$u : [],
 		online: frame["on"]
 	};
-	const { id = "", f: fanout = "", v: value, m: items, next, until, code = "unavailable", retry_ms: retryMs, why } = frame;
+	const { id = "", f: fanout = "", v: value, m: items, next, until, sanctions, code = "unavailable", retry_ms: retryMs, why } = frame;
 	return frame.t === "err" ? {
 		ok: false,
 		code,
@@ -401,7 +401,8 @@ function answerOf(frame) {
 		value,
 		items,
 		next,
-		until
+		until,
+		sanctions
 	};
 }
 /** A frame as text, without halves of emoji, which `slice` leaves behind and JSON cannot carry. */
@@ -1251,7 +1252,7 @@ var LivePlayerQoe = class {
 		_defineProperty(this, "reporter", void 0);
 		_defineProperty(this, "url", null);
 		_defineProperty(this, "bufferedMs", null);
-		_defineProperty(this, "isStarted", false);
+		_defineProperty(this, "isDestroyed", false);
 		const send = (data) => new Promise((resolve, fail) => {
 			if (this.url === null) fail(/* @__PURE__ */ new Error("no stream of HTTP-FLV"));
 			else wx.request({
@@ -1273,23 +1274,27 @@ var LivePlayerQoe = class {
 	start(src) {
 		this.stop();
 		this.url = FLV_URL.test(src) ? src.replace(FLV_URL, "$1/qoe/$2$3") : null;
-		this.isStarted = true;
+		this.isDestroyed = false;
 		this.reporter.start("flv");
 	}
 	/** Takes the `detail` of `statechange`. */
 	stateChanged({ code }) {
 		const state = STATES[code];
-		if (state !== void 0 && this.isStarted) this.reporter.enter(state);
+		if (state !== void 0 && !this.isDestroyed) this.reporter.enter(state);
 	}
 	/** Takes the `detail` of `netstatus`. WeChat's typings declare its `info` as a string, although it is an object. */
 	netStatus({ info }) {
 		var _info$videoCache;
 		this.bufferedMs = typeof info === "string" ? null : (_info$videoCache = info.videoCache) !== null && _info$videoCache !== void 0 ? _info$videoCache : null;
 	}
-	/** The page is hidden or closed. Events are ignored until the next `start`. */
+	/** The page is hidden. Reports continue when the player plays again. */
 	stop() {
-		this.isStarted = false;
 		this.reporter.enter("quit");
+	}
+	/** The page is closed. Late events of the player are ignored. */
+	destroy() {
+		this.isDestroyed = true;
+		this.stop();
 	}
 };
 // src/talk/pause.ts
