@@ -46,7 +46,8 @@ impl Core {
         }
         if is_pinned {
             // Removing a key cannot fail.
-            let _ = self.set(now, crate::ranks::Rank::Host, "pin", String::new(), None, out);
+            let _ =
+                self.set(now, wire::room::relay::Rank::Backend, "pin", String::new(), None, out);
         }
         true
     }
