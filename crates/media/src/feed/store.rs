@@ -339,8 +339,9 @@ impl Store {
                 if !frames.is_empty() {
                     return Read::Frames(frames);
                 }
-                return match self.segments.front() {
-                    Some(oldest) if oldest.open.msn > cursor.msn => Read::Behind,
+                // It has left the store, or a home without a past has skipped its number.
+                return match self.segments.back() {
+                    Some(newest) if newest.open.msn > cursor.msn => Read::Behind,
                     _ if status == Status::Ended => Read::Ended,
                     _ => Read::Waiting,
                 };
@@ -395,9 +396,10 @@ impl Store {
                 let (before, msn) = (*cursor, segment.open.msn);
                 *cursor = Cursor::at(msn, index);
                 // After a takeover, a later segment can repeat frames that were read from the previous home.
-                let mut passed = self.segments.iter().filter(|s| s.open.msn > before.msn);
-                let is_same_timeline = self.find(before.msn).is_some()
-                    && !passed.any(|s| s.open.msn <= msn && s.open.discontinuity);
+                // A home without a past skips numbers instead of marking a discontinuity.
+                let continues = |at| self.find(Msn(at)).is_some_and(|s| !s.open.discontinuity);
+                let is_same_timeline =
+                    self.find(before.msn).is_some() && (before.msn.0 + 1..=msn.0).all(continues);
                 if is_same_timeline {
                     (cursor.seen, cursor.seen_epoch) = (before.seen, before.seen_epoch);
                 }

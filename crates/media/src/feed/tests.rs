@@ -286,6 +286,29 @@ fn new_home_skips_segment_numbers() {
 }
 
 #[test]
+fn cursor_follows_a_home_without_a_past() {
+    // The earlier home was lost between two segments, or within one.
+    for expected in [Read::Behind, Read::Stalled] {
+        let feed = feed();
+        say_segment(&feed, 10);
+        if expected == Read::Stalled {
+            feed.apply(vec![open(11, 3, 4 * FRAME)]).unwrap();
+            feed.push_next(Msn(11), frame(4 * FRAME, true)).unwrap();
+        }
+        let mut cursor = feed.cursor(Start::LatestKey).unwrap();
+        assert!(matches!(feed.read(&mut cursor, 100), Read::Frames(_)));
+
+        let Entry::Open(first) = open(500, 9, 0) else { panic!("it is one") };
+        let first = Entry::Open(SegmentOpen { epoch: Epoch(9), ..first });
+        feed.apply(vec![Entry::Header(header(9)), window(500), Entry::Config(config(1)), first]).unwrap();
+        feed.push_next(Msn(500), frame(0, true)).unwrap();
+        assert_eq!(feed.read(&mut cursor, 100), expected);
+        assert!(feed.skip(&mut cursor));
+        assert!(matches!(feed.read(&mut cursor, 100), Read::Frames(_)), "its timestamps begin anew");
+    }
+}
+
+#[test]
 fn old_playlist_stays_until_a_new_one_is_ready() {
     let feed = feed();
     say_segment(&feed, 10);
