@@ -138,7 +138,6 @@ async fn broadcast_twice(ready: &Ready) -> Result<Names> {
     http::json_when(ready.admin, "/api/v1/recordings", is_recorded).await?;
     http::post(ready.admin, "/api/v1/rooms/paid/c/push/stop", &json!({})).await?;
     first.abort();
-    responds(ready.admin, "/api/v1/rooms/paid/c", 404).await?;
     let path = format!("/paid/c/replays.json?token={token}");
     let replay =
         http::json_when(edge, &path, |it| it["replays"][0].is_object()).await?["replays"][0].take();

@@ -23,7 +23,9 @@ async fn minutes_add_up_to_the_views() -> Result<()> {
     let _rtmp = Player::connect(ready.rtmp, "live", "c").await?;
     let url = format!("ws://{}/live/c.flv", ready.http[1]);
     let _wsflv = tokio_websockets::ClientBuilder::new().uri(&url)?.connect().await?;
-    let plain_poll = async || http::get(ready.http[0], "/live/c/main.m3u8").await;
+    let plain_poll = async || {
+        http::request(ready.http[0], "GET", "/live/c/main.m3u8", &[("user-agent", "plain")]).await
+    };
     let mut llhls = hls::Viewer::new(&ready.http[1..], ROOM);
     llhls.start().await?;
     plain_poll().await?;

@@ -104,7 +104,7 @@ async fn visit(kind: &str, id: u64, edges: [SocketAddr; 2], rtmp: SocketAddr) ->
     let watch = async {
         match kind {
             "flv" => {
-                drop(flv::Viewer::connect(edges[0], "/live/flv.flv").await?.watch(|_| false).await?)
+                flv::Viewer::connect(edges[0], "/live/flv.flv").await?.watch(|_| false).await?;
             }
             "rtmp" => Player::connect(rtmp, "live", kind).await?.watch(usize::MAX).await?,
             "wsflv" => {

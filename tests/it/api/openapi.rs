@@ -197,6 +197,8 @@ async fn call_access_and_chat(api: &mut Caller) -> Result<()> {
             json!({"name": "shop", "scopes": ["read"], "expires_unix_s": expires}),
         ),
         ("POST revocations", json!({"user": "u9", "reason": "spam"})),
+        ("PUT visibility", json!({"room": "paid/*", "public": false})),
+        ("PUT visibility", json!({"room": "paid/trailer", "public": true})),
         ("POST rooms/live/b/push/forbid", json!({"seconds": 600, "reason": "spam"})),
         ("GET rooms/live/b/push", Value::Null),
         ("GET ~/push", Value::Null),
@@ -219,7 +221,7 @@ async fn call_access_and_chat(api: &mut Caller) -> Result<()> {
         ensure!(response.status == 204, "{action}: {}", response.text());
     }
     let lists = "keys admin-tokens revocations forbidden events events/totals ~/history ~/members \
-        ~/counters ~/counters/poll/entries ~/stats ~/sanctions ~/state";
+        ~/counters ~/counters/poll/entries ~/stats ~/sanctions ~/state visibility";
     for path in lists.split_whitespace() {
         api.list(path).await?;
     }

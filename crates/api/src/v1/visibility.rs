@@ -40,9 +40,9 @@ pub(super) fn routes() -> Routes {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct RuleQuery {
-    /// `app/name` or `app/*`.
-    #[param(value_type = format::RoomOrApp)]
-    room: String,
+    /// The rooms of the rule, as `app/name` or `app/*`.
+    #[param(value_type = Option<format::RoomOrApp>)]
+    room: Option<String>,
 }
 
 /// Make a room, or all rooms of an application, public or private.
@@ -71,6 +71,8 @@ async fn reset_visibility(
 ) -> ApiResult<(Extension<Subject>, StatusCode)> {
     let Query(RuleQuery { room }) =
         query.map_err(|error| Problem::bad_request(error.body_text()))?;
+    let room =
+        room.ok_or_else(|| Problem::unprocessable("room is missing; give app/name or app/*"))?;
     change(&state, &room, None).await?;
     Ok((Extension(Subject(room)), StatusCode::NO_CONTENT))
 }

@@ -571,8 +571,7 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Arc<Item> {
         let offset = self.ring.head() + 1;
-        let mark = authority::id_mark(&body);
-        let id = id.unwrap_or_else(|| format!("{}-{offset}{mark}", base36(self.epoch.0)));
+        let id = id.unwrap_or_else(|| format!("{}-{offset}", base36(self.epoch.0)));
         let item = Item { body: Some(body), id, o: Some(offset), ts: now.unix_ms };
         out.push(Output::Count(Count::Placed(item.lane())));
         let item = Arc::new(item);

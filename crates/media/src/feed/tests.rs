@@ -300,11 +300,15 @@ fn cursor_follows_a_home_without_a_past() {
 
         let Entry::Open(first) = open(500, 9, 0) else { panic!("it is one") };
         let first = Entry::Open(SegmentOpen { epoch: Epoch(9), ..first });
-        feed.apply(vec![Entry::Header(header(9)), window(500), Entry::Config(config(1)), first]).unwrap();
+        feed.apply(vec![Entry::Header(header(9)), window(500), Entry::Config(config(1)), first])
+            .unwrap();
         feed.push_next(Msn(500), frame(0, true)).unwrap();
         assert_eq!(feed.read(&mut cursor, 100), expected);
         assert!(feed.skip(&mut cursor));
-        assert!(matches!(feed.read(&mut cursor, 100), Read::Frames(_)), "its timestamps begin anew");
+        assert!(
+            matches!(feed.read(&mut cursor, 100), Read::Frames(_)),
+            "its timestamps begin anew"
+        );
     }
 }
 

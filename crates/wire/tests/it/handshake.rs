@@ -170,12 +170,12 @@ async fn listener_must_send_a_valid_hello() {
 async fn incompatible_versions_are_rejected() {
     let cluster = Cluster::new();
     let a = cluster.node("o1");
-    let future = Hello { wire: VersionRange { oldest: 7, newest: 9 }, ..hello("e1") };
+    let future = Hello { wire: VersionRange { oldest: 97, newest: 99 }, ..hello("e1") };
     let b = cluster.node_with("e1", future, limits(), vec![]);
     let error = refusal(&b, &a).await;
     let expected = format!(
         "closed by the peer: no wire version in common: \
-         this node speaks wire versions {WIRE_VERSIONS}, the peer 7 to 9"
+         this node speaks wire versions {WIRE_VERSIONS}, the peer 97 to 99"
     );
     assert_eq!(error.to_string(), expected);
     assert!(!error.is_retryable());

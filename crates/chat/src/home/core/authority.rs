@@ -120,7 +120,7 @@ impl Core {
     }
 }
 
-/// The end of the id of a new item.
+/// The letter behind the offset in the id of a new message, which shows its author's rank.
 pub(super) fn id_mark(body: &Body) -> &'static str {
     match body {
         Body::Chat(Chat { u: Some(user), .. }) if user.r() == Role::Host => HOST_MARK,
@@ -131,9 +131,9 @@ pub(super) fn id_mark(body: &Body) -> &'static str {
 
 /// Whether an item that has left the memory is by the staff, or an application event, whose author is unknown.
 fn is_protected_id(id: &str) -> bool {
-    match id.contains('-') {
-        true => id.ends_with(HOST_MARK) || id.ends_with(MODERATOR_MARK),
-        false => id.starts_with('a'),
+    match id.split('-').nth(1) {
+        Some(offset) => offset.ends_with(HOST_MARK) || offset.ends_with(MODERATOR_MARK),
+        None => id.starts_with('a'),
     }
 }
 

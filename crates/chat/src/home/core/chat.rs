@@ -9,6 +9,7 @@ use wire::room::model::{Chat, Mode, base36};
 use wire::room::relay::{MemberMessage, MessageContent, Verdict};
 use wire::room::{Body, Code, Item, Role, User};
 
+use super::authority::id_mark;
 use super::review::AuthoredMessage;
 use super::{API, Core, Count, EdgeId, Now, Output, placed, refused};
 use crate::home::emotes::is_emotes;
@@ -104,8 +105,9 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Verdict {
         let (epoch, offset) = (base36(self.epoch.0), self.ring.head() + 1);
-        let id = format!("{epoch}-{offset}-{}", message.short_digest());
-        let item = self.append(now, Some(id), Body::Chat(message.chat()), out);
+        let body = Body::Chat(message.chat());
+        let id = format!("{epoch}-{offset}{}-{}", id_mark(&body), message.short_digest());
+        let item = self.append(now, Some(id), body, out);
         let verdict = placed(&item);
         out.push(message.note(item));
         verdict
