@@ -173,7 +173,7 @@ impl LastPoll {
             }
             last => {
                 *last =
-                    Some(Counted { audience: Arc::clone(room.audience()), key, is_reused: false })
+                    Some(Counted { audience: Arc::clone(room.audience()), key, is_reused: false });
             }
         }
     }

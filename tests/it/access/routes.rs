@@ -174,12 +174,11 @@ impl Names {
         let playlist =
             responds(self.edge, &format!("/paid/c/{list}.m3u8?token={}", self.token), 200).await?;
         let prefix = format!("{list}/{}", &file[..1]);
-        let listed = playlist
+        let mut listed = playlist
             .lines()
             .filter(|line| !line.contains("PRELOAD"))
             .flat_map(|line| line.split('"'));
-        let uri =
-            listed.filter(|word| word.starts_with(&prefix)).last().context(playlist.clone())?;
+        let uri = listed.rfind(|word| word.starts_with(&prefix)).context(playlist.clone())?;
         Ok(format!("GET /paid/c/{}", without_query(uri)))
     }
 }

@@ -115,7 +115,7 @@ async fn visit(kind: &str, id: u64, edges: [SocketAddr; 2], rtmp: SocketAddr) ->
             }
             _ => {
                 poll(kind, id, if kind.ends_with("alternating") { &edges } else { &edges[..1] })
-                    .await?
+                    .await?;
             }
         }
         anyhow::Ok(())

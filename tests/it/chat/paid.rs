@@ -50,8 +50,18 @@ impl Cluster {
             ))?;
         }
         let [o1, o2, o3, e1, e2] = &places;
-        let home = Tidewater::run_as(tokio::process::Command::new(binary), &o3.config, o3.at(8081));
-        let (first, second, home) = tokio::try_join!(o1.start(), o2.start(), home)?;
+        let run = async |place: &Place| {
+            Tidewater::run_as(tokio::process::Command::new(binary), &place.config, place.at(8081))
+                .await
+        };
+        let (mut first, mut second, home) = tokio::try_join!(run(o1), run(o2), run(o3))?;
+        // A cluster that this build has founded would refuse a release.
+        if binary != testkit::process::binary() {
+            first.terminate().await?;
+            first = o1.start().await?;
+            second.terminate().await?;
+            second = o2.start().await?;
+        }
         let edges = tokio::try_join!(e1.start(), e2.start())?;
         status(o1, "three voters", |status| votes(status, 3)).await?;
         let _others = [first, second, edges.0, edges.1];

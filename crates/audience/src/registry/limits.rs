@@ -106,12 +106,15 @@ mod tests {
 
     use super::*;
 
-    fn claim(limit: u16, (network, agent, connection): (u64, u64, u64), step: Step) -> Claim {
+    /// Network, user agent and connection.
+    type Id = (u64, u64, u64);
+
+    fn claim(limit: u16, (network, agent, connection): Id, step: Step) -> Claim {
         Claim { session: SessionId { user: 7, network, agent, connection }, limit, step }
     }
 
-    /// Replays steps of `(time, (network, agent, connection), step, is granted)`.
-    fn replay(limit: u16, steps: &[(u64, (u64, u64, u64), Step, bool)]) {
+    /// Replays steps of `(time, session, step, is granted)`.
+    fn replay(limit: u16, steps: &[(u64, Id, Step, bool)]) {
         let mut limits = SessionLimits::default();
         for (at, &(now_ms, id, step, expected)) in steps.iter().enumerate() {
             assert_eq!(limits.claim(now_ms, claim(limit, id, step)), expected, "step {at}");
