@@ -264,6 +264,19 @@ impl Client {
         }
     }
 
+    /// Resolves when the leader declares a node down, which is seconds before a connection to it times out. Never
+    /// resolves for a node that is down already: this table may be older than its return.
+    pub async fn goes_down(&self, node: &NodeId) {
+        let is_down = |table: &Arc<NodeTable>| {
+            table.get(node).is_some_and(|row| row.state == wire::control::NodeState::Down)
+        };
+        let mut nodes = self.nodes();
+        let was_down = is_down(&nodes.borrow());
+        if was_down || nodes.wait_for(is_down).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// The node table, kept up to date.
     #[must_use]
     pub fn nodes(&self) -> tokio::sync::watch::Receiver<Arc<NodeTable>> {

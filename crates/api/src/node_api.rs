@@ -293,7 +293,11 @@ impl NodeApi {
                 APPS_SINCE.. => request.clone(),
                 _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
             };
-            match self.request_within(&home, addr, request, ROOM_REQUEST_TIMEOUT).await? {
+            let response = tokio::select! {
+                response = self.request_within(&home, addr, request, ROOM_REQUEST_TIMEOUT) => response?,
+                () = client.goes_down(&home) => return Err(Error::Unavailable("the room's home has failed")),
+            };
+            match response {
                 NodeResponse::OtherHome { home: next } => home = next,
                 found @ (NodeResponse::Posted { .. }
                 | NodeResponse::Moderated

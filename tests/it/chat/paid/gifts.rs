@@ -111,6 +111,20 @@ async fn gifts_keep_their_value_at_a_released_home() -> Result<()> {
     ensure_values(&cluster, &[1, 20, 300]).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gift_does_not_wait_for_a_home_that_is_down() -> Result<()> {
+    let cluster = Cluster::start("on_report").await?;
+    let _member = cluster.join(0, Role::Member, "ann").await?;
+    cluster.places[0].json(&["cluster", "transfer-leader", "o1"]).await?;
+    cluster.home.as_ref().context("a home")?.signal("STOP").await?;
+    let gift = sale("1", "buyer", "rose", 5);
+    let path = format!("/api/v1/rooms/{ROOM}/messages");
+    let refusal = testkit::http::post(cluster.edge(0).at(8081), &path, &gift).await?.text();
+    ensure!(refusal.contains("home has failed"), "it waited for the connection: {refusal}");
+    sell(&cluster, &[gift]).await?;
+    ensure_values(&cluster, &[5]).await
+}
+
 /// Count and value of the gifts among items, where the last item of a combo stands for all of it.
 fn sum<'a>(items: impl IntoIterator<Item = &'a Value>) -> (u64, u64) {
     let gifts = items.into_iter().filter(|item| item["t"] == "gift");
