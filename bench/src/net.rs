@@ -230,9 +230,16 @@ mod tests {
         let stream = connect(to, source(to, 5)).await.unwrap();
         stamp_arrivals(&stream).unwrap();
         let (mut peer, _) = listener.accept().await.unwrap();
+        // The kernel starts stamping packets asynchronously.
+        loop {
+            peer.write_all(b"?").await.unwrap();
+            if read_stamped(&stream, &mut BytesMut::new()).await.unwrap().1.is_some() {
+                break;
+            }
+        }
         let before = crate::stamp::now_micros();
         peer.write_all(b"hello").await.unwrap();
-        stream.readable().await.unwrap();
+        stream.peek(&mut [0]).await.unwrap();
         let after = crate::stamp::now_micros();
         // The reader is busy until the clock has moved on.
         while crate::stamp::now_micros() < after + 1_000 {
