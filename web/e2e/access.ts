@@ -189,7 +189,7 @@ for (const protocol of ['llhls', 'wsflv', 'dvr']) {
     const sockets: Promise<unknown>[] = [];
     page.on('websocket', (socket) => sockets.push(new Promise((resolve) => socket.on('close', resolve))));
     const user = `viewer-${(users += 1)}`;
-    await page.goto(`${site}/react?${new URLSearchParams({ edge, room: ROOM, token: await tokenOf(user), protocol })}`);
+    await page.goto(`${site}/react?${new URLSearchParams({ edge, room: ROOM, token: await tokenOf(user), user, protocol })}`);
     await plays(page);
     await page.click('button');
     for (const text of [`hello by ${protocol}`, user, 'recorded: true']) await page.waitForSelector(`text=${text}`);

@@ -5,7 +5,7 @@ import { play, type Protocol } from '../src/player/index';
 import { playRecording, recordingsOf } from '../src/recording/index';
 import { RoomClient, followNetwork, type RoomItem } from '../src/talk/web-page';
 
-const { edge = '', room = '', token = '', protocol = '' } = Object.fromEntries(new URLSearchParams(location.search));
+const { edge = '', room = '', token = '', user = '', protocol = '' } = Object.fromEntries(new URLSearchParams(location.search));
 
 function Video(): ReactNode {
   const video = useRef<HTMLVideoElement>(null);
@@ -40,7 +40,12 @@ function Chat(): ReactNode {
   }, [client]);
   const talk = async (): Promise<void> => {
     await client.chat(`hello by ${protocol}`);
-    const members = await client.who();
+    let members = await client.who();
+    // The list comes from the room's home, a moment after the join.
+    while (members.ok ? !members.users?.some(({ id }) => id === user) : members.code === 'rate_limited') {
+      await new Promise((resolve) => setTimeout(resolve, 1_000));
+      members = await client.who();
+    }
     show(members.ok ? `members: ${members.users?.map(({ id }) => id)}` : members.code);
     show(`recorded: ${(await recordingsOf({ edge, room, token }).status()).enabled}`);
   };
