@@ -32,6 +32,7 @@ pub(crate) struct Session {
     pub(crate) location: Location,
     /// Its share of the sums.
     pub(crate) watched_ms: u64,
+    pub(crate) since_ms: u64,
     /// Time up to which it is in the sums.
     pub(crate) until_ms: u64,
 }
@@ -241,7 +242,8 @@ mod tests {
 
     fn session(protocol: Protocol, now_ms: u64) -> Session {
         let (user, client_info, location) = Default::default();
-        Session { protocol, user, client_info, location, watched_ms: 0, until_ms: now_ms }
+        let (since_ms, until_ms) = (now_ms, now_ms);
+        Session { protocol, user, client_info, location, watched_ms: 0, since_ms, until_ms }
     }
 
     /// Credits all that is pending, as for viewers that use no other edge.

@@ -274,11 +274,13 @@ impl Tracker {
         if !self.config.views {
             return;
         }
-        let Session { protocol, user, client_info, location, watched_ms, until_ms } = session;
+        let Session { protocol, user, client_info, location, watched_ms, since_ms, until_ms } =
+            session;
         let detail = json!({
             "session": format!("{:016x}", rand::random::<u64>()),
             "protocol": protocol.name(),
             "watched_ms": watched_ms,
+            "paused_ms": until_ms.saturating_sub(since_ms + watched_ms),
             "country": location.country,
             "province": location.province,
         });
@@ -320,6 +322,7 @@ impl Tracker {
                 .map(|locator| locator.locate(address))
                 .unwrap_or_default(),
             watched_ms: 0,
+            since_ms: self.now_ms(),
             until_ms: self.now_ms(),
         }
     }

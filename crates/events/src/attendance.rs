@@ -6,22 +6,24 @@ use wire::events::{Attendance, EventFilter, Id};
 use crate::query::{Engine, Query};
 use crate::rows;
 
-/// The statement, with an engine's expression for the watch time in `detail`. Kind 12 is a view.
+/// The statement, with an engine's text before and after the name of a field of `detail`. Kind 12 is a view.
 macro_rules! attendance {
-    ($watched_ms:literal) => {
+    ($before:literal, $after:literal) => {
         concat!(
-            "SELECT user_id, COUNT(*), CAST(SUM(ms) AS BIGINT), MIN(at_ms - ms), MAX(at_ms)
+            "SELECT user_id, COUNT(*), CAST(SUM(ms) AS BIGINT), MIN(at_ms - ms - paused_ms), MAX(at_ms)
              FROM (SELECT user_id, at_ms, COALESCE(CAST(",
-            $watched_ms,
-            " AS BIGINT), 0) AS ms FROM events
+            concat!($before, "watched_ms", $after),
+            " AS BIGINT), 0) AS ms, COALESCE(CAST(",
+            concat!($before, "paused_ms", $after),
+            " AS BIGINT), 0) AS paused_ms FROM events
                  WHERE kind = 12 AND at_ms >= $1 AND at_ms < $2 AND room = $3 AND user_id > $4) AS views
              GROUP BY user_id ORDER BY user_id LIMIT $5"
         )
     };
 }
 
-pub(crate) const SQLITE: &str = attendance!("json_extract(NULLIF(detail, ''), '$.watched_ms')");
-pub(crate) const POSTGRES: &str = attendance!("CAST(NULLIF(detail, '') AS json) ->> 'watched_ms'");
+pub(crate) const SQLITE: &str = attendance!("json_extract(NULLIF(detail, ''), '$.", "')");
+pub(crate) const POSTGRES: &str = attendance!("CAST(NULLIF(detail, '') AS json) ->> '", "'");
 
 /// A page of users.
 pub(crate) async fn read<E: Engine>(

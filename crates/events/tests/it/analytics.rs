@@ -196,7 +196,7 @@ async fn attendance(store: &Store) {
     };
     let views = vec![
         view("class", "bob", 9_000, json!({"watched_ms": 2_000})),
-        view("class", "bob", 5_000, json!({"watched_ms": 4_000})),
+        view("class", "bob", 5_000, json!({"watched_ms": 4_000, "paused_ms": 300})),
         view("class", "ann", 7_000, json!({})),
         view("class", "", 7_000, json!({"watched_ms": 1})),
         view("other", "bob", 7_000, json!({"watched_ms": 1})),
@@ -204,7 +204,7 @@ async fn attendance(store: &Store) {
     ask(store, Request::StoreEvents(views)).await;
     for (after, expected) in [
         ("", vec![("ann", 1, 0, 7_000, 7_000)]),
-        ("ann", vec![("bob", 2, 6_000, 1_000, 9_000)]),
+        ("ann", vec![("bob", 2, 6_000, 700, 9_000)]),
         ("bob", vec![]),
     ] {
         let page =
