@@ -63,6 +63,8 @@ pub enum Step {
     Continue,
     /// Its connection has closed.
     End,
+    /// It still requests playlists.
+    LookAgain,
 }
 
 /// A time in which an edge has seen a viewer.

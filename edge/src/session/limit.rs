@@ -144,7 +144,7 @@ impl SessionLimits {
             let idle =
                 if session.connection == 0 { lease.idle_rounds.fetch_add(1, Relaxed) } else { 0 };
             if lease.is_held() && idle == 0 {
-                let step = if is_look { Step::Look } else { Step::Continue };
+                let step = if is_look { Step::LookAgain } else { Step::Continue };
                 claims.push(Claim { session, limit: lease.limit, step });
                 leases.push(Arc::clone(lease));
             }

@@ -2,6 +2,9 @@
 //!
 //! At the limit, a session from another network is refused. One from the same network replaces an older one there:
 //! that is a player that reconnects, changes its protocol or renews its token.
+//!
+//! A registry that takes over from another learns of running sessions only by their renewals. A session that has begun
+//! meanwhile yields to them.
 
 use std::collections::HashMap;
 
@@ -13,6 +16,8 @@ const POLLING_LEASE_MS: u64 = 15_000;
 const CONNECTED_LEASE_MS: u64 = 8_000;
 /// Time for which a replaced player is refused, so that two players cannot take turns on one session.
 const REPLACED_MS: u64 = 15_000;
+/// Time for which a new session yields to a running one: three renewals.
+const PROVISIONAL_MS: u64 = 6_000;
 /// Replaced players that are remembered for a user; the oldest is forgotten first.
 const MAX_REPLACED: usize = 16;
 /// Users with sessions. Further ones are admitted without a limit.
@@ -35,6 +40,8 @@ struct Session {
     id: SessionId,
     /// False while it has only requested playlists.
     has_media: bool,
+    /// Until then it yields to a running session that is not known yet.
+    provisional_until_ms: u64,
     until_ms: u64,
 }
 
@@ -69,19 +76,26 @@ impl User {
             return true;
         }
         let lease_ms = if id.connection == 0 { POLLING_LEASE_MS } else { CONNECTED_LEASE_MS };
-        let new = Session { id, has_media: step != Step::Look, until_ms: now_ms + lease_ms };
+        let has_media = matches!(step, Step::Begin | Step::Continue);
+        let is_running = matches!(step, Step::Continue | Step::LookAgain);
+        let until_ms = now_ms + lease_ms;
         if let Some(known) = self.sessions.iter_mut().find(|session| session.id == id) {
-            *known = Session { has_media: known.has_media || new.has_media, ..new };
+            *known = Session { has_media: known.has_media || has_media, until_ms, ..*known };
             return true;
         }
         let is_near = |session: &Session| session.id.network == id.network;
         let is_same_player = |session: &Session| is_near(session) && session.id.agent == id.agent;
-        if step == Step::Look && self.sessions.iter().any(is_near) {
+        let has_neighbor = self.sessions.iter().any(is_near);
+        if !has_media && has_neighbor {
             return true;
         }
         let find = |wanted: &dyn Fn(&Session) -> bool| self.sessions.iter().position(wanted);
         if let Some(announced) = find(&|session| is_near(session) && !session.has_media) {
             self.sessions.remove(announced);
+        } else if self.sessions.len() >= usize::from(limit) && is_running && !has_neighbor {
+            let newest = self.sessions.iter().rposition(|it| now_ms < it.provisional_until_ms);
+            let Some(newest) = newest else { return false };
+            self.sessions.remove(newest);
         } else if self.sessions.len() >= usize::from(limit) {
             let may_replace = step == Step::Begin && !self.replaced.iter().any(is_same_player);
             let older = find(&is_same_player).or_else(|| find(&is_near));
@@ -94,14 +108,15 @@ impl User {
                 self.replaced.push(Session { until_ms: now_ms + REPLACED_MS, ..older });
             }
         }
-        self.sessions.push(new);
+        let provisional_until_ms = if is_running { 0 } else { now_ms + PROVISIONAL_MS };
+        self.sessions.push(Session { id, has_media, provisional_until_ms, until_ms });
         true
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use Step::{Begin, Continue, End, Look};
+    use Step::{Begin, Continue, End, Look, LookAgain};
     use proptest::prelude::*;
 
     use super::*;
@@ -172,16 +187,35 @@ mod tests {
         );
     }
 
+    #[test]
+    fn running_session_keeps_its_place_at_a_new_registry() {
+        let (viewer, newcomer, late) = ((1, 0, 0), (2, 0, 0), (3, 0, 0));
+        for (first, again) in [(Begin, Continue), (Look, LookAgain)] {
+            replay(
+                1,
+                &[
+                    (0, newcomer, first, true),
+                    (1, newcomer, again, true),
+                    (2_000, viewer, again, true),
+                    (2_001, newcomer, again, false),
+                    (2_002, newcomer, first, false),
+                    (4_000, viewer, again, true),
+                ],
+            );
+            replay(1, &[(0, viewer, first, true), (PROVISIONAL_MS, late, again, false)]);
+        }
+    }
+
     proptest! {
         #[test]
         fn never_more_sessions_than_the_limit(
             limit in 1..4_u16,
-            steps in prop::collection::vec((0..4_000_u64, (0..3_u64, 0..3_u64, 0..3_u64), 0..4_usize), 0..80),
+            steps in prop::collection::vec((0..4_000_u64, (0..3_u64, 0..3_u64, 0..3_u64), 0..5_usize), 0..80),
         ) {
             let (mut limits, mut now_ms) = (SessionLimits::default(), 0);
             for (passed_ms, id, step) in steps {
                 now_ms += passed_ms;
-                let claim = claim(limit, id, [Look, Begin, Continue, End][step]);
+                let claim = claim(limit, id, [Look, Begin, Continue, End, LookAgain][step]);
                 let is_granted = limits.claim(now_ms, claim);
                 let sessions = &limits.users[&7].sessions;
                 prop_assert!(sessions.len() <= usize::from(limit));
