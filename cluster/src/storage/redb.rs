@@ -52,8 +52,7 @@ impl RedbDisk {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder).map_err(|error| failed(::redb::Error::Io(error)))?;
         }
-        // redb takes an empty file for a new database.
-        open_private(path).map_err(|error| failed(::redb::Error::Io(error)))?;
+        create_if_empty(path).map_err(failed)?;
         let database = Database::builder().set_cache_size(CACHE_BYTES).create(path);
         Self::with_database(database.map_err(failed)?, fresh, sync_seconds)
     }
@@ -189,6 +188,23 @@ fn get_u64(
     }
 }
 
+/// Puts a new database in the place of an empty or missing file. redb cannot open a file whose initialization was
+/// interrupted, so that happens under another name.
+fn create_if_empty(path: &Path) -> Result<(), ::redb::Error> {
+    if open_private(path)?.metadata()?.len() > 0 {
+        return Ok(());
+    }
+    // A link stays one.
+    let path = fs::canonicalize(path)?;
+    let staged = path.with_added_extension("new");
+    let file = open_private(&staged)?;
+    file.set_len(0)?;
+    drop(Database::create(&staged)?);
+    file.sync_all()?;
+    fs::rename(&staged, &path)?;
+    Ok(path.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())?)
+}
+
 fn failed(error: impl Into<::redb::Error>) -> StorageError {
     StorageError::Database(Box::new(error.into()))
 }
@@ -251,6 +267,21 @@ mod tests {
             assert_eq!(open(&path, 44).load().unwrap(), expected);
         }
         assert_eq!(expected.entries.iter().map(|e| e.index).collect::<Vec<_>>(), [2, 3, 4]);
+    }
+
+    #[test]
+    fn interrupted_creation_leaves_no_broken_store() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, staged, original] =
+            ["control.redb", "control.redb.new", "original"].map(|name| folder.path().join(name));
+        fs::write(&path, []).unwrap();
+        fs::hard_link(&path, &original).unwrap();
+        fs::write(&staged, [0; 4096]).unwrap();
+
+        assert_eq!(open(&path, 42).load().unwrap().disk, 42);
+        assert!(fs::read(original).unwrap().is_empty(), "it was initialized in place");
+        assert!(!staged.exists());
+        assert_eq!(open(&path, 43).load().unwrap().disk, 42);
     }
 
     #[test]
