@@ -295,7 +295,7 @@ impl NodeApi {
             };
             let response = tokio::select! {
                 response = self.request_within(&home, addr, request, ROOM_REQUEST_TIMEOUT) => response?,
-                () = client.goes_down(&home) => return Err(Error::Unavailable("the room's home has failed")),
+                () = client.goes_down(&home) => return Err(Error::Unavailable("the room's home has failed; try again")),
             };
             match response {
                 NodeResponse::OtherHome { home: next } => home = next,

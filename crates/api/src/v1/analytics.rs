@@ -173,7 +173,9 @@ async fn erase(State(state): State<AdminState>, Path(id): Path<String>) -> ApiRe
         // After the store, from which a room that opens meanwhile reads its last messages.
         Ok(()) => match state.node_api.erase_user(&state.client, user.as_str()).await {
             Ok(()) => Ok(StatusCode::NO_CONTENT),
-            Err(error) => Err(Problem::unavailable(format!("not erased from all rooms: {error}"))),
+            Err(error) => Err(Problem::unavailable(format!(
+                "not erased from all rooms: {error}; repeat the request"
+            ))),
         },
         Err(Refusal::Invalid(why)) => Err(Problem::unprocessable(why)),
         Err(refusal) => Err(events::problem(&refusal)),
