@@ -6,6 +6,9 @@
 //! A distant node must renew its lease as regularly as a near one, and reach a new leader before that one's grace
 //! time ends. So its heartbeats overlap, each on its own stream, and go to all control nodes while the leader is
 //! silent.
+//!
+//! A node that sends but does not receive must lose its rooms. So after a lease without a response of any control node
+//! it sends probes, which renew nothing, until one is answered.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -55,6 +58,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut in_flight = InFlight::default();
     let mut last_response = Instant::now();
+    let mut last_received = Instant::now();
     let mut next_connect = Instant::now();
     loop {
         let result = tokio::select! {
@@ -67,8 +71,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 if to_all {
                     next_connect = now + CONNECT_EVERY;
                 }
+                let is_receiving = last_received.elapsed() <= LEASE + allowance;
                 for target in recipients(&shared.link, to_all) {
-                    in_flight.send(&shared, target, allowance);
+                    in_flight.send(&shared, target, allowance, is_receiving);
                 }
                 if silence > LEASE + allowance {
                     update_registration(&shared, |registration| registration.sees_leader = false);
@@ -84,9 +89,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 in_flight = InFlight::default();
                 tokio::time::sleep(REMOVED_INTERVAL).await;
             }
+            HeartbeatResult::Received => {
+                last_received = Instant::now();
+                continue;
+            }
             HeartbeatResult::Failed => continue,
         }
         last_response = Instant::now();
+        last_received = last_response;
     }
 }
 
@@ -107,15 +117,32 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// Sends a heartbeat, unless more wait at `target` than its round trips explain: on a LAN that is one, so that a
-    /// slow leader receives no additional load.
-    fn send(&mut self, shared: &Arc<Shared>, target: Target, allowance: Duration) {
+    /// Sends a heartbeat or a probe, unless more wait at `target` than its round trips explain: on a LAN that is one,
+    /// so that a slow leader receives no additional load.
+    fn send(
+        &mut self,
+        shared: &Arc<Shared>,
+        target: Target,
+        allowance: Duration,
+        is_receiving: bool,
+    ) {
         let waiting = self.recipients.values().filter(|node| **node == target.0).count();
         if waiting as u128 > allowance.as_millis() / HEARTBEAT_EVERY.as_millis() {
             return;
         }
         let (shared, node) = (Arc::clone(shared), target.0.clone());
-        let task = self.tasks.spawn(async move { send_heartbeat(&shared, target).await });
+        let task = self.tasks.spawn(async move {
+            // A control node in this process decides whether it leads without the network.
+            let is_local = shared.link.local(&target.0).is_some();
+            let result = match is_receiving || is_local {
+                true => send_heartbeat(&shared, target).await,
+                false => send_probe(&shared, target).await,
+            };
+            match result {
+                HeartbeatResult::Received if is_local => HeartbeatResult::Failed,
+                result => result,
+            }
+        });
         self.recipients.insert(task.id(), node);
     }
 
@@ -133,7 +160,17 @@ enum HeartbeatResult {
     Known,
     Unknown,
     Removed,
+    /// A response that renews nothing.
+    Received,
     Failed,
+}
+
+async fn send_probe(shared: &Shared, target: Target) -> HeartbeatResult {
+    if shared.link.attempt(&target, Request::Probe).await.is_ok() {
+        return HeartbeatResult::Received;
+    }
+    shared.link.note_failure(&target, String::new());
+    HeartbeatResult::Failed
 }
 
 async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult {
@@ -162,17 +199,17 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
             Ok(Err(Refusal::NotLeader { hint })) => {
                 // The hint of any other node may be older than a response of the leader.
                 if target != link.target(Recipient::Leader) || !link.note_hint(&target, hint) {
-                    return HeartbeatResult::Failed;
+                    return HeartbeatResult::Received;
                 }
                 target = link.target(Recipient::Leader);
             }
             // An empty control node, or one that restarts: another one may know the leader.
             Ok(Err(Refusal::Unavailable(why))) => {
                 link.note_failure(&target, why);
-                return HeartbeatResult::Failed;
+                return HeartbeatResult::Received;
             }
             // The leader is there but cannot answer now.
-            Ok(_) => return HeartbeatResult::Failed,
+            Ok(_) => return HeartbeatResult::Received,
             Err(error) => {
                 tracing::debug!(node = %target.0, %error, "heartbeat failed");
                 link.note_failure(&target, String::new());

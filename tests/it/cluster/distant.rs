@@ -1,4 +1,4 @@
-//! Nodes that are far apart, on links that lose packets: they stay up and keep their rooms.
+//! Nodes that are far apart, on links that lose packets: they stay up and keep their rooms while they receive.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use serde_json::Value;
 use testkit::publisher::Publisher;
 use testkit::{eventually, hls, http};
 
-use crate::fixtures::crowd::keep_pushing;
+use crate::fixtures::crowd::{home, keep_pushing};
 use crate::fixtures::places::{Place, lay_out};
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan::{Impairment, Wan};
 
 /// Round trips of 150 ms and 250 ms, each with 150 ms of queue.
 const FAR_MS: u64 = 300;
@@ -150,6 +150,35 @@ async fn room_moves_to_a_distant_origin_with_its_segments() -> Result<()> {
         })
         .await?;
     }
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn home_that_sends_but_does_not_receive_loses_its_room() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "deaf"]).await?;
+    let [o1, deaf] = &places;
+    make_origin(deaf)?;
+    let wan = Wan::between(&places, |_, _| 0).await?;
+    let nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let (_, pushing) = open_room(deaf).await?;
+
+    let cut = Impairment { round_trip: Duration::ZERO, inbound_loss: 1.0, outbound_loss: 0.0 };
+    let length = Duration::from_secs(8);
+    let fails_over = async {
+        home(o1, "live/deaf", |home| home == "o1").await?;
+        ensure!(
+            !nodes[1].log().has(&["idle timeout"]),
+            "its lease lasted as long as its connection"
+        );
+        Ok(())
+    };
+    tokio::join!(wan.impair(deaf.id, cut, length), fails_over).1?;
+    status(o1, "the node is back", |status| {
+        count(&status["nodes"], |node| node["state"] == "up") == places.len()
+    })
+    .await?;
     pushing.abort();
     Ok(())
 }
