@@ -81,10 +81,12 @@ impl<D: PartialEq> Candidates<D> {
         let Some(first) = self.first_ms else {
             return Some(begun_ms + FIRST_TIMEOUT_MS + allowance_ms);
         };
-        let expected = self.arrived.iter().map(|candidate| candidate.resume.subscribers).max();
-        let arrived = u32::try_from(self.arrived.len()).unwrap_or(u32::MAX);
-        let is_complete = self.arrived.iter().any(|candidate| !candidate.is_home)
-            && expected.is_some_and(|expected| arrived >= expected);
+        // A home counts itself among those that come.
+        let subscribers =
+            |it: &Candidate<D>| it.resume.subscribers.saturating_sub(it.is_home.into());
+        let expected = self.arrived.iter().map(subscribers).max().unwrap_or(0).max(1);
+        let arrived = self.arrived.iter().filter(|candidate| !candidate.is_home).count();
+        let is_complete = arrived >= expected as usize;
         (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS)
     }
 
@@ -164,6 +166,17 @@ mod tests {
         candidates.add(candidate(2, (9, 310, 2), 1));
         assert_eq!(candidates.wait_until_ms(50, 0), None);
         assert_eq!(candidates.take().first().map(|candidate| candidate.donor), Some(2));
+    }
+
+    #[test]
+    fn earlier_home_does_not_stand_in_for_a_subscriber() {
+        // The home counts itself, and knows nothing of the edge behind its only subscriber.
+        let mut candidates = Candidates::default();
+        candidates.add(Candidate { is_home: true, ..candidate(1, (7, 300, 5), 2) });
+        candidates.add(candidate(2, (7, 300, 3), 2));
+        assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
+        candidates.add(candidate(3, (7, 300, 5), 2));
+        assert_eq!(candidates.wait_until_ms(50, 0), None);
     }
 
     #[test]
