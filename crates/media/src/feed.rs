@@ -159,9 +159,9 @@ struct State {
     published: Manifest,
     /// Batches announced and not yet published, oldest first.
     pending: VecDeque<Pending>,
-    /// After a take-over by a home that knew less than is published here: the newest segment and its
-    /// number of parts, below which nothing is published any more.
-    minimum_head: Option<(Msn, u32)>,
+    /// After a take-over by a home that knew less than is published here: whether the published manifest waits for
+    /// the new one to reach as far.
+    is_ahead: bool,
     log: VecDeque<Arc<[Entry]>>,
     /// Sequence number of the first batch in `log`.
     log_start: u64,
@@ -204,7 +204,7 @@ impl Feed {
             announced: manifest.clone(),
             published: manifest.clone(),
             pending: VecDeque::new(),
-            minimum_head: None,
+            is_ahead: false,
             log: VecDeque::new(),
             log_start: 0,
             store: Store::new(limits.max_bytes),
@@ -528,11 +528,9 @@ impl State {
 
     /// Something published, or about to be, was taken back: everything announced is to be published again.
     fn republish(&mut self) {
-        let head = self.published.head();
-        let minimum_head = self.minimum_head.max(Some((head.msn, head.parts)));
+        self.is_ahead = true;
         self.pending.clear();
         self.pending.push_back(Pending::new(self.announced.dump().into()));
-        self.minimum_head = minimum_head;
     }
 
     fn is_ready(&self, pending: &Pending) -> bool {
@@ -553,14 +551,16 @@ impl State {
 
     /// Whether publishing the first `count` batches brings back as much as was published before.
     fn catches_up(&self, count: usize) -> bool {
-        let Some(minimum_head) = self.minimum_head else { return true };
+        if !self.is_ahead {
+            return true;
+        }
         let mut then = self.published.clone();
         for entry in self.pending.iter().take(count).flat_map(|p| p.batch.iter()) {
             if then.apply(entry).is_err() {
                 return true;
             }
         }
-        (then.head().msn, then.head().parts) >= minimum_head || then.status() == Status::Ended
+        reaches(&then, &self.published) || then.status() == Status::Ended
     }
 
     /// Whether a playlist that there was is still there, or another, once the first `count` batches are
@@ -584,7 +584,7 @@ impl State {
         if ready == 0 || !self.catches_up(ready) || !self.keeps_playlist(ready) {
             return false;
         }
-        self.minimum_head = None;
+        self.is_ahead = false;
         for pending in self.pending.drain(..ready) {
             for entry in pending.batch.iter() {
                 // `announced` accepted it in the same order, so `published` does too.
@@ -599,6 +599,15 @@ impl State {
         self.store.retain(self.published.window().first, u64::from(target_s) * 3 * 90_000);
         true
     }
+}
+
+/// Whether neither the newest part nor the newest complete segment of `new` is before that of `old`.
+fn reaches(new: &Manifest, old: &Manifest) -> bool {
+    let part = |manifest: &Manifest| (manifest.head().msn, manifest.head().parts);
+    let segment = |manifest: &Manifest| {
+        manifest.segments().iter().rfind(|it| it.duration.is_some()).map(|it| it.open.msn)
+    };
+    part(new) >= part(old) && segment(new) >= segment(old)
 }
 
 #[cfg(test)]

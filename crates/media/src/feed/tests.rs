@@ -286,6 +286,30 @@ fn new_home_skips_segment_numbers() {
 }
 
 #[test]
+fn complete_segment_stays_listed_until_a_new_home_completes_its_own() {
+    let feed = feed();
+    say_segment(&feed, 10);
+    let dts = 4 * FRAME;
+    let first_part = |epoch| {
+        let Entry::Open(segment) = open(11, 3, dts) else { panic!("it is one") };
+        feed.apply(vec![Entry::Open(SegmentOpen { epoch: Epoch(epoch), ..segment })]).unwrap();
+        feed.push_next(Msn(11), frame(dts, true)).unwrap();
+        feed.push_next(Msn(11), frame(dts + FRAME, false)).unwrap();
+        feed.apply(vec![part(11, 3, 2, dts + 2 * FRAME)]).unwrap();
+    };
+    let close_early = || Entry::Close(SegmentClose { msn: Msn(11), duration: 2 * 3_000 });
+    let newest = || feed.manifest().last().map(|it| (it.open.epoch, it.duration.is_some()));
+    first_part(7);
+    feed.apply(vec![close_early()]).unwrap();
+
+    feed.apply(vec![Entry::Header(header(9))]).unwrap();
+    first_part(9);
+    assert_eq!(newest(), Some((Epoch(7), true)));
+    feed.apply(vec![close_early()]).unwrap();
+    assert_eq!(newest(), Some((Epoch(9), true)));
+}
+
+#[test]
 fn cursor_follows_a_home_without_a_past() {
     // The earlier home was lost between two segments, or within one.
     for expected in [Read::Behind, Read::Stalled] {
