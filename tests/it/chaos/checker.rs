@@ -272,6 +272,7 @@ fn commands(history: &History, report: &mut Report) {
 fn contents(history: &History, report: &mut Report) {
     let mut known = BTreeMap::new();
     for (at, event) in &history.events {
+        report.count("playlist ends replaced", matches!(event, Event::TailReplaced).into());
         let Event::Fetched { url, node, digest } = event else { continue };
         if let Some((before, other, previous)) = known.insert(url, (at, node, digest)) {
             report.count("repeated fetches of a URL", 1);

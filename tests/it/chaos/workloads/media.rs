@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use media::playlist::check::{Checker, MediaPlaylist};
+use media::playlist::check::{Checker, MediaPlaylist, Segment, Violation};
 use rand::seq::IteratorRandom as _;
 use testkit::publisher::Publisher;
 use testkit::{flv, http};
@@ -17,6 +17,8 @@ use crate::chaos::history::{Event, Service};
 use crate::chaos::schedule::{Node, ORIGINS};
 
 const PLAYLIST_INTERVAL: Duration = Duration::from_millis(300);
+/// Complete segments that one edge may have beyond all others: those of the time until a home is replaced.
+const MAX_REPLACED: usize = 4;
 
 /// Pushes the test card, to the next origin whenever the connection ends.
 pub(super) async fn push(client: Client, room: &'static str, key: String) -> Result<()> {
@@ -71,7 +73,12 @@ pub(super) async fn watch_hls(mut client: Client, edge: Node) -> Result<()> {
             continue;
         }
         let list = match observe(&mut checker, &response.text()) {
-            Ok(list) => list,
+            Ok((list, is_tail_replaced)) => {
+                if is_tail_replaced {
+                    client.record(Event::TailReplaced);
+                }
+                list
+            }
             Err(violations) => {
                 client.cluster.recorder.unexpected(format!("HLS at {edge}: {violations}"));
                 continue;
@@ -98,7 +105,8 @@ pub(super) async fn watch_hls(mut client: Client, edge: Node) -> Result<()> {
 }
 
 /// Checks a playlist against the previous one, or alone if it belongs to a new broadcast or follows a long absence.
-fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, String> {
+/// Also returns whether a new home has replaced the end of the previous one.
+fn observe(checker: &mut Checker, text: &str) -> Result<(MediaPlaylist, bool), String> {
     let describe = |violations| format!("{violations:?}");
     let list = Checker::new().observe(text).map_err(describe)?.clone();
     let is_behind = |last: &MediaPlaylist| {
@@ -109,8 +117,28 @@ fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, String> {
     }) {
         *checker = Checker::new();
     }
-    checker.observe(text).map_err(describe)?;
-    Ok(list)
+    let is_taken_over = checker.last().is_some_and(|last| is_taken_over(last, &list));
+    let is_about_tail = |it: &Violation| ["immutable", "hint"].contains(&it.rule);
+    match checker.observe(text) {
+        Ok(_) => Ok((list, false)),
+        Err(violations) if is_taken_over && violations.iter().all(is_about_tail) => {
+            Ok((list, true))
+        }
+        Err(violations) => Err(describe(violations)),
+    }
+}
+
+/// Whether `list` has media of a later home than `last`, and has kept all but the last [`MAX_REPLACED`] segments.
+fn is_taken_over(last: &MediaPlaylist, list: &MediaPlaylist) -> bool {
+    let epoch = |list: &MediaPlaylist| {
+        let parts = list.segments.iter().flat_map(|segment| &segment.parts);
+        parts
+            .filter_map(|part| part.uri.split_once("/p")?.1.split_once('-')?.0.parse::<u64>().ok())
+            .max()
+    };
+    let is_kept =
+        |old: &Segment| list.segments.iter().all(|new| new.msn != old.msn || new.uri == old.uri);
+    epoch(list) > epoch(last) && last.complete().rev().skip(MAX_REPLACED).all(is_kept)
 }
 
 fn uris(list: &MediaPlaylist) -> BTreeSet<String> {
