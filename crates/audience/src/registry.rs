@@ -8,11 +8,12 @@ mod coverage;
 mod limits;
 
 use std::fmt::Debug;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::hash::Hasher as _;
 use std::pin::Pin;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use siphasher::sip::SipHasher13;
 use wire::sessions::{Report, Verdicts};
 
 use coverage::Coverage;
@@ -27,9 +28,16 @@ pub trait Coordinator: Debug + Send + Sync {
     fn report(&self, report: Report) -> Pin<Box<dyn Future<Output = Verdicts> + Send + '_>>;
 }
 
-/// A hash that is the same on all nodes. Nodes that differ in it count a viewer separately.
-pub fn shared_hash(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+/// A hash that is the same on all nodes, whatever their build: it is part of the wire format. It takes bytes, because
+/// `std::hash::Hash` may differ between versions of Rust and between platforms.
+#[must_use]
+pub fn shared_hash(fields: &[&[u8]]) -> u64 {
+    let mut hasher = SipHasher13::new();
+    for field in fields {
+        hasher.write(&(field.len() as u64).to_le_bytes());
+        hasher.write(field);
+    }
+    hasher.finish()
 }
 
 /// One registry.
@@ -74,5 +82,16 @@ impl Registry {
 impl Coordinator for Registry {
     fn report(&self, report: Report) -> Pin<Box<dyn Future<Output = Verdicts> + Send + '_>> {
         Box::pin(std::future::ready(self.decide(&report)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_hash_never_changes() {
+        assert_eq!(shared_hash(&[b"live/a", b"ann"]), 0xeacc_42c1_cbde_69e9);
+        assert_ne!(shared_hash(&[b"live/a", b"ann"]), shared_hash(&[b"live/aa", b"nn"]));
     }
 }

@@ -226,7 +226,7 @@ impl Tracker {
             let age = |at_ms| u32::try_from(now_ms.saturating_sub(at_ms)).unwrap_or(u32::MAX);
             for (key, seen) in room.take_pending() {
                 report.spans.push(Span {
-                    viewer: shared_hash((id.as_str(), key)),
+                    viewer: shared_hash(&[id.as_str().as_bytes(), &key.to_le_bytes()]),
                     from_age_ms: age(seen.from_ms),
                     until_age_ms: age(seen.until_ms),
                     is_last: seen.is_last,

@@ -18,6 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use wire::sessions::{Claim, Report, SessionId, Step};
 
 use super::ViewError;
+use super::viewer::octets;
 
 /// Interval of renewals, and the longest time for which a refusal is cached.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
@@ -62,8 +63,8 @@ pub(super) fn claim(
     step: Step,
 ) -> Option<Claim> {
     let limit = claims.max_sessions?.get();
-    let user = claims.user.as_ref().map_or(key, shared_hash);
-    let (network, agent) = (shared_hash(client_prefix(address)), shared_hash(agent));
+    let user = claims.user.as_ref().map_or(key, |user| shared_hash(&[user.as_bytes()]));
+    let (network, agent) = (shared_hash(&[&octets(client_prefix(address))]), shared_hash(&[agent]));
     Some(Claim { session: SessionId { user, network, agent, connection: 0 }, limit, step })
 }
 

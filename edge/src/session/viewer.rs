@@ -132,8 +132,16 @@ impl<'a> Viewer<'a> {
 /// of its address and user agent.
 pub(super) fn key(address: IpAddr, query: &str, agent: &[u8]) -> u64 {
     match Query::new(Some(query)).get("token") {
-        Some(token) => shared_hash(token.split('?').next()),
-        None => shared_hash((address.to_canonical(), agent)),
+        Some(token) => shared_hash(&[token.split('?').next().unwrap_or_default().as_bytes()]),
+        None => shared_hash(&[&octets(address), agent]),
+    }
+}
+
+/// The same for an IPv4 address and its mapped IPv6 form.
+pub(super) fn octets(address: IpAddr) -> [u8; 16] {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => address.octets(),
     }
 }
 

@@ -64,7 +64,11 @@ impl Play<'_> {
 
     /// In a public room, a token that expires or is revoked makes its holder another viewer.
     fn key(&self) -> Key {
-        (self.room.clone(), shared_hash((self.viewer, self.claims.is_some(), self.user())))
+        let (has_claims, user) = (self.claims.is_some().into(), self.user().unwrap_or_default());
+        (
+            self.room.clone(),
+            shared_hash(&[&self.viewer.to_le_bytes(), &[has_claims], user.as_bytes()]),
+        )
     }
 }
 
@@ -176,7 +180,8 @@ impl PlaybackHooks {
 
     fn check_key(&self, play: Play<'_>) -> Key {
         let (room, viewer) = play.key();
-        (room, shared_hash((viewer, self.needs_query().then(|| query::to_files(play.query)))))
+        let query = self.needs_query().then(|| query::to_files(play.query)).unwrap_or_default();
+        (room, shared_hash(&[&viewer.to_le_bytes(), query.as_bytes()]))
     }
 
     /// Removes the viewers that no longer poll, which sends their `on_stop`, and old checks.

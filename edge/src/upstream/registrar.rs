@@ -140,7 +140,9 @@ fn batches(
     nodes: &[(NodeId, SocketAddr)],
 ) -> Vec<(usize, Selection)> {
     let owner = |key: u64| {
-        (0..nodes.len()).max_by_key(|&at| shared_hash((key, nodes[at].0.as_str()))).unwrap_or(0)
+        let weight =
+            |at: &usize| shared_hash(&[&key.to_le_bytes(), nodes[*at].0.as_str().as_bytes()]);
+        (0..nodes.len()).max_by_key(weight).unwrap_or(0)
     };
     let mut shares = Vec::from_iter(nodes.iter().map(|_| Selection::default()));
     items
