@@ -1,16 +1,23 @@
 //! Tokens that limit a user's concurrent sessions, or end playback when they expire.
 
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use futures_util::future::try_join_all;
 use serde_json::json;
 use testkit::player::Player;
 use testkit::{eventually, http};
 use tokio::net::TcpStream;
+use tokio::time::sleep;
 
 use super::{ends, last_segment, publish, responds, token};
 use crate::chat::members::{SECRET, closed};
-use crate::fixtures::places::lay_out;
+use crate::cluster::quorum::{status, votes};
+use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::wan::Wan;
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// A request from the address 203.0.113.`host`.
 async fn open(edge: SocketAddr, host: u8, path: &str) -> Result<(u16, TcpStream)> {
@@ -84,6 +91,70 @@ async fn limit_holds_across_edges_and_failovers() -> Result<()> {
     }
     ensure!(users.iter().any(|(_, stream)| !stream.is_finished()));
     tokio::try_join!(first.kill(), second.kill(), edges.0.kill(), edges.1.kill()).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_players_keep_their_sessions_over_long_links() -> Result<()> {
+    /// Enough for each control node to have several.
+    const USERS: usize = 24;
+    /// Polls after the failover: longer than a new session yields to a running one.
+    const ROUNDS: usize = 16;
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
+    for place in &places {
+        place.set("auth", &format!("token_secret = \"{SECRET}\""))?;
+        place.set("http", "trusted_proxies = [\"127.0.0.0/8\"]")?;
+    }
+    let is_edge = |id: &str| id.starts_with('e');
+    let _wan = Wan::between(&places, |a, b| if is_edge(a) || is_edge(b) { 150 } else { 0 }).await?;
+    let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let [o1, _, _, e1, e2] = &places;
+    let (admin, a, b) = (o1.at(8081), e1.at(8080), e2.at(8080));
+    status(o1, "three voters", |status| votes(status, 3)).await?;
+    publish(o1.at(1935), "paid", "c").await?;
+    crate::fixtures::crowd::settle_at(o1, "paid/c").await?;
+    let playlist = "/paid/c/main.m3u8";
+    tokio::try_join!(responds(a, playlist, 200), responds(b, playlist, 200))?;
+    let began = Instant::now();
+    super::set_visibility(admin, "paid/*", false).await?;
+    tokio::try_join!(responds(a, playlist, 401), responds(b, playlist, 401))?;
+    println!("the room is private at both edges after {:.0?}", began.elapsed());
+
+    let mut paths = Vec::new();
+    for user in 0..USERS {
+        let token = token(admin, &format!("u{user}"), json!({"max_sessions": 1})).await?;
+        paths.push(format!("{playlist}?token={token}"));
+    }
+    let poll = async |edge, host| {
+        let responses = try_join_all(paths.iter().map(|path| open(edge, host, path))).await?;
+        anyhow::Ok(Vec::from_iter(responses.into_iter().map(|(status, _)| status)))
+    };
+    let began = Instant::now();
+    ensure!(poll(a, 1).await? == [200; USERS]);
+    println!("{USERS} sessions began in {:.0?}", began.elapsed());
+
+    let pay = async {
+        loop {
+            let statuses = poll(a, 1).await?;
+            ensure!(statuses == [200; USERS], "a running player was refused: {statuses:?}");
+            sleep(POLL_EVERY).await;
+        }
+    };
+    let share = async {
+        let are_refused = async |host| poll(b, host).await.ok().filter(|it| *it == [403; USERS]);
+        eventually("second players are refused", async || are_refused(2).await).await?;
+        nodes.remove(2).kill().await?;
+        // No refusal of these is cached, so they reach the next registry before the renewals do.
+        for _ in 0..ROUNDS {
+            poll(b, 3).await?;
+            sleep(POLL_EVERY).await;
+        }
+        eventually("later players are refused", async || are_refused(3).await).await.map(drop)
+    };
+    tokio::select! {
+        refused = pay => refused,
+        done = share => done,
+    }
 }
 
 async fn ends_never(mut stream: TcpStream) {
