@@ -501,6 +501,7 @@ var RoomClient = class {
 	outbox = new Outbox((text) => this.socket?.send(text));
 	route = new Route();
 	counters = null;
+	giftTotals = {};
 	random;
 	constructor(options) {
 		this.options = options;
@@ -840,9 +841,10 @@ var RoomClient = class {
 		this.tell([...state?.app ?? [], ...welcome.m ?? []], welcome.d);
 		this.tellCounters(welcome.s);
 		this.pending.push((events) => events.namedCounters?.(welcome.n ?? {}));
+		this.tellGiftTotals(welcome.gifts ?? (Object.keys(this.giftTotals).length > 0 ? {} : void 0));
 		this.outbox.connected();
 	}
-	batch({ o, e, m, d, s, n }) {
+	batch({ o, e, m, d, s, n, gifts }) {
 		const epoch = e ?? this.position?.e;
 		this.position = epoch === void 0 ? null : {
 			e: epoch,
@@ -851,6 +853,15 @@ var RoomClient = class {
 		this.tell(m ?? [], d);
 		this.tellCounters(s);
 		if (n !== void 0) this.pending.push((events) => events.namedCounters?.(n));
+		this.tellGiftTotals(gifts && {
+			...this.giftTotals,
+			...gifts
+		});
+	}
+	tellGiftTotals(totals) {
+		if (totals === void 0) return;
+		this.giftTotals = totals;
+		this.pending.push((events) => events.giftTotals?.(totals));
 	}
 	tell(items, leftOut = {}) {
 		const news = items.filter((item) => this.remember(item.id) || item.combo !== void 0);

@@ -475,3 +475,16 @@ test("lost has the server's reason, from a WebSocket and from a refused event st
   exchange.end();
   expect(reasons).toEqual(['overloaded', undefined, undefined, 'the room is closed']);
 });
+
+test('a host gets the totals of all gifts whenever one changes', () => {
+  const totals: unknown[] = [];
+  const [rose, moreRoses, rocket] = [{ n: 1, value: 10 }, { n: 3, value: 30 }, { n: 1, value: 500 }];
+  client.close();
+  start({ events: { giftTotals: (all) => totals.push(all) } });
+  welcome({ gifts: { rose, rocket } });
+  last().say(server.batch);
+  last().say({ t: 'b', o: server.batch.o + 1, gifts: { rose: moreRoses } });
+  cut();
+  last().say(server.anew);
+  expect(totals).toEqual([{ rose, rocket }, { rose: moreRoses, rocket }, {}]);
+});

@@ -8,12 +8,12 @@
  * `open` and `post` wrap functions of `wx`.
  */
 import { callHandler } from '../base/handler';
-import { readFrame, type Act, type Batch, type Counters, type Frame, type Item, type NamedCounters, type Position, type RoomState, type Welcome, type WelcomeFrame } from './frames';
+import { readFrame, type Act, type Batch, type Counters, type Frame, type GiftTotals, type Item, type NamedCounters, type Position, type RoomState, type Welcome, type WelcomeFrame } from './frames';
 import { openByHttp, postByFetch, type Post } from './http-socket';
 import { Outbox, encode, type Answer } from './outbox';
 import { Route, type Way } from './route';
 
-export type { Act, Counters, Item, Mode, NamedCounters, Position, RoomState, User, Welcome } from './frames';
+export type { Act, Counters, GiftTotals, Item, Mode, NamedCounters, Position, RoomState, User, Welcome } from './frames';
 export type { Accepted, Answer, Refused } from './outbox';
 
 /** Handlers of the application. They may call the client, and may throw; none is called after `close`. */
@@ -27,6 +27,8 @@ export interface Events<I extends Item = Item> {
   keys?(keys: ReadonlyMap<string, string>): void;
   /** All named counters: on joining, and when one changes. */
   namedCounters?(counters: NamedCounters): void;
+  /** For hosts, the totals of all kinds of gifts: on joining, and when one changes. */
+  giftTotals?(totals: GiftTotals): void;
   /** The connection is lost. It is tried again in so many milliseconds, or never, and by this way. `reason` is the server's. */
   lost?(retryInMs: number | null, code: number, way: Way, reason?: string): void;
 }
@@ -140,6 +142,7 @@ export class RoomClient<I extends Item = Item> {
   private readonly outbox = new Outbox((text) => this.socket?.send(text));
   private readonly route = new Route();
   private counters: Counters | null = null;
+  private giftTotals: GiftTotals = {};
   private readonly random: () => number;
 
   constructor(private readonly options: Options<I>) {
@@ -446,15 +449,23 @@ export class RoomClient<I extends Item = Item> {
     this.tell([...(state?.app ?? []), ...(welcome.m ?? [])], welcome.d);
     this.tellCounters(welcome.s);
     this.pending.push((events) => events.namedCounters?.(welcome.n ?? {}));
+    this.tellGiftTotals(welcome.gifts ?? (Object.keys(this.giftTotals).length > 0 ? {} : undefined));
     this.outbox.connected();
   }
 
-  private batch({ o, e, m, d, s, n }: Batch): void {
+  private batch({ o, e, m, d, s, n, gifts }: Batch): void {
     const epoch = e ?? this.position?.e;
     this.position = epoch === undefined ? null : { e: epoch, o };
     this.tell(m ?? [], d);
     this.tellCounters(s);
     if (n !== undefined) this.pending.push((events) => events.namedCounters?.(n));
+    this.tellGiftTotals(gifts && { ...this.giftTotals, ...gifts });
+  }
+
+  private tellGiftTotals(totals: GiftTotals | undefined): void {
+    if (totals === undefined) return;
+    this.giftTotals = totals;
+    this.pending.push((events) => events.giftTotals?.(totals));
   }
 
   private tell(items: readonly Item[], leftOut: Readonly<Record<string, number>> = {}): void {

@@ -9,7 +9,7 @@ import type { Post } from './http-socket';
 
 export { LivePlayerQoe } from '../qoe/live-player';
 export { RoomClient } from './client';
-export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
+export type { Accepted, Act, Answer, Counters, Events, GiftTotals, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export type { ItemOf, RoomItem } from './items';
 export { reasonOf } from './pause';
 

@@ -2,7 +2,7 @@
 import type { RoomClient } from './client';
 
 export { RoomClient } from './client';
-export type { Accepted, Act, Answer, Counters, Events, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
+export type { Accepted, Act, Answer, Counters, Events, GiftTotals, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export type { ItemOf, RoomItem } from './items';
 // In a mini program the package's name leads to `mini-program.ts`, but the compiler reads the types of this entry.
 export { LivePlayerQoe, postsOf, socketsOf } from './mini-program';

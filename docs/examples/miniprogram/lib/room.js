@@ -588,6 +588,7 @@ var RoomClient = class {
 		}));
 		_defineProperty(this, "route", new Route());
 		_defineProperty(this, "counters", null);
+		_defineProperty(this, "giftTotals", {});
 		_defineProperty(this, "random", void 0);
 		this.options = options;
 		this.edges = options.edges;
@@ -901,7 +902,7 @@ var RoomClient = class {
 		}
 	}
 	welcomed(welcome) {
-		var _welcome$pos$o, _welcome$pos, _welcome$pos2, _welcome$hb, _state$app, _welcome$m;
+		var _welcome$pos$o, _welcome$pos, _welcome$pos2, _welcome$hb, _state$app, _welcome$m, _welcome$gifts;
 		[this.attempt, this.renewals] = [0, 0];
 		this.inRoomSince = Date.now();
 		const hasForgotten = this.position !== null && ((_welcome$pos$o = (_welcome$pos = welcome.pos) === null || _welcome$pos === void 0 ? void 0 : _welcome$pos.o) !== null && _welcome$pos$o !== void 0 ? _welcome$pos$o : 0) < this.position.o;
@@ -947,9 +948,10 @@ var RoomClient = class {
 			var _events$namedCounters, _welcome$n;
 			return (_events$namedCounters = events.namedCounters) === null || _events$namedCounters === void 0 ? void 0 : _events$namedCounters.call(events, (_welcome$n = welcome.n) !== null && _welcome$n !== void 0 ? _welcome$n : {});
 		});
+		this.tellGiftTotals((_welcome$gifts = welcome.gifts) !== null && _welcome$gifts !== void 0 ? _welcome$gifts : Object.keys(this.giftTotals).length > 0 ? {} : void 0);
 		this.outbox.connected();
 	}
-	batch({ o, e, m, d, s, n }) {
+	batch({ o, e, m, d, s, n, gifts }) {
 		var _this$position2;
 		const epoch = e !== null && e !== void 0 ? e : (_this$position2 = this.position) === null || _this$position2 === void 0 ? void 0 : _this$position2.e;
 		this.position = epoch === void 0 ? null : {
@@ -961,6 +963,18 @@ var RoomClient = class {
 		if (n !== void 0) this.pending.push((events) => {
 			var _events$namedCounters2;
 			return (_events$namedCounters2 = events.namedCounters) === null || _events$namedCounters2 === void 0 ? void 0 : _events$namedCounters2.call(events, n);
+		});
+		this.tellGiftTotals(gifts && {
+			...this.giftTotals,
+			...gifts
+		});
+	}
+	tellGiftTotals(totals) {
+		if (totals === void 0) return;
+		this.giftTotals = totals;
+		this.pending.push((events) => {
+			var _events$giftTotals;
+			return (_events$giftTotals = events.giftTotals) === null || _events$giftTotals === void 0 ? void 0 : _events$giftTotals.call(events, totals);
 		});
 	}
 	tell(items, leftOut = {}) {
