@@ -240,10 +240,12 @@ impl Segmenter {
             Phase::Starting(_) | Phase::Live => {
                 self.finish(now, out);
                 if self.filler.take().is_some() {
+                    // A push that continues has sent its configurations already.
                     out.push(Output::Entry(Entry::Resumed));
+                } else {
+                    self.configured = [None, None];
+                    self.announced_rate = None;
                 }
-                self.configured = [None, None];
-                self.announced_rate = None;
             }
         }
         self.phase = Phase::Starting(Startup::default());

@@ -536,6 +536,7 @@ mod tests {
     use wire::{Epoch, NodeId};
 
     use super::*;
+    use crate::contribute::replay::Replay;
     use crate::ingest::normalize::tests::card_packets;
 
     fn core() -> Core {
@@ -600,6 +601,36 @@ mod tests {
         let text = playlist::media(&manifest, Form::Full).unwrap();
         checker.observe(&text).unwrap_or_else(|found| panic!("{found:?} in\n{text}"));
         assert!(text.contains("#EXT-X-ENDLIST"));
+    }
+
+    #[test]
+    fn push_continues_after_its_absence_was_filled() {
+        let (mut core, mut out, mut replay) = (core(), Vec::new(), Replay::default());
+        let mut is_linked = false;
+        for packet in card_packets() {
+            let now_ms = match &packet {
+                Packet::Frame { timing, .. } => timing.dts_ms().into(),
+                _ => 0,
+            };
+            let is_cut = (3_000..4_000 + ABSENCE_MS).contains(&now_ms);
+            if is_cut && std::mem::take(&mut is_linked) {
+                core.left(now_ms, &mut out);
+            } else if !is_cut && !std::mem::replace(&mut is_linked, true) {
+                core.request_publish(now_ms, 9, 0, &mut out);
+                for message in replay.from(None) {
+                    core.message(now_ms, message, &mut out).unwrap();
+                }
+            }
+            replay.push(now_ms, packet.clone().into());
+            if is_linked {
+                core.message(now_ms, packet.into(), &mut out).unwrap();
+            } else {
+                core.poll(now_ms, &mut out);
+            }
+        }
+        let counters = core.segmenter.counters();
+        assert!(counters.held_frames > 0, "the absence was not filled");
+        assert_eq!((counters.dropped_unusable, counters.silent_frames), (0, 0));
     }
 
     #[test]

@@ -182,3 +182,28 @@ async fn home_that_sends_but_does_not_receive_loses_its_room() -> Result<()> {
     pushing.abort();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn push_continues_after_a_long_cut_of_its_ingest() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "cut", "e1"]).await?;
+    let [_, cut, e1] = &places;
+    make_origin(cut)?;
+    let wan = Wan::between(&places, |_, _| 0).await?;
+    let _nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let (_, pushing) = open_room(cut).await?;
+    let mut viewer = hls::Viewer::new(&[e1.at(8080)], "live/cut");
+    viewer.start().await?;
+
+    wan.limit(|from, to| from == "cut" || to == "cut", 0);
+    // The next home fills the absence with silence and the last picture.
+    viewer.watch(|tally, _| tally.discontinuities > 0).await?;
+    wan.repair();
+    let mut viewer = testkit::flv::Viewer::connect(e1.at(8080), "/live/cut.flv").await?;
+    viewer.watch(|seen| seen.video > 120).await?;
+    let room = get(e1, "rooms/live/cut").await.context("the room")?;
+    ensure!(room["home"] == "o1" && !room["warnings"].to_string().contains("no_sound"), "{room}");
+    ensure!(!pushing.is_finished(), "the encoder has lost its connection");
+    pushing.abort();
+    Ok(())
+}
