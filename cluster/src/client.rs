@@ -97,6 +97,8 @@ pub(crate) struct Shared {
     subscribers: SubscriberCounts,
     /// Time of the last message from a control node elsewhere.
     last_contact: parking_lot::Mutex<Instant>,
+    /// See [`Client::clock_checked`].
+    is_clock_checked: tokio::sync::watch::Sender<bool>,
     /// See [`Client::suspect`].
     suspected: tokio::sync::watch::Sender<Option<NodeId>>,
 }
@@ -181,6 +183,7 @@ impl Client {
             record_support: records::SupportCache::default(),
             subscribers: SubscriberCounts::default(),
             last_contact: parking_lot::Mutex::new(Instant::now()),
+            is_clock_checked: tokio::sync::watch::Sender::default(),
             suspected: tokio::sync::watch::Sender::default(),
         });
         let mut tasks = JoinSet::new();

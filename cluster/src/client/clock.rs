@@ -13,7 +13,7 @@ use wire::NodeId;
 use wire::control::{CLOCKS_SINCE, FACTS_SINCE, Request, Response};
 
 use super::link::{Recipient, Target};
-use super::{Client, Shared};
+use super::{Client, NodeTable, Shared};
 use crate::Error;
 use crate::clocks::{MAX_CLOCK_OFFSET_MS, OffsetMonitor};
 
@@ -24,25 +24,37 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Time limit for an answer: half of it may be wrong.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Comparisons after the start in which a majority is waited for: a new leader has all clocks after [`COMPARE_EVERY`].
+const FIRST_COMPARISONS: u8 = 6;
+/// Time for which a command waits for them.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// Compares for as long as the client lives.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut monitor = OffsetMonitor::default();
     let mut round_trip = Duration::ZERO;
+    let mut comparisons = 0_u8;
     loop {
-        match compare(&shared, &mut round_trip).await {
-            Some(Comparison { ahead_ms, sent_ms, sent_at }) => {
-                report(&shared, &mut monitor, ahead_ms);
-                if let Some(ahead_ms) = correction(&shared, ahead_ms).await {
-                    let now_ms = sent_ms.saturating_add(sent_at.elapsed().as_millis() as u64);
-                    base::clock::agree(now_ms.saturating_add_signed(ahead_ms.saturating_neg()));
-                }
-                sleep(COMPARE_EVERY).await;
+        let mut has_majority = false;
+        let comparison = compare(&shared, &mut round_trip).await;
+        if let Some(Comparison { ahead_ms, sent_ms, sent_at }) = comparison {
+            comparisons = comparisons.saturating_add(1);
+            report(&shared, &mut monitor, ahead_ms);
+            if let Some(ahead_ms) = correction(&shared, ahead_ms).await {
+                let now_ms = sent_ms.saturating_add(sent_at.elapsed().as_millis() as u64);
+                base::clock::agree(now_ms.saturating_add_signed(ahead_ms.saturating_neg()));
+                has_majority = true;
             }
-            None => sleep(RETRY_AFTER).await,
         }
+        let is_checked = has_majority || comparisons >= FIRST_COMPARISONS;
+        if is_checked {
+            shared.is_clock_checked.send_replace(true);
+        }
+        sleep(if is_checked && comparison.is_some() { COMPARE_EVERY } else { RETRY_AFTER }).await;
     }
 }
 
+#[derive(Clone, Copy)]
 struct Comparison {
     /// Milliseconds by which this node's clock is ahead of the median of the cluster.
     ahead_ms: i64,
@@ -110,6 +122,23 @@ fn report(shared: &Shared, monitor: &mut OffsetMonitor, ahead_ms: i64) {
 }
 
 impl Client {
+    /// Waits, in the first seconds of this node, until it knows whether its clock is off. A command that states a time
+    /// of day would otherwise succeed without effect. Does not wait in a cluster that cannot form a majority of clocks.
+    pub async fn clock_checked(&self) {
+        let (mut nodes, mut is_checked) = (self.nodes(), self.shared.is_clock_checked.subscribe());
+        let has_no_majority = |table: &Arc<NodeTable>| {
+            let comparing =
+                table.nodes.values().filter(|row| row.spec.versions.control >= FACTS_SINCE);
+            !table.nodes.is_empty()
+                && (table.nodes.len() < 3 || comparing.count() < table.nodes.len())
+        };
+        tokio::select! {
+            _ = is_checked.wait_for(|is_checked| *is_checked) => {}
+            _ = nodes.wait_for(has_no_majority) => {}
+            () = sleep(CHECK_TIMEOUT) => {}
+        }
+    }
+
     /// Milliseconds by which each node's clock is ahead of the median, by the leader. Without nodes of older
     /// builds, and empty while the leader is of one.
     ///

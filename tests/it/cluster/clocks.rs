@@ -10,6 +10,7 @@ use testkit::publisher::Publisher;
 use testkit::{eventually, http};
 use tokio::process::Command;
 
+use super::quorum::{status, votes};
 use super::stalled_io::{push, single};
 use crate::fixtures::places::{Place, lay_out};
 
@@ -161,5 +162,19 @@ async fn node_with_a_wrong_clock_uses_the_time_of_the_majority() -> Result<()> {
         .await?;
         ensure!(error_of_a_ban(&o2).await.context("a ban")? < 60, "{offset} has spread");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_ban_after_a_start_with_a_slow_clock_has_the_right_end() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let ([o1, o2, o3], clock) =
+        (lay_out(dir.path(), ["o1", "o2", "o3"]).await?, Clock::new(dir.path(), "-8h")?);
+    let (leader, _second, _third) = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
+    status(&o1, "three voters", |status| votes(status, 3)).await?;
+    leader.kill().await?;
+    let _restarted = clock.start(&o1).await?;
+    let error_s = eventually("a ban", async || error_of_a_ban(&o1).await).await?;
+    ensure!(error_s < 60, "it is {error_s} s off");
     Ok(())
 }

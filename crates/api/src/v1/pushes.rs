@@ -78,6 +78,7 @@ async fn forbid(
 ) -> ApiResult<Json<view::Forbidden>> {
     let room = room_of(&app, &name)?;
     let new: view::NewForbidden = optional_json(&headers, &body)?;
+    state.client.clock_checked().await;
     let now_s = clock::unix_s();
     let until_unix_s = match (new.seconds, new.until_unix_s) {
         (Some(_), Some(_)) => {

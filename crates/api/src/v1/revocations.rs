@@ -66,6 +66,7 @@ async fn revoke(
         return Err(Problem::unprocessable("token is a whole JWT; give its id, the jti claim"));
     }
     let on = denial_target(new.token, new.user, new.room)?;
+    state.client.clock_checked().await;
     let now_s = clock::unix_s();
     let before_unix_s = match (&on, new.before_unix_s) {
         (DenialTarget::Token(_), Some(_)) => {

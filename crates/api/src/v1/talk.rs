@@ -196,7 +196,14 @@ async fn moderate(
     body: Bytes,
 ) -> ApiResult<StatusCode> {
     let room = room(&app, &name)?;
-    let act = act(json(&headers, &body)?)?;
+    let moderation = json(&headers, &body)?;
+    if matches!(
+        moderation,
+        Moderation::Ban { seconds: Some(_), .. } | Moderation::Mute { seconds: Some(_), .. }
+    ) {
+        state.client.clock_checked().await;
+    }
+    let act = act(moderation)?;
     tracing::info!(%room, ?act, "moderation by the API");
     let moderate = NodeRequest::Moderate { room: room.clone(), by: "api".to_owned(), act };
     match ask_home(&state, &room, moderate).await? {
