@@ -180,7 +180,7 @@ impl PlaybackHooks {
 
     fn check_key(&self, play: Play<'_>) -> Key {
         let (room, viewer) = play.key();
-        let query = self.needs_query().then(|| query::to_files(play.query)).unwrap_or_default();
+        let query = query::to_files(if self.needs_query() { play.query } else { "" });
         (room, shared_hash(&[&viewer.to_le_bytes(), query.as_bytes()]))
     }
 
