@@ -502,11 +502,16 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] if the room or node is unknown or the node cannot take it.
     pub async fn place(&self, room: &RoomId, to: Option<&NodeId>) -> Result<Grant, Error> {
-        let request = Request::Place { room: room.clone(), to: to.cloned() };
-        match self.shared.link.request(request, Recipient::Leader).await? {
-            Response::Grant(grant) => Ok(grant),
-            _ => Err(Error::Unexpected { request: "place" }),
+        // A failover or a drain that is committed first leaves the command without effect.
+        for _ in 0..2 {
+            let request = Request::Place { room: room.clone(), to: to.cloned() };
+            match self.shared.link.request(request, Recipient::Leader).await? {
+                Response::Grant(grant) if to.is_some_and(|to| *to != grant.home) => {}
+                Response::Grant(grant) => return Ok(grant),
+                _ => return Err(Error::Unexpected { request: "place" }),
+            }
         }
+        Err(Refusal::Conflict(format!("room {room} is moving; try again")).into())
     }
 
     /// As [`Self::place`], but only while the room is held under `epoch`.
@@ -521,6 +526,9 @@ impl Client {
     ) -> Result<Grant, Error> {
         let request = Request::Move { room: room.clone(), to: to.cloned(), epoch };
         match self.shared.link.request(request, Recipient::Leader).await? {
+            Response::Grant(grant) if to.is_some_and(|to| *to != grant.home) => {
+                Err(Refusal::StaleEpoch { current: Some(grant.epoch) }.into())
+            }
             Response::Grant(grant) => Ok(grant),
             _ => Err(Error::Unexpected { request: "move" }),
         }
