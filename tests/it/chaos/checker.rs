@@ -17,6 +17,8 @@ use super::schedule::Node;
 const PROPAGATION: Duration = Duration::from_secs(2);
 /// Time in which the healthy nodes work again after an outage begins or ends.
 pub(super) const RECOVERY: Duration = Duration::from_secs(10);
+/// Owed time after which one silence is a stall, however many outages began and ended in it.
+const OWED_SILENCE: Duration = Duration::from_secs(20);
 /// Time in which everything that depends on the time of day is right again after a clock is corrected.
 pub(super) const CLOCK_RECOVERY: Duration = Duration::from_secs(60);
 /// Longest silence of the API of a running process, whatever happens to its log or to other nodes.
@@ -78,6 +80,7 @@ pub(super) fn check(history: &History) -> Report {
     commands(history, &mut report);
     contents(history, &mut report);
     availability(history, &timeline, &mut report);
+    long_silences(history, &timeline, &mut report);
     for (at, event) in &history.events {
         if let Event::Unexpected(what) = event {
             report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
@@ -334,6 +337,25 @@ fn availability(history: &History, timeline: &Timeline, report: &mut Report) {
                 });
                 last = at;
             }
+        }
+    }
+}
+
+/// Frequent faults do not hide a service that is dead: the owed parts of one silence add up.
+fn long_silences(history: &History, timeline: &Timeline, report: &mut Report) {
+    for (service, node) in Service::everywhere() {
+        let owed = timeline.owed(service, node);
+        let progress = history.progress.get(&(service, node)).into_iter().flatten().copied();
+        let mut last = history.observed.start;
+        for at in progress.chain([history.observed.end]) {
+            let parts = owed[owed.partition_point(|it| it.end <= last)..].iter();
+            let parts = parts.take_while(|it| it.start < at);
+            let sum: Duration =
+                parts.map(|it| it.end.min(at).saturating_sub(it.start.max(last))).sum();
+            report.require(sum <= OWED_SILENCE, Rule::HealthyNodeStalled, || {
+                format!("no {service:?} at {node} from {last:.1?} to {at:.1?}, owed for {sum:.1?}")
+            });
+            last = at;
         }
     }
 }

@@ -260,3 +260,15 @@ fn run_that_did_too_little_fails() {
     history.breaks(&[Rule::TooLittleEvidence]);
     History { stored: None, ..correct() }.breaks(&[Rule::TooLittleEvidence]);
 }
+
+#[test]
+fn silence_adds_up_across_short_outages_of_other_nodes() {
+    let busy = || {
+        (0..10)
+            .fold(correct(), |history, n| history.fault(Kind::Kill, "e2", 50 + n * 8..54 + n * 8))
+    };
+    busy().silent(Service::Hls, "e1", 52..70).breaks(&[]);
+    busy().silent(Service::Hls, "e1", 52..75).breaks(STALLED);
+    // Half of this silence is e2's own outages.
+    busy().silent(Service::Hls, "e2", 52..85).breaks(&[]);
+}
