@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use wire::NodeId;
-use wire::control::{CLOCKS_SINCE, FACTS_SINCE, Request, Response};
+use wire::control::{CLOCKS_SINCE, FACTS_SINCE, NodeState, Request, Response};
 
 use super::link::{Recipient, Target};
 use super::{Client, NodeTable, Shared};
@@ -75,9 +75,23 @@ async fn correction(shared: &Shared, ahead_ms: i64) -> Option<i64> {
     else {
         return None;
     };
+    let table = shared.nodes.borrow();
+    let comparing = table
+        .nodes
+        .values()
+        .filter(|row| row.state != NodeState::Down && row.spec.versions.control >= CLOCKS_SINCE);
+    majority_offset(&offsets, &shared.spec.id, comparing.count())
+}
+
+/// The offset of `node` if most of the `nodes` running nodes agree on the time.
+///
+/// The offset and the majority must come from the same response: a new leader learns the clocks one by one, and its
+/// response to the comparison may rest on a single wrong clock.
+fn majority_offset(offsets: &[(NodeId, i64)], node: &NodeId, nodes: usize) -> Option<i64> {
     let agreeing =
         offsets.iter().filter(|(_, offset_ms)| offset_ms.unsigned_abs() <= MAX_CLOCK_OFFSET_MS);
-    (agreeing.count() * 2 > offsets.len()).then_some(ahead_ms)
+    let (_, offset_ms) = offsets.iter().find(|(id, _)| id == node)?;
+    (agreeing.count() * 2 > nodes.max(offsets.len())).then_some(*offset_ms)
 }
 
 async fn compare(shared: &Shared, round_trip: &mut Duration) -> Option<Comparison> {
@@ -152,5 +166,42 @@ impl Client {
             Response::Clocks(clocks) => Ok(clocks.into_iter().collect()),
             _ => Err(Error::Unexpected { request: "clocks" }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clocks::Clocks;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn id(name: &str) -> NodeId {
+        NodeId::new(name).unwrap()
+    }
+
+    fn correction_of(clocks: &Clocks, name: &str, nodes: usize) -> Option<i64> {
+        majority_offset(&Vec::from_iter(clocks.offsets()), &id(name), nodes)
+    }
+
+    #[test]
+    fn right_clock_is_not_corrected_by_a_new_leader_with_a_wrong_one() {
+        let mut clocks = Clocks::default();
+        clocks.note(id("leader"), -HOUR_MS);
+        clocks.note(id("a"), 0);
+        assert_eq!(clocks.offset(&id("a")), Some(HOUR_MS), "the response to the comparison");
+        assert_eq!(correction_of(&clocks, "a", 3), None);
+        clocks.note(id("b"), 0);
+        assert_eq!(correction_of(&clocks, "a", 3), Some(0));
+        assert_eq!(correction_of(&clocks, "leader", 3), Some(-HOUR_MS));
+    }
+
+    #[test]
+    fn majority_includes_nodes_that_have_not_compared_yet() {
+        let mut clocks = Clocks::default();
+        for (name, ahead_ms) in [("leader", HOUR_MS), ("a", HOUR_MS), ("b", 0)] {
+            clocks.note(id(name), ahead_ms);
+        }
+        assert_eq!(correction_of(&clocks, "b", 5), None);
     }
 }
