@@ -6,7 +6,8 @@ use object_store::{MultipartUpload, ObjectStoreExt as _};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::{Error, Result, Store, WRITE_TIMEOUT};
+use crate::requests::Operation;
+use crate::{Error, Result, Store};
 
 /// Size of the pieces; S3 needs at least 5 MiB.
 const PART_BYTES: u64 = 8 << 20;
@@ -23,10 +24,10 @@ impl Store {
         let size = file.metadata().await?.len();
         self.check_space(size).await?;
         let path = self.path(key).await?;
-        let mut upload = self.limited(WRITE_TIMEOUT, self.objects.put_multipart(&path)).await?;
+        let mut upload = self.limited(Operation::Put, self.objects.put_multipart(&path)).await?;
         if let Err(error) = send(self, &mut *upload, file, size).await {
             // The parts would stay, and be billed.
-            let _ = self.limited(WRITE_TIMEOUT, upload.abort()).await;
+            let _ = self.limited(Operation::Put, upload.abort()).await;
             return Err(error);
         }
         match self.stat(key).await? {
@@ -59,7 +60,7 @@ async fn send(
     for _ in 0..size.div_ceil(part_bytes) {
         let mut part = Vec::new();
         (&mut file).take(part_bytes).read_to_end(&mut part).await?;
-        store.limited(WRITE_TIMEOUT, async { upload.put_part(part.into()).await }).await?;
+        store.limited(Operation::Put, async { upload.put_part(part.into()).await }).await?;
     }
-    store.limited(WRITE_TIMEOUT, upload.complete()).await.map(drop)
+    store.limited(Operation::Put, upload.complete()).await.map(drop)
 }

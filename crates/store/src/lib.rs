@@ -4,9 +4,14 @@
 //! other data. S3 always has an endpoint and keys: the library's defaults, AWS and the metadata service of a cloud,
 //! cannot be reached from here.
 
+mod bucket;
 mod client;
+mod deletion;
 mod error;
 mod files;
+mod listing;
+mod requests;
+mod versions;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -15,53 +20,34 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 
+pub use self::bucket::Bucket;
+use self::bucket::S3;
 pub use self::error::{Error, Result, optional};
+pub use self::listing::Listed;
+use self::requests::{Operation, Requests};
+pub use self::versions::Versioning;
 
 /// The folder of all objects, with the version of their layout.
 const ROOT: &str = "tidewater-v1";
-/// Time limit of an operation that sends no body.
-const READ_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time limit of a write.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for which an operation waits for the verification of the store.
 pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests that one task has under way at once.
 pub const PARALLEL_REQUESTS: usize = 8;
 
-/// Address and credentials of a bucket.
-pub struct Bucket {
-    /// URL of the service, without the bucket.
-    pub endpoint: String,
-    /// Name of the bucket.
-    pub name: String,
-    /// Prefix of all keys; may be empty.
-    pub prefix: String,
-    /// Region that requests are signed for.
-    pub region: String,
-    /// Puts the bucket into the path instead of the host name.
-    pub path_style: bool,
-    /// Id of the access key.
-    pub access_key: String,
-    /// Its secret.
-    pub secret_key: String,
-    /// CA certificates of the service; none for those of the system.
-    pub ca: Option<PathBuf>,
-}
-
 /// Handle to the store; clones share it.
 #[derive(Clone)]
 pub struct Store {
     objects: Arc<dyn ObjectStore>,
-    /// Prefix of the bucket; empty for a folder.
-    prefix: String,
+    /// None for a folder.
+    s3: Option<Arc<S3>>,
+    requests: Arc<Requests>,
     root: &'static str,
     disk: Option<Disk>,
     gate: Arc<Gate>,
@@ -133,7 +119,8 @@ impl Store {
         let objects = Arc::new(files.with_fsync(true).with_automatic_cleanup(true));
         Ok(Self {
             objects,
-            prefix: String::new(),
+            s3: None,
+            requests: Arc::default(),
             root: ROOT,
             disk: Some(disk),
             gate: Arc::default(),
@@ -145,25 +132,12 @@ impl Store {
     /// # Errors
     /// If the settings are not valid.
     pub fn bucket(bucket: Bucket) -> Result<Self> {
-        let endpoint = bucket.endpoint.trim_end_matches('/');
-        let endpoint = match bucket.path_style {
-            true => endpoint.to_owned(),
-            false => endpoint.replacen("://", &format!("://{}.", bucket.name), 1),
-        };
-        let objects = AmazonS3Builder::new()
-            .with_endpoint(endpoint)
-            .with_virtual_hosted_style_request(!bucket.path_style)
-            .with_bucket_name(bucket.name)
-            .with_region(bucket.region)
-            .with_access_key_id(bucket.access_key)
-            .with_secret_access_key(bucket.secret_key)
-            // The spool and the players retry.
-            .with_retry(RetryConfig { max_retries: 1, ..RetryConfig::default() })
-            .with_http_connector(client::Client::new(bucket.ca))
-            .build()?;
+        let requests = Arc::default();
+        let s3 = S3::new(bucket, Arc::clone(&requests))?;
         Ok(Self {
-            objects: Arc::new(objects),
-            prefix: bucket.prefix,
+            objects: Arc::new(s3.objects.clone()),
+            s3: Some(Arc::new(s3)),
+            requests,
             root: ROOT,
             disk: None,
             gate: Arc::default(),
@@ -204,6 +178,12 @@ impl Store {
         self.disk.is_some()
     }
 
+    /// Requests sent through this store, its clones and its siblings. Each operation on a folder counts as one.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.requests.total()
+    }
+
     /// Checks that a folder's disk has room for so many bytes.
     ///
     /// # Errors
@@ -226,7 +206,7 @@ impl Store {
         let size = payload.content_length() as u64;
         fail::fail_point!("recording::write");
         let path = self.path(key).await?;
-        let written = self.limited(WRITE_TIMEOUT, self.objects.put(&path, payload)).await;
+        let written = self.limited(Operation::Put, self.objects.put(&path, payload)).await;
         optional(written)?.ok_or_else(|| Error::unavailable("the bucket does not exist"))?;
         self.gate.has_changed.store(true, Ordering::Relaxed);
         match self.stat(key).await? {
@@ -256,7 +236,7 @@ impl Store {
     /// If the store fails.
     pub async fn get(&self, key: &str) -> Result<Bytes> {
         let path = self.path(key).await?;
-        self.limited(READ_TIMEOUT, async { self.objects.get(&path).await?.bytes().await }).await
+        self.limited(Operation::Get, async { self.objects.get(&path).await?.bytes().await }).await
     }
 
     /// Reads a JSON object; none if it does not exist.
@@ -274,7 +254,7 @@ impl Store {
             return Ok(Bytes::new());
         }
         let path = self.path(key).await?;
-        let bytes = self.limited(READ_TIMEOUT, self.objects.get_range(&path, range)).await?;
+        let bytes = self.limited(Operation::Get, self.objects.get_range(&path, range)).await?;
         match bytes.len() as u64 == len {
             true => Ok(bytes),
             false => Err(Error::unavailable(format!("the store sent only a part of {key}"))),
@@ -284,78 +264,29 @@ impl Store {
     /// Size and age of an object; none if it does not exist.
     pub async fn stat(&self, key: &str) -> Result<Option<Stat>> {
         let path = self.path(key).await?;
-        let meta = optional(self.limited(READ_TIMEOUT, self.objects.head(&path)).await)?;
+        let meta = optional(self.limited(Operation::Head, self.objects.head(&path)).await)?;
         Ok(meta.as_ref().map(Stat::of))
     }
 
-    /// Deletes an object, if it is there.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub async fn delete(&self, key: &str) -> Result<()> {
-        fail::fail_point!("recording::write");
-        let path = self.path(key).await?;
-        optional(self.limited(READ_TIMEOUT, self.objects.delete(&path)).await)?;
-        self.gate.has_changed.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Removes files that interrupted writes of `is_ours` objects left in a folder. Listings do not show them.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub async fn delete_staged(
-        &self,
-        folder: &str,
-        is_ours: impl Fn(&str) -> bool + Send + 'static,
-    ) -> Result<()> {
-        let Some(disk) = &self.disk else { return Ok(()) };
-        let folder = disk.folder.join(self.root).join(folder);
-        blocking(move || {
-            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-                let name = entry.file_name();
-                if name.to_string_lossy().split_once('#').is_some_and(|(name, _)| is_ours(name)) {
-                    std::fs::remove_file(entry.path())?;
-                }
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// The objects directly in a folder, by file name.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub async fn objects(&self, folder: &str) -> Result<Vec<(String, Stat)>> {
-        let named =
-            |meta: &ObjectMeta| Some((meta.location.filename()?.to_owned(), Stat::of(meta)));
-        Ok(self.list(folder).await?.objects.iter().filter_map(named).collect())
-    }
-
-    /// The names of the folders directly in a folder.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub async fn folders(&self, folder: &str) -> Result<Vec<String>> {
-        let folders = self.list(folder).await?.common_prefixes;
-        Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
-    }
-
-    async fn list(&self, folder: &str) -> Result<object_store::ListResult> {
-        let path = self.path(folder).await?;
-        self.limited(READ_TIMEOUT, self.objects.list_with_delimiter(Some(&path))).await
-    }
-
-    /// The path of a key, if the store may be used.
     async fn path(&self, key: &str) -> Result<Path> {
+        Ok(below(&self.top().await?, key))
+    }
+
+    /// The path of the top folder, if the store may be used.
+    async fn top(&self) -> Result<Path> {
+        self.check_access().await?;
+        let prefix = self.s3.as_ref().map(|s3| s3.prefix.clone()).unwrap_or_default();
+        Ok(prefix.join(self.root))
+    }
+
+    async fn check_access(&self) -> Result<()> {
         let mut access = self.gate.access.subscribe();
         if matches!(*access.borrow(), Access::Pending | Access::Unreachable(_)) {
             self.gate.wanted.notify_one();
             let _ = tokio::time::timeout(VERIFY_TIMEOUT, access.changed()).await;
         }
         match &*access.borrow() {
-            Access::Open => Ok(Path::from(format!("{}/{}/{key}", self.prefix, self.root))),
+            Access::Open => Ok(()),
             Access::Pending => Err(Error::unavailable("the store has not been verified yet")),
             Access::Unreachable(why) | Access::Refused(why) => Err(Error::unavailable(why)),
         }
@@ -363,19 +294,31 @@ impl Store {
 
     async fn limited<T>(
         &self,
-        limit: Duration,
+        kind: Operation,
         operation: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
+        // A bucket's client counts what it sends.
+        if self.is_folder() {
+            self.requests.count(kind);
+        }
         let mut operation = std::pin::pin!(operation);
         let operation = std::future::poll_fn(|cx| {
             // `object_store` works on files in the blocking pool of the current runtime.
             let _pool = self.is_folder().then(|| FILE_POOL.enter());
             operation.as_mut().poll(cx)
         });
-        let timed_out =
-            |_| Error::unavailable(format!("the store gave no answer within {limit:?}"));
-        Ok(tokio::time::timeout(limit, operation).await.map_err(timed_out)??)
+        Ok(within(kind.time_limit(), operation).await??)
     }
+}
+
+/// The path of a key in a folder. Only the key is escaped.
+fn below(folder: &Path, key: &str) -> Path {
+    folder.parts().chain(Path::from(key).parts()).collect()
+}
+
+async fn within<T>(limit: Duration, operation: impl Future<Output = T>) -> Result<T> {
+    let timed_out = |_| Error::unavailable(format!("the store gave no answer within {limit:?}"));
+    tokio::time::timeout(limit, operation).await.map_err(timed_out)
 }
 
 /// Threads for folders and spools. An operation on a hung mount never ends, so they are apart from the node's blocking
