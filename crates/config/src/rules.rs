@@ -116,27 +116,55 @@ impl Rules<'_> {
                 "has no effect while all rooms are recorded; set record.mode to selected",
             );
         }
-        if !matches!(record.store, RecordStore::S3 { .. }) {
-            return;
+        if matches!(record.store, RecordStore::S3 { .. }) {
+            self.s3_credentials();
+            self.s3_endpoint();
         }
-        for (key, is_set) in [
-            ("record.s3.endpoint", record.s3_endpoint.is_some()),
+    }
+
+    fn s3_credentials(&mut self) {
+        let record = &self.config.record;
+        let keys = [
             ("record.s3.access_key", record.s3_access_key.is_some()),
             ("record.s3.secret_key", record.s3_secret_key.is_some()),
-        ] {
-            if !is_set {
+            ("record.s3.session_token", record.s3_session_token.is_some()),
+        ];
+        let web_identity = [
+            ("record.s3.web_identity_token_file", record.s3_web_identity_token_file.is_some()),
+            ("record.s3.role_arn", record.s3_role_arn.is_some()),
+            ("record.s3.sts_endpoint", record.s3_sts_endpoint.is_some()),
+        ];
+        if let Some((chosen, _)) = web_identity.iter().find(|(_, is_set)| *is_set) {
+            for (key, _) in web_identity.iter().filter(|(_, is_set)| !is_set) {
+                self.report(chosen, format!("needs {key}"));
+            }
+            for (key, _) in keys.iter().filter(|(_, is_set)| *is_set) {
+                self.report(key, format!("cannot be combined with {chosen}; remove one of them"));
+            }
+        } else {
+            for (key, _) in keys[..2].iter().filter(|(_, is_set)| !is_set) {
                 self.report("record.store", format!("is S3, which needs {key}"));
             }
         }
         for (key, text) in [
-            ("record.s3.access_key", record.s3_access_key.as_ref()),
-            ("record.s3.region", Some(&record.s3_region)),
+            ("record.s3.access_key", record.s3_access_key.as_deref()),
+            ("record.s3.session_token", record.s3_session_token.as_ref().map(|it| it.reveal())),
+            ("record.s3.region", Some(record.s3_region.as_str())),
         ] {
             if text.is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {
                 self.report(key, "must be ASCII without spaces or line ends");
             }
         }
-        let Some(endpoint) = &record.s3_endpoint else { return };
+        if let Some(Err(error)) = record.s3_sts_endpoint.as_ref().map(|endpoint| endpoint.uri()) {
+            self.report("record.s3.sts_endpoint", format!("cannot be used: {error}"));
+        }
+    }
+
+    fn s3_endpoint(&mut self) {
+        let record = &self.config.record;
+        let Some(endpoint) = &record.s3_endpoint else {
+            return self.report("record.store", "is S3, which needs record.s3.endpoint");
+        };
         let is_address = endpoint.uri().unwrap_or_default().host().is_some_and(|host| {
             host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok()
         });

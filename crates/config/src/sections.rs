@@ -397,12 +397,20 @@ sections! {
         s3_region as "s3.region": String = "us-east-1",
         /// Puts the bucket into the path instead of the host name, as self-hosted services often need.
         s3_path_style as "s3.path_style": bool = "false",
-        /// Id of the access key; required for S3.
+        /// Id of the access key; required for S3 without web identity.
         s3_access_key as "s3.access_key": Option<String> = "",
-        /// Secret of the access key; required for S3; better set in the environment, as
-        /// `TIDEWATER_RECORD__S3__SECRET_KEY`.
+        /// Secret of the access key; better set in the environment, as `TIDEWATER_RECORD__S3__SECRET_KEY`.
         s3_secret_key as "s3.secret_key": Option<Secret> = "",
-        /// CA certificates for the S3 service. Default: those of the system.
+        /// Session token of a temporary access key. It is not renewed.
+        s3_session_token as "s3.session_token": Option<Secret> = "",
+        /// File with an OIDC token that is exchanged for [temporary credentials](recording-stores.md#credentials),
+        /// instead of an access key.
+        s3_web_identity_token_file as "s3.web_identity_token_file": Option<PathBuf> = "",
+        /// Role to assume; required for web identity.
+        s3_role_arn as "s3.role_arn": Option<String> = "",
+        /// URL of the STS service, as in `https://sts.eu-west-1.amazonaws.com`; required for web identity.
+        s3_sts_endpoint as "s3.sts_endpoint": Option<Url> = "",
+        /// CA certificates for the S3 and STS services. Default: those of the system.
         s3_ca as "s3.ca": Option<PathBuf> = "",
     }
 

@@ -192,14 +192,15 @@ fn invalid_urls_are_reported_by_key_without_their_text() {
     let s3 = [
         ("record.store", "s3://bucket"),
         ("record.s3.endpoint", "http://s3"),
-        ("record.s3.access_key", "a"),
-        ("record.s3.secret_key", "s"),
+        ("record.s3.web_identity_token_file", "token"),
+        ("record.s3.role_arn", "arn"),
+        ("record.s3.sts_endpoint", "http://sts"),
     ];
     let sources =
         |key, url| Sources { set: set(&[&s3[..], &[(key, url)]].concat()), ..Sources::default() };
     let url_keys =
         Vec::from_iter(keys().filter(|key| (key.accepts)() == "URL").map(|key| key.name));
-    assert_eq!(url_keys.len(), 8, "{url_keys:?}");
+    assert_eq!(url_keys.len(), 9, "{url_keys:?}");
     for key in url_keys {
         let mut invalid = vec![
             "http://h:80800/t0ken",
@@ -225,6 +226,28 @@ fn invalid_urls_are_reported_by_key_without_their_text() {
     }
     let origins = problems(&sources("http.origins", "https://a:80800, https://b/, https://c:8443"));
     assert_eq!(origins.len(), 2, "{origins:?}");
+}
+
+#[test]
+fn s3_takes_either_keys_or_a_whole_web_identity() {
+    let s3 = [("record.store", "s3://bucket"), ("record.s3.endpoint", "http://s3")];
+    let (id, secret) = (("record.s3.access_key", "a"), ("record.s3.secret_key", "s"));
+    let (file, role) = (("record.s3.web_identity_token_file", "t"), ("record.s3.role_arn", "r"));
+    let sts = ("record.s3.sts_endpoint", "http://sts");
+    let sources =
+        |pairs: &[_]| Sources { set: set(&[&s3[..], pairs].concat()), ..Sources::default() };
+    Config::load(&sources(&[id, secret, ("record.s3.session_token", "t")])).unwrap();
+    Config::load(&sources(&[file, role, sts])).unwrap();
+    for (pairs, expected) in [
+        (&[id][..], "needs record.s3.secret_key"),
+        (&[file, role], "needs record.s3.sts_endpoint"),
+        (&[role, sts], "needs record.s3.web_identity_token_file"),
+        (&[file, role, sts, id], "record.s3.access_key cannot be combined"),
+        (&[id, secret, ("record.s3.session_token", "a b")], "session_token must be ASCII"),
+    ] {
+        let found = problems(&sources(pairs));
+        assert!(found.len() == 1 && found[0].contains(expected), "{pairs:?}: {found:?}");
+    }
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod origin_role;
 mod players;
 mod readiness;
 mod record;
+mod record_store;
 mod settings;
 mod stores;
 mod transcode_role;
@@ -220,7 +221,7 @@ impl Node {
             membership::join(&plan, &own, spec, voters.clone(), &links, &metrics)?;
         directory.follow(client.nodes());
         // The nodes of `dev` share the folder of `record.store = "file"`.
-        let objects = record::store(config)?;
+        let objects = record_store::store(config, &metrics.registry)?;
         let config = &own.effective(client.facts().borrow().as_deref()).config;
         let settings = watch::Sender::new(Arc::new(config.clone()));
         let ledger =

@@ -15,8 +15,10 @@ use tokio::time::{Instant, timeout};
 use crate::store::{Access, Store};
 use crate::{Error, Result};
 
-/// Name of the fact, and subject of the faults.
+/// Name of the fact, and subject of the fault that the store is not the cluster's.
 pub const NAME: &str = "recordings";
+/// Subject of the fault that the store cannot be read or written.
+pub const HEALTH: &str = "store";
 /// Folder of the markers, beside the recordings. Its name has the version of their names.
 const ROOT: &str = "tidewater-identity-v1";
 /// Interval of checks of a folder, which may be unmounted at any time, and of a store that is not open.
@@ -101,8 +103,19 @@ impl Verifier {
         }
     }
 
-    /// Verifies until it is dropped.
-    pub async fn run(mut self) {
+    /// Verifies the store and reports its failures, until it is dropped.
+    pub async fn run(self) {
+        let (client, probes) = (self.client.clone(), self.store.sibling(ROOT));
+        let report = |fault: Option<&str>| {
+            let fault = fault.map(|fault| {
+                format!("record.store {fault}; check its address, credentials and permissions")
+            });
+            client.report_fault(HEALTH, fault.as_deref());
+        };
+        tokio::join!(probes.monitor(self.claim != Claim::None, report), self.verify());
+    }
+
+    async fn verify(mut self) {
         let (mut facts, mut checked) = (self.client.facts(), None);
         loop {
             let known = facts.borrow_and_update().clone();
@@ -250,6 +263,10 @@ async fn delete(markers: &Store, is_outdated: impl Fn(&Identity) -> bool) -> Res
     for marker in list(markers).await? {
         if is_outdated(&marker.identity) {
             markers.delete(&marker.key()).await?;
+            // Delete markers would slow down every check of a versioned bucket.
+            if let Err(error) = markers.purge(&marker.key()).await {
+                tracing::debug!(%error, "versions of an identity marker not removed");
+            }
         }
     }
     Ok(())

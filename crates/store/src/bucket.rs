@@ -8,16 +8,16 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use object_store::RetryConfig;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
-use object_store::path::Path;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::events::Event;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::client::Client;
+use crate::prefix::Prefix;
 use crate::requests::{Operation, Requests};
-use crate::{Error, Result, versions, within};
+use crate::{Credentials, Error, Result, versions, within};
 
 /// What Signature Version 4 escapes in a query.
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -48,17 +48,15 @@ pub struct Bucket {
     pub region: String,
     /// Puts the bucket into the path instead of the host name.
     pub path_style: bool,
-    /// Id of the access key.
-    pub access_key: String,
-    /// Its secret.
-    pub secret_key: String,
-    /// CA certificates of the service; none for those of the system.
+    /// What requests are signed with.
+    pub credentials: Credentials,
+    /// CA certificates of the service and of STS; none for those of the system.
     pub ca: Option<PathBuf>,
 }
 
 pub(crate) struct S3 {
     pub(crate) objects: AmazonS3,
-    pub(crate) prefix: Path,
+    pub(crate) prefix: Prefix,
     pub(crate) lacks_bulk_delete: AtomicBool,
     pub(crate) versions: versions::Known,
     client: Client,
@@ -79,7 +77,7 @@ pub(crate) enum Outcome {
 pub(crate) struct Failure {
     pub(crate) status: StatusCode,
     /// Empty if the response has none.
-    code: String,
+    pub(crate) code: String,
 }
 
 impl S3 {
@@ -89,9 +87,7 @@ impl S3 {
             true => format!("{endpoint}/{}", bucket.name),
             false => endpoint.replacen("://", &format!("://{}.", bucket.name), 1),
         };
-        let keys =
-            AwsCredential { key_id: bucket.access_key, secret_key: bucket.secret_key, token: None };
-        let client = Client::new(bucket.ca, bucket.region, keys, requests);
+        let client = Client::new(bucket.ca, bucket.region, bucket.credentials, requests)?;
         let objects = AmazonS3Builder::new()
             // In this style the library takes the endpoint as the URL of the bucket.
             .with_virtual_hosted_style_request(true)
@@ -108,7 +104,7 @@ impl S3 {
             .build()?;
         Ok(Self {
             objects,
-            prefix: Path::from(bucket.prefix),
+            prefix: Prefix::new(&bucket.prefix),
             lacks_bulk_delete: AtomicBool::new(false),
             versions: versions::Known::default(),
             client,
@@ -149,17 +145,11 @@ impl S3 {
 
 impl Outcome {
     fn of(response: Response<Bytes>) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Body {
-            #[serde(rename = "Code")]
-            code: String,
-        }
-        let status = response.status();
-        let error = parse::<Body>("Error", response.body());
-        if status.is_success() && error.is_none() {
+        let failure = Failure::of(&response);
+        let status = failure.status;
+        if status.is_success() && failure.code.is_empty() {
             return Ok(Self::Done(response.into_body()));
         }
-        let failure = Failure { status, code: error.map(|body| body.code).unwrap_or_default() };
         let is_general = status.as_u16() < 400
             || is_transient(status)
             || GENERAL_ERRORS.contains(&&*failure.code);
@@ -168,6 +158,27 @@ impl Outcome {
             StatusCode::FORBIDDEN => Ok(Self::Denied(failure)),
             _ => Ok(Self::Rejected(failure)),
         }
+    }
+}
+
+impl Failure {
+    /// Keeps the code alone: the rest of an error document may quote the request's session token.
+    pub(crate) fn of(response: &Response<Bytes>) -> Self {
+        #[derive(Deserialize)]
+        struct Document {
+            #[serde(rename = "Code")]
+            code: String,
+        }
+        #[derive(Deserialize)]
+        struct OfSts {
+            #[serde(rename = "Error")]
+            error: Document,
+        }
+        let body = response.body();
+        let document = parse::<Document>("Error", body)
+            .or_else(|| Some(parse::<OfSts>("ErrorResponse", body)?.error));
+        let code = document.map(|document| document.code).unwrap_or_default();
+        Self { status: response.status(), code }
     }
 }
 

@@ -13,7 +13,7 @@ use http::{HeaderValue, Method, Response};
 use http_body_util::BodyExt as _;
 use md5::{Digest as _, Md5};
 use object_store::ClientOptions;
-use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::aws::AwsAuthorizer;
 use object_store::client::{
     self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
     HttpService,
@@ -22,8 +22,10 @@ use ring::digest::{Context, SHA256};
 use transport::http_client::HttpClient;
 use transport::outbound::Outbound;
 
+use crate::bucket::Failure;
+use crate::credentials::Provider;
 use crate::requests::{Operation, Requests};
-use crate::{Error, Result};
+use crate::{Credentials, Error, Result};
 
 /// Longest idle time of a connection that is reused: S3 closes its own after about 20 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -37,7 +39,7 @@ pub(crate) struct Client(Arc<Shared>);
 struct Shared {
     http: HttpClient<HttpRequestBody>,
     region: String,
-    keys: AwsCredential,
+    credentials: Provider,
     requests: Arc<Requests>,
 }
 
@@ -45,16 +47,18 @@ impl Client {
     pub(crate) fn new(
         ca: Option<PathBuf>,
         region: String,
-        keys: AwsCredential,
+        credentials: Credentials,
         requests: Arc<Requests>,
-    ) -> Self {
+    ) -> Result<Self> {
+        let credentials = Provider::new(credentials)?;
         // The operator names the endpoint, and stores are often in a private network.
         let http = HttpClient::new(Outbound::new(true, ca), Some(IDLE_TIMEOUT));
-        Self(Arc::new(Shared { http, region, keys, requests }))
+        Ok(Self(Arc::new(Shared { http, region, credentials, requests })))
     }
 
     pub(crate) async fn send(&self, mut request: HttpRequest) -> Result<Response<Bytes>> {
-        let Shared { http, region, keys, requests } = &*self.0;
+        let Shared { http, region, credentials, requests } = &*self.0;
+        let keys = credentials.current(http).await?;
         let operation = Operation::of(request.method(), request.uri());
         let (mut md5, mut sha256) = (Md5::new(), Context::new(&SHA256));
         let mut body = request.body().clone();
@@ -68,7 +72,7 @@ impl Client {
             let md5 = HeaderValue::try_from(BASE64_STANDARD.encode(md5.finalize()));
             request.headers_mut().insert("content-md5", md5.expect("base64 is ASCII"));
         }
-        AwsAuthorizer::new(keys, "s3", region)
+        AwsAuthorizer::new(&keys, "s3", region)
             .try_authorize(&mut request, Some(sha256.finish().as_ref()))?;
         requests.count(operation);
         http.fetch(request, MAX_BODY_BYTES).await.map_err(Error::unavailable)
@@ -78,9 +82,14 @@ impl Client {
 #[async_trait::async_trait]
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
-        let response = self.send(request).await;
         // This kind is retried, which all requests of the store allow.
-        Ok(response.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?.map(Into::into))
+        let failed = |error| HttpError::new(HttpErrorKind::Request, error);
+        let mut response = self.send(request).await.map_err(failed)?;
+        // The library puts the body into its error, which is logged.
+        if !response.status().is_success() {
+            *response.body_mut() = Failure::of(&response).code.into();
+        }
+        Ok(response.map(Into::into))
     }
 }
 

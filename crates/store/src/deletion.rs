@@ -39,7 +39,7 @@ impl Store {
             return deletions.buffer_unordered(PARALLEL_REQUESTS).try_collect().await;
         };
         for keys in keys.chunks(MAX_BULK_KEYS) {
-            let top = self.top().await?;
+            let top = self.path("").await?;
             let target = |key: &String| Target { key: below(&top, key).into(), version: None };
             let refused = s3.delete(&keys.iter().map(target).collect::<Vec<_>>()).await?;
             self.gate.has_changed.store(true, Ordering::Relaxed);

@@ -38,6 +38,16 @@ impl From<object_store::Error> for Error {
     fn from(error: object_store::Error) -> Self {
         match error {
             object_store::Error::NotFound { .. } => Self::NotFound,
+            // The outer errors add the URL and the elapsed time, so that no two would be equal.
+            object_store::Error::Generic { store: "S3", source }
+            | object_store::Error::PermissionDenied { source, .. }
+            | object_store::Error::Unauthenticated { source, .. } => {
+                let mut cause: &dyn std::error::Error = &*source;
+                while let Some(inner) = cause.source() {
+                    cause = inner;
+                }
+                Self::unavailable(cause)
+            }
             other => Self::unavailable(other),
         }
     }

@@ -1,15 +1,18 @@
 //! The store: a folder or an S3 bucket, with a time limit on every operation.
 //!
 //! In: keys, which the callers choose. All lie below a folder of their own, so the place can be shared with
-//! other data. S3 always has an endpoint and keys: the library's defaults, AWS and the metadata service of a cloud,
-//! cannot be reached from here.
+//! other data. S3 always has an explicit endpoint and credentials: the library's defaults, AWS and the metadata service
+//! of a cloud, cannot be reached from here.
 
 mod bucket;
 mod client;
+mod credentials;
 mod deletion;
 mod error;
 mod files;
+mod health;
 mod listing;
+mod prefix;
 mod requests;
 mod versions;
 
@@ -29,10 +32,11 @@ use tokio::sync::{Notify, watch};
 
 pub use self::bucket::Bucket;
 use self::bucket::S3;
+pub use self::credentials::{Credentials, WebIdentity};
 pub use self::error::{Error, Result, optional};
+use self::health::Health;
 pub use self::listing::Listed;
 use self::requests::{Operation, Requests};
-pub use self::versions::Versioning;
 
 /// The folder of all objects, with the version of their layout.
 const ROOT: &str = "tidewater-v1";
@@ -48,6 +52,7 @@ pub struct Store {
     /// None for a folder.
     s3: Option<Arc<S3>>,
     requests: Arc<Requests>,
+    health: Arc<Health>,
     root: &'static str,
     disk: Option<Disk>,
     gate: Arc<Gate>,
@@ -121,6 +126,7 @@ impl Store {
             objects,
             s3: None,
             requests: Arc::default(),
+            health: Arc::default(),
             root: ROOT,
             disk: Some(disk),
             gate: Arc::default(),
@@ -138,6 +144,7 @@ impl Store {
             objects: Arc::new(s3.objects.clone()),
             s3: Some(Arc::new(s3)),
             requests,
+            health: Arc::default(),
             root: ROOT,
             disk: None,
             gate: Arc::default(),
@@ -178,12 +185,6 @@ impl Store {
         self.disk.is_some()
     }
 
-    /// Requests sent through this store, its clones and its siblings. Each operation on a folder counts as one.
-    #[must_use]
-    pub fn requests(&self) -> u64 {
-        self.requests.total()
-    }
-
     /// Checks that a folder's disk has room for so many bytes.
     ///
     /// # Errors
@@ -202,10 +203,14 @@ impl Store {
     /// # Errors
     /// If the store fails.
     pub async fn put(&self, key: &str, pieces: Vec<Bytes>) -> Result<()> {
-        let payload = PutPayload::from_iter(pieces);
-        let size = payload.content_length() as u64;
         fail::fail_point!("recording::write");
-        let path = self.path(key).await?;
+        self.check_access().await?;
+        self.health.writes.observe(self.write(key, PutPayload::from_iter(pieces)).await)
+    }
+
+    async fn write(&self, key: &str, payload: PutPayload) -> Result<()> {
+        let size = payload.content_length() as u64;
+        let path = below(&self.top().await?, key);
         let written = self.limited(Operation::Put, self.objects.put(&path, payload)).await;
         optional(written)?.ok_or_else(|| Error::unavailable("the bucket does not exist"))?;
         self.gate.has_changed.store(true, Ordering::Relaxed);
@@ -268,14 +273,18 @@ impl Store {
         Ok(meta.as_ref().map(Stat::of))
     }
 
+    /// The path of a key, if the store may be used.
     async fn path(&self, key: &str) -> Result<Path> {
+        self.check_access().await?;
         Ok(below(&self.top().await?, key))
     }
 
-    /// The path of the top folder, if the store may be used.
+    /// The path of the top folder.
     async fn top(&self) -> Result<Path> {
-        self.check_access().await?;
-        let prefix = self.s3.as_ref().map(|s3| s3.prefix.clone()).unwrap_or_default();
+        let prefix = match &self.s3 {
+            Some(s3) => s3.prefix().await?,
+            None => Path::ROOT,
+        };
         Ok(prefix.join(self.root))
     }
 

@@ -5,7 +5,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 
 use crate::requests::Operation;
-use crate::{Error, Result, Stat, Store};
+use crate::{Error, Result, Stat, Store, below};
 
 /// What lies directly in a folder.
 #[derive(Debug, Clone, Default)]
@@ -31,7 +31,12 @@ impl Store {
     /// # Errors
     /// If the store fails.
     pub async fn list(&self, folder: &str) -> Result<Listed> {
-        let (path, mut listed) = (self.path(folder).await?, Listed::default());
+        self.check_access().await?;
+        self.health.listings.observe(self.list_pages(folder).await)
+    }
+
+    async fn list_pages(&self, folder: &str) -> Result<Listed> {
+        let (path, mut listed) = (below(&self.top().await?, folder), Listed::default());
         let Some(s3) = &self.s3 else {
             let all = self.objects.list_with_delimiter(Some(&path));
             listed.extend(&self.limited(Operation::List, all).await?);

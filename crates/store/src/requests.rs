@@ -1,14 +1,19 @@
 //! The kinds of requests, their time limits and their counts.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::{Method, Uri};
+use meter::Meter as _;
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+
+use crate::Store;
 
 /// Time limit of a request that sends no object.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit of a write, and of a deletion of many objects.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Values of the metric's label, in the order of [`Operation`].
+const LABELS: [&str; 6] = ["get", "head", "put", "list", "delete", "bulk_delete"];
 
 /// A kind of request, as providers bill them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +27,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// The kind of an S3 request. All steps of a multipart upload but its abortion are writes.
+    /// The kind of an S3 request. The steps of a multipart upload are writes.
     pub(crate) fn of(method: &Method, uri: &Uri) -> Self {
         let has = |name| {
             let mut pairs = uri.query().unwrap_or_default().split('&');
@@ -47,15 +52,41 @@ impl Operation {
 }
 
 /// Counts by [`Operation`].
-#[derive(Debug, Default)]
-pub(crate) struct Requests([AtomicU64; 6]);
+#[derive(Debug)]
+pub(crate) struct Requests {
+    metric: IntCounterVec,
+    counters: [IntCounter; 6],
+}
 
 impl Requests {
     pub(crate) fn count(&self, operation: Operation) {
-        self.0[operation as usize].fetch_add(1, Ordering::Relaxed);
+        self.counters[operation as usize].inc();
+    }
+}
+
+impl Default for Requests {
+    fn default() -> Self {
+        let options = Opts::new(
+            "tidewater_record_store_requests_total",
+            "Requests to the bucket, or operations on the folder, of record.store",
+        );
+        let metric = IntCounterVec::new(options, &["operation"]).expect("the names are valid");
+        Self { counters: LABELS.map(|label| metric.with_label_values(&[label])), metric }
+    }
+}
+
+impl Store {
+    /// Requests sent through this store, its clones and its siblings. Each operation on a folder counts as one.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.requests.counters.iter().map(IntCounter::get).sum()
     }
 
-    pub(crate) fn total(&self) -> u64 {
-        self.0.iter().map(|count| count.load(Ordering::Relaxed)).sum()
+    /// Exports [`Self::requests`] by operation.
+    ///
+    /// # Errors
+    /// If the registry has the metric already.
+    pub fn register(&self, registry: &Registry) -> prometheus::Result<()> {
+        registry.add(self.requests.metric.clone()).map(drop)
     }
 }

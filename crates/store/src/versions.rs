@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
+use parking_lot::Mutex;
 use serde::Deserialize;
-use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::bucket::{Failure, Outcome, S3, parse};
 use crate::deletion::Target;
-use crate::{Error, Result, Store, below};
+use crate::{Error, Result, Store};
 
 /// Time for which the versioning state of a bucket is cached.
 const CACHE_FOR: Duration = Duration::from_secs(300);
@@ -20,7 +20,7 @@ const NULL_VERSION: &str = "null";
 
 /// Whether a bucket keeps the versions of objects that are replaced or deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Versioning {
+enum Versioning {
     /// It never has, or the store has no versions.
     Off,
     /// It does.
@@ -80,7 +80,7 @@ impl Store {
     /// If the store fails.
     pub async fn purge(&self, prefix: &str) -> Result<u64> {
         let Some(s3) = &self.s3 else { return Ok(0) };
-        let mut start = String::from(below(&self.top().await?, prefix));
+        let mut start = String::from(self.path(prefix).await?);
         if prefix.is_empty() || prefix.ends_with('/') {
             start.push('/');
         }
@@ -92,13 +92,39 @@ impl Store {
 }
 
 impl S3 {
-    pub(crate) async fn versioning(&self) -> Result<Versioning> {
+    /// Logs whether the bucket keeps what is deleted.
+    pub(crate) async fn log_protection(&self) -> Result<()> {
+        #[derive(Deserialize)]
+        struct Configuration {
+            #[serde(default, rename = "ObjectLockEnabled")]
+            state: String,
+        }
+        let versioning = match self.versioning().await? {
+            Versioning::Off => "off",
+            Versioning::Enabled => "enabled",
+            Versioning::Suspended => "suspended",
+            Versioning::Unknown => "unknown",
+        };
+        let lock = self.request(Method::GET, "", &[("object-lock", "")], Vec::new()).await?;
+        let object_lock = match lock {
+            Outcome::Done(body) => match parse("ObjectLockConfiguration", &body) {
+                Some(Configuration { state }) if state == "Enabled" => "enabled",
+                _ => "off",
+            },
+            Outcome::Denied(_) => "unknown",
+            Outcome::Rejected(_) => "off",
+        };
+        tracing::info!(versioning, object_lock, "bucket opened");
+        Ok(())
+    }
+
+    async fn versioning(&self) -> Result<Versioning> {
         #[derive(Deserialize)]
         struct Configuration {
             #[serde(default, rename = "Status")]
             status: String,
         }
-        let cached = *self.versions.state.lock().await;
+        let cached = *self.versions.state.lock();
         if let Some((state, _)) = cached.filter(|(_, at)| at.elapsed() < CACHE_FOR) {
             return Ok(state);
         }
@@ -111,12 +137,12 @@ impl S3 {
             Outcome::Denied(failure) => self.denied("s3:GetBucketVersioning", &failure),
             Outcome::Rejected(_) => Versioning::Off,
         };
-        self.remember(state).await;
+        self.remember(state);
         Ok(state)
     }
 
-    async fn remember(&self, state: Versioning) {
-        *self.versions.state.lock().await = Some((state, Instant::now()));
+    fn remember(&self, state: Versioning) {
+        *self.versions.state.lock() = Some((state, Instant::now()));
     }
 
     fn denied(&self, permission: &str, failure: &Failure) -> Versioning {
@@ -186,7 +212,7 @@ impl S3 {
                 "store cannot list versions; deleted objects remain as noncurrent versions"
             );
         }
-        self.remember(state).await;
+        self.remember(state);
         Ok(None)
     }
 }

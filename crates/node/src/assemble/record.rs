@@ -11,7 +11,7 @@ use recording::{
     library::Library,
     recorder::Recorder,
     spool::Spool,
-    store::{Bucket, Disk, Store},
+    store::{Disk, Store},
     thumbnail::Thumbnails,
 };
 use tokio_util::task::AbortOnDropHandle;
@@ -34,38 +34,6 @@ pub(super) fn is_recorder(plan: &Plan, config: &Config) -> bool {
     config.record.store != RecordStore::Off
         && config.record.recorder
         && plan.roles.contains(&Role::Edge)
-}
-
-/// Opens the store, if there is one. A bucket need not be reachable.
-pub(super) fn store(config: &Config) -> anyhow::Result<Option<Store>> {
-    let record = &config.record;
-    let store = match &record.store {
-        RecordStore::Off => return Ok(None),
-        RecordStore::Folder(folder) => {
-            let folder = folder.clone().unwrap_or_else(|| config.node.data.join("recordings"));
-            Store::folder(Disk { folder, min_free: *record.min_free as u64 })
-        }
-        RecordStore::S3 { bucket, prefix } => Store::bucket(Bucket {
-            endpoint: record
-                .s3_endpoint
-                .as_ref()
-                .context("record.s3.endpoint is missing")?
-                .to_string(),
-            name: bucket.clone(),
-            prefix: prefix.clone(),
-            region: record.s3_region.clone(),
-            path_style: record.s3_path_style,
-            access_key: record.s3_access_key.clone().context("record.s3.access_key is missing")?,
-            secret_key: record
-                .s3_secret_key
-                .as_ref()
-                .context("record.s3.secret_key is missing")?
-                .reveal()
-                .to_owned(),
-            ca: record.s3_ca.clone(),
-        }),
-    };
-    store.map(Some).context("record.store cannot be used")
 }
 
 /// The recordings in `store`.

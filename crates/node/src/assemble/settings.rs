@@ -14,7 +14,13 @@ use crate::config::Config;
 /// Subject of the faults of settings.
 const NAME: &str = "config";
 /// Subjects of all faults; the labels of their metric.
-const SUBJECTS: [&str; 4] = [NAME, ledger::NAME, ledger::backups::NAME, recording::identity::NAME];
+const SUBJECTS: [&str; 5] = [
+    NAME,
+    ledger::NAME,
+    ledger::backups::NAME,
+    recording::identity::NAME,
+    recording::identity::HEALTH,
+];
 /// Interval at which the age of the facts and the faults are read.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 

@@ -1,0 +1,6 @@
+//! The store against a folder, and against scripted servers for what MinIO does not do.
+
+mod credentials;
+mod mock;
+mod objects;
+mod versions;
