@@ -3,7 +3,8 @@
 #
 #   scripts/setup.sh [--list] [lab]
 #
-# --list prints the plan and installs nothing. `lab` adds what scripts/lab.sh needs. Rust and Node are not installed here.
+# --list prints the plan and installs nothing. `lab` adds what scripts/lab.sh needs. Rust, Node and micromamba are
+# not installed here.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -86,6 +87,11 @@ helm_from_conda() {
   ln -s conda/bin/helm target/helm/helm
 }
 
+minio_from_conda() {
+  need micromamba "install it; the tests' MinIO server comes from conda-forge"
+  conda_install target/minio minio-server=2025.01.20.14.49.07
+}
+
 helm_from_pypi() {
   mkdir -p target/helm/package
   pip3 download --quiet --disable-pip-version-check --no-deps --dest target/helm \
@@ -118,6 +124,8 @@ steps() {
   fi
   [ -x target/helm/helm ] || step "helm from ${helm[0]}" target/helm "${helm[@]:1}"
   [ -x target/deny/bin/cargo-deny ] || step "cargo-deny from ${deny[0]}" target/deny "${deny[@]:1}"
+  # An S3 server with versioning and Object Lock. Neither Debian nor PyPI has it.
+  [ -x target/minio/bin/minio ] || step "MinIO from conda-forge (needs micromamba)" target/minio minio_from_conda
   has cargo-nextest || step "cargo-nextest from crates.io (compiles for some minutes)" "${CARGO_HOME:-$HOME/.cargo}/bin" \
     cargo install --locked --quiet cargo-nextest
 

@@ -1,6 +1,8 @@
 //! Recording, DVR, replays, clips, thumbnails and deletion. This file has what their tests share.
 
+mod buckets;
 mod faults;
+pub(crate) mod minio;
 pub(crate) mod s3;
 mod thumbnails;
 mod viewing;
