@@ -14,6 +14,13 @@ secrets:
   certificates: tidewater-certificates
   # Key `ca.key`: with it the origins sign certificates for edges.
   ca: tidewater-ca
+  # Optional. Keys `access_key` and `secret_key`: the credentials of the bucket in config.record.store.
+  store: ""
+
+store:
+  # Instead of secrets.store: gives each node a service account token for this audience, such as sts.amazonaws.com.
+  # Needs role_arn and sts_endpoint in config.record.s3.
+  tokenAudience: ""
 
 # Further configuration of all nodes, by section and key: { hls: { part: 200ms } }
 config: {}
@@ -48,6 +55,17 @@ edges:
   service:
     type: LoadBalancer
     annotations: {}
+
+# Edges that only record, with their spools on persistent volumes.
+recorders:
+  # Use 2 or more. With 0 all edges record, and a pod's spool is lost with the pod.
+  count: 0
+  # More than record.spool and record.min_free together, which are 17Gi by default.
+  storage: 20Gi
+  # Default: that of the cluster.
+  storageClass: ""
+  resources:
+    requests: { cpu: 500m, memory: 1Gi }
 
 # Lets only publishers, viewers, nodes and pods with these labels in.
 networkPolicy:

@@ -43,6 +43,33 @@ readOnlyRootFilesystem: true
 capabilities: { drop: [ALL] }
 {{- end -}}
 
+{{/* Credentials of record.store, for every container that reads the configuration. */}}
+{{- define "tidewater.storeEnv" -}}
+{{- if .Values.secrets.store -}}
+- name: TIDEWATER_RECORD__S3__ACCESS_KEY
+  valueFrom: { secretKeyRef: { name: {{ .Values.secrets.store }}, key: access_key } }
+- name: TIDEWATER_RECORD__S3__SECRET_KEY
+  valueFrom: { secretKeyRef: { name: {{ .Values.secrets.store }}, key: secret_key } }
+{{- else if (.Values.store).tokenAudience -}}
+- { name: TIDEWATER_RECORD__S3__WEB_IDENTITY_TOKEN_FILE, value: /store/token }
+{{- end -}}
+{{- end -}}
+
+{{- define "tidewater.storeMount" -}}
+{{- if (.Values.store).tokenAudience -}}
+- { name: store, mountPath: /store, readOnly: true }
+{{- end -}}
+{{- end -}}
+
+{{- define "tidewater.storeVolume" -}}
+{{- with (.Values.store).tokenAudience -}}
+- name: store
+  projected:
+    sources:
+      - serviceAccountToken: { audience: {{ quote . }}, path: token, expirationSeconds: 3600 }
+{{- end -}}
+{{- end -}}
+
 {{/* What a node's container has whatever its role: environment, ports, probes. */}}
 {{- define "tidewater.node" -}}
 env:
@@ -52,6 +79,7 @@ env:
   - { name: TIDEWATER_CLUSTER__KEY, value: /certs/$(TIDEWATER_NODE__ID).key }
   - name: TIDEWATER_ADMIN__TOKEN
     valueFrom: { secretKeyRef: { name: {{ .Values.secrets.admin }}, key: token } }
+  {{- with include "tidewater.storeEnv" . }}{{ . | nindent 2 }}{{ end }}
 readinessProbe:
   httpGet: { path: /readyz, port: admin }
   periodSeconds: 2

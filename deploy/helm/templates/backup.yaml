@@ -40,6 +40,7 @@ spec:
                 - { name: TIDEWATER_ADMIN__LISTEN, value: "{{ $keeper }}.{{ $name }}-nodes:8081" }
                 - name: TIDEWATER_ADMIN__TOKEN
                   valueFrom: { secretKeyRef: { name: {{ .Values.secrets.admin }}, key: token } }
+                {{- with include "tidewater.storeEnv" . }}{{ . | nindent 16 }}{{ end }}
               securityContext: {{- include "tidewater.containerSecurity" . | nindent 16 }}
               volumeMounts:
                 - { name: config, mountPath: /etc/tidewater, readOnly: true }

@@ -21,5 +21,11 @@ metadata:
 data:
   origin.toml: |
     {{- mustMergeOverwrite (deepCopy $common) $origin (deepCopy .Values.config) | toToml | trim | nindent 4 }}
+  {{- $edge = mustMergeOverwrite (deepCopy $common) $edge (deepCopy .Values.config) }}
+  {{- if (.Values.recorders).count }}
+  recorder.toml: |
+    {{- mustMergeOverwrite (deepCopy $edge) (dict "record" (dict "recorder" true)) | toToml | trim | nindent 4 }}
+  {{- $edge = mustMergeOverwrite $edge (dict "record" (dict "recorder" false)) }}
+  {{- end }}
   edge.toml: |
-    {{- mustMergeOverwrite (deepCopy $common) $edge (deepCopy .Values.config) | toToml | trim | nindent 4 }}
+    {{- $edge | toToml | trim | nindent 4 }}

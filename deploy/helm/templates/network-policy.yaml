@@ -1,6 +1,8 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "tidewater.name" . }}
-{{- range $role, $port := dict "origin" 1935 "edge" 8080 }}
+{{- $ports := dict "origin" 1935 "edge" 8080 }}
+{{- if (.Values.recorders).count }}{{ $_ := set $ports "recorder" 0 }}{{ end }}
+{{- range $role, $port := $ports }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -14,8 +16,10 @@ spec:
       app.kubernetes.io/component: {{ $role }}
   policyTypes: [Ingress]
   ingress:
+    {{- if $port }}
     # Publishers or viewers.
     - ports: [{ port: {{ $port }}, protocol: TCP }]
+    {{- end }}
     # The nodes, and the job that takes backups.
     - from:
         - podSelector:

@@ -53,7 +53,9 @@ spec:
             - { name: certs, mountPath: /certs, readOnly: true }
             - { name: ca, mountPath: /ca, readOnly: true }
             - { name: data, mountPath: /var/lib/tidewater }
+            {{- with include "tidewater.storeMount" . }}{{ . | nindent 12 }}{{ end }}
       volumes:
+        {{- with include "tidewater.storeVolume" . }}{{ . | nindent 8 }}{{ end }}
         - name: config
           configMap: { name: {{ $name }} }
         - name: certs

@@ -19,6 +19,15 @@ const SWITCHES: [&[&str]; 5] = [
     &["origins.storageClass=", "origins.storageClass=fast,edges.service.type=ClusterIP"],
 ];
 
+/// A bucket and recorders, without credentials.
+const RECORDING: &str =
+    "recorders.count=2,config.record.store=s3://media,config.record.s3.endpoint=https://s3.test";
+/// The two kinds of credentials.
+const CREDENTIALS: [&str; 2] = [
+    "secrets.store=keys,recorders.storageClass=fast",
+    "store.tokenAudience=sts,config.record.s3.role_arn=r,config.record.s3.sts_endpoint=https://sts.test",
+];
+
 /// Holds each document of a file to the schemas of the oldest and the newest version that the chart is for.
 const VALIDATE: &str = "import sys, yaml, kubernetes_validate
 for document in filter(None, yaml.safe_load_all(open(sys.argv[1]))):
@@ -69,6 +78,7 @@ async fn chart_matches_the_api_schemas() -> Result<()> {
         let with = |values: &String| switch.iter().map(|more| format!("{values},{more}")).collect();
         combinations = combinations.iter().flat_map::<Vec<String>, _>(with).collect();
     }
+    combinations.extend(CREDENTIALS.map(|credentials| format!("{RECORDING},{credentials}")));
     // Most documents are the same in most combinations.
     let mut documents = BTreeSet::new();
     for values in &combinations {
@@ -100,14 +110,45 @@ fn environment(container: &Value, pod: &str) -> Option<HashMap<String, String>> 
 
 #[tokio::test]
 async fn configuration_in_chart_is_valid() -> Result<()> {
-    let rendered = helm(&["template", "live"], "config.hls.part=100ms").await?;
-    let objects: Vec<Value> = serde_json::from_str(&python(TO_JSON, &rendered).await?)?;
+    check_workloads(&objects("config.hls.part=100ms").await?, 2).await?;
+    for credentials in CREDENTIALS {
+        check_workloads(&objects(&format!("{RECORDING},{credentials}")).await?, 3).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_pods_with_a_persistent_spool_record() -> Result<()> {
+    let objects = objects(&format!("{RECORDING},{}", CREDENTIALS[0])).await?;
+    let find = |kind: &str, name: &str| {
+        let is_it = |it: &&Value| it["kind"] == kind && it["metadata"]["name"] == name;
+        objects.iter().find(is_it).with_context(|| format!("{kind} {name}"))
+    };
+    let file = |name: &str| anyhow::Ok(find("ConfigMap", "live")?["data"][name].to_string());
+    ensure!(file("edge.toml")?.contains("recorder = false"));
+    ensure!(file("recorder.toml")?.contains("recorder = true"));
+    let recorders = &find("StatefulSet", "live-recorder")?["spec"];
+    let pod = &recorders["template"]["spec"];
+    ensure!(pod["containers"][0]["args"][2] == "/etc/tidewater/recorder.toml");
+    ensure!(recorders["volumeClaimTemplates"][0]["metadata"]["name"] == "data");
+    ensure!(!pod["volumes"].to_string().contains(r#""data""#), "{}", pod["volumes"]);
+    // The job reads the same configuration, which is invalid without credentials.
+    ensure!(find("CronJob", "live-backup")?.to_string().contains("S3__SECRET_KEY"));
+    Ok(())
+}
+
+async fn objects(values: &str) -> Result<Vec<Value>> {
+    let rendered = helm(&["template", "live"], values).await?;
+    Ok(serde_json::from_str(&python(TO_JSON, &rendered).await?)?)
+}
+
+async fn check_workloads(objects: &[Value], count: usize) -> Result<()> {
     let config = objects.iter().find(|object| object["kind"] == "ConfigMap");
     let config = &config.context("a ConfigMap")?["data"];
     let is_workload =
         |object: &&Value| object["kind"] == "StatefulSet" || object["kind"] == "Deployment";
     let workloads: Vec<_> = objects.iter().filter(is_workload).collect();
-    ensure!(workloads.len() == 2, "{} workloads", workloads.len());
+    ensure!(workloads.len() == count, "{} workloads", workloads.len());
     for workload in workloads {
         let pod = format!("{}-0", workload["metadata"]["name"].as_str().context("a name")?);
         let container = &workload["spec"]["template"]["spec"]["containers"][0];
@@ -119,7 +160,8 @@ async fn configuration_in_chart_is_valid() -> Result<()> {
         let certs = dir.path().join("certs").to_string_lossy().into_owned();
         let here = |text: &str| {
             let folder = format!("{certs}/");
-            text.replace("/certs/", &folder).replace("/ca/", &folder)
+            let text = text.replace("/certs/", &folder).replace("/ca/", &folder);
+            text.replace("/store/token", &format!("{certs}/ca.pem"))
         };
         for arguments in [&["init", "--dir", &certs][..], &["node", "--dir", &certs, &pod]] {
             let made =
