@@ -160,7 +160,7 @@ impl Minio {
     }
 }
 
-/// In memory if there is room: MinIO syncs every write, which takes ten times as long on a busy disk.
+/// In memory if there is room: MinIO syncs every write, which is slow on a busy disk.
 async fn data_folder() -> std::io::Result<TempDir> {
     let memory = Disk { folder: "/dev/shm".into(), min_free: 2 << 30 };
     match memory.available().await {
