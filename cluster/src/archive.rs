@@ -15,7 +15,7 @@ use std::path::Path;
 use ring::digest::{SHA256, digest};
 use wire::{ClusterId, NodeId};
 
-use crate::command::Stamped;
+use crate::command::{CLOCK_START_UNIX_S, Stamped};
 use crate::driver::bootstrap_batch;
 use crate::facts::{self, RESTORE, Restore};
 use crate::raft::ready::Fault;
@@ -25,7 +25,7 @@ use crate::storage::redb::RedbDisk;
 use crate::storage::{Disk as _, Image, StorageError};
 use crate::{Error, Memory};
 
-/// Distance by which epochs jump when a cluster is founded anew from an old state: more entries than a cluster
+/// Least distance by which epochs jump when a cluster is founded anew from an old state: more entries than a cluster
 /// writes between two backups, at a thousand a second for a month.
 pub const EPOCH_JUMP: u64 = 1 << 32;
 
@@ -205,8 +205,10 @@ fn write(
     let remembered = store.parent().and_then(|data| Memory::of(data).load().ok()?);
     let jumps = remembered
         .map_or(0, |facts| facts.revision.saturating_sub(from_revision) / (EPOCH_JUMP / 2));
-    let raft_id =
-        state.start_new_cluster(cluster, (node.clone(), addr), name, EPOCH_JUMP * (1 + jumps));
+    // And by a node that remembers nothing. That cluster wrote fewer entries than there have been milliseconds since.
+    let elapsed_ms = base::clock::unix_ms().saturating_sub(CLOCK_START_UNIX_S * 1000);
+    let jump = EPOCH_JUMP * (1 + jumps) + elapsed_ms;
+    let raft_id = state.start_new_cluster(cluster, (node.clone(), addr), name, jump);
     disk.write(&bootstrap_batch(&state, raft_id, term)?)?;
     let (revision, rooms) = (state.revision(), state.room_count());
     Ok(RestoredCluster { cluster, from_revision, revision, rooms })
@@ -241,7 +243,11 @@ mod tests {
         let node = NodeId::new("o9").unwrap();
         let addr = "127.0.0.1:9".parse().unwrap();
         let restored = restore(&backup, folder.path(), &node, addr).unwrap();
-        assert_eq!((restored.from_revision, restored.revision), (5, 5 + EPOCH_JUMP));
+        assert!(restored.from_revision == 5 && restored.revision >= 5 + EPOCH_JUMP);
+        let later_ms = base::clock::unix_ms() + 2;
+        while base::clock::unix_ms() < later_ms {}
+        let again = restore(&backup, tempfile::tempdir().unwrap().path(), &node, addr).unwrap();
+        assert!(again.revision >= restored.revision + 2, "a later restore reuses no number");
         let image = disk(&folder.path().join(STORE_FILE)).unwrap().load().unwrap();
         let (restored, _) = replay(image.clone()).unwrap();
         assert_eq!(restored.keys(None, None, 9), state().keys(None, None, 9));
