@@ -369,6 +369,16 @@ impl Client {
         self.shared.metrics.dropped.with_label_values(&[reason]).inc_by(count as u64);
     }
 
+    /// Sends a request of the catalog of recordings, or for the state that its keeper saves.
+    ///
+    /// # Errors
+    /// [`Refusal::Unavailable`], [`Refusal::Invalid`].
+    pub async fn catalog(&self, request: Request) -> Result<Response, Refusal> {
+        use wire::events::CatalogQuery::{Sum, WrittenBefore};
+        let is_scan = matches!(request, Request::ReadCatalog(Sum(_) | WrittenBefore(..)));
+        self.request(request, if is_scan { QUERY_TIMEOUT } else { LEDGER_TIMEOUT }).await
+    }
+
     async fn request(&self, request: Request, within: Duration) -> Result<Response, Refusal> {
         request.check()?;
         let shared = &self.shared;

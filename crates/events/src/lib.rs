@@ -19,6 +19,7 @@ mod attendance;
 mod backup;
 mod batches;
 mod broadcasts;
+mod catalog;
 mod client;
 mod counters;
 pub mod csv;

@@ -11,7 +11,7 @@ use crate::counters::RoomCounters;
 use crate::query::{Engine, Query};
 use crate::rows::{self, unix_ms};
 use crate::write_queue::{Job, Outcome, events_of};
-use crate::{attendance, batches, counters, erasure, history, log, schema, stats, sums};
+use crate::{attendance, batches, catalog, counters, erasure, history, log, schema, stats, sums};
 
 /// Serves a request that only reads.
 pub(crate) async fn read<E: Engine>(engine: &E, request: &Request) -> Result<Outcome, E::Failure> {
@@ -54,6 +54,7 @@ pub(crate) async fn read<E: Engine>(engine: &E, request: &Request) -> Result<Out
         Request::Attendance { filter, after, limit } => {
             Response::Attendance(attendance::read(engine, filter, after, *limit).await?)
         }
+        Request::ReadCatalog(query) => Response::Catalog(catalog::read(engine, query).await?),
         Request::Log(request) => {
             return Ok(log::read(engine, request).await?.ok_or_else(unhandled));
         }
@@ -195,6 +196,7 @@ pub(crate) async fn change<E: Engine>(
 ) -> Result<Outcome, E::Failure> {
     Ok(Ok(Response::Changed(match request {
         Request::Erase(user) => erasure::erase_portion(engine, user).await?,
+        Request::ChangeCatalog(change) => engine.change(catalog::change(change)).await?,
         Request::Log(LogRequest::Save { name, expected, state }) => {
             engine.change(vec![log::save(name, expected, state)]).await?
         }

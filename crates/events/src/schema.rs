@@ -236,7 +236,8 @@ CREATE TABLE IF NOT EXISTS message_deletions (
 
 /// Whether the schema has a table of this name.
 pub(crate) fn has_table(name: &str) -> bool {
-    MIGRATIONS.iter().any(|sql| sql.contains(&format!("CREATE TABLE {name} (")))
+    let mut created = MIGRATIONS.iter().chain([&crate::catalog::TABLES]);
+    created.any(|sql| sql.contains(&format!("CREATE TABLE {name} (")))
         || ADDITIONS.contains(&format!("CREATE TABLE IF NOT EXISTS {name} ("))
 }
 

@@ -185,9 +185,14 @@ pub(crate) fn open(path: &Path) -> Result<Connection, OpenError> {
     connection.pragma_update(None, "journal_size_limit", WAL_LIMIT_BYTES)?;
     // Deleted text must not stay readable in free pages.
     connection.pragma_update(None, "secure_delete", "ON")?;
-    connection.set_prepared_statement_cache_capacity(32);
+    connection.set_prepared_statement_cache_capacity(64);
     migrate(&mut connection)?;
     connection.execute_batch(schema::ADDITIONS)?;
+    if !connection.table_exists(None, "recordings")? {
+        let transaction = connection.transaction()?;
+        transaction.execute_batch(crate::catalog::TABLES)?;
+        transaction.commit()?;
+    }
     // A full disk must not keep the file from being read; without the index, erasures are only slower.
     if let Err(error) = connection.execute_batch(crate::erasure::ADDRESS_INDEX) {
         tracing::warn!(%error, "cannot create the index for erasures");

@@ -175,6 +175,7 @@ impl Store {
             | Request::Reports { .. }
             | Request::Attendance { .. }
             | Request::Log(_)
+            | Request::ReadCatalog(_)
             | Request::Totals(_)
             | Request::Broadcasts { .. }
             | Request::CounterEntries { .. }

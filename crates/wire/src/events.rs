@@ -10,6 +10,7 @@
 //!
 //! Does not store anything: the events crate does.
 
+mod catalog;
 mod counter;
 mod history;
 mod kind;
@@ -21,6 +22,10 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::catalog::{
+    BroadcastSpan, CatalogChange, CatalogFilter, CatalogQuery, CatalogResponse, CatalogRow,
+    CatalogSum, Expired, LabelColumns, MAX_CATALOG_USERS, MediaColumns, RecordingId, RoomColumns,
+};
 pub use self::counter::{
     Adder, Addition, Counter, CounterChange, CounterEntry, CounterRefusal, CounterResults,
     CounterRules, CounterUpdate, MAX_COUNTER_TTL_S, MAX_COUNTER_VALUE, MAX_COUNTERS,
@@ -412,6 +417,10 @@ pub enum Request {
         /// Maximum number of users.
         limit: u16,
     },
+    /// Reads the catalog of recordings: [`Response::Catalog`].
+    ReadCatalog(CatalogQuery),
+    /// Changes it: [`Response::Changed`].
+    ChangeCatalog(CatalogChange),
 }
 
 /// Answers.
@@ -453,6 +462,8 @@ pub enum Response {
     StatsByProtocol(Box<RoomStats>, Vec<WatchTime>),
     /// Users with their sessions; a page that is not full is the last.
     Attendance(Vec<Attendance>),
+    /// Content of the catalog of recordings.
+    Catalog(CatalogResponse),
 }
 
 /// Reasons why there is no answer.
@@ -514,6 +525,7 @@ impl Request {
             | Self::Erase(_)
             | Self::Log(_)
             | Self::Order(_) => crate::hello::APPS_SINCE,
+            Self::ReadCatalog(_) | Self::ChangeCatalog(_) => crate::hello::CATALOG_SINCE,
             Self::StatsByProtocol { .. } => stats::PROTOCOL_ROWS_SINCE,
             _ => 1,
         }
@@ -541,6 +553,12 @@ impl Request {
             Self::Commit(gift) => gift.check(),
             Self::Erase(user) if ["", ERASED_USER].contains(&user.as_str()) => {
                 invalid(format!("{user:?} is not a user"))
+            }
+            Self::ReadCatalog(query) if !query.is_within_limits() => {
+                invalid(format!("a page has 1 to {MAX_PAGE} recordings"))
+            }
+            Self::ChangeCatalog(change) if !change.is_within_limits() => {
+                invalid(format!("a change has at most {MAX_CATALOG_USERS} users"))
             }
             Self::Counters { change, .. } => change.check().map_err(Refusal::Invalid),
             Self::SetPositions(updates) if updates.len() > MAX_BATCH => {

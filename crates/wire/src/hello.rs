@@ -25,7 +25,10 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records.
 /// * 7: values of gifts from the API, partial updates of counters, erasure from rooms, attendance; penalties and
 ///   receipts of moderation; the session registry.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 7 };
+/// * 8: the catalog of recordings.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 8 };
+/// The first version whose ledger has the catalog of recordings.
+pub const CATALOG_SINCE: u16 = 8;
 /// The first wire version with values of gifts from the API, updates of counters, erasure from rooms and attendance.
 pub const SALES_SINCE: u16 = 7;
 /// The first wire version with application events, named counters, history and replies.

@@ -21,6 +21,10 @@ use crate::{requests, stats, sums};
 
 /// The advisory lock under which one node deletes expired rows: `tide` and a number.
 const RETENTION_LOCK: i64 = 0x7469_6465_0000_0004;
+/// The advisory lock under which one node changes the catalog: two could lock its rows in different orders.
+const CATALOG_LOCK: i64 = 0x7469_6465_0000_0005;
+/// Most changes of the catalog in one transaction, for which gifts may wait.
+const MAX_CATALOG_CHANGES: usize = 64;
 /// Most rooms that one transaction locks exclusively: the server's lock table has 64 slots for each connection.
 const MAX_LOCKED_ROOMS: usize = 256;
 
@@ -38,6 +42,8 @@ pub(super) enum Step {
     Gifts,
     TakeOvers,
     Counters,
+    /// Changes of the catalog of recordings.
+    Catalog,
     /// An erasure, or the state of an export.
     Change,
 }
@@ -53,6 +59,7 @@ pub(super) fn split(batch: Batch) -> Vec<(Step, Batch)> {
             }
             Request::TakeOver { .. } => (Step::TakeOvers, MAX_LOCKED_ROOMS),
             Request::Counters { .. } => (Step::Counters, MAX_LOCKED_ROOMS),
+            Request::ChangeCatalog(_) => (Step::Catalog, MAX_CATALOG_CHANGES),
             _ => (Step::Change, 1),
         };
         match steps.iter_mut().find(|(of, jobs)| *of == step && jobs.ledger.len() < most) {
@@ -79,9 +86,11 @@ pub(super) async fn apply(
             Step::Gifts => store(client, batch, now).await,
             Step::TakeOvers => take_over(client, jobs, now).await,
             Step::Counters => change_counters(client, jobs, now).await,
-            Step::Change => {
-                try_join_all(jobs.iter().map(|job| requests::change(client, &job.request))).await
+            Step::Catalog => {
+                let lock = advisory(client, "SELECT pg_advisory_xact_lock($1)", CATALOG_LOCK);
+                Ok(try_join(lock, change(client, jobs)).await?.1)
             }
+            Step::Change => change(client, jobs).await,
         }
     };
     // Every writer holds this lock: exports wait for it, and it identifies the session of a frozen node.
@@ -94,6 +103,10 @@ pub(super) async fn apply(
     let sums = backlog::add(client, sums::stored(outcomes.iter().flatten()), minutes);
     let ((), writes) = try_join(sums, check(guard, client, is_change)).await?;
     Ok((writes, outcomes))
+}
+
+async fn change(client: &Client, jobs: &[Job]) -> Result<Vec<Outcome>, Failure> {
+    try_join_all(jobs.iter().map(|job| requests::change(client, &job.request))).await
 }
 
 /// Checks that the database is still the cluster's ledger.

@@ -72,6 +72,12 @@ async fn attempt(client: &Client) -> Result<i64, Error> {
         if statement::row_or_none(client, exists, &[]).await?.is_none() {
             client.batch_execute(crate::erasure::ADDRESS_INDEX).await?;
         }
+        let exists = "SELECT 1 WHERE to_regclass('recordings') IS NOT NULL";
+        if statement::row_or_none(client, exists, &[]).await?.is_none() {
+            // Rooms are listed in the order of their bytes, whatever the database's locale.
+            let tables = crate::catalog::TABLES.replace(" TEXT ", " TEXT COLLATE \"C\" ");
+            client.batch_execute(&tables).await?;
+        }
     }
     client.batch_execute("COMMIT").await?;
     Ok(found)

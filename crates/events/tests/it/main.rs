@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 mod analytics;
+mod catalog;
 mod cluster;
 mod contract;
 mod deployments;

@@ -29,6 +29,8 @@ impl RecordKind {
     pub const TRANSCODING: Self = Self(3);
     /// Whether the room is recorded, over what the configuration says.
     pub const RECORDING: Self = Self(16);
+    /// The recent times in which recording of the room was switched off.
+    pub const RECORDING_PAUSES: Self = Self(17);
     /// A ban, mute, mode or key of the room's chat.
     pub const CHAT: Self = Self(8);
 }
