@@ -154,6 +154,10 @@ audit: ## make chaos with kills alone, about 100
 recording-audit: setup ## count a replay's frames after 50 kills, and after ten minutes without the store (15 minutes)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(tests) & test(recordings::faults::audit)'
 
+.PHONY: recording-scale
+recording-scale: setup ## store requests, time and memory with RECORDINGS=10000 recordings (minutes; ARGS=--release)
+	RECORDINGS=$(or $(RECORDINGS),10000) $(CARGO) nextest run --locked --workspace $(ARGS) --run-ignored only --no-capture -E 'package(tests) & test(recordings::scale)'
+
 .PHONY: analytics-audit
 analytics-audit: setup ## exports over 100 kills, their cost, player reports against a browser (minutes; ARGS=--release)
 	$(CARGO) nextest run --locked --workspace $(ARGS) --run-ignored only --no-capture -E 'package(tests) & test(/^analytics::.*audit/)'

@@ -1,9 +1,12 @@
 //! Recording, DVR, replays, clips, thumbnails and deletion. This file has what their tests share.
 
+mod archive;
 mod buckets;
+mod downloads;
 mod faults;
 pub(crate) mod minio;
 pub(crate) mod s3;
+mod scale;
 mod thumbnails;
 mod viewing;
 

@@ -204,6 +204,16 @@ async fn control<T>(question: impl Future<Output = Result<T, ::cluster::Error>>)
     }
 }
 
+/// Refuses a feature that waits for the upgrade.
+fn require_finished(facts: &::cluster::facts::Facts) -> ApiResult<()> {
+    if facts.is_upgraded() {
+        return Ok(());
+    }
+    let why = "this waits for the end of the upgrade, because the previous release would ignore it; upgrade all nodes, \
+               then run: tidewater cluster upgrade finish";
+    Err(Problem::new(StatusCode::CONFLICT, why).with_code("upgrade_not_finished"))
+}
+
 fn not_active(room: &RoomId) -> Problem {
     Problem::not_found(format!("room {room} is not active: it has no publisher"))
         .with_code("room_not_active")

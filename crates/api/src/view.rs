@@ -20,7 +20,9 @@ pub use self::access::{
 };
 pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
-    Clip, NewClip, NewRecordingSettings, Recording, RecordingSettings, Recordings,
+    Clip, ExpiringRecordings, MissingRange, NewClip, NewRecordingCatalog, NewRecordingSettings,
+    PendingErasure, Recording, RecordingAudit, RecordingAuditEntry, RecordingCatalog,
+    RecordingChange, RecordingChat, RecordingSettings, Recordings,
 };
 pub use self::records::{RecordUsage, RoomRecord, RoomRecords, RoomUsage};
 pub use self::sanctions::{ChatKey, ChatState, Penalty, Sanction, Sanctions};

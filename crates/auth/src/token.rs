@@ -54,6 +54,8 @@ pub enum Capability {
     Replay,
     /// Download recordings as files.
     Download,
+    /// Play and download all recordings, private ones too. No role includes it.
+    Archive,
 }
 
 impl Capability {
@@ -72,6 +74,7 @@ impl fmt::Display for Capability {
             Self::Live => "watch live",
             Self::Replay => "watch recordings",
             Self::Download => "download recordings",
+            Self::Archive => "watch private recordings",
         })
     }
 }
@@ -298,6 +301,10 @@ impl Claims {
         let allowed = self.capabilities.as_deref().unwrap_or(self.role.capabilities());
         allowed.iter().any(|&granted| match (granted, capability) {
             (Capability::Watch, other) | (other, Capability::Watch) if is_viewing(other) => true,
+            (
+                Capability::Archive,
+                Capability::Watch | Capability::Replay | Capability::Download,
+            ) => true,
             _ => granted == capability,
         })
     }

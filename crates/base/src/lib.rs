@@ -15,6 +15,7 @@ pub mod file_version;
 pub mod id;
 mod network;
 mod protocol;
+pub mod range;
 mod refusal;
 pub mod system_certificates;
 pub mod text;

@@ -13,7 +13,7 @@ mod layers;
 pub mod listeners;
 mod nearest;
 mod preflight;
-mod record;
+pub mod record;
 #[cfg(test)]
 mod reference;
 mod rules;

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use recording::settings::Policy;
+use recording::{settings::Policy, visibility::Visibility};
 use wire::RoomId;
 
 use super::{
@@ -21,6 +21,16 @@ choice! {
         All = "all",
         /// Those of `record.apps`, and those switched on by the API.
         Selected = "selected",
+    }
+}
+
+choice! {
+    /// Who may watch recordings.
+    RecordVisibility {
+        /// The viewers of their room.
+        Public = "public",
+        /// Only staff.
+        Private = "private",
     }
 }
 
@@ -102,6 +112,29 @@ impl FromStr for AppRetention {
     }
 }
 
+/// One entry of `record.app_visibility`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AppVisibility(App, Visibility);
+
+impl FromStr for AppVisibility {
+    type Err = String;
+
+    fn from_str(entry: &str) -> Result<Self, String> {
+        let wrong = || format!("{entry:?}; write app=public or app=private");
+        let (app, visibility) = entry.split_once('=').ok_or_else(wrong)?;
+        Ok(Self(app.trim().parse()?, Visibility::parse(visibility.trim()).ok_or_else(wrong)?))
+    }
+}
+
+/// Reads a value of `record.app_retention`.
+///
+/// # Errors
+/// For the first entry that is not valid.
+pub fn app_retention(text: &str) -> Result<std::collections::BTreeMap<String, Duration>, String> {
+    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+    entries.map(|entry| entry.parse().map(|AppRetention(app, time)| (app.0, time))).collect()
+}
+
 impl Record {
     /// The rules for rooms without settings of their own.
     #[must_use]
@@ -114,6 +147,15 @@ impl Record {
                 .app_retention
                 .iter()
                 .map(|AppRetention(app, time)| (app.0.clone(), *time))
+                .collect(),
+            visibility: match self.visibility {
+                RecordVisibility::Public => Visibility::Public,
+                RecordVisibility::Private => Visibility::Private,
+            },
+            app_visibility: self
+                .app_visibility
+                .iter()
+                .map(|AppVisibility(app, value)| (app.0.clone(), *value))
                 .collect(),
         }
     }

@@ -15,7 +15,7 @@ use super::{
         PublishPolicy, ReviewFallback, Role,
     },
     layers::{Layers, Places, Problems},
-    record::{App, AppRetention, RecordMode, RecordStore},
+    record::{App, AppRetention, AppVisibility, RecordMode, RecordStore, RecordVisibility},
     schema::{Entry, Key, Section, key_name, sections},
     types::{
         ByteSize, DurationMs, HostPort, List, Listen, Number, OptionalListen, Secret, Setting, Url,
@@ -381,7 +381,11 @@ sections! {
         retention: DurationMs<0, { 36_500 * DAY }> = "30d",
         /// Retention by app, as in `shop=1096d`.
         app_retention: List<AppRetention> = "",
-        /// Interval at which expired recordings are deleted. Each sweep lists the whole store.
+        /// Who may watch recordings: the viewers of their room, or only staff.
+        visibility: RecordVisibility = "public",
+        /// Visibility by app, as in `rehearsal=private`.
+        app_visibility: List<AppVisibility> = "",
+        /// Interval at which expired recordings are deleted.
         sweep_interval: DurationMs<SECOND, { 7 * DAY }> = "6h",
         /// Time that `dvr.m3u8` reaches back.
         dvr_window: DurationMs<MINUTE, DAY> = "2h",

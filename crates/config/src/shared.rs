@@ -82,6 +82,13 @@ pub const KEYS: &[Key] = {
             let apps = c.record.policy().app_retention;
             join(apps.iter().map(|(app, retention)| format!("{app}={}", show(*retention))))
         }),
+        key("record.visibility", Binding, records, |c| {
+            c.record.policy().visibility.name().to_owned()
+        }),
+        key("record.app_visibility", Binding, records, |c| {
+            let apps = c.record.policy().app_visibility;
+            join(apps.iter().map(|(app, visibility)| format!("{app}={}", visibility.name())))
+        }),
         key(LEDGER_ENGINE, Compared, may_keep_ledger, |c| {
             if is_sqlite(c) { "sqlite" } else { "postgres" }.to_owned()
         }),

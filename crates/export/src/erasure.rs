@@ -26,6 +26,11 @@ impl Erasures {
         Self(latest)
     }
 
+    /// The users.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// Whether what `user` did at `at_ms` is erased.
     #[must_use]
     pub fn covers(&self, user: &str, at_ms: i64) -> bool {

@@ -82,11 +82,13 @@ pub enum Kind {
     Report,
     /// A member has sent an event that is for the back-end only.
     PrivateEvent,
+    /// A recording is ready, incomplete or deleted.
+    Recording,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -100,6 +102,7 @@ impl Kind {
         Self::Health,
         Self::Report,
         Self::PrivateEvent,
+        Self::Recording,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -119,6 +122,7 @@ impl Kind {
             Self::Health => "on_health",
             Self::Report => "on_report",
             Self::PrivateEvent => "on_private_event",
+            Self::Recording => "on_recording",
         }
     }
 

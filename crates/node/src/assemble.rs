@@ -16,7 +16,7 @@ mod origin_role;
 mod players;
 mod readiness;
 mod record;
-mod record_store;
+pub(crate) mod record_store;
 mod settings;
 mod stores;
 mod transcode_role;
@@ -228,8 +228,9 @@ impl Node {
             Ledger::start(&plan, &own, &voters, &client, &links, objects.clone(), &metrics)?;
         let rules = Rules::new(&plan, config, &client, &metrics)?;
         let traces = Exporter::start(&config.traces, &plan.id, &client, &metrics.registry)?;
-        let library = objects.map(|store| record::library(store, config, &ledger));
-        let analytics = Analytics::start(&plan, config, &ledger, library.as_deref(), &metrics)?;
+        let library = objects
+            .map(|store| record::library(store, config, &ledger, &client, rules.hooks.clone()));
+        let analytics = Analytics::start(&plan, config, &ledger, library.clone(), &metrics)?;
         let parts = RoleParts {
             client: &client,
             rules: &rules,

@@ -23,7 +23,7 @@ use wire::{NodeId, RoomId, control::KeyId, identity::authority::Authority};
 use crate::{
     admin::{self, AdminState},
     assemble::{Node, Plan, STOP_MARGIN},
-    config::{Config, ControlNode, PublishPolicy, Role, Sources},
+    config::{Config, ControlNode, PublishPolicy, RecordStore, Role, Sources},
     demo::{self, DEMO_ROOM, TestCard},
     facts::Facts,
     ports::Ports,
@@ -299,6 +299,14 @@ async fn launch_nodes(
     let mut origin = plan(config, "o1", &[Role::Control, Role::Origin], &authority)?;
     if config.is_set("transcode.ladder") || config.is_set("transcode.viewers") {
         origin.roles.insert(Role::Transcode);
+    }
+    if matches!(config.record.store, RecordStore::Folder(Some(_)) | RecordStore::S3 { .. })
+        && !origin.data.exists()
+    {
+        // The store may have recordings of earlier runs. A replacement numbers its broadcasts after theirs.
+        std::fs::create_dir_all(&origin.data)?;
+        let lineage = wire::ClusterId::random().ok().context("the system has no random numbers")?;
+        cluster::replace(lineage, &origin.data, &origin.id, origin.cluster_listen)?;
     }
     let origin = Node::start(origin, config, metrics.node()?, facts, admission).await?;
     let control = ControlNode { id: origin.id().clone(), address: origin.address().to_string() };

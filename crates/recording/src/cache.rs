@@ -71,6 +71,26 @@ impl<K: Hash + Eq + Clone + Send + 'static, V: Clone + Send + Sync + 'static> Ca
         self.slots.lock().get(key)?.last.clone()
     }
 
+    /// Stores a value that is already at hand, unless the key has a fresh one or is being loaded.
+    pub fn offer(&self, key: K, value: V, keep: Keep) {
+        let mut slots = self.slots.lock();
+        if slots.get(&key).is_none_or(|slot| {
+            slot.expires.is_some_and(|expires| slot.last.is_none() || expires <= Instant::now())
+        }) {
+            let result = watch::channel(Some(Ok(value.clone()))).1;
+            let expires = Some(Instant::now() + keep.ttl);
+            slots.insert(key, Slot { result, expires, last: Some(value), bytes: keep.bytes });
+            evict(&mut slots, self.max_bytes);
+        }
+    }
+
+    /// Has the next reader of `key` load it anew.
+    pub fn expire(&self, key: &K) {
+        if let Some(Slot { expires: Some(expires), .. }) = self.slots.lock().get_mut(key) {
+            *expires = Instant::now();
+        }
+    }
+
     fn start(
         &self,
         key: K,

@@ -1,59 +1,81 @@
-//! Read access to recordings, for edges and the API: indexes, segments, clips and chat, behind short caches.
+//! Read access to recordings, for edges and the API: outlines, segments and covers, behind short caches.
 //!
-//! The caches' lifetimes bound the time for which a node still serves what was deleted.
+//! The caches' lifetimes bound the time for which a node still serves what was deleted or made private.
 
 mod budget;
-mod catalog;
+pub mod download;
+mod list;
+mod timeline;
 
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use media::feed::{Feed, Lookup};
-use media::manifest::{Epoch, Msn};
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use wire::RoomId;
+use wire::events::{CatalogFilter, CatalogQuery};
 
 use self::budget::Budget;
-pub use self::catalog::{MAX_PAGE, Page, Summary};
+use self::download::Downloads;
+pub use self::list::{MAX_PAGE, Page};
+pub use self::timeline::MAX_REPLAY_MS;
 use crate::cache::{Cache, Keep};
-use crate::chat::{self, Events, Message};
-use crate::index::{self, Index, Listing};
-use crate::names::{ClipId, Object, RecordingId, init_hash, init_name};
-use crate::pack::{self, Digest, Segment};
+use crate::catalog::{Catalog, Cluster};
+use crate::index::{Located, Place};
+use crate::messages::Message;
+use crate::names::{Object, RecordingId, init_hash, init_name};
+use crate::pack::Digest;
+use crate::reader::{MAX_SCANNED_PACKS, Recording};
 use crate::settings::Policy;
-use crate::store::{PARALLEL_REQUESTS, Store, optional};
-use crate::{Error, Result, mp4, playlist};
+use crate::store::{Store, optional};
+use crate::visibility::{Settings, Visibility};
+use crate::{Error, Result, listing};
 
-/// Size of each cache but that of MP4 files.
+/// Size of each cache.
 const CACHE_BYTES: usize = 64 << 20;
-/// Largest MP4 file; a larger clip is refused.
-const MAX_MP4_BYTES: usize = 128 << 20;
-/// Memory for segments that are cached or being sent, and as much for MP4 files; over it requests are refused.
+/// Memory for segments that are cached or being sent; over it requests are refused.
 const BUDGET_BYTES: usize = 512 << 20;
-/// Lifetime of cached listings; a long recording's is up to three times as long.
-const LISTING_TTL: Duration = Duration::from_secs(1);
+/// Lifetime of what changes while a broadcast runs.
+pub(crate) const SHORT_TTL: Duration = Duration::from_secs(1);
+/// Lifetime of visibility, and of the outline of a broadcast that is over.
+const SETTLED_TTL: Duration = Duration::from_secs(5);
 /// Lifetime of cached media.
 const MEDIA_TTL: Duration = Duration::from_secs(10);
 /// Broadcasts in which a segment is looked for. It is in the first, unless an earlier cluster used the store.
 const MAX_CANDIDATES: usize = 4;
+/// Time after which a viewer's request goes on without the catalog.
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
+/// Rooms, and broadcasts of each, that are remembered as having been read.
+const MAX_RECENT: [usize; 2] = [4096, 64];
 
 /// The recordings of a cluster, as one node reads them.
 pub struct Library {
     store: Store,
+    catalog: Catalog,
     /// The rules in force, and those by which recordings may be deleted.
     policies: watch::Sender<(Arc<Policy>, Option<Arc<Policy>>)>,
-    events: Arc<dyn Events>,
+    max_scanned_packs: usize,
     broadcasts: Cache<RoomId, Arc<[u64]>>,
-    indexes: Cache<RecordingId, Arc<Index>>,
+    /// By cursor and span.
+    pages: Cache<(RoomId, Option<u64>, Range<u64>), Arc<Page>>,
+    visibilities: Cache<RoomId, Arc<Settings>>,
+    recordings: Cache<RecordingId, Arc<Recording>>,
+    /// The recordings that were read lately. The name of a segment does not say to which it belongs.
+    recent: Mutex<HashMap<RoomId, BTreeSet<u64>>>,
+    /// By room and epoch.
+    owners: Cache<(RoomId, u64), Option<RecordingId>>,
+    /// By day and checksum.
+    days: Cache<(RecordingId, u64, u32), Arc<timeline::Day>>,
     /// By key and offset.
     media: Cache<(String, u64), Bytes>,
     media_budget: Budget,
-    /// By first and last segment.
-    files: Cache<(RecordingId, [u64; 2]), Vec<Bytes>>,
-    file_budget: Budget,
-    chats: Cache<RecordingId, Arc<[Message]>>,
+    downloads: Downloads,
+    /// By the start of the piece.
+    pub(crate) chats: Cache<(RecordingId, u64), Arc<[Message]>>,
 }
 
 impl std::fmt::Debug for Library {
@@ -65,17 +87,32 @@ impl std::fmt::Debug for Library {
 impl Library {
     /// With empty caches.
     #[must_use]
-    pub fn new(store: Store, policy: Policy, events: Arc<dyn Events>) -> Arc<Self> {
+    pub fn new(store: Store, policy: Policy, cluster: Arc<dyn Cluster>) -> Arc<Self> {
+        Self::with_limit(store, policy, Catalog(cluster), MAX_SCANNED_PACKS)
+    }
+
+    /// For a command that reads the store without a cluster. It reads all of a recording that has no outline.
+    #[must_use]
+    pub fn offline(store: Store, policy: Policy) -> Arc<Self> {
+        Self::with_limit(store, policy, Catalog::absent(), usize::MAX)
+    }
+
+    fn with_limit(store: Store, policy: Policy, catalog: Catalog, packs: usize) -> Arc<Self> {
         Arc::new(Self {
             store,
+            catalog,
             policies: watch::Sender::new((Arc::new(policy), None)),
-            events,
+            max_scanned_packs: packs,
             broadcasts: Cache::new(CACHE_BYTES),
-            indexes: Cache::new(CACHE_BYTES),
+            pages: Cache::new(CACHE_BYTES),
+            visibilities: Cache::new(CACHE_BYTES),
+            recordings: Cache::new(CACHE_BYTES),
+            recent: Mutex::default(),
+            owners: Cache::new(CACHE_BYTES),
+            days: Cache::new(CACHE_BYTES),
             media: Cache::new(CACHE_BYTES),
             media_budget: Budget::new(BUDGET_BYTES),
-            files: Cache::new(MAX_MP4_BYTES),
-            file_budget: Budget::new(BUDGET_BYTES),
+            downloads: Downloads::new(CACHE_BYTES),
             chats: Cache::new(CACHE_BYTES),
         })
     }
@@ -84,6 +121,12 @@ impl Library {
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// The catalog.
+    #[must_use]
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
     }
 
     /// The rules in force.
@@ -109,69 +152,91 @@ impl Library {
         async move { drop(policies.changed().await) }
     }
 
-    /// The broadcasts of a room that may have a recording, newest first.
+    /// The visibility in force for a recording.
     ///
     /// # Errors
     /// If the store fails, as for all that follow.
-    pub async fn broadcasts(&self, room: &RoomId) -> Result<Arc<[u64]>> {
-        let (store, owned) = (self.store.clone(), room.clone());
+    pub async fn visibility(&self, id: &RecordingId) -> Result<Visibility> {
+        let (store, room) = (self.store.clone(), id.room.clone());
         let load = async move {
-            let found = index::broadcasts(&store, &owned).await?;
-            let keep = Keep { bytes: size_of_val(&*found), ttl: LISTING_TTL };
-            Ok((found.into(), keep))
+            let settings = Settings::read(&store, &room).await?;
+            let keep = Keep { bytes: settings.len() * 32, ttl: SETTLED_TTL };
+            Ok((Arc::new(settings), keep))
         };
-        self.broadcasts.get(room.clone(), load).await
+        let settings = self.visibilities.get(id.room.clone(), load).await?;
+        Ok(settings.of(&self.policy(), &id.room, Some(id.broadcast)))
     }
 
-    /// The index of a recording.
-    pub async fn index(&self, id: &RecordingId) -> Result<Arc<Index>> {
-        let (store, owned, earlier) = (self.store.clone(), id.clone(), self.indexes.peek(id));
-        let load = async move {
-            let index = Index::load(&store, &owned, earlier.as_deref()).await?;
-            let count = index.segments.len();
-            let keep =
-                Keep { bytes: count * 128, ttl: LISTING_TTL * (count as u32 / 2000).clamp(1, 3) };
-            Ok((Arc::new(index), keep))
-        };
-        self.indexes.get(id.clone(), load).await
+    /// Has this node's next reader see a change that it has made.
+    pub(crate) fn forget(&self, room: &RoomId, broadcast: Option<u64>) {
+        self.visibilities.expire(room);
+        self.pages.expire(&(room.clone(), None, 0..u64::MAX));
+        broadcast.inspect(|broadcast| self.recordings.expire(&RecordingId::new(room, *broadcast)));
     }
 
-    /// The segments of a broadcast, with those of its feed if it is live.
-    pub async fn timeline(
-        &self,
-        id: &RecordingId,
-        live: Option<&media::manifest::Manifest>,
-    ) -> Result<Vec<Segment>> {
-        let index = optional(self.index(id).await)?;
-        match (index, live) {
-            (Some(index), Some(live)) => Ok(playlist::join(&index.segments, live)),
-            (Some(index), None) => Ok(index.segments.clone()),
-            (None, Some(live)) if live.status() != media::manifest::Status::Ended => {
-                Ok(playlist::join(&[], live))
+    /// A recording that has media, as it was at most a few seconds ago.
+    pub async fn recording(&self, id: &RecordingId) -> Result<Arc<Recording>> {
+        let (store, owned, earlier) = (self.store.clone(), id.clone(), self.recordings.peek(id));
+        let max_packs = self.max_scanned_packs;
+        let load = async move {
+            let found = Recording::load(&store, &owned, earlier.as_deref(), max_packs).await?;
+            if found.outline.is_empty() {
+                return Err(Error::NotFound);
             }
-            (None, _) => Err(Error::NotFound),
+            let count = found.tail.len();
+            let ttl = match found.outline.is_closed {
+                true => SETTLED_TTL,
+                false => SHORT_TTL * (count as u32 / 2000).clamp(1, 3),
+            };
+            let bytes = (count + found.outline.days.len()) * 200;
+            Ok((Arc::new(found), Keep { bytes, ttl }))
+        };
+        let recording = self.recordings.get(id.clone(), load).await?;
+        let mut recent = self.recent.lock();
+        if recent.len() >= MAX_RECENT[0] {
+            recent.clear();
         }
+        let of_room = recent.entry(id.room.clone()).or_default();
+        if of_room.len() >= MAX_RECENT[1] {
+            of_room.clear();
+        }
+        of_room.insert(id.broadcast);
+        Ok(recording)
     }
 
-    /// Whether a segment is known to be stored, without asking the store.
+    /// A recording as it is now, also one without media.
+    pub async fn current(&self, id: &RecordingId) -> Result<Recording> {
+        Recording::load(&self.store, id, None, self.max_scanned_packs).await
+    }
+
+    /// Whether a segment is probably stored, without asking the store.
     #[must_use]
     pub fn knows(&self, room: &RoomId, msn: u64, epoch: u64) -> bool {
-        self.cached_index(room, msn, epoch).is_some()
+        self.recent_owner(room, msn, epoch).is_some()
     }
 
-    /// The bytes of a segment by its live name.
-    pub async fn segment(&self, room: &RoomId, msn: u64, epoch: u64) -> Result<Bytes> {
-        if let Some(index) = self.cached_index(room, msn, epoch) {
-            return self.read(&index, msn, epoch).await;
+    /// The bytes of a segment by its live name, and the recording that has it.
+    pub async fn segment(
+        &self,
+        room: &RoomId,
+        msn: u64,
+        epoch: u64,
+    ) -> Result<(RecordingId, Bytes)> {
+        if let Some(found) =
+            self.segment_in(self.recent_owner(room, msn, epoch), msn, epoch).await?
+        {
+            return Ok(found);
         }
-        for id in candidates(room, &self.broadcasts(room).await?, epoch) {
-            if let Some(index) = optional(self.index(&id).await)?
-                && index.find(msn, epoch).is_some()
-            {
-                return self.read(&index, msn, epoch).await;
-            }
+        if let Some(found) =
+            self.segment_in(self.cataloged_owner(room, epoch).await, msn, epoch).await?
+        {
+            return Ok(found);
         }
-        Err(Error::NotFound)
+        // The catalog lags behind the store while the event store is away.
+        let broadcasts = self.broadcasts(room).await?;
+        let earlier = broadcasts.iter().filter(|it| **it <= epoch).take(MAX_CANDIDATES);
+        let ids = Vec::from_iter(earlier.map(|broadcast| RecordingId::new(room, *broadcast)));
+        self.segment_in(ids, msn, epoch).await?.ok_or(Error::NotFound)
     }
 
     /// The bytes of an init segment by the hash in its name.
@@ -181,146 +246,106 @@ impl Library {
         let load = async move {
             let init = store.get(&key).await?;
             let keep = Keep { bytes: init.len(), ttl: MEDIA_TTL };
-            let is_intact = init_hash(&media::fmp4::init_name(&init)) == Some(hash);
-            is_intact.then_some((init, keep)).ok_or(Error::Damaged("init segment"))
+            is_intact(&init, hash).then_some((init, keep)).ok_or(Error::Damaged("init segment"))
         };
         self.media.get(name, load).await
     }
 
-    /// A clip as an MP4 file, in pieces. `live` has the segments that are not stored yet.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if it is too large, or the stream's codec settings change within it.
-    pub async fn mp4(
-        self: &Arc<Self>,
-        room: &RoomId,
-        clip: ClipId,
-        live: Option<Feed>,
-    ) -> Result<Vec<Bytes>> {
-        let id = RecordingId::new(room, clip.broadcast);
-        let manifest = live.as_ref().map(Feed::manifest);
-        let segments =
-            playlist::clip(&self.timeline(&id, manifest.as_deref()).await?, clip)?.to_vec();
-        let (first, last) = (segments[0], segments[segments.len() - 1]);
-        if let Some(other) = segments.iter().find(|segment| segment.init != first.init) {
-            let at_ms = other.start_ms;
-            return Err(Error::Invalid(format!(
-                "codec settings change at {at_ms}; make one clip before and one after"
-            )));
-        }
-        let (this, name) = (Arc::clone(self), (id.clone(), [first.msn, last.msn]));
+    /// The cover of a recording, as JPEG.
+    pub async fn cover(&self, id: &RecordingId) -> Result<Bytes> {
+        let (store, key) = (self.store.clone(), Object::Cover.key(id));
+        let name = (key.clone(), 0);
         let load = async move {
-            let init = match manifest
-                .and_then(|manifest| Segment::of(manifest.segment(Msn(first.msn))?))
-            {
-                Some((_, init)) => init,
-                None => this.init(&id.room, first.init).await?,
-            };
-            let read = this.read_all(&id, segments, live.as_ref()).await?;
-            let keep =
-                Keep { bytes: read.iter().map(|(_, bytes)| bytes.len()).sum(), ttl: MEDIA_TTL };
-            Ok((mp4::remux(&init, &read)?, keep))
-        };
-        self.files.get(name, load).await
-    }
-
-    /// Chat and gifts of a recording, by time.
-    pub async fn chat(self: &Arc<Self>, id: &RecordingId) -> Result<Arc<[Message]>> {
-        let (this, index) = (Arc::clone(self), self.index(id).await?);
-        let load = async move {
-            let started = tokio::time::Instant::now();
-            let messages: Vec<Message> =
-                match this.store.get_json(&index.id.key(Object::Chat(index.end_ms))).await? {
-                    Some(archived) => archived,
-                    None => chat::collect(&*this.events, &index).await?,
-                };
-            // A large room keeps the event store busy for a small share of the time.
-            let keep =
-                Keep { bytes: messages.len() * 256, ttl: LISTING_TTL + started.elapsed() * 20 };
-            Ok((messages.into(), keep))
-        };
-        self.chats.get(id.clone(), load).await
-    }
-
-    /// Saves chat and index of a recording that is over, once.
-    pub async fn archive(&self, id: &RecordingId, now_ms: u64) -> Result<()> {
-        let listing = Listing::read(&self.store, id).await?;
-        let is_due = |end_ms| {
-            now_ms.saturating_sub(end_ms) > chat::MODERATION_MS
-                && !listing.has(Object::Chat(end_ms))
-        };
-        if !listing.end_ms().is_some_and(is_due) {
-            return Ok(());
-        }
-        let index = Index::load(&self.store, id, None).await?;
-        index.save(&self.store).await?;
-        let messages = chat::collect(&*self.events, &index).await?;
-        self.store.put_json(&id.key(Object::Chat(index.end_ms)), &messages).await
-    }
-
-    fn cached_index(&self, room: &RoomId, msn: u64, epoch: u64) -> Option<Arc<Index>> {
-        let ids = candidates(room, &self.broadcasts.peek(room)?, epoch);
-        ids.iter()
-            .filter_map(|id| self.indexes.peek(id))
-            .find(|index| index.find(msn, epoch).is_some())
-    }
-
-    async fn read(&self, index: &Index, msn: u64, epoch: u64) -> Result<Bytes> {
-        let (pack, entry) = index.find(msn, epoch).ok_or(Error::NotFound)?;
-        let (store, budget) = (self.store.clone(), self.media_budget.clone());
-        let key = index.id.key(Object::Pack(pack));
-        let name = (key.clone(), entry.offset);
-        let load = async move {
-            let len = entry.digest.len;
-            let reserved = budget.reserve(len as usize)?;
-            let bytes = store.get_range(&key, entry.offset..entry.offset + u64::from(len)).await?;
-            if Digest::of(&bytes) != entry.digest {
-                tracing::error!(key, msn, "stored segment is damaged");
-                return Err(Error::Damaged("segment"));
-            }
-            Ok((reserved.attach(bytes), Keep { bytes: len as usize, ttl: MEDIA_TTL }))
+            let jpeg = store.get(&key).await?;
+            Ok((jpeg.clone(), Keep { bytes: jpeg.len(), ttl: MEDIA_TTL }))
         };
         self.media.get(name, load).await
     }
 
-    /// The bytes of a clip's segments, on the budget of files: downloads must not starve players.
-    async fn read_all(
+    /// The broadcasts of a room that have a folder in the store, newest first.
+    async fn broadcasts(&self, room: &RoomId) -> Result<Arc<[u64]>> {
+        let (store, owned) = (self.store.clone(), room.clone());
+        let load = async move {
+            let found = listing::broadcasts(&store, &owned).await?;
+            // A listing has 1,000 names on a page.
+            let ttl = SHORT_TTL * (1 + found.len() as u32 / 1000);
+            let keep = Keep { bytes: size_of_val(&*found), ttl };
+            Ok((found.into(), keep))
+        };
+        self.broadcasts.get(room.clone(), load).await
+    }
+
+    fn recent_owner(&self, room: &RoomId, msn: u64, epoch: u64) -> Option<RecordingId> {
+        let broadcast = *self.recent.lock().get(room)?.range(..=epoch).next_back()?;
+        let id = RecordingId::new(room, broadcast);
+        self.recordings.peek(&id)?.has(msn).then_some(id)
+    }
+
+    /// The last broadcast that began in `epoch` or before: a broadcast's number is its first epoch.
+    async fn cataloged_owner(&self, room: &RoomId, epoch: u64) -> Option<RecordingId> {
+        if !self.catalog.is_upgraded() {
+            return None;
+        }
+        let (catalog, key) = (self.catalog.clone(), (room.clone(), epoch));
+        let filter = CatalogFilter { room: Some(room.clone()), ..CatalogFilter::default() };
+        let after = Some(RecordingId::new(room, epoch.saturating_add(1)));
+        let load = async move {
+            let rows = timeout(
+                CATALOG_TIMEOUT,
+                catalog.rows(CatalogQuery::List { filter, after, limit: 1 }),
+            );
+            let row = rows.await.ok().and_then(|rows| rows.ok()?.pop());
+            Ok((row.map(|row| row.id), Keep { bytes: 0, ttl: SETTLED_TTL }))
+        };
+        self.owners.get(key, load).await.ok()?
+    }
+
+    async fn segment_in(
         &self,
-        id: &RecordingId,
-        segments: Vec<Segment>,
-        live: Option<&Feed>,
-    ) -> Result<Vec<(Segment, Bytes)>> {
-        let read = |segment: Segment| async move {
-            let bytes = match live.map(|feed| feed.segment(Epoch(segment.epoch), Msn(segment.msn)))
-            {
-                Some(Lookup::Ready(parts)) => Ok(pack::render(&parts)?),
-                _ => self.segment(&id.room, segment.msn, segment.epoch).await,
-            };
-            let bytes = optional(bytes)?
-                .ok_or_else(|| Error::unavailable("a segment is not stored yet"))?;
-            Ok::<_, Error>((
-                segment,
-                self.file_budget.reserve(bytes.len())?.attach(Bytes::copy_from_slice(&bytes)),
-            ))
-        };
-        let mut reads = stream::iter(segments).map(read).buffered(PARALLEL_REQUESTS);
-        let (mut all, mut size) = (Vec::new(), 0);
-        while let Some((segment, bytes)) = reads.try_next().await? {
-            size += bytes.len();
-            if size > MAX_MP4_BYTES {
-                let limit = MAX_MP4_BYTES >> 20;
-                return Err(Error::Invalid(format!(
-                    "an MP4 file has at most {limit} MiB; shorten the clip or use its playlist"
-                )));
+        ids: impl IntoIterator<Item = RecordingId>,
+        msn: u64,
+        epoch: u64,
+    ) -> Result<Option<(RecordingId, Bytes)>> {
+        for id in ids {
+            let Some(recording) = optional(self.recording(&id).await)? else { continue };
+            let found = self.by_number(&recording, msn..=msn).await?;
+            if let Some(located) = found.iter().find(|it| it.segment.epoch == epoch) {
+                let bytes = self.read(&id, located).await?;
+                return Ok(Some((id, bytes)));
             }
-            all.push((segment, bytes));
         }
-        Ok(all)
+        Ok(None)
+    }
+
+    async fn read(&self, id: &RecordingId, located: &Located) -> Result<Bytes> {
+        let (key, offset, digest) = match &located.place {
+            Place::Live(bytes) => return Ok(bytes.clone()),
+            Place::Stored { pack, is_flat, offset, digest } => {
+                (pack.key(id, *is_flat), *offset, *digest)
+            }
+        };
+        let (store, budget) = (self.store.clone(), self.media_budget.clone());
+        let name = (key.clone(), offset);
+        let load = async move {
+            let len = digest.len as usize;
+            let reserved = budget.reserve(len)?;
+            let bytes = store.get_range(&key, offset..offset + len as u64).await?;
+            verify(&key, &bytes, digest)?;
+            Ok((reserved.attach(bytes), Keep { bytes: len, ttl: MEDIA_TTL }))
+        };
+        self.media.get(name, load).await
     }
 }
 
-/// The recordings that may have segments of `epoch`: a broadcast's number is its first epoch.
-fn candidates(room: &RoomId, newest_first: &[u64], epoch: u64) -> Vec<RecordingId> {
-    let earlier = newest_first.iter().filter(|broadcast| **broadcast <= epoch);
-    earlier.take(MAX_CANDIDATES).map(|broadcast| RecordingId::new(room, *broadcast)).collect()
+/// Compares a segment from the pack `key` with its digest.
+fn verify(key: &str, bytes: &[u8], digest: Digest) -> Result<()> {
+    if Digest::of(bytes) == digest {
+        return Ok(());
+    }
+    tracing::error!(key, "stored segment is damaged");
+    Err(Error::Damaged("segment"))
+}
+
+fn is_intact(init: &Bytes, hash: u64) -> bool {
+    init_hash(&media::fmp4::init_name(init)) == Some(hash)
 }

@@ -48,7 +48,7 @@ impl Metrics {
             )?,
             sweep_errors: registry.counter(
                 "tidewater_record_sweep_errors_total",
-                "Failures to apply retention or to archive chat",
+                "Failures to index a recording, to apply retention or to archive chat",
             )?,
         })
     }

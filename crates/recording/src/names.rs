@@ -1,9 +1,11 @@
 //! Names of recordings and clips, and the layout of the store. Pure.
 //!
 //! ```text
-//! {app}/{name}/init-{hash}.mp4        init segments
-//! {app}/{name}/retention.json         the room's own retention
-//! {app}/{name}/{broadcast}/{object}   see `Object`
+//! {app}/{name}/init-{hash}.mp4              init segments
+//! {app}/{name}/retention.json               the room's own retention
+//! {app}/{name}/visibility/…                 see `crate::visibility`
+//! {app}/{name}/{broadcast}/{object}         see `Object`; packs only until the cluster's upgrade is finished
+//! {app}/{name}/{broadcast}/{hour}/{pack}    packs by the hour of their end
 //! ```
 //!
 //! A name has one spelling. Objects with any other name are foreign: they are never read or deleted.
@@ -11,39 +13,15 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use wire::RoomId;
+pub use wire::events::RecordingId;
 
 /// Longest clip, in milliseconds; a longer one is refused.
 pub const MAX_CLIP_MS: u64 = 3_600_000;
 
-/// The recording of one broadcast.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RecordingId {
-    /// The room.
-    pub room: RoomId,
-    /// The generation of the room's placement.
-    pub broadcast: u64,
-}
-
-impl RecordingId {
-    /// The recording of this broadcast.
-    #[must_use]
-    pub fn new(room: &RoomId, broadcast: u64) -> Self {
-        Self { room: room.clone(), broadcast }
-    }
-
-    /// The key of one of its objects.
-    #[must_use]
-    pub fn key(&self, object: Object) -> String {
-        format!("{self}/{object}")
-    }
-}
-
-impl fmt::Display for RecordingId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.room, self.broadcast)
-    }
-}
+/// An hour.
+pub const HOUR_MS: u64 = 3_600_000;
+/// A day.
+pub const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The name of a pack. It follows from the content, so two recorders agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -56,14 +34,41 @@ pub struct PackName {
     pub checksum: u32,
 }
 
+impl PackName {
+    /// The hour of its end, since 1970.
+    #[must_use]
+    pub fn hour(self) -> u64 {
+        self.end_ms / HOUR_MS
+    }
+
+    pub(crate) fn day(self) -> u64 {
+        self.end_ms / DAY_MS
+    }
+
+    /// Its key: directly in the recording's folder, or in that of its hour.
+    #[must_use]
+    pub fn key(self, id: &RecordingId, is_flat: bool) -> String {
+        let object = Object::Pack(self);
+        if is_flat { object.key(id) } else { format!("{id}/{}/{object}", self.hour()) }
+    }
+}
+
 /// An object of a recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Object {
     /// Segments.
     Pack(PackName),
-    /// A copy of the packs' headers, to save requests.
+    /// A copy of the newest packs' headers, for a recording without an outline.
     Index,
-    /// Chat and gifts up to this time.
+    /// What the recording consists of.
+    Outline,
+    /// The headers of the packs that end on this day, since 1970.
+    Day(u64),
+    /// Its title.
+    Title,
+    /// A picture of it.
+    Cover,
+    /// Chat and gifts up to this time, after those of the file before. 0 is the copy that a legal hold makes.
     Chat(u64),
     /// Marks a legal hold.
     Hold,
@@ -83,7 +88,18 @@ impl Object {
         if let Some(stem) = name.strip_suffix(".chat.json") {
             return number(stem).map(Self::Chat);
         }
-        [Self::Index, Self::Hold, Self::Erased].into_iter().find(|known| known.to_string() == name)
+        if let Some(day) = name.strip_suffix(".index").and_then(number) {
+            return Some(Self::Day(day));
+        }
+        let fixed =
+            [Self::Index, Self::Outline, Self::Title, Self::Cover, Self::Hold, Self::Erased];
+        fixed.into_iter().find(|known| known.to_string() == name)
+    }
+
+    /// Its key in a recording.
+    #[must_use]
+    pub fn key(self, id: &RecordingId) -> String {
+        format!("{id}/{self}")
     }
 }
 
@@ -95,6 +111,10 @@ impl fmt::Display for Object {
             }
             Self::Chat(until_ms) => write!(f, "{until_ms}.chat.json"),
             Self::Index => f.write_str("packs.index"),
+            Self::Outline => f.write_str("outline.v1"),
+            Self::Day(day) => write!(f, "{day}.index"),
+            Self::Title => f.write_str("title.json"),
+            Self::Cover => f.write_str("cover.jpg"),
             Self::Hold => f.write_str("hold.json"),
             Self::Erased => f.write_str("erased.json"),
         }

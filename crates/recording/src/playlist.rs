@@ -3,6 +3,7 @@
 //! URIs are those of the live playlist, so all share caches.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use media::manifest::{Epoch, Manifest, Msn, Status};
 use media::playlist::format::{Seconds, Utc};
@@ -39,17 +40,24 @@ pub fn window(segments: &[Segment], window_ms: u64) -> &[Segment] {
     &segments[start.map_or(0, |before| before + 1)..]
 }
 
-/// The segments of a clip, from the key frame at or before its start.
+/// The program time of a clip.
 ///
 /// # Errors
-/// If it is too long, or nothing is recorded in its span.
-pub fn clip(segments: &[Segment], clip: ClipId) -> Result<&[Segment]> {
+/// If it is empty or too long.
+pub fn span_of(clip: ClipId) -> Result<Range<u64>> {
     if !(1..=MAX_CLIP_MS).contains(&clip.duration_ms) {
         return Err(Error::Invalid(format!("a clip lasts from 1 to {MAX_CLIP_MS} ms")));
     }
-    let end_ms = clip.start_ms.saturating_add(clip.duration_ms);
+    Ok(clip.start_ms..clip.start_ms.saturating_add(clip.duration_ms))
+}
+
+/// The segments of a span, from the key frame at or before its start.
+///
+/// # Errors
+/// If nothing is recorded in it.
+pub fn span<'a>(segments: &'a [Segment], span_ms: &Range<u64>) -> Result<&'a [Segment]> {
     let overlaps =
-        |segment: &Segment| segment.end_ms() > clip.start_ms && segment.start_ms < end_ms;
+        |segment: &Segment| segment.end_ms() > span_ms.start && segment.start_ms < span_ms.end;
     let first = segments.iter().position(overlaps).ok_or(Error::NotFound)?;
     let count = segments[first..].iter().take_while(|segment| overlaps(segment)).count();
     let key = segments[..=first].iter().rposition(|segment| segment.independent);

@@ -1,10 +1,13 @@
 //! The recorder of a node: finds the rooms that it has to record, and runs their captures, the upload and the sweep.
 //!
 //! Each room has [`COPIES`] recorders, chosen by rendezvous hashing over the node table, so one goes on while the
-//! other is replaced. They write the same objects. A disagreement about the table costs an upload and no frame.
+//! other is replaced. They cut the same packs, and the second uploads what the first has not. A disagreement about the
+//! table costs an upload and no frame. The first recorder of the key "sweep" is the cluster's sweeper.
 
 mod capture;
+mod due;
 mod sweep;
+mod walk;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,9 +23,11 @@ use tokio_util::task::AbortOnDropHandle;
 use wire::RoomId;
 use wire::control::{MAX_PAGE, NodeInfo, NodeState, Roles};
 
+use crate::Result;
 use crate::library::Library;
+use crate::outline::Broadcast;
 use crate::spool::Spool;
-use crate::upload;
+use crate::upload::Uploader;
 
 /// Recorders of a room.
 pub const COPIES: usize = 2;
@@ -35,6 +40,8 @@ const HANDOFF: Duration = Duration::from_secs(10);
 pub trait Source: Send + Sync + 'static {
     /// Subscribes to a room; none if that is not possible now.
     fn subscribe<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<Box<dyn Stream>>>;
+    /// A picture of a live room, as JPEG.
+    fn cover<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>>;
 }
 
 /// A subscription; it ends when it is dropped.
@@ -57,8 +64,10 @@ struct Shared {
     client: Client,
     source: Arc<dyn Source>,
     library: Arc<Library>,
-    spool: Spool,
+    uploader: Uploader,
     sweep_interval: Duration,
+    /// The time by which the last sweep judged retention.
+    swept_ms: parking_lot::Mutex<u64>,
 }
 
 struct Assignment {
@@ -77,7 +86,9 @@ impl Recorder {
         spool: Spool,
         sweep_interval: Duration,
     ) -> Self {
-        let shared = Arc::new(Shared { client, source, library, spool, sweep_interval });
+        let (uploader, swept_ms) = (Uploader::new(spool, Arc::clone(&library)), 0.into());
+        let shared =
+            Arc::new(Shared { client, source, library, uploader, sweep_interval, swept_ms });
         let stop = CancellationToken::new();
         Self { task: AbortOnDropHandle::new(tokio::spawn(run(shared, stop.clone()))), stop }
     }
@@ -94,13 +105,13 @@ impl Recorder {
 }
 
 async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    let (spool, store) = (&shared.spool, shared.library.store());
     tokio::select! {
         () = assign(&shared, &stop) => {}
-        () = upload::run(spool, store) => {}
-        () = sweep::run(&shared) => {}
+        () = shared.uploader.run() => {}
+        () = Box::pin(sweep::run(&shared)) => {}
+        () = Box::pin(due::run(&shared)) => {}
     }
-    if let Err(error) = upload::upload_due(spool, store).await {
+    if let Err(error) = shared.uploader.upload_due().await {
         tracing::warn!(%error, "recordings stay in the spool until the next start");
     }
 }
@@ -110,9 +121,15 @@ async fn assign(shared: &Arc<Shared>, stop: &CancellationToken) {
     let mut assigned = HashMap::new();
     while let Some(placed) = stop.run_until_cancelled(placed(&shared.client)).await {
         if let Ok(placed) = placed {
-            for Grant { room, generation, .. } in placed {
-                if shared.rank(room.as_str()).is_some_and(|rank| rank < COPIES) {
+            for Grant { room, generation, epoch, msn_base, .. } in placed {
+                if let Some(rank) = shared.rank(room.as_str()).filter(|rank| *rank < COPIES) {
                     let id = crate::names::RecordingId { room, broadcast: generation };
+                    let first_msn = (epoch.0 == generation).then_some(msn_base);
+                    shared.uploader.assign(
+                        &id,
+                        rank > 0,
+                        &Broadcast { first_msn, is_observed: true, ..Broadcast::default() },
+                    );
                     let assignment = assigned.entry(id.clone()).or_insert_with(|| {
                         let stop = stop.child_token();
                         let task = tokio::spawn(capture::run(Arc::clone(shared), id, stop.clone()));
@@ -139,7 +156,7 @@ async fn assign(shared: &Arc<Shared>, stop: &CancellationToken) {
     }
 }
 
-async fn placed(client: &Client) -> Result<Vec<Grant>, cluster::Error> {
+async fn placed(client: &Client) -> std::result::Result<Vec<Grant>, cluster::Error> {
     let mut placed: Vec<Grant> = Vec::new();
     loop {
         let page = client.rooms(placed.last().map(|grant| &grant.room), MAX_PAGE).await?;
@@ -152,6 +169,19 @@ async fn placed(client: &Client) -> Result<Vec<Grant>, cluster::Error> {
 }
 
 impl Shared {
+    fn is_sweeper(&self) -> bool {
+        self.rank("sweep") == Some(0)
+    }
+
+    /// Counts and logs a failure of the sweeper's work on `key`.
+    fn report<T>(&self, key: &str, result: Result<T>) -> Option<T> {
+        if let Err(error) = &result {
+            self.uploader.spool.metrics.sweep_errors.inc();
+            tracing::warn!(key, %error, "recording sweep failed");
+        }
+        result.ok()
+    }
+
     /// The place of this node among the recorders for `key`, from 0. Nodes that drain or are down come last.
     fn rank(&self, key: &str) -> Option<usize> {
         let score = |node: &NodeInfo| -> (NodeState, [u8; 20]) {

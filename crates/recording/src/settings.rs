@@ -11,7 +11,9 @@ use wire::RoomId;
 use wire::control::{RecordKind, RecordValue};
 
 use crate::Result;
+use crate::pauses::{self, Switch};
 use crate::store::Store;
+use crate::visibility::Visibility;
 
 /// The configured rules. A retention of zero is for ever.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,6 +26,10 @@ pub struct Policy {
     pub retention: Duration,
     /// Retention by app.
     pub app_retention: BTreeMap<String, Duration>,
+    /// Visibility where no other is set.
+    pub visibility: Visibility,
+    /// Visibility by app.
+    pub app_visibility: BTreeMap<String, Visibility>,
 }
 
 impl Policy {
@@ -37,10 +43,12 @@ impl Policy {
         room: &RoomId,
         revision: u64,
     ) -> std::result::Result<bool, cluster::Error> {
-        Ok(match client.records(room, RecordKind::RECORDING, revision).await?.first() {
-            Some(switch) => switch.value.0[..] == [1],
-            None => self.all || self.apps.iter().any(|app| app == room.app()),
-        })
+        Ok(Switch::read(client, room, revision).await?.enabled.unwrap_or(self.selects(room)))
+    }
+
+    /// Whether a room without a switch is recorded.
+    pub(crate) fn selects(&self, room: &RoomId) -> bool {
+        self.all || self.apps.iter().any(|app| app == room.app())
     }
 
     /// The retention of a room: its own, that of its app, or the default.
@@ -51,7 +59,9 @@ impl Policy {
         Ok(self.of_room(room_retention(store, room).await?, room))
     }
 
-    pub(crate) fn of_room(&self, own: Option<Duration>, room: &RoomId) -> Duration {
+    /// The same for a room whose own retention is known.
+    #[must_use]
+    pub fn of_room(&self, own: Option<Duration>, room: &RoomId) -> Duration {
         own.unwrap_or_else(|| self.of_app(room.app()))
     }
 
@@ -67,7 +77,13 @@ impl Policy {
         }
     }
 
-    fn of_app(&self, app: &str) -> Duration {
+    /// The visibility of an app's recordings.
+    #[must_use]
+    pub fn visibility_of(&self, app: &str) -> Visibility {
+        self.app_visibility.get(app).copied().unwrap_or(self.visibility)
+    }
+
+    pub(crate) fn of_app(&self, app: &str) -> Duration {
         self.app_retention.get(app).copied().unwrap_or(self.retention)
     }
 }
@@ -84,15 +100,25 @@ pub fn is_switch(value: &RecordValue) -> bool {
     matches!(value.0[..], [0 | 1])
 }
 
-/// Sets or removes the switch of a room.
+/// Sets or removes the switch of a room, and notes the pause that begins or ends with it.
 ///
 /// # Errors
 /// As [`Client::set_record`].
 pub async fn set_enabled(
     client: &Client,
+    policy: &Policy,
     room: &RoomId,
     enabled: Option<bool>,
 ) -> std::result::Result<(), cluster::Error> {
+    let switch = Switch::read(client, room, 0).await?;
+    // The pause comes first: a recorder that sees the switch must not look back into it.
+    if let Some(pauses) = switch.pauses_after(enabled, policy.selects(room), base::clock::unix_ms())
+    {
+        let (value, until_s) = pauses::record(&pauses);
+        client
+            .set_record_until(room, RecordKind::RECORDING_PAUSES, "pauses", Some(value), until_s, 1)
+            .await?;
+    }
     let value = enabled.map(|enabled| RecordValue(vec![u8::from(enabled)].into()));
     client.set_record(room, RecordKind::RECORDING, "enabled", value, 1).await
 }
@@ -101,14 +127,22 @@ pub async fn set_enabled(
 ///
 /// # Errors
 /// If the store fails.
-pub async fn set_retention(store: &Store, room: &RoomId, seconds: Option<u64>) -> Result<()> {
+pub(crate) async fn set_retention(
+    store: &Store,
+    room: &RoomId,
+    seconds: Option<u64>,
+) -> Result<()> {
     match seconds {
         Some(seconds) => store.put_json(&retention_key(room), &seconds).await,
         None => store.delete(&retention_key(room)).await,
     }
 }
 
-pub(crate) async fn room_retention(store: &Store, room: &RoomId) -> Result<Option<Duration>> {
+/// The retention that is set for a room itself.
+///
+/// # Errors
+/// If the store fails.
+pub async fn room_retention(store: &Store, room: &RoomId) -> Result<Option<Duration>> {
     Ok(store.get_json(&retention_key(room)).await?.map(Duration::from_secs))
 }
 

@@ -78,11 +78,17 @@ impl Spool {
     pub fn open(disk: Disk, max_bytes: u64, metrics: Metrics) -> Result<Self> {
         fs::create_dir_all(&disk.folder)?;
         let spool = Self { disk, max_bytes, batches: Mutex::default(), metrics };
+        let mut found = Vec::new();
         for entry in fs::read_dir(&spool.disk.folder)? {
             let entry = entry?;
             if let Some((id, name)) = entry.file_name().to_str().and_then(parse_file_name) {
-                spool.insert(id, name, entry.metadata()?.len(), Duration::ZERO);
+                found.push((id, name, entry.metadata()?.len()));
             }
+        }
+        // Packs that are uploaded in order are the cheapest to index.
+        found.sort();
+        for (id, name, size) in found {
+            spool.insert(id, name, size, Duration::ZERO);
         }
         Ok(spool)
     }
@@ -119,10 +125,11 @@ impl Spool {
     /// Makes all segments of a recording due now.
     pub fn flush(&self, recording: &RecordingId) {
         let mut batches = self.batches.lock();
+        let now = Instant::now();
         let newest_first =
             batches.values_mut().rev().filter(|batch| batch.id.recording == *recording);
         for (age, batch) in newest_first.enumerate() {
-            (batch.due, batch.is_last) = (Instant::now(), age == 0);
+            (batch.due, batch.is_last) = (batch.due.min(now), age == 0);
         }
     }
 
@@ -134,12 +141,26 @@ impl Spool {
         Ok(free)
     }
 
-    /// The batches that have been due for longest.
-    pub(crate) fn due(&self, most: usize) -> Vec<Batch> {
+    /// For each recording the batch that has been due for longest, in that order. `delay` is added to a batch's time.
+    pub(crate) fn due(&self, delay: impl Fn(&RecordingId) -> Duration) -> Vec<Batch> {
         let (batches, now) = (self.batches.lock(), Instant::now());
-        let mut due: Vec<_> = batches.values().filter(|batch| batch.due <= now).collect();
+        let mut first = BTreeMap::<&RecordingId, &Batch>::new();
+        for batch in batches.values().filter(|batch| batch.due <= now) {
+            let known = first.entry(&batch.id.recording).or_insert(batch);
+            if batch.due < known.due {
+                *known = batch;
+            }
+        }
+        let mut due = Vec::from_iter(first.into_values().cloned());
+        drop(batches);
+        due.retain(|batch| batch.due + delay(&batch.id.recording) <= now);
         due.sort_by_key(|batch| batch.due);
-        due.into_iter().take(most).cloned().map(Batch::limited).collect()
+        due.into_iter().map(Batch::limited).collect()
+    }
+
+    /// Whether segments of a recording wait.
+    pub(crate) fn has(&self, recording: &RecordingId) -> bool {
+        self.batches.lock().keys().any(|id| id.recording == *recording)
     }
 
     /// Puts a batch that failed behind all that are due, so that it cannot block them.

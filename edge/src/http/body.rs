@@ -1,4 +1,4 @@
-//! The body of a response: nothing, one buffer, a list of shared buffers, or an endless stream.
+//! The body of a response: nothing, one buffer, a list of shared buffers, or a stream.
 //!
 //! A segment is the list of its parts' buffers: nothing is joined or copied. Lengths are exact, so that hyper sets
 //! Content-Length. Bytes are counted when hyper takes them.
@@ -29,6 +29,8 @@ enum Kind {
     /// Buffers still to send and their length.
     List(VecDeque<Bytes>, u64),
     Endless(BoxStream<'static, Bytes>),
+    /// A download and the bytes still to send. If it ends early, so does the connection.
+    Download(BoxStream<'static, Bytes>, u64),
 }
 
 impl std::fmt::Debug for Body {
@@ -37,6 +39,7 @@ impl std::fmt::Debug for Body {
             Kind::Empty => "empty",
             Kind::List(..) => "list",
             Kind::Endless(_) => "endless",
+            Kind::Download(..) => "download",
         };
         f.debug_struct("Body").field("kind", &kind).finish_non_exhaustive()
     }
@@ -63,18 +66,23 @@ impl Body {
         Self::new(Kind::Endless(stream))
     }
 
+    /// `len` bytes that are made while they are sent, for as long as that takes.
+    pub(crate) fn download(stream: BoxStream<'static, Bytes>, len: u64) -> Self {
+        Self::new(if len == 0 { Kind::Empty } else { Kind::Download(stream, len) })
+    }
+
     /// Adds the bytes sent to `counter`.
     pub(crate) fn counted(mut self, counter: &IntCounter) -> Self {
         self.sent = Some(counter.clone());
         self
     }
 
-    /// The content and its length, which counts as sent; none if it is endless.
+    /// The content and its length, which counts as sent; none if it is a stream.
     pub(crate) fn into_content(self) -> Option<(VecDeque<Bytes>, usize)> {
         let (list, len) = match self.kind {
             Kind::Empty => (VecDeque::new(), 0),
             Kind::List(list, len) => (list, len),
-            Kind::Endless(_) => return None,
+            Kind::Endless(_) | Kind::Download(..) => return None,
         };
         if let Some(sent) = &self.sent {
             sent.inc_by(len);
@@ -96,7 +104,7 @@ impl Body {
     pub(crate) fn len(&self) -> Option<u64> {
         match &self.kind {
             Kind::Empty => Some(0),
-            Kind::List(_, len) => Some(*len),
+            Kind::List(_, len) | Kind::Download(_, len) => Some(*len),
             Kind::Endless(_) => None,
         }
     }
@@ -141,6 +149,10 @@ impl http_body::Body for Body {
             Kind::List(buffers, left) => buffers.pop_front().inspect(|b| *left -= b.len() as u64),
             Kind::Endless(stream) => match Pin::new(stream).poll_next(cx) {
                 Poll::Ready(next) => next,
+                Poll::Pending => return Poll::Pending,
+            },
+            Kind::Download(stream, left) => match Pin::new(stream).poll_next(cx) {
+                Poll::Ready(next) => next.inspect(|b| *left = left.saturating_sub(b.len() as u64)),
                 Poll::Pending => return Poll::Pending,
             },
         };

@@ -27,8 +27,9 @@ pub(crate) const ONE_SECOND: HeaderValue = HeaderValue::from_static("max-age=1")
 /// The same for answers that hold a viewer's credentials.
 pub(crate) const PRIVATE: HeaderValue = HeaderValue::from_static("private, max-age=1");
 const ANY: HeaderValue = HeaderValue::from_static("*");
-const EXPOSED: HeaderValue =
-    HeaderValue::from_static("Age, Date, Content-Length, Content-Range, ETag, Retry-After");
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "Age, Date, Content-Length, Content-Range, ETag, Retry-After, Tidewater-Files",
+);
 /// Lets scripts of other sites measure how long a request took (Resource Timing, 4.5.1).
 const TIMING: HeaderName = HeaderName::from_static("timing-allow-origin");
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, OPTIONS");

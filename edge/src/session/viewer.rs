@@ -43,9 +43,10 @@ impl<'a> Viewer<'a> {
         Self { sessions, request, claims, is_public, key, client: None }
     }
 
-    /// Whether it has a viewing right. In a public room every client has all of them.
+    /// Whether it has a viewing right. In a public room every client has all of them but `Archive`.
     pub(crate) fn may(&self, right: Capability) -> bool {
-        self.is_public || self.claims.as_ref().is_some_and(|claims| claims.has(right))
+        self.is_public && right != Capability::Archive
+            || self.claims.as_ref().is_some_and(|claims| claims.has(right))
     }
 
     /// The same as a refusal.
@@ -55,7 +56,7 @@ impl<'a> Viewer<'a> {
 
     /// Whether every client gets the same responses, so that caches may share them.
     pub(crate) fn is_anyone(&self) -> bool {
-        self.is_public && !self.sessions.webhooks.covers_all()
+        self.is_public && !self.sessions.webhooks.covers_all() && !self.may(Capability::Archive)
     }
 
     /// The query that the URIs in its playlists need; none if they need none.

@@ -15,6 +15,10 @@ impl Source for Upstreams {
             Some(Box::new(self.open(&room.clone().into()).await.ok()?) as Box<dyn Stream>)
         })
     }
+
+    fn cover<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
+        crate::room::Source::thumbnail(self, room)
+    }
 }
 
 impl Stream for Subscription {

@@ -42,7 +42,17 @@ async fn dvr_reaches_behind_the_live_window() -> Result<()> {
         (concat!(env!("CARGO_MANIFEST_DIR"), "/../web"), format!("http://{}", ready.http[0]));
     tool::run(
         "npm",
-        &["--prefix", web, "run", "e2e:recording", "--", &server, "live/a"],
+        &[
+            "--prefix",
+            web,
+            "run",
+            "e2e:recording",
+            "--",
+            &server,
+            "live/a",
+            "--admin",
+            &format!("http://{}", ready.admin),
+        ],
         3 * PATIENCE,
     )
     .await?;
@@ -187,7 +197,11 @@ async fn only_selected_rooms_are_recorded() -> Result<()> {
     let off =
         http::put(ready.admin, "/api/v1/rooms/shop/off/recording", &json!({"enabled": false}))
             .await?;
-    ensure!(off.text() == r#"{"enabled":false,"retention_s":172800}"#, "{}", off.text());
+    ensure!(
+        off.text() == r#"{"enabled":false,"retention_s":172800,"visibility":"public"}"#,
+        "{}",
+        off.text()
+    );
     for (app, name) in [("shop", "off"), ("live", "b"), ("live", "a"), ("shop", "on")] {
         keep_pushing(Publisher::connect(ready.rtmp, app, name).await?);
     }

@@ -169,6 +169,14 @@ fn counts_view(counts: RoomCounts) -> StatsTotals {
     params(("id" = format::Id, Path)), responses((status = 204)))]
 async fn erase(State(state): State<AdminState>, Path(id): Path<String>) -> ApiResult<StatusCode> {
     let user = Id::new(id).map_err(|error| Problem::unprocessable(format!("user: {error}")))?;
+    if let Some(library) = &state.library {
+        let not_copied = |error| {
+            Problem::unavailable(format!(
+                "chat under legal hold could not be copied first: {error}"
+            ))
+        };
+        recording::chat::preserve_all(library).await.map_err(not_copied)?;
+    }
     match state.events.erase(user.clone()).await {
         // After the store, from which a room that opens meanwhile reads its last messages.
         Ok(()) => match state.node_api.erase_user(&state.client, user.as_str()).await {

@@ -6,7 +6,7 @@
 mod ledger;
 mod settings;
 mod status;
-pub(super) mod upgrade;
+mod upgrade;
 
 use std::time::Duration;
 

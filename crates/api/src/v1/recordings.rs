@@ -1,108 +1,118 @@
-//! Recordings: lists, settings of rooms, clips, legal holds and erasure.
+//! Recordings: lists, labels, legal holds and erasure. [`settings`] has those of rooms, [`content`] what staff read,
+//! [`archive`] the audit trail and the catalog.
 //!
 //! In: requests that the guard let through, at any node that has the store. Out: JSON of [`view`].
 
-use std::sync::Arc;
+mod archive;
+mod content;
+mod settings;
+
+use std::{sync::Arc, time::Duration};
 
 use auth::AdminScope::{Cluster, Read, Rooms};
 use axum::{
-    Json,
+    Extension, Json,
     body::Bytes,
     extract::{Path, Query, State, rejection::QueryRejection},
+    response::{IntoResponse, Response},
 };
 use base::clock;
+use config::timestamp;
 use http::{HeaderMap, StatusCode};
 use recording::{
-    Error, deletion,
-    index::Index,
-    library::{Library, Summary},
-    names::{ClipId, RecordingId, number},
-    playlist, settings,
+    Error, audit,
+    changes::{self, Change},
+    deletion,
+    labels::{Act, MAX_TITLE_CHARS},
+    library::Library,
+    names::{RecordingId, number},
+    visibility::Visibility,
 };
-use wire::{RoomId, node_api::RoomState};
+use serde::Deserialize;
+use utoipa::IntoParams;
+use wire::{
+    RoomId,
+    events::{CatalogFilter, Name},
+    node_api::RoomState,
+};
 
-use super::{ApiResult, Page, Routes, control, json, limit, page, room_id, room_of, router};
+use super::{
+    ApiResult, Page, Routes, control, json, limit, pushes, require_finished, room_id, room_of,
+    router,
+};
 use crate::{
-    AdminState,
+    AdminState, CONTROL_TIMEOUT,
+    guard::Principal,
     problem::Problem,
     view::{self, format},
 };
 
-/// Time by which the store may be behind a live broadcast; edges have the rest of a clip in their live window.
-const STORE_LAG_MS: u64 = 20_000;
+/// Time for which a caller waits for the objects of an erased recording to be gone.
+const ERASURE_WAIT: Duration = Duration::from_secs(10);
 
-type RoomPath = Path<(String, String)>;
 type RecordingPath = Path<(String, String, String)>;
 
 pub(super) fn routes() -> Routes {
-    router!("Recordings": list, show_settings, set, reset, show, erase, hold, release, clip)
+    router!("Recordings": list, show, update_recording, erase, hold, release)
+        .merge(settings::routes())
+        .merge(content::routes())
+        .merge(archive::routes())
+}
+
+/// Selects recordings.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct ListQuery {
+    /// Maximum number of items.
+    #[param(value_type = Option<format::Limit>)]
+    limit: Option<u16>,
+    #[param(value_type = Option<format::RoomName>)]
+    room: Option<String>,
+    #[param(value_type = Option<format::RecordingCursor>)]
+    after: Option<String>,
+    /// Only those that end at or after this time.
+    #[param(value_type = Option<format::Time>)]
+    since: Option<String>,
+    /// Only those that start before this time.
+    #[param(value_type = Option<format::Time>)]
+    until: Option<String>,
+    /// Only those whose title contains this text, in any case.
+    #[param(value_type = Option<format::Title>)]
+    title: Option<String>,
+    /// Only those under legal hold.
+    hold: Option<bool>,
+    /// Only those that have lost media, including broadcasts of which nothing was recorded.
+    incomplete: Option<bool>,
 }
 
 /// List recordings, at most 25 per page.
-#[utoipa::path(get, path = "/recordings", security(("bearer" = [Read])),
-    params(Page, ("room" = Option<format::RoomName>, Query),
-    ("after" = Option<format::RecordingCursor>, Query)), responses((status = 200, body = view::Recordings)))]
+#[utoipa::path(get, path = "/recordings", security(("bearer" = [Read])), params(ListQuery),
+    responses((status = 200, body = view::Recordings)))]
 async fn list(
     State(state): State<AdminState>,
-    query: Result<Query<Page>, QueryRejection>,
+    wanted: Result<Query<ListQuery>, QueryRejection>,
 ) -> ApiResult<Json<view::Recordings>> {
-    let page = page(query)?;
-    let (room, limit) = (page.room.as_deref().map(room_id).transpose()?, limit(&page)?);
-    let after = page.after.as_deref().map(|after| {
+    let wanted = query(wanted)?;
+    let limit = limit(&Page { after: None, limit: wanted.limit, room: None })?;
+    let after = wanted.after.as_deref().map(|after| {
         let (room, broadcast) = after.rsplit_once('/').unwrap_or_default();
         recording_id(&room_id(room)?, broadcast)
     });
-    let after = after.transpose()?;
-    let found = library(&state)?.list(room.as_ref(), after.as_ref(), limit.into()).await?;
-    let recordings = found.recordings.into_iter().map(recording_view).collect();
+    let time = |text: &str| timestamp::parse(text, clock::unix_ms()).map_err(Problem::bad_request);
+    let filter = CatalogFilter {
+        room: wanted.room.as_deref().map(room_id).transpose()?,
+        since_ms: wanted.since.as_deref().map(time).transpose()?.unwrap_or(0),
+        until_ms: wanted.until.as_deref().map(time).transpose()?,
+        is_held: wanted.hold.unwrap_or(false),
+        is_incomplete: wanted.incomplete.unwrap_or(false),
+        title: Name::clip(&title(wanted.title.unwrap_or_default())?.to_lowercase()),
+    };
+    let (after, library) = (after.transpose()?, library(&state)?);
+    let (found, policy) = (library.list(filter, after, limit).await?, library.policy());
+    let recordings =
+        found.items.into_iter().map(|item| view::Recording::new(item, &policy)).collect();
     Ok(Json(view::Recordings { recordings, next: found.next.map(|id| id.to_string()) }))
-}
-
-/// Get a room's recording settings.
-#[utoipa::path(get, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Read])),
-    responses((status = 200, body = view::RecordingSettings)))]
-async fn show_settings(
-    State(state): State<AdminState>,
-    Path((app, name)): RoomPath,
-) -> ApiResult<Json<view::RecordingSettings>> {
-    let (room, library) = (room_of(&app, &name)?, library(&state)?);
-    let enabled = control(library.policy().records(&state.client, &room, 0)).await?;
-    let retention_s = library.policy().retention(library.store(), &room).await?.as_secs();
-    Ok(Json(view::RecordingSettings { enabled, retention_s }))
-}
-
-/// Start or stop recording a room, or set its retention.
-#[utoipa::path(put, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Rooms])),
-    request_body = view::NewRecordingSettings, responses((status = 200, body = view::RecordingSettings)))]
-async fn set(
-    State(state): State<AdminState>,
-    Path((app, name)): RoomPath,
-    headers: HeaderMap,
-    body: Bytes,
-) -> ApiResult<Json<view::RecordingSettings>> {
-    let room = room_of(&app, &name)?;
-    let view::NewRecordingSettings { enabled, retention_s } = json(&headers, &body)?;
-    let store = library(&state)?.store();
-    if enabled.is_some() {
-        control(settings::set_enabled(&state.client, &room, enabled)).await?;
-    }
-    if retention_s.is_some() {
-        settings::set_retention(store, &room, retention_s).await?;
-    }
-    show_settings(State(state), Path((app, name))).await
-}
-
-/// Reset a room's recording settings to the configured defaults.
-#[utoipa::path(delete, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Rooms])),
-    responses((status = 204)))]
-async fn reset(
-    State(state): State<AdminState>,
-    Path((app, name)): RoomPath,
-) -> ApiResult<StatusCode> {
-    let (room, store) = (room_of(&app, &name)?, library(&state)?.store());
-    control(settings::set_enabled(&state.client, &room, None)).await?;
-    settings::set_retention(store, &room, None).await?;
-    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Get a recording.
@@ -112,82 +122,117 @@ async fn show(
     State(state): State<AdminState>,
     path: RecordingPath,
 ) -> ApiResult<Json<view::Recording>> {
-    let id = id_of(path)?;
-    // Not from the cache: a caller sees its own changes.
-    let index = Index::load(library(&state)?.store(), &id, None).await?;
-    Ok(Json(recording_view(Summary::of(&index))))
+    let (id, library) = (id_of(path)?, library(&state)?);
+    Ok(Json(view::Recording::new(library.item(&id).await?, &library.policy())))
 }
 
-/// Delete a recording and its clips.
+/// Set the title or the visibility of a recording.
+#[utoipa::path(patch, path = "/rooms/{app}/{name}/recordings/{broadcast}", security(("bearer" = [Rooms])),
+    params(("broadcast" = format::BroadcastId, Path)), request_body = view::RecordingChange,
+    responses((status = 200, body = view::Recording)))]
+async fn update_recording(
+    State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
+    path: RecordingPath,
+    headers: HeaderMap,
+    body: Bytes,
+) -> ApiResult<Json<view::Recording>> {
+    let (id, change): (_, view::RecordingChange) = (id_of(path)?, json(&headers, &body)?);
+    let title = match change.title.map(title).transpose()? {
+        None => Change::Keep,
+        Some(title) if title.is_empty() => Change::Reset,
+        Some(title) => Change::Set(title),
+    };
+    let (act, library) = (act(&caller, change.reason)?, library(&state)?);
+    let visibility = visibility_change(&state, change.visibility.as_deref())?;
+    // An earlier release would leave the title behind when it deletes the recording.
+    require_upgrade(&state)?;
+    let item = changes::update(library, &id, title, visibility, act).await?;
+    Ok(Json(view::Recording::new(item, &library.policy())))
+}
+
+/// The reason of a change that has no body.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ReasonQuery {
+    /// The reason, for the audit trail.
+    #[param(value_type = Option<format::Reason>)]
+    reason: Option<String>,
+}
+
+/// Delete a recording with its chat and clips.
+///
+/// It is hidden at once. 202 means that objects are left: the sweeper deletes them, or retries those that are locked.
 #[utoipa::path(delete, path = "/rooms/{app}/{name}/recordings/{broadcast}", security(("bearer" = [Rooms])),
-    params(("broadcast" = format::BroadcastId, Path)), responses((status = 204)))]
-async fn erase(State(state): State<AdminState>, path: RecordingPath) -> ApiResult<StatusCode> {
-    let (id, store) = (id_of(path)?, library(&state)?.store());
+    params(("broadcast" = format::BroadcastId, Path), ReasonQuery),
+    responses((status = 204), (status = 202, body = view::PendingErasure)))]
+async fn erase(
+    State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
+    path: RecordingPath,
+    reason: Result<Query<ReasonQuery>, QueryRejection>,
+) -> ApiResult<Response> {
+    let (id, act, library) = (id_of(path)?, act(&caller, query(reason)?.reason)?, library(&state)?);
     if is_live(&state, &id).await? {
         return Err(Problem::new(
             StatusCode::CONFLICT,
             "the broadcast is not over; stop its push first",
         ));
     }
-    deletion::erase(store, &id, clock::unix_ms()).await?;
+    deletion::erase(library, &id, act).await?;
     tracing::info!(recording = %id, "recording erased by the operator");
-    Ok(StatusCode::NO_CONTENT)
+    let finished = tokio::time::timeout(
+        ERASURE_WAIT,
+        deletion::finish(library.store(), &id, clock::unix_ms()),
+    );
+    let locked_versions = match finished.await.ok().transpose()? {
+        Some(remains) if remains.locked_versions == 0 => {
+            return Ok(StatusCode::NO_CONTENT.into_response());
+        }
+        remains => remains.map_or(0, |remains| remains.locked_versions),
+    };
+    Ok((StatusCode::ACCEPTED, Json(view::PendingErasure { locked_versions })).into_response())
 }
 
-/// Place a legal hold on a recording.
+/// Place a legal hold on a recording and its chat.
 #[utoipa::path(put, path = "/rooms/{app}/{name}/recordings/{broadcast}/hold", security(("bearer" = [Rooms])),
-    params(("broadcast" = format::BroadcastId, Path)), responses((status = 200, body = view::Recording)))]
+    params(("broadcast" = format::BroadcastId, Path), ReasonQuery), responses((status = 200, body = view::Recording)))]
 async fn hold(
     State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
     path: RecordingPath,
+    reason: Result<Query<ReasonQuery>, QueryRejection>,
+    body: Bytes,
 ) -> ApiResult<Json<view::Recording>> {
-    let id = id_of(Path(path.0.clone()))?;
-    deletion::set_hold(library(&state)?.store(), &id, true, clock::unix_ms()).await?;
-    show(State(state), path).await
+    // Any body is accepted, as in earlier releases. One with a reason must not lose it.
+    let in_body = serde_json::from_slice::<ReasonQuery>(&body).unwrap_or_default().reason;
+    let (id, act, library) =
+        (id_of(path)?, act(&caller, query(reason)?.reason.or(in_body))?, library(&state)?);
+    Ok(Json(view::Recording::new(changes::hold(library, &id, act).await?, &library.policy())))
 }
 
 /// Release a legal hold.
 #[utoipa::path(delete, path = "/rooms/{app}/{name}/recordings/{broadcast}/hold",
-    security(("bearer" = [Cluster])), params(("broadcast" = format::BroadcastId, Path)),
+    security(("bearer" = [Cluster])), params(("broadcast" = format::BroadcastId, Path), ReasonQuery),
     responses((status = 204)))]
-async fn release(State(state): State<AdminState>, path: RecordingPath) -> ApiResult<StatusCode> {
-    let id = id_of(path)?;
-    deletion::set_hold(library(&state)?.store(), &id, false, clock::unix_ms()).await?;
+async fn release(
+    State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
+    path: RecordingPath,
+    reason: Result<Query<ReasonQuery>, QueryRejection>,
+) -> ApiResult<StatusCode> {
+    let (id, act) = (id_of(path)?, act(&caller, query(reason)?.reason)?);
+    changes::release(library(&state)?, &id, act).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Create a clip of a recording, as an HLS playlist and an MP4 file.
-#[utoipa::path(post, path = "/rooms/{app}/{name}/recordings/{broadcast}/clips", security(("bearer" = [Rooms])),
-    params(("broadcast" = format::BroadcastId, Path)), request_body = view::NewClip,
-    responses((status = 200, body = view::Clip)))]
-async fn clip(
-    State(state): State<AdminState>,
-    path: RecordingPath,
-    headers: HeaderMap,
-    body: Bytes,
-) -> ApiResult<Json<view::Clip>> {
-    let id = id_of(path)?;
-    let view::NewClip { start_unix_ms: start_ms, duration_ms } = json(&headers, &body)?;
-    let clip = ClipId { broadcast: id.broadcast, start_ms, duration_ms };
-    let index = library(&state)?.index(&id).await?;
-    let std::ops::Range { start, end } = index.span_ms();
-    let is_recent = (end..clock::unix_ms().min(end + STORE_LAG_MS)).contains(&start_ms);
-    match playlist::clip(&index.segments, clip) {
-        Ok(_) => {}
-        Err(Error::NotFound) if is_recent && is_live(&state, &id).await? => {}
-        Err(Error::NotFound) => {
-            return Err(Problem::unprocessable(format!(
-                "nothing is recorded in this span; the recording is from {start} to {end}"
-            )));
-        }
-        Err(error) => return Err(error.into()),
+fn title(text: String) -> ApiResult<String> {
+    match text.chars().count() > MAX_TITLE_CHARS || text.chars().any(char::is_control) {
+        true => Err(Problem::bad_request(format!(
+            "title: at most {MAX_TITLE_CHARS} characters, without control characters"
+        ))),
+        false => Ok(text),
     }
-    let path = format!("/{}/clips/{clip}", id.room);
-    Ok(Json(view::Clip {
-        id: clip.to_string(),
-        playlist: format!("{path}.m3u8"),
-        mp4: format!("{path}.mp4"),
-    }))
 }
 
 /// Whether the broadcast has a publisher or waits for one.
@@ -215,20 +260,57 @@ fn recording_id(room: &RoomId, broadcast: &str) -> ApiResult<RecordingId> {
     Ok(RecordingId::new(room, broadcast))
 }
 
-fn recording_view(summary: Summary) -> view::Recording {
-    let Summary { id: RecordingId { room, broadcast }, span_ms, duration_ms, bytes, gaps, is_held } =
-        summary;
-    view::Recording {
-        playlist: format!("/{room}/replay/{broadcast}.m3u8"),
-        room: room.to_string(),
-        broadcast,
-        start_unix_ms: span_ms.start,
-        end_unix_ms: span_ms.end,
-        duration_ms,
-        bytes,
-        gaps,
-        hold: is_held,
+fn query<T>(query: Result<Query<T>, QueryRejection>) -> ApiResult<T> {
+    query.map(|Query(query)| query).map_err(|error| Problem::bad_request(error.body_text()))
+}
+
+fn act(caller: &Principal, reason: Option<String>) -> ApiResult<Act> {
+    reason.as_deref().map(pushes::check_reason).transpose()?;
+    Ok(Act {
+        at_ms: clock::unix_ms(),
+        by: caller.name.clone(),
+        reason: reason.filter(|it| !it.is_empty()),
+    })
+}
+
+/// Writes a change of cluster-wide recording settings to the audit trail. The change stands if that fails.
+pub(super) async fn audit_settings(state: &AdminState, caller: &Principal, changes: &[String]) {
+    let own = changes
+        .iter()
+        .filter(|change| change.starts_with("record."))
+        .filter_map(|it| it.split_once('='));
+    let detail: serde_json::Map<_, _> =
+        own.map(|(key, value)| (key.to_owned(), value.into())).collect();
+    if let (Some(library), Ok(act), false) = (&state.library, act(caller, None), detail.is_empty())
+    {
+        let entry = audit::Entry::new("settings", None, act, detail.into());
+        let written =
+            tokio::time::timeout(CONTROL_TIMEOUT, audit::write(library.store(), None, &entry))
+                .await;
+        if !matches!(written, Ok(Ok(()))) {
+            tracing::warn!("change of recording settings not written to the audit trail");
+        }
     }
+}
+
+fn visibility_change(state: &AdminState, name: Option<&str>) -> ApiResult<Change<Visibility>> {
+    let change = match name {
+        None => return Ok(Change::Keep),
+        Some("inherit") => Change::Reset,
+        Some(name) => Change::Set(
+            Visibility::parse(name)
+                .ok_or_else(|| Problem::bad_request("visibility: public, private or inherit"))?,
+        ),
+    };
+    // An edge of an earlier release would go on serving it.
+    require_upgrade(state).map(|()| change)
+}
+
+fn require_upgrade(state: &AdminState) -> ApiResult<()> {
+    let facts = state.client.facts().borrow().clone();
+    require_finished(
+        &*facts.ok_or_else(|| Problem::unavailable("this node has not joined the cluster yet"))?,
+    )
 }
 
 impl From<Error> for Problem {

@@ -120,6 +120,7 @@ fn is_readable(record: &Record) -> bool {
     match record.kind {
         RecordKind::CHAT => RecordStatus::of(record) == RecordStatus::Readable,
         RecordKind::RECORDING => recording::settings::is_switch(&record.value),
+        RecordKind::RECORDING_PAUSES => recording::pauses::decode(&record.value).is_some(),
         RecordKind::SOURCE => Source::from_records(std::slice::from_ref(record)).is_some(),
         RecordKind::TARGET => Target::from_record(record).is_some(),
         RecordKind::TRANSCODING => {
@@ -134,6 +135,7 @@ fn kind_name(kind: RecordKind) -> String {
     match kind {
         RecordKind::CHAT => "chat".to_owned(),
         RecordKind::RECORDING => "recording".to_owned(),
+        RecordKind::RECORDING_PAUSES => "recording-pauses".to_owned(),
         RecordKind::SOURCE => "source".to_owned(),
         RecordKind::TARGET => "target".to_owned(),
         RecordKind::TRANSCODING => "transcoding".to_owned(),

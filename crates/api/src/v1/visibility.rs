@@ -17,7 +17,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 use wire::control::{Denial, DenialTarget, NEVER_EXPIRES, RoomRule};
 
-use super::cluster::upgrade::require_finished;
+use super::require_finished;
 use super::{ApiResult, Page, Routes, control, json, limit, next_page, page, router};
 use crate::{
     AdminState,

@@ -91,12 +91,18 @@ formats! {
     Lifetime = range(1, 366 * 86_400);
     Limit = range(1, wire::control::MAX_PAGE.into());
     ClipDuration = range(1, recording::names::MAX_CLIP_MS);
+    Title = json!({"type": "string", "maxLength": recording::labels::MAX_TITLE_CHARS, "pattern": r"^[^\x00-\x1f\x7f-\x9f]*$"});
+    AppRetention = pattern(&format!("(?:{NOT_RESERVED}{PART}=[0-9]{{1,4}}[smhd](?:,|$))*"));
+    /// Who may watch: the viewers of the room, or only staff.
+    RecordingVisibility = one_of(&["public", "private"]);
+    VisibilityChoice = one_of(&["public", "private", "inherit"]);
+    RecordingState = one_of(&["recording", "ready", "incomplete", "unreadable"]);
     Adder = one_of(&["api", "members", "guests"]);
     Health = one_of(&["offline", "good", "degraded", "bad"]);
     Severity = one_of(&["info", "warning", "error"]);
     PullMode = one_of(&["on_demand", "always"]);
     Role = one_of(&["guest", "member", "mod", "host", "publisher"]);
-    Right = one_of(&["watch", "live", "replay", "download", "chat", "gift", "moderate", "publish"]);
+    Right = one_of(&["watch", "live", "replay", "download", "archive", "chat", "gift", "moderate", "publish"]);
     ChatRole = one_of(&["guest", "member", "mod", "host"]);
     AdminScope = one_of(&auth::AdminScope::ALL.map(auth::AdminScope::name));
 }

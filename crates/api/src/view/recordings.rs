@@ -1,6 +1,8 @@
 //! Recordings, their settings, and clips.
 
+use recording::{catalog::Item, settings::Policy};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::format;
@@ -30,12 +32,182 @@ pub struct Recording {
     pub duration_ms: u64,
     /// Stored size, in bytes.
     pub bytes: u64,
-    /// Number of gaps in the segment sequence.
+    /// Number of ranges without media.
     pub gaps: usize,
     /// Whether it is under legal hold.
     pub hold: bool,
     /// Path of the VOD playlist on any edge.
     pub playlist: String,
+    /// Path of the MP4 file on any edge.
+    #[serde(default)]
+    pub mp4: String,
+    /// `recording` until its broadcast is over and has been compared with it; `unreadable` if the store cannot read it.
+    #[serde(default)]
+    #[schema(value_type = format::RecordingState)]
+    pub state: String,
+    /// The ranges without media; in a list, the first 20.
+    #[serde(default)]
+    pub missing: Vec<MissingRange>,
+    /// Its title.
+    pub title: Option<String>,
+    /// The visibility in force.
+    #[serde(default)]
+    #[schema(value_type = format::RecordingVisibility)]
+    pub visibility: String,
+    /// The visibility that is set for the recording itself.
+    #[schema(value_type = Option<format::RecordingVisibility>)]
+    pub own_visibility: Option<String>,
+    /// Time of its legal hold, in Unix milliseconds.
+    pub hold_unix_ms: Option<u64>,
+    /// Author of its legal hold.
+    pub hold_by: Option<String>,
+    /// Reason of its legal hold.
+    pub hold_reason: Option<String>,
+    /// Time after which retention deletes it, in Unix milliseconds; null under a hold or without a retention.
+    pub expires_unix_ms: Option<u64>,
+}
+
+impl Recording {
+    /// The view of a recording under the rules in force.
+    #[must_use]
+    pub fn new(item: Item, policy: &Policy) -> Self {
+        let (visibility, expires_unix_ms) = (item.visibility(policy), item.expires_ms(policy));
+        let Item { id, summary, labels, .. } = item;
+        let state = match &summary {
+            None => "unreadable",
+            Some(summary) if !summary.is_closed => "recording",
+            Some(summary) if summary.is_incomplete => "incomplete",
+            Some(_) => "ready",
+        };
+        let (summary, path) =
+            (summary.unwrap_or_default(), format!("/{}/replay/{}", id.room, id.broadcast));
+        let missing = summary.missing.iter().map(|range| MissingRange {
+            start_unix_ms: range.span_ms.start,
+            end_unix_ms: range.span_ms.end,
+            reason: range.reason().to_owned(),
+        });
+        let hold = labels.hold.as_ref();
+        Self {
+            room: id.room.to_string(),
+            broadcast: id.broadcast,
+            start_unix_ms: summary.span_ms.start,
+            end_unix_ms: summary.span_ms.end,
+            duration_ms: summary.duration_ms,
+            bytes: summary.bytes,
+            gaps: summary.gaps,
+            hold: hold.is_some(),
+            playlist: format!("{path}.m3u8"),
+            mp4: format!("{path}.mp4"),
+            state: state.to_owned(),
+            missing: missing.collect(),
+            visibility: visibility.name().to_owned(),
+            own_visibility: labels.visibility.map(|own| own.name().to_owned()),
+            hold_unix_ms: hold.map(|hold| hold.at_ms),
+            hold_by: hold.map(|hold| hold.by.clone()).filter(|by| !by.is_empty()),
+            hold_reason: hold.and_then(|hold| hold.reason.clone()),
+            expires_unix_ms,
+            title: labels.title,
+        }
+    }
+}
+
+/// A range of a broadcast without media.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissingRange {
+    /// Start, in Unix milliseconds.
+    pub start_unix_ms: u64,
+    /// End, in Unix milliseconds.
+    pub end_unix_ms: u64,
+    /// `off` if recording was switched off, otherwise `lost`.
+    pub reason: String,
+}
+
+/// A change of a recording. Absent fields keep their value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecordingChange {
+    /// The title; empty for none.
+    #[schema(value_type = Option<format::Title>)]
+    pub title: Option<String>,
+    /// The visibility; `inherit` for that of its room.
+    #[schema(value_type = Option<format::VisibilityChoice>)]
+    pub visibility: Option<String>,
+    /// The reason, for the audit trail.
+    #[schema(value_type = Option<format::Reason>)]
+    pub reason: Option<String>,
+}
+
+/// An erasure whose objects are not all gone yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PendingErasure {
+    /// Versions that the bucket refuses to delete, as under Object Lock; 0 if the deletion is still running.
+    pub locked_versions: u64,
+}
+
+/// A page of a recording's chat.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordingChat {
+    /// Each has `at_ms` and `user`, and `text`, `gift` or `event`. `removed` and `erased` mark what only a hold keeps.
+    #[schema(value_type = Vec<Object>)]
+    pub messages: Vec<Value>,
+    /// Value of `from` for the next page; null on the last page.
+    #[schema(required)]
+    pub next: Option<u64>,
+}
+
+/// The recordings that a retention would delete or trim.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ExpiringRecordings {
+    /// Their number.
+    pub recordings: u64,
+    /// Their whole size, in bytes.
+    pub bytes: u64,
+}
+
+/// A page of the archive's audit trail.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordingAudit {
+    /// Entries, the newest first.
+    pub entries: Vec<RecordingAuditEntry>,
+    /// Value of `after` for the next page; null on the last page.
+    #[schema(required)]
+    pub next: Option<String>,
+}
+
+/// A change of the archive. It is written before the change is made.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordingAuditEntry {
+    /// Time, in Unix milliseconds.
+    pub at_unix_ms: u64,
+    /// `hold`, `release`, `delete`, `expire`, `trim`, `update` or `settings`.
+    pub action: String,
+    /// The recording, unless the entry is about settings.
+    pub broadcast: Option<u64>,
+    /// The caller of the API, or `retention`.
+    pub by: String,
+    /// The reason that was given.
+    pub reason: Option<String>,
+    /// The values that were set, or what was removed.
+    #[schema(value_type = Object)]
+    pub detail: Value,
+}
+
+/// The state of the catalog of recordings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordingCatalog {
+    /// Whether it has all recordings. Until then, lists are read from the store.
+    pub complete: bool,
+    /// Recordings that a running rebuild has visited.
+    pub visited: Option<u64>,
+}
+
+/// A request to rebuild the catalog.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewRecordingCatalog {
+    /// Also compare the index of each recording with a listing of its objects.
+    #[serde(default)]
+    pub verify: bool,
 }
 
 /// The effective recording settings of a room.
@@ -45,6 +217,10 @@ pub struct RecordingSettings {
     pub enabled: bool,
     /// Retention, in seconds; 0 keeps recordings indefinitely.
     pub retention_s: u64,
+    /// The visibility of recordings without their own.
+    #[serde(default)]
+    #[schema(value_type = format::RecordingVisibility)]
+    pub visibility: String,
 }
 
 /// A change of a room's recording settings. Absent fields keep their value.
@@ -56,6 +232,14 @@ pub struct NewRecordingSettings {
     /// Retention, in seconds; 0 keeps recordings indefinitely.
     #[schema(value_type = Option<format::Unsigned>)]
     pub retention_s: Option<u64>,
+    /// The visibility of recordings without their own; `inherit` for that of the app.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::VisibilityChoice>)]
+    pub visibility: Option<String>,
+    /// The reason, for the audit trail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<format::Reason>)]
+    pub reason: Option<String>,
 }
 
 /// A request for a clip.

@@ -136,7 +136,7 @@ pub struct Upgrade {
 /// A fault of a node that needs an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeFault {
-    /// `ledger`, `recordings`, `backup` or `config`.
+    /// `ledger`, `recordings`, `recorder`, `store`, `backup` or `config`.
     pub subject: String,
     /// Description and remedy. The wording may change.
     pub detail: String,

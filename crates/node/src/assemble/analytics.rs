@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use audience::{Locator, Tracker};
 use events::{Recorder, RecorderTask};
 use export::{Exporter, ParquetFiles, Sink};
-use recording::{chat::Message, library::Library, store::Store};
+use recording::{chat::Message, library::Library};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::Plan;
@@ -33,7 +33,7 @@ impl Analytics {
         plan: &Plan,
         config: &Config,
         ledger: &Ledger,
-        library: Option<&Library>,
+        library: Option<Arc<Library>>,
         metrics: &NodeMetrics,
     ) -> anyhow::Result<Self> {
         let (recorder, delivery) = Recorder::with_limits(ledger.client(), QUEUE, PATIENCE);
@@ -58,11 +58,10 @@ impl Analytics {
             tasks.extend(tracker.clone().map(Tracker::run));
         }
         let exporter = Exporter::new(ledger.store(), plan.id.clone(), &metrics.registry)?;
-        let objects = library.map(|library| library.store().clone());
         if config.names_itself_for_ledger() {
             config.export.clickhouse().context("export.clickhouse.url")?;
         }
-        tasks.spawn(export(exporter, config.export.clone(), objects, ledger.keeper().is_open()));
+        tasks.spawn(export(exporter, config.export.clone(), library, ledger.keeper().is_open()));
         Ok(Self { tracker, delivery, tasks })
     }
 
@@ -80,15 +79,15 @@ impl Analytics {
 async fn export(
     mut exporter: Exporter,
     export: Export,
-    objects: Option<Store>,
+    library: Option<Arc<Library>>,
     mut is_open: watch::Receiver<Option<bool>>,
 ) {
     let erase_every = *export.erasure_interval;
     while is_open.wait_for(|is_open| *is_open == Some(true)).await.is_ok() {
-        if let Some(store) = &objects {
-            exporter.add(replays(store.clone()), None, erase_every);
+        if let Some(library) = &library {
+            exporter.add(replays(Arc::clone(library)), None, erase_every);
             if export.parquet {
-                let files = Sink::Parquet(ParquetFiles::new(store));
+                let files = Sink::Parquet(ParquetFiles::new(library.store()));
                 exporter.add(files, Some(*export.parquet_interval), erase_every);
             }
         }
@@ -109,11 +108,12 @@ async fn export(
     }
 }
 
-fn replays(store: Store) -> Sink {
+fn replays(library: Arc<Library>) -> Sink {
     Sink::Replays(Box::new(move |erasures| {
-        let store = store.clone();
+        let (library, users) =
+            (Arc::clone(&library), Vec::from_iter(erasures.users().map(str::to_owned)));
         let is_erased =
             move |message: &Message| erasures.covers(&message.user, message.at_ms.cast_signed());
-        Box::pin(async move { recording::chat::erase(&store, is_erased).await })
+        Box::pin(async move { recording::chat::erase(&library, &users, is_erased).await })
     }))
 }

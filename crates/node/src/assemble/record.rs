@@ -5,9 +5,11 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use edge::{Edge, upstream::Upstreams};
 use futures_util::future::BoxFuture;
+use hooks::Hooks;
 use origin::Origin;
 use recording::{
-    identity::{Claim, Verifier},
+    coverage::Coverage,
+    identity::{self, Claim, Identity, Verifier},
     library::Library,
     recorder::Recorder,
     spool::Spool,
@@ -15,7 +17,7 @@ use recording::{
     thumbnail::Thumbnails,
 };
 use tokio_util::task::AbortOnDropHandle;
-use wire::events::{Cursor, EventFilter, MAX_PAGE, Record};
+use wire::events::{Cursor, EventFilter, MAX_PAGE, Record, Request, Response};
 
 use super::ledger::Ledger;
 use super::{Plan, RoleParts};
@@ -26,7 +28,7 @@ pub(super) struct Recording {
     pub(super) library: Option<Arc<Library>>,
     pub(super) recorder: Option<Recorder>,
     pub(super) thumbnails: Option<Arc<Thumbnails>>,
-    _snapshots: Option<AbortOnDropHandle<()>>,
+    _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 /// Whether this node records.
@@ -37,8 +39,15 @@ pub(super) fn is_recorder(plan: &Plan, config: &Config) -> bool {
 }
 
 /// The recordings in `store`.
-pub(super) fn library(store: Store, config: &Config, ledger: &Ledger) -> Arc<Library> {
-    Library::new(store, config.record.policy(), Arc::new(Events(ledger.client())))
+pub(super) fn library(
+    store: Store,
+    config: &Config,
+    ledger: &Ledger,
+    client: &cluster::Client,
+    hooks: Option<Hooks>,
+) -> Arc<Library> {
+    let cluster = Cluster { events: ledger.client(), client: client.clone(), hooks };
+    Library::new(store, config.record.policy(), Arc::new(cluster))
 }
 
 /// Closes the store until the returned verifier has found it to be the cluster's.
@@ -90,19 +99,55 @@ pub(super) fn start(
             AbortOnDropHandle::new(tokio::spawn(made.report(hooks, move || rooms.feeds())))
         });
     }
-    Ok(Recording { library: parts.library.cloned(), recorder, thumbnails, _snapshots: snapshots })
+    let mut tasks = Vec::from_iter(snapshots);
+    if let Some((library, rooms)) = parts.library.zip(origin.map(Origin::rooms)) {
+        let coverage = Coverage::new(Arc::clone(library), parts.client.clone(), registry)?;
+        tasks.push(AbortOnDropHandle::new(tokio::spawn(coverage.run(move || rooms.feeds()))));
+    }
+    Ok(Recording { library: parts.library.cloned(), recorder, thumbnails, _tasks: tasks })
 }
 
-struct Events(events::Client);
+struct Cluster {
+    events: events::Client,
+    client: cluster::Client,
+    hooks: Option<Hooks>,
+}
 
-impl recording::chat::Events for Events {
-    fn page<'a>(
+impl recording::catalog::Cluster for Cluster {
+    fn events<'a>(
         &'a self,
         filter: &'a EventFilter,
         after: Option<Cursor>,
     ) -> BoxFuture<'a, recording::Result<Vec<Record>>> {
         Box::pin(async move {
-            self.0.export(filter, after, MAX_PAGE).await.map_err(recording::Error::unavailable)
+            self.events.export(filter, after, MAX_PAGE).await.map_err(recording::Error::unavailable)
         })
+    }
+
+    fn request(&self, request: Request) -> BoxFuture<'_, recording::Result<Response>> {
+        Box::pin(async {
+            self.events.catalog(request).await.map_err(recording::Error::unavailable)
+        })
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.client.facts().borrow().as_ref().is_some_and(|facts| facts.is_upgraded())
+    }
+
+    fn store_id(&self) -> String {
+        let identity = self
+            .client
+            .facts()
+            .borrow()
+            .as_ref()
+            .and_then(|facts| facts.get(identity::NAME).ok()?);
+        identity.map(|identity: Identity| identity.id).unwrap_or_default()
+    }
+
+    fn notify(&self, room: &wire::RoomId, detail: serde_json::Value) {
+        let event = hooks::Event::new(hooks::Kind::Recording, room.app(), room.name());
+        if let Some(hooks) = &self.hooks {
+            hooks.notify(hooks::Event { detail: Some(detail), ..event });
+        }
     }
 }

@@ -7,7 +7,7 @@ use recording::store::{Bucket, Credentials, Disk, Store, WebIdentity};
 use crate::config::{Config, RecordStore};
 
 /// Opens the store, if there is one. A bucket need not be reachable.
-pub(super) fn store(config: &Config, registry: &Registry) -> anyhow::Result<Option<Store>> {
+pub(crate) fn store(config: &Config, registry: &Registry) -> anyhow::Result<Option<Store>> {
     let record = &config.record;
     let store = match &record.store {
         RecordStore::Off => return Ok(None),

@@ -14,11 +14,12 @@ use crate::config::Config;
 /// Subject of the faults of settings.
 const NAME: &str = "config";
 /// Subjects of all faults; the labels of their metric.
-const SUBJECTS: [&str; 5] = [
+const SUBJECTS: [&str; 6] = [
     NAME,
     ledger::NAME,
     ledger::backups::NAME,
     recording::identity::NAME,
+    recording::coverage::NAME,
     recording::identity::HEALTH,
 ];
 /// Interval at which the age of the facts and the faults are read.

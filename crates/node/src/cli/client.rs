@@ -27,6 +27,8 @@ use crate::{
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest response, in bytes: a page of rooms is some 100 KiB.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
+/// Time limit for a part of a recording: before the first, the node reads the index of all of it.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time limit for a backup, and its largest size.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_BACKUP_BYTES: usize = wire::control::MAX_SNAPSHOT_BYTES;
@@ -133,14 +135,53 @@ impl Client {
         self.runtime.block_on(async { tokio::time::sleep(time).await });
     }
 
+    /// `DELETE path`, with the response if it says that the deletion is not finished.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub(super) fn delete_pending<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> anyhow::Result<Option<T>> {
+        let response = self.send_within(
+            Method::DELETE,
+            path,
+            Vec::new(),
+            None,
+            BACKUP_TIMEOUT,
+            MAX_RESPONSE_BYTES,
+        )?;
+        let is_pending = response.status() == StatusCode::ACCEPTED;
+        Ok(is_pending.then(|| serde_json::from_slice(response.body())).transpose()?)
+    }
+
+    /// `GET path` for a range of bytes.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub(super) fn get_range(
+        &self,
+        path: &str,
+        range: std::ops::Range<u64>,
+    ) -> anyhow::Result<Response<Bytes>> {
+        let range = Some(format!("bytes={}-{}", range.start, range.end - 1));
+        self.send_within(Method::GET, path, Vec::new(), range, DOWNLOAD_TIMEOUT, MAX_RESPONSE_BYTES)
+    }
+
     /// A backup, and the log index it is of.
     ///
     /// # Errors
     /// As [`Client::get`].
     pub(super) fn backup(&self) -> anyhow::Result<(u64, Vec<u8>)> {
         let path = "/api/v1/cluster/backup";
-        let response =
-            self.send_within(Method::GET, path, Vec::new(), BACKUP_TIMEOUT, MAX_BACKUP_BYTES)?;
+        let response = self.send_within(
+            Method::GET,
+            path,
+            Vec::new(),
+            None,
+            BACKUP_TIMEOUT,
+            MAX_BACKUP_BYTES,
+        )?;
         let revision =
             response.headers().get(REVISION_HEADER).and_then(|value| value.to_str().ok());
         let revision = revision.and_then(|text| text.parse().ok());
@@ -151,7 +192,7 @@ impl Client {
     }
 
     fn send(&self, method: Method, path: &str, body: Vec<u8>) -> anyhow::Result<Bytes> {
-        Ok(self.send_within(method, path, body, TIMEOUT, MAX_RESPONSE_BYTES)?.into_body())
+        Ok(self.send_within(method, path, body, None, TIMEOUT, MAX_RESPONSE_BYTES)?.into_body())
     }
 
     fn send_within(
@@ -159,6 +200,7 @@ impl Client {
         method: Method,
         path: &str,
         body: Vec<u8>,
+        range: Option<String>,
         limit: Duration,
         max_bytes: usize,
     ) -> anyhow::Result<Response<Bytes>> {
@@ -168,6 +210,9 @@ impl Client {
             .method(method)
             .uri(&*self.url.with_path_suffix(path))
             .header(header::CONTENT_TYPE, "application/json");
+        if let Some(range) = range {
+            request = request.header(header::RANGE, range);
+        }
         if let Some(token) = &self.token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.reveal()));
         }

@@ -1,29 +1,50 @@
-//! `tidewater recording`: recordings, their settings, holds and erasure.
+//! `tidewater recording`: recordings, their settings, holds, erasure and export.
+
+mod export;
+pub(super) mod retention;
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use media::playlist::format::Utc;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use wire::RoomId;
 
-use super::{Ask, client::Client, table::table};
-use crate::{
-    admin::view::{NewRecordingSettings, Recording, RecordingSettings, Recordings},
-    config::{Sources, types},
+use self::retention::Preview;
+use super::{
+    Ask,
+    client::Client,
+    table::{or_dash, printable, table},
 };
+use crate::{
+    admin::view::{
+        NewRecordingCatalog, NewRecordingSettings, PendingErasure, Recording, RecordingAudit,
+        RecordingAuditEntry, RecordingCatalog, RecordingChange, RecordingSettings, Recordings,
+    },
+    config::{Sources, timestamp, types},
+};
+
+const VISIBILITIES: [&str; 3] = ["public", "private", "inherit"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// List recordings, the newest of a room first
-    List {
-        /// Only those of this room, as app/name
-        #[arg(value_parser = RoomId::parse)]
-        room: Option<RoomId>,
-        #[command(flatten)]
-        ask: Ask,
-    },
+    List(List),
     /// Show one recording
     Show(One),
+    /// Set the title or the visibility of a recording
+    Set {
+        #[command(flatten)]
+        one: One,
+        /// The title; empty for none
+        #[arg(long, required_unless_present = "visibility")]
+        title: Option<String>,
+        /// Who may watch it; inherit follows its room
+        #[arg(long, value_parser = VISIBILITIES)]
+        visibility: Option<String>,
+        #[command(flatten)]
+        why: Why,
+    },
     /// Place a legal hold: neither retention nor `delete` removes the recording
     Hold {
         #[command(flatten)]
@@ -31,11 +52,62 @@ pub(super) enum Command {
         /// Release the hold
         #[arg(long)]
         release: bool,
+        #[command(flatten)]
+        why: Why,
     },
     /// Erase a recording and its clips for good
-    Delete(One),
-    /// Show or change whether a room is recorded, and for how long its recordings are kept
+    Delete {
+        #[command(flatten)]
+        one: One,
+        #[command(flatten)]
+        why: Why,
+    },
+    /// Write a recording to a folder: MP4, chat and checksums
+    Export(export::Export),
+    /// Show or change whether a room is recorded, who may watch its recordings, and for how long they are kept
     Settings(Settings),
+    /// List holds, deletions and changes of settings, the newest first
+    Audit {
+        /// The room, as app/name; without one, the cluster-wide settings
+        #[arg(value_parser = RoomId::parse)]
+        room: Option<RoomId>,
+        /// Only entries of this recording
+        broadcast: Option<u64>,
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Rebuild the catalog from the store, and wait for it
+    Reindex {
+        /// Also compare the index of each recording with a listing of its objects
+        #[arg(long)]
+        verify: bool,
+        #[command(flatten)]
+        ask: Ask,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct List {
+    /// Only those of this room, as app/name
+    #[arg(value_parser = RoomId::parse)]
+    room: Option<RoomId>,
+    /// Only those that end after this time, as in 2026-03-01 or 7d
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<u64>,
+    /// Only those that start before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<u64>,
+    /// Only those whose title contains this text
+    #[arg(long)]
+    title: Option<String>,
+    /// Only those under legal hold
+    #[arg(long)]
+    hold: bool,
+    /// Only those that have lost media
+    #[arg(long)]
+    incomplete: bool,
+    #[command(flatten)]
+    ask: Ask,
 }
 
 #[derive(Debug, Args)]
@@ -50,6 +122,13 @@ pub(super) struct One {
 }
 
 #[derive(Debug, Args)]
+pub(super) struct Why {
+    /// The reason, for the audit trail
+    #[arg(long)]
+    reason: Option<String>,
+}
+
+#[derive(Debug, Args)]
 pub(super) struct Settings {
     /// The room, as app/name
     #[arg(value_parser = RoomId::parse)]
@@ -60,34 +139,85 @@ pub(super) struct Settings {
     /// Time for which its recordings are kept, as in 90d; 0s is for ever
     #[arg(long, value_parser = types::duration)]
     retention: Option<Duration>,
-    /// Return to what the configuration says
+    /// Who may watch its recordings; inherit follows its app
+    #[arg(long, value_parser = VISIBILITIES)]
+    visibility: Option<String>,
+    /// Return to the configured switch and retention
     #[arg(long, conflicts_with_all = ["enabled", "retention"])]
     reset: bool,
+    #[command(flatten)]
+    preview: Preview,
+    #[command(flatten)]
+    why: Why,
     #[command(flatten)]
     ask: Ask,
 }
 
 pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
     match command {
-        Command::List { room, ask } => list(&Client::new(&ask, sources)?, room.as_ref(), &ask),
+        Command::List(wanted) => list(&Client::new(&wanted.ask, sources)?, &wanted),
         Command::Show(one) => one.show(&Client::new(&one.ask, sources)?),
-        Command::Hold { one, release } => {
-            let (client, path) = (Client::new(&one.ask, sources)?, one.path() + "/hold");
+        Command::Set { one, title, visibility, why } => {
+            let client = Client::new(&one.ask, sources)?;
+            client.patch::<Recording>(
+                &one.path(),
+                &RecordingChange { title, visibility, reason: why.reason },
+            )?;
+            one.show(&client)
+        }
+        Command::Hold { one, release, why } => {
+            let (client, path) =
+                (Client::new(&one.ask, sources)?, one.path() + "/hold" + &why.query());
             match release {
                 true => client.delete(&path)?,
                 false => drop(client.put::<Recording>(&path, &serde_json::json!({}))?),
             }
             one.show(&client)
         }
-        Command::Delete(one) => {
-            Client::new(&one.ask, sources)?.delete(&one.path())?;
+        Command::Delete { one, why } => {
+            match Client::new(&one.ask, sources)?.delete_pending(&(one.path() + &why.query()))? {
+                None => {}
+                Some(PendingErasure { locked_versions: 0 }) => {
+                    eprintln!("its objects are being deleted in the background");
+                }
+                Some(PendingErasure { locked_versions }) => {
+                    eprintln!(
+                        "warning: the bucket refuses to delete {locked_versions} versions; they are retried daily"
+                    );
+                }
+            }
             match one.ask.json {
                 true => println!("{}", serde_json::json!({ "deleted": one.broadcast })),
                 false => println!("{}: recording {} erased", one.room, one.broadcast),
             }
             Ok(())
         }
+        Command::Export(wanted) => export::execute(&wanted, sources),
         Command::Settings(wanted) => settings(wanted, sources),
+        Command::Audit { room, broadcast, ask } => {
+            audit(&Client::new(&ask, sources)?, room.as_ref(), broadcast, &ask)
+        }
+        Command::Reindex { verify, ask } => reindex(&Client::new(&ask, sources)?, verify, &ask),
+    }
+}
+
+fn time(text: &str) -> Result<u64, String> {
+    timestamp::parse(text, base::clock::unix_ms())
+}
+
+/// The query of the parameters that have a value.
+pub(super) fn query(parameters: &[(&str, Option<String>)]) -> String {
+    let present = parameters.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+    let pairs = present
+        .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)));
+    Vec::from_iter(pairs).join("&")
+}
+
+impl Why {
+    fn query(&self) -> String {
+        self.reason
+            .as_ref()
+            .map_or(String::new(), |_| format!("?{}", query(&[("reason", self.reason.clone())])))
     }
 }
 
@@ -100,14 +230,22 @@ impl One {
         let recording: Recording = client.get(&self.path())?;
         match self.ask.json {
             true => println!("{}", serde_json::to_string(&recording)?),
-            false => print_table(&[recording]),
+            false => print_details(recording),
         }
         Ok(())
     }
 }
 
-fn list(client: &Client, room: Option<&RoomId>, ask: &Ask) -> anyhow::Result<()> {
-    let filter = room.map_or(String::new(), |room| format!("room={room}"));
+fn list(client: &Client, wanted: &List) -> anyhow::Result<()> {
+    let (ask, flag) = (&wanted.ask, |is_set: bool| is_set.then(|| "true".to_owned()));
+    let filter = query(&[
+        ("room", wanted.room.as_ref().map(RoomId::to_string)),
+        ("since", wanted.since.map(|ms| Utc(ms).to_string())),
+        ("until", wanted.until.map(|ms| Utc(ms).to_string())),
+        ("title", wanted.title.clone()),
+        ("hold", flag(wanted.hold)),
+        ("incomplete", flag(wanted.incomplete)),
+    ]);
     let (mut all, mut after) = (Vec::new(), Some(String::new()));
     while let Some(from) = after {
         let page: Recordings = client.get(&format!("/api/v1/recordings?{filter}{from}"))?;
@@ -122,23 +260,130 @@ fn list(client: &Client, room: Option<&RoomId>, ask: &Ask) -> anyhow::Result<()>
 }
 
 fn settings(wanted: Settings, sources: Sources) -> anyhow::Result<()> {
-    let Settings { room, enabled, retention, reset, ask } = wanted;
+    let Settings { room, enabled, retention, visibility, reset, preview, why, ask } = wanted;
     let (client, path) = (Client::new(&ask, sources)?, format!("/api/v1/rooms/{room}/recording"));
+    let retention_s = retention.map(|time| time.as_millis().div_ceil(1000) as u64);
+    let tried = query(&[
+        ("room", Some(room.to_string())),
+        ("retention_s", retention_s.map(|s| s.to_string())),
+    ]);
+    if !preview.allows(&client, Some(&*tried).filter(|_| reset || retention.is_some()), ask.json)? {
+        return Ok(());
+    }
     if reset {
         client.delete(&path)?;
     }
-    let retention_s = retention.map(|time| time.as_millis().div_ceil(1000) as u64);
-    let now: RecordingSettings = match (enabled, retention_s) {
-        (None, None) => client.get(&path)?,
-        _ => client.put(&path, &NewRecordingSettings { enabled, retention_s })?,
+    let now: RecordingSettings = match (enabled, retention_s, &visibility) {
+        (None, None, None) => client.get(&path)?,
+        _ => client.put(
+            &path,
+            &NewRecordingSettings { enabled, retention_s, visibility, reason: why.reason },
+        )?,
     };
-    let state = if now.enabled { "recorded" } else { "not recorded" };
+    let private = if now.visibility == "private" { "; private" } else { "" };
+    let state = format!("{}{private}", if now.enabled { "recorded" } else { "not recorded" });
     match (ask.json, now.retention_s) {
         (true, _) => println!("{}", serde_json::to_string(&now)?),
         (false, 0) => println!("{room}: {state}; kept for ever"),
         (false, s) => println!("{room}: {state}; kept for {}", types::show(Duration::from_secs(s))),
     }
     Ok(())
+}
+
+fn audit(
+    client: &Client,
+    room: Option<&RoomId>,
+    broadcast: Option<u64>,
+    ask: &Ask,
+) -> anyhow::Result<()> {
+    let (room, broadcast) = (room.map(RoomId::to_string), broadcast.map(|it| it.to_string()));
+    let (mut all, mut after) = (Vec::new(), None);
+    loop {
+        let query =
+            query(&[("room", room.clone()), ("broadcast", broadcast.clone()), ("after", after)]);
+        let page: RecordingAudit = client.get(&format!("/api/v1/recordings/audit?{query}"))?;
+        all.extend(page.entries);
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    let row = |entry: &RecordingAuditEntry| {
+        let detail = Some(entry.detail.to_string()).filter(|detail| detail != "{}");
+        let (time, reason) = (Utc(entry.at_unix_ms).to_string(), or_dash(entry.reason.as_ref()));
+        [
+            time,
+            entry.action.clone(),
+            or_dash(entry.broadcast),
+            entry.by.clone(),
+            reason,
+            or_dash(detail),
+        ]
+    };
+    match ask.json {
+        true => println!("{}", serde_json::to_string(&all)?),
+        false => print!(
+            "{}",
+            table(
+                ["TIME", "ACTION", "BROADCAST", "BY", "REASON", "DETAIL"],
+                &Vec::from_iter(all.iter().map(row))
+            )
+        ),
+    }
+    Ok(())
+}
+
+fn reindex(client: &Client, verify: bool, ask: &Ask) -> anyhow::Result<()> {
+    const PATH: &str = "/api/v1/recordings/catalog";
+    let mut catalog: RecordingCatalog =
+        client.post(&format!("{PATH}/rebuild"), &NewRecordingCatalog { verify })?;
+    for second in (0_u64..).map(|quarter| quarter.is_multiple_of(20).then_some(quarter / 4)) {
+        if catalog.complete {
+            break;
+        }
+        if let Some(second @ 1..) = second {
+            eprintln!(
+                "{} recordings after {second} s; a recorder continues if you interrupt this",
+                catalog.visited.unwrap_or(0)
+            );
+        }
+        client.pause(Duration::from_millis(250));
+        catalog = client.get(PATH)?;
+    }
+    println!(
+        "{}",
+        if ask.json {
+            serde_json::to_string(&catalog)?
+        } else {
+            "the catalog is complete".to_owned()
+        }
+    );
+    Ok(())
+}
+
+/// The table of one recording, and below it what the table has no column for.
+fn print_details(one: Recording) {
+    print_table(std::slice::from_ref(&one));
+    if one.hold {
+        let (by, reason) = (or_dash(one.hold_by), or_dash(one.hold_reason));
+        println!(
+            "held since {} by {}: {}",
+            Utc(one.hold_unix_ms.unwrap_or(0)),
+            printable(&by),
+            printable(&reason)
+        );
+    }
+    if let Some(at_ms) = one.expires_unix_ms {
+        println!("expires {}", Utc(at_ms));
+    }
+    for range in one.missing {
+        println!(
+            "missing {} to {} ({})",
+            Utc(range.start_unix_ms),
+            Utc(range.end_unix_ms),
+            range.reason
+        );
+    }
 }
 
 fn print_table(recordings: &[Recording]) {
@@ -153,13 +398,28 @@ fn print_table(recordings: &[Recording]) {
             one.gaps.to_string(),
             if one.hold { "yes" } else { "no" }.to_owned(),
             one.playlist.clone(),
+            one.state.clone(),
+            one.visibility.clone(),
+            or_dash(one.title.as_ref()),
         ]
     };
     let rows: Vec<_> = recordings.iter().map(row).collect();
     print!(
         "{}",
         table(
-            ["ROOM", "BROADCAST", "START", "DURATION", "SIZE", "GAPS", "HOLD", "PLAYLIST"],
+            [
+                "ROOM",
+                "BROADCAST",
+                "START",
+                "DURATION",
+                "SIZE",
+                "GAPS",
+                "HOLD",
+                "PLAYLIST",
+                "STATE",
+                "VISIBILITY",
+                "TITLE"
+            ],
             &rows
         )
     );

@@ -18,7 +18,9 @@ use tracing::{info, warn};
 use super::{POLL, Shared, Stream};
 use crate::Result;
 use crate::names::RecordingId;
+use crate::outline::Broadcast;
 use crate::pack::Segment;
+use crate::pauses::{OPEN, Pause, Switch};
 use crate::spool::Spooled;
 
 /// Interval at which the feed is read.
@@ -27,10 +29,15 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const MAX_FETCHES: usize = 16;
 /// Time without a segment after which the subscription is renewed: an edge gives up on a room without a home.
 const RESUBSCRIBE: Duration = Duration::from_secs(15);
+/// Time after which a cover is taken, and between attempts.
+const COVER_AFTER: Duration = Duration::from_secs(2);
+const COVER_ATTEMPTS: u8 = 5;
+/// Longest live window into which a capture looks back.
+const MAX_LOOK_BACK_MS: u64 = 600_000;
 
 /// Records the broadcast whenever its room is switched on, until `stop`.
 pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: CancellationToken) {
-    let (switch, enabled) = watch::channel(false);
+    let (switch, enabled) = watch::channel(None);
     let mut capture = Capture {
         shared: &shared,
         id: &id,
@@ -39,22 +46,61 @@ pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: Cancellation
         fetches: JoinSet::new(),
         is_failing: false,
         is_flushed: true,
+        since_ms: 0,
     };
     tokio::select! {
         () = follow_switch(&shared, &id, switch) => {}
-        () = capture.run(enabled, &stop) => {}
+        () = take_cover(&shared, &id, enabled.clone()) => {}
+        () = capture.run(enabled.clone(), &stop) => {}
     }
 }
 
-async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<bool>) {
+/// Offers a picture from the first seconds of the recording. Never resolves.
+async fn take_cover(shared: &Shared, id: &RecordingId, enabled: watch::Receiver<Option<u64>>) {
+    let mut attempts = 0;
+    while attempts < COVER_ATTEMPTS {
+        sleep(COVER_AFTER).await;
+        if enabled.borrow().is_some() {
+            attempts += 1;
+            if let Some(jpeg) = shared.source.cover(&id.room).await {
+                shared.uploader.offer_cover(id, jpeg);
+                break;
+            }
+        }
+    }
+    std::future::pending::<()>().await;
+}
+
+/// Publishes the time from which media may be recorded; none while the room is switched off.
+async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<Option<u64>>) {
     let mut watch = shared.client.watch_room(&id.room);
     // A control node that has not seen the broadcast begin may lack a switch that was set before it.
     let mut revision = watch.heard().await.max(id.broadcast);
+    let mut off = None::<Pause>;
     loop {
         let policy_changed = shared.library.policy_changed();
-        match shared.library.policy().records(&shared.client, &id.room, revision).await {
-            Ok(enabled) => {
-                switch.send_replace(enabled);
+        match Switch::read(&shared.client, &id.room, revision).await {
+            Ok(read) => {
+                let is_on = read.enabled.unwrap_or(shared.library.policy().selects(&id.room));
+                let since_ms = is_on.then(|| read.resumed_ms().unwrap_or(0));
+                // A change of the rules pauses a room without a record.
+                let now_ms = base::clock::unix_ms();
+                let mut pauses = read.pauses;
+                if is_on {
+                    pauses.retain(|pause| pause.until_ms != OPEN);
+                    pauses.extend(off.take().map(|pause| Pause { until_ms: now_ms, ..pause }));
+                } else {
+                    let from_ms = if switch.borrow().is_some() { now_ms } else { 0 };
+                    pauses.push(*off.get_or_insert(Pause {
+                        from_ms,
+                        until_ms: OPEN,
+                        is_explicit: false,
+                    }));
+                }
+                if is_on || switch.borrow().is_some() {
+                    shared.uploader.note(id, &Broadcast { pauses, ..Broadcast::default() });
+                }
+                switch.send_replace(since_ms);
                 tokio::select! {
                     heard = watch.heard() => revision = heard,
                     () = policy_changed => {}
@@ -76,12 +122,14 @@ struct Capture<'a> {
     is_failing: bool,
     /// No segment of the publisher was spooled since the last flush.
     is_flushed: bool,
+    /// Segments that start earlier fall into a pause.
+    since_ms: u64,
 }
 
 impl Capture<'_> {
-    async fn run(&mut self, mut enabled: watch::Receiver<bool>, stop: &CancellationToken) {
-        let spool = &self.shared.spool;
-        while stop.run_until_cancelled(enabled.wait_for(|enabled| *enabled)).await.is_some() {
+    async fn run(&mut self, mut enabled: watch::Receiver<Option<u64>>, stop: &CancellationToken) {
+        let spool = &self.shared.uploader.spool;
+        while stop.run_until_cancelled(enabled.wait_for(Option::is_some)).await.is_some() {
             if let Some(stream) = self.subscribe(stop).await {
                 info!(recording = %self.id, "recording started");
                 spool.metrics.rooms.inc();
@@ -90,6 +138,9 @@ impl Capture<'_> {
                 spool.metrics.rooms.dec();
                 info!(recording = %self.id, is_complete, "recording stopped");
                 if is_complete {
+                    self.shared
+                        .uploader
+                        .note(self.id, &Broadcast { has_ended: true, ..Broadcast::default() });
                     return stop.cancelled().await;
                 }
                 self.window_start = None;
@@ -108,12 +159,14 @@ impl Capture<'_> {
     async fn follow(
         &mut self,
         mut stream: Box<dyn Stream>,
-        enabled: &watch::Receiver<bool>,
+        enabled: &watch::Receiver<Option<u64>>,
         stop: &CancellationToken,
     ) -> bool {
         let mut progress = (None, Instant::now());
         loop {
-            let is_last = stop.is_cancelled() || stream.is_retired() || !*enabled.borrow();
+            let since_ms = *enabled.borrow();
+            self.since_ms = since_ms.unwrap_or(self.since_ms);
+            let is_last = stop.is_cancelled() || stream.is_retired() || since_ms.is_none();
             let manifest = stream.feed().manifest();
             if manifest.is_playable() && manifest.header().generation != self.id.broadcast {
                 return false;
@@ -121,12 +174,12 @@ impl Capture<'_> {
             let missing = self.collect(&*stream, &manifest).await;
             let is_complete = missing == 0 && manifest.status() == Status::Ended;
             if is_last || is_complete {
-                self.shared.spool.metrics.lost_segments.inc_by(missing);
+                self.shared.uploader.spool.metrics.lost_segments.inc_by(missing);
                 return is_complete;
             }
             // The replay does not wait for the end of the publisher's grace time.
             if manifest.status() != Status::Live && !self.is_flushed {
-                self.shared.spool.flush(self.id);
+                self.shared.uploader.spool.flush(self.id);
                 self.is_flushed = true;
             }
             if progress.0 != Some(manifest.head()) {
@@ -149,6 +202,13 @@ impl Capture<'_> {
         for meta in manifest.segments().iter().filter(|meta| meta.duration.is_some()) {
             let (msn, epoch) = (meta.open.msn, meta.name_epoch());
             if self.spooled.get(&msn) == Some(&epoch) {
+                continue;
+            }
+            // A home's clock may be behind that of the pause; nothing that arrives later is left out for that.
+            if meta.open.pdt_ms < self.since_ms
+                && base::clock::unix_ms() < self.since_ms + MAX_LOOK_BACK_MS
+            {
+                self.spooled.insert(msn, epoch);
                 continue;
             }
             let Lookup::Ready(parts) = stream.feed().segment(epoch, msn) else {
@@ -179,7 +239,12 @@ impl Capture<'_> {
         let done = std::mem::replace(&mut self.spooled, listed).len() as u64;
         // A home without a past skips numbers.
         if let Some((before, _)) = self.window_start.filter(|(_, known)| *known >= epoch) {
-            self.shared.spool.metrics.lost_segments.inc_by(start.0.saturating_sub(before.0 + done));
+            self.shared
+                .uploader
+                .spool
+                .metrics
+                .lost_segments
+                .inc_by(start.0.saturating_sub(before.0 + done));
         }
         self.window_start = Some((start, manifest.last().map_or(epoch, |last| last.open.epoch)));
     }
@@ -193,7 +258,7 @@ impl Capture<'_> {
         if let Some((mut segment, init)) = Segment::of(meta) {
             segment.filler = status != Status::Live && is_still(parts);
             let bytes = crate::pack::render(parts)?;
-            self.shared.spool.append(self.id, &Spooled { segment, init, bytes }).await?;
+            self.shared.uploader.spool.append(self.id, &Spooled { segment, init, bytes }).await?;
             self.is_flushed &= segment.filler;
         }
         self.spooled.insert(meta.open.msn, meta.name_epoch());

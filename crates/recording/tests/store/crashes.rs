@@ -5,10 +5,8 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use recording::deletion;
 use rustix::process::{Signal, getpid, kill_process};
 
 use crate::Fixture;
@@ -73,15 +71,15 @@ async fn spooled_segments_survive_any_kill() -> Result<()> {
 async fn sweep_finishes_an_interrupted_erasure() -> Result<()> {
     if let Some(dir) = as_child() {
         let fixture = Fixture::open(&dir)?;
-        return Ok(deletion::erase(&fixture.store, &fixture.id, 0).await?);
+        return Ok(fixture.erase(0).await?);
     }
-    for nth in 1..4 {
+    for nth in 4..6 {
         let dir = tempfile::tempdir()?;
         let fixture = Fixture::open(dir.path())?;
         fixture.record(9..11, 5).await?;
         assert!(!run_child(dir.path(), nth)?.status.success());
         assert_eq!(fixture.stored().await?, []);
-        deletion::expire(&fixture.store, &fixture.id, Duration::ZERO, 0).await?;
+        fixture.visit(None, 0).await?;
         assert_eq!(fixture.files(), ["erased.json"]);
     }
     Ok(())

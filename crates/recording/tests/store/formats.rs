@@ -1,6 +1,7 @@
 //! Packs, names, playlists and MP4 files.
 
 use bytes::Bytes;
+use futures_util::TryStreamExt as _;
 use media::codec::Codec;
 use media::fmp4;
 use media::frame::Frame;
@@ -8,11 +9,12 @@ use media::manifest::{Config, PartNumber, TrackTimes};
 use media::track::{Params, Track, TrackId};
 use mp4_atom::{Decode as _, Ftyp, Moov};
 use proptest::prelude::*;
-use recording::names::{ClipId, Object};
+use recording::names::{ClipId, Object, init_hash};
 use recording::pack::{self, Digest, Segment};
-use recording::playlist;
+use recording::spool::Spooled;
+use recording::{download, playlist};
 
-use crate::{START_MS, segment};
+use crate::{Fixture, START_MS, segment};
 
 proptest! {
     #[test]
@@ -85,12 +87,12 @@ fn dvr_window_ends_at_its_length_or_a_gap() {
 fn clip_starts_at_a_key_frame() {
     let segments = [0, 1, 2, 3, 4].map(|msn| Segment { independent: msn != 2, ..segment(msn, 5) });
     let clip = ClipId { broadcast: 5, start_ms: START_MS + 2_500, duration_ms: 1_000 };
-    assert_eq!(playlist::clip(&segments, clip), Ok(&segments[1..4]));
+    assert_eq!(playlist::span(&segments, &playlist::span_of(clip).unwrap()), Ok(&segments[1..4]));
 }
 
 /// As when a publisher returns before its held picture has ended.
-#[test]
-fn mp4_shortens_a_sample_that_overlaps() -> anyhow::Result<()> {
+#[tokio::test]
+async fn mp4_shortens_a_sample_that_overlaps() -> anyhow::Result<()> {
     let params = Params::Audio { sample_rate: 48_000, channels: 2, frame_samples: 1024 };
     let (id, config) = (TrackId::Audio, Bytes::from_static(&[0x11, 0x90]));
     let config = Config {
@@ -98,15 +100,24 @@ fn mp4_shortens_a_sample_that_overlaps() -> anyhow::Result<()> {
         tracks: vec![Track { id, codec: Codec::Aac, timescale: 48_000, config, params }],
     };
     let at = |ticks| TrackTimes { video: None, audio: Some(ticks) };
-    let mut segments = Vec::new();
+    let (dir, init) = (tempfile::tempdir()?, fmp4::init(&config)?);
+    let fixture = Fixture::open(dir.path())?;
     for (msn, dts) in [(1, 48_000), (2, 72_000)] {
         let frame = Frame { track: id, dts, cts: 0, key: true, payload: "x".into() };
-        segments.push((
-            segment(msn, 5),
-            fmp4::part(&config, PartNumber(msn), at(dts), at(dts + 48_000), &[frame])?,
-        ));
+        let bytes = fmp4::part(&config, PartNumber(msn), at(dts), at(dts + 48_000), &[frame])?;
+        let segment =
+            Segment { init: init_hash(&fmp4::init_name(&init)).unwrap(), ..segment(msn, 5) };
+        fixture
+            .uploader
+            .spool
+            .append(&fixture.id, &Spooled { segment, init: init.clone(), bytes })
+            .await?;
     }
-    let file = recording::mp4::remux(&fmp4::init(&config)?, &segments)?.concat();
+    fixture.upload().await?;
+    let library = fixture.library();
+    let files =
+        download::files(&library, library.recording(&fixture.id).await?, 0..u64::MAX, None).await?;
+    let file = files[0].read(&library, 0..u64::MAX).await?.try_collect::<Vec<_>>().await?.concat();
     let mut rest = &file[..];
     Ftyp::decode(&mut rest)?;
     assert_eq!(Moov::decode(&mut rest)?.trak[0].mdia.mdhd.duration, 72_000);

@@ -7,9 +7,9 @@ use recording::Error;
 use recording::cache::{Cache, Keep};
 use recording::pack::Segment;
 use recording::spool::Spooled;
-use wire::events::{Detail, Event, EventKind, Record};
+use wire::events::EventKind;
 
-use crate::{Fixture, START_MS, content, segment};
+use crate::{Fixture, START_MS, content, event, said, segment};
 
 #[tokio::test]
 async fn later_home_voids_segments_of_the_earlier() -> Result<()> {
@@ -32,7 +32,7 @@ async fn clock_jumps_keep_the_order() -> Result<()> {
             init: "init".into(),
             bytes: content(msn, 5),
         };
-        fixture.spool.append(&fixture.id, &spooled).await?;
+        fixture.uploader.spool.append(&fixture.id, &spooled).await?;
     }
     fixture.upload().await?;
     assert_eq!(fixture.stored().await?, [(1, 5), (2, 5), (3, 5), (4, 5)]);
@@ -44,13 +44,13 @@ async fn damaged_objects_are_never_served() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let fixture = Fixture::open(dir.path())?;
     fixture.record(9..11, 5).await?;
-    let pack = fixture.folder.join(&fixture.files()[0]);
+    let pack = fixture.folder.join(&fixture.packs()[0]);
     let mut bytes = fs::read(&pack)?;
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&pack, &bytes)?;
     assert_eq!(fixture.stored().await, Err(Error::Damaged("segment")));
     fs::write(&pack, &bytes[..bytes.len() - 1])?;
-    fs::write(fixture.folder.join("packs.index"), "TWP1")?;
+    fs::write(fixture.folder.join("outline.v1"), "TWP1")?;
     assert_eq!(fixture.stored().await?, [(9, 5)]);
     // The other recorder replaces a partial object.
     fixture.record(9..11, 5).await?;
@@ -83,15 +83,15 @@ async fn replay_has_names_and_omits_what_moderators_removed() -> Result<()> {
         (act, "m", r#"{"action":"delete","target":"g2"}"#),
         (act, "m", r#"{"action":"ban","target":"troll 2001:db8::1"}"#),
     ];
-    let records = events.into_iter().zip(0..).map(|((kind, user, detail), id)| {
-        let (at_unix_ms, user) = (START_MS + 500 + id, wire::events::Id::clip(user));
-        let (client_info, detail) = (Default::default(), Detail::clip(detail));
-        let cursor = wire::events::Cursor { at_unix_ms, is_event: kind != gift, id };
-        let event = Event { kind, at_unix_ms, room: None, user, client_info, detail };
-        Record { cursor, node: None, event }
-    });
-    let messages = fixture.library(records.collect()).chat(&fixture.id).await?;
-    let shown = Vec::from_iter(messages.iter().map(|it| (it.user.as_str(), it.name.as_deref())));
+    let records = events
+        .into_iter()
+        .zip(0..)
+        .map(|((kind, user, detail), id)| event(kind, user, START_MS + 500 + id, detail));
+    *fixture.cluster.events.lock() = records.collect();
+    let messages = fixture.chat().await?;
+    let shown = Vec::from_iter(
+        messages.iter().filter(|it| !it.removed).map(|it| (it.user.as_str(), it.name.as_deref())),
+    );
     assert_eq!(shown, [("ann", Some("Ann")), ("troll", Some("Giver"))]);
     Ok(())
 }
@@ -101,19 +101,12 @@ async fn archived_chat_outlives_the_events() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let fixture = Fixture::open(dir.path())?;
     fixture.record(0..2, 5).await?;
-    let event = Event {
-        kind: EventKind::CHAT,
-        at_unix_ms: START_MS + 500,
-        room: None,
-        user: Default::default(),
-        client_info: Default::default(),
-        detail: Detail::new(r#"{"id":"k-1","text":"hello"}"#.to_owned())?,
-    };
-    let library = fixture.library(vec![Record { cursor: Default::default(), node: None, event }]);
     // Not while moderators may still remove messages.
     for (now_ms, archived) in [(START_MS + 10_000, 0), (START_MS + 400_000, 1)] {
-        library.archive(&fixture.id, now_ms).await?;
-        assert_eq!(fixture.library(Vec::new()).chat(&fixture.id).await?.len(), archived);
+        *fixture.cluster.events.lock() = vec![said("ann", START_MS + 500, "hello")];
+        fixture.visit(None, now_ms).await?;
+        fixture.cluster.events.lock().clear();
+        assert_eq!(fixture.chat().await?.len(), archived);
     }
     Ok(())
 }

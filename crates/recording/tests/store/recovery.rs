@@ -5,11 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
-use recording::deletion::{expire, set_hold};
-use recording::index::Index;
 use recording::pack::{MAX_SEGMENTS, Segment};
 use recording::spool::Spooled;
-use recording::upload::upload_due;
 
 use crate::{Fixture, START_MS, content, segment};
 
@@ -18,10 +15,6 @@ fn spool_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     files.sort();
     Ok(files)
-}
-
-fn packs(fixture: &Fixture) -> Vec<String> {
-    fixture.files().into_iter().filter(|name| name.ends_with(".pack")).collect()
 }
 
 #[tokio::test]
@@ -37,7 +30,7 @@ async fn damaged_spool_files_cost_only_their_segments() -> Result<()> {
     fs::write(&foreign, "x")?;
     // What an earlier process left is due without a flush.
     let restarted = Fixture::open(dir.path())?;
-    upload_due(&restarted.spool, &restarted.store).await?;
+    restarted.uploader.upload_due().await?;
     assert_eq!(restarted.stored().await?, [(0, 5), (3, 5)]);
     assert_eq!(spool_files(dir.path())?, [foreign]);
     Ok(())
@@ -52,7 +45,7 @@ async fn segments_stay_spooled_while_the_store_fails() -> Result<()> {
     assert!(fixture.record(9..11, 5).await.is_err());
     assert_eq!(spool_files(dir.path())?.len(), 2);
     fs::remove_file(obstacle)?;
-    upload_due(&fixture.spool, &fixture.store).await?;
+    fixture.uploader.upload_due().await?;
     assert_eq!(fixture.stored().await?, [(9, 5), (10, 5)]);
     assert!(spool_files(dir.path())?.is_empty());
     Ok(())
@@ -63,14 +56,14 @@ async fn two_recorders_write_the_same_packs() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let first = Fixture::open(dir.path())?;
     first.record(8..12, 5).await?;
-    let written = packs(&first);
+    let written = first.packs();
     assert_eq!(written.len(), 2, "cut at a multiple of 10 s");
     let second = Fixture::open(dir.path())?;
     for msn in [11, 8, 10, 9] {
         second.append(msn..msn + 1, 5).await?;
     }
     second.upload().await?;
-    assert_eq!(packs(&second), written);
+    assert_eq!(second.packs(), written);
     Ok(())
 }
 
@@ -81,10 +74,10 @@ async fn batch_with_too_many_segments_becomes_two_packs() -> Result<()> {
     for msn in 0..count {
         let segment = Segment { start_ms: START_MS + msn, duration: 90, ..segment(msn, 5) };
         let spooled = Spooled { segment, init: "i".into(), bytes: content(msn, 5) };
-        fixture.spool.append(&fixture.id, &spooled).await?;
+        fixture.uploader.spool.append(&fixture.id, &spooled).await?;
     }
     fixture.upload().await?;
-    assert_eq!(packs(&fixture).len(), 2);
+    assert_eq!(fixture.packs().len(), 2);
     assert_eq!(fixture.stored().await?, Vec::from_iter((0..count).map(|msn| (msn, 5))));
     Ok(())
 }
@@ -92,21 +85,18 @@ async fn batch_with_too_many_segments_becomes_two_packs() -> Result<()> {
 #[tokio::test]
 async fn listing_overrides_a_stale_or_damaged_index() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let fixture = Fixture::open(dir.path())?;
+    let fixture = Fixture::with(dir.path(), false)?;
     fixture.record(9..11, 5).await?;
     let saved = fixture.files().into_iter().find(|name| !name.ends_with(".pack"));
     let saved = fixture.folder.join(saved.expect("the last batch saves the index"));
-    let (earlier, stale) =
-        (Index::load(&fixture.store, &fixture.id, None).await?, fs::read(&saved)?);
-    let oldest = packs(&fixture).into_iter().find(|name| name.starts_with("9-"));
+    let stale = fs::read(&saved)?;
+    let oldest = fixture.packs().into_iter().find(|name| name.starts_with("9-"));
     fs::remove_file(fixture.folder.join(oldest.expect("named after its first segment")))?;
     fixture.record(20..21, 5).await?;
     for index in [&stale[..], &stale[..stale.len() / 2]] {
         fs::write(&saved, index)?;
         assert_eq!(fixture.stored().await?, [(10, 5), (20, 5)]);
     }
-    let refreshed = Index::load(&fixture.store, &fixture.id, Some(&earlier)).await?;
-    assert_eq!(refreshed.span_ms(), START_MS + 10_000..START_MS + 21_000);
     Ok(())
 }
 
@@ -116,12 +106,12 @@ async fn recording_expires_once_its_hold_is_released() -> Result<()> {
     let fixture = Fixture::open(dir.path())?;
     fixture.record(9..11, 5).await?;
     let sizes =
-        packs(&fixture).into_iter().map(|name| Ok(fixture.folder.join(name).metadata()?.len()));
+        fixture.packs().into_iter().map(|name| Ok(fixture.folder.join(name).metadata()?.len()));
     let bytes = sizes.sum::<Result<u64>>()?;
     let (hour, tomorrow_ms) = (Duration::from_secs(3600), base::clock::unix_ms() + 86_400_000);
     for (is_held, left) in [(true, bytes), (false, 0)] {
-        set_hold(&fixture.store, &fixture.id, is_held, 0).await?;
-        assert_eq!(expire(&fixture.store, &fixture.id, hour, tomorrow_ms).await?, left);
+        fixture.set_hold(is_held).await?;
+        assert_eq!(fixture.expire(hour, tomorrow_ms).await?, left);
     }
     assert!(fixture.files().is_empty());
     Ok(())

@@ -9,16 +9,21 @@ use std::time::Duration;
 use auth::Capability;
 use base::Protocol;
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use http::{HeaderValue, StatusCode};
 use media::feed::{Feed, Lookup};
 use media::manifest::{self, Manifest};
 use media::playlist::Form;
 use media::playlist::reload::ReloadQuery;
 use recording::cache::{Cache, Keep};
-use recording::library::{Library, MAX_PAGE, Summary};
+use recording::download::{self, response};
+use recording::library::Library;
 use recording::names::{ClipId, RecordingId, init_hash, number};
-use recording::{Error, Result, playlist, thumbnail};
+use recording::reader::Recording;
+use recording::visibility::Visibility;
+use recording::{Error, Result, chat, playlist, thumbnail};
 use serde_json::{Value, json};
+use std::ops::Range;
 use wire::RoomId;
 
 use super::rendering::Coding;
@@ -36,14 +41,18 @@ use crate::session::{Content, ViewError, Viewer};
 
 /// Size of the cache of playlists.
 const PLAYLIST_CACHE_BYTES: usize = 64 << 20;
+/// Size from which a playlist is compressed apart from the threads that serve viewers.
+const LARGE_PLAYLIST_BYTES: usize = 64 << 10;
+/// Spans of replays that are rendered at once. Viewers choose them freely, so they share no cached playlist.
+const MAX_SPANS: usize = 4;
 /// Lifetime of a rendered playlist.
 const PLAYLIST_TTL: Duration = Duration::from_millis(500);
 /// Lifetime of a thumbnail here; its home keeps it for the configured interval.
 const THUMBNAIL_TTL: Duration = Duration::from_secs(1);
 /// Lifetime of a status: every watch page polls it.
 const STATUS_TTL: Duration = Duration::from_secs(10);
-/// Messages in one answer.
-const CHAT_PAGE: usize = 500;
+/// Span of a replay that has a `from` and no `to`.
+const DEFAULT_SPAN_MS: u64 = 12 * 3_600_000;
 /// Stored media can be erased, so caches keep it for less time than live media.
 const ONE_HOUR: HeaderValue = HeaderValue::from_static("public, max-age=3600");
 
@@ -63,6 +72,10 @@ pub(crate) enum Resource {
     Replay(u64),
     /// `replay/{broadcast}.json`
     Chat(u64),
+    /// `replay/{broadcast}.mp4`
+    File(u64),
+    /// `replay/{broadcast}.jpg`
+    Cover(u64),
     /// `clips/{id}.m3u8`
     Clip(ClipId),
     /// `clips/{id}.mp4`
@@ -73,10 +86,10 @@ impl Resource {
     /// The content that it shows.
     pub(crate) fn content(self) -> Content {
         match self {
-            Self::Thumbnail | Self::Status | Self::Replays => Content::Summary,
+            Self::Thumbnail | Self::Status | Self::Replays | Self::Cover(_) => Content::Summary,
             Self::Dvr => Content::Dvr,
             Self::Replay(_) | Self::Chat(_) | Self::Clip(_) => Content::Replay,
-            Self::ClipFile(_) => Content::Download,
+            Self::File(_) | Self::ClipFile(_) => Content::Download,
         }
     }
 
@@ -89,6 +102,8 @@ impl Resource {
             ("replays.json", None) => Some(Self::Replays),
             ("replay", Some((id, "m3u8"))) => number(id).map(Self::Replay),
             ("replay", Some((id, "json"))) => number(id).map(Self::Chat),
+            ("replay", Some((id, "mp4"))) => number(id).map(Self::File),
+            ("replay", Some((id, "jpg"))) => number(id).map(Self::Cover),
             ("clips", Some((id, "m3u8"))) => ClipId::parse(id).map(Self::Clip),
             ("clips", Some((id, "mp4"))) => ClipId::parse(id).map(Self::ClipFile),
             _ => None,
@@ -101,18 +116,22 @@ pub(crate) struct Recorded {
     library: Option<Arc<Library>>,
     dvr_window_ms: u64,
     source: Arc<dyn Source>,
-    /// Plain and compressed.
-    playlists: Cache<(RoomId, Resource, Form), [Bytes; 2]>,
+    playlists: Cache<PlaylistKey, [Bytes; 2]>,
+    span_turns: Arc<tokio::sync::Semaphore>,
     thumbnails: Cache<RoomId, Bytes>,
     /// By room and live broadcast.
     statuses: Cache<(RoomId, Option<u64>), Status>,
 }
 
+/// Identifies a playlist, which is cached plain and compressed; a replay also by its span.
+type PlaylistKey = (RoomId, Resource, Form, Option<Range<u64>>);
+
 /// The store's share of `recording.json`.
 #[derive(Clone)]
 struct Status {
-    has_replays: bool,
-    dvr_ms: Option<std::ops::Range<u64>>,
+    /// The newest that have a recording.
+    broadcasts: Vec<u64>,
+    dvr_ms: Option<Range<u64>>,
 }
 
 impl Recorded {
@@ -122,6 +141,7 @@ impl Recorded {
             dvr_window_ms: config.settings.record.dvr_window.as_millis() as u64,
             source: Arc::clone(source),
             playlists: Cache::new(PLAYLIST_CACHE_BYTES),
+            span_turns: Arc::new(tokio::sync::Semaphore::new(MAX_SPANS)),
             thumbnails: Cache::new(thumbnail::CACHE_BYTES),
             statuses: Cache::new(usize::MAX),
         }
@@ -137,8 +157,10 @@ impl Recorded {
     ) -> std::result::Result<Reply, ViewError> {
         let access = match resource {
             Resource::Status | Resource::Replays => RecordingAccess::Listing,
-            Resource::ClipFile(_) => RecordingAccess::Download,
-            Resource::Thumbnail | Resource::Chat(_) => RecordingAccess::Preview,
+            Resource::File(_) | Resource::ClipFile(_) => RecordingAccess::Download,
+            Resource::Thumbnail | Resource::Chat(_) | Resource::Cover(_) => {
+                RecordingAccess::Preview
+            }
             Resource::Dvr | Resource::Replay(_) | Resource::Clip(_) => RecordingAccess::Playback,
         };
         viewer.access(access).await?;
@@ -146,6 +168,7 @@ impl Recorded {
             Request { app, recorded: self, caller, viewer, room: &viewer.request.feed.room };
         if let Resource::Replay(broadcast)
         | Resource::Chat(broadcast)
+        | Resource::File(broadcast)
         | Resource::Clip(ClipId { broadcast, .. })
         | Resource::ClipFile(ClipId { broadcast, .. }) = resource
         {
@@ -161,6 +184,8 @@ impl Recorded {
             Resource::Replays => request.replays().await,
             Resource::Replay(broadcast) => request.replay(broadcast).await,
             Resource::Chat(broadcast) => request.chat(broadcast).await,
+            Resource::File(broadcast) => request.file(broadcast).await,
+            Resource::Cover(broadcast) => request.cover(broadcast).await,
             Resource::Clip(clip) => request.clip(clip).await,
             Resource::ClipFile(clip) => request.clip_file(clip).await,
         };
@@ -261,13 +286,33 @@ impl Request<'_> {
         Some(viewing.feed().clone())
     }
 
+    /// Whether the viewer may know of a recording.
+    async fn may_see(&self, broadcast: u64) -> Result<bool> {
+        let id = RecordingId::new(self.room, broadcast);
+        Ok(self.is_staff() || self.library()?.visibility(&id).await? == Visibility::Public)
+    }
+
+    fn is_staff(&self) -> bool {
+        self.viewer.may(Capability::Archive)
+    }
+
+    /// A recording. One that the viewer may not see looks like one that does not exist.
+    async fn recording(&self, broadcast: u64) -> Result<(Arc<Library>, Arc<Recording>)> {
+        let (library, id) = (self.library()?, RecordingId::new(self.room, broadcast));
+        let (may_see, recording) =
+            tokio::try_join!(self.may_see(broadcast), library.recording(&id))?;
+        if may_see { Ok((library, recording)) } else { Err(Error::NotFound) }
+    }
+
     /// The feed, for a clip that is not stored to its end yet.
-    async fn live_for(&self, clip: ClipId) -> Result<Option<Feed>> {
-        let index = self.library()?.index(&RecordingId::new(self.room, clip.broadcast)).await?;
-        if index.span_ms().end >= clip.start_ms.saturating_add(clip.duration_ms) {
-            return Ok(None);
+    async fn live_for(&self, recording: &Recording, clip: ClipId) -> Option<Feed> {
+        let summary = &recording.summary;
+        if summary.is_closed
+            || summary.span_ms.end >= clip.start_ms.saturating_add(clip.duration_ms)
+        {
+            return None;
         }
-        Ok(self.live().await.filter(|feed| feed.manifest().header().generation == clip.broadcast))
+        self.live().await.filter(|feed| feed.manifest().header().generation == clip.broadcast)
     }
 
     /// Whether a segment is stored and not in a feed of this edge. Viewers of a replay open no subscription.
@@ -281,13 +326,16 @@ impl Request<'_> {
     async fn stored(&self, asset: &Asset) -> Result<Reply> {
         let library = self.library()?;
         let bytes = match asset {
-            Asset::Segment(msn, epoch) => library.segment(self.room, msn.0, epoch.0).await?,
+            Asset::Segment(msn, epoch) => {
+                let (id, bytes) = library.segment(self.room, msn.0, epoch.0).await?;
+                self.may_see(id.broadcast).await?.then_some(bytes).ok_or(Error::NotFound)?
+            }
             Asset::Init(name) => {
                 library.init(self.room, init_hash(name).ok_or(Error::NotFound)?).await?
             }
             _ => return Err(Error::NotFound),
         };
-        Ok(self.media(vec![bytes], ONE_HOUR))
+        Ok(self.media(bytes))
     }
 
     async fn thumbnail(&self) -> Result<Reply> {
@@ -318,14 +366,18 @@ impl Request<'_> {
         let load = status(library, self.room.clone(), live, self.recorded.dvr_window_ms);
         let status = self.recorded.statuses.get((self.room.clone(), broadcast), load).await?;
         let may_replay = self.viewer.may(Capability::Replay);
-        let may_rewind = may_replay && self.viewer.may(Capability::Live);
+        let (mut has_replays, mut may_rewind) = (false, false);
+        for known in status.broadcasts.iter().chain(&broadcast.filter(|_| status.dvr_ms.is_some()))
+        {
+            let may_see = may_replay && self.may_see(*known).await?;
+            has_replays |= may_see;
+            may_rewind |= may_see && Some(*known) == broadcast && self.viewer.may(Capability::Live);
+        }
         let dvr = status.dvr_ms.filter(|_| may_rewind).map(|span| {
             let end_ms = end_ms.unwrap_or(span.end);
             json!({"broadcast": broadcast, "start_ms": span.start, "end_ms": end_ms})
         });
-        Ok(self.json(
-            &json!({"enabled": true, "replays": status.has_replays && may_replay, "dvr": dvr}),
-        ))
+        Ok(self.json(&json!({"enabled": true, "replays": has_replays, "dvr": dvr})))
     }
 
     async fn dvr(&self, library: Arc<Library>, room: &Viewing) -> Result<Reply> {
@@ -335,65 +387,131 @@ impl Request<'_> {
         let id = RecordingId::new(self.room, live.header().generation);
         let form =
             ReloadQuery::parse(query.unwrap_or_default()).map_or(Form::Full, |query| query.form());
+        if !self.may_see(id.broadcast).await? {
+            return Err(Error::NotFound);
+        }
         let render = async move {
-            let segments = library.timeline(&id, Some(&live)).await?;
-            Ok(playlist::dvr(playlist::window(&segments, window_ms), &live, form))
+            Ok(playlist::dvr(&library.window(&id, &live, window_ms).await?, &live, form))
         };
-        self.playlist(Resource::Dvr, form, render).await
+        self.playlist(Resource::Dvr, form, None, render).await
     }
 
     async fn replays(&self) -> Result<Reply> {
-        let after = self.number("after").map(|broadcast| RecordingId::new(self.room, broadcast));
-        let page = self.library()?.list(Some(self.room), after.as_ref(), MAX_PAGE).await?;
-        let entry = |Summary { id, span_ms, duration_ms, .. }: &Summary| json!({"broadcast": id.broadcast, "start_ms": span_ms.start, "duration_ms": duration_ms});
-        let replays: Vec<_> = page.recordings.iter().map(entry).collect();
-        Ok(self.json(&json!({"replays": replays, "next": page.next.map(|id| id.broadcast)})))
+        let span_ms = self.number("from").unwrap_or(0)..self.number("to").unwrap_or(u64::MAX);
+        let page = self.library()?.page(self.room, self.number("after"), span_ms).await?;
+        let mut replays = Vec::new();
+        for item in &page.items {
+            if let Some(summary) = &item.summary
+                && self.may_see(item.id.broadcast).await?
+            {
+                replays.push(json!({
+                    "broadcast": item.id.broadcast,
+                    "start_ms": summary.span_ms.start,
+                    "end_ms": summary.span_ms.end,
+                    "duration_ms": summary.duration_ms,
+                    "title": item.labels.title,
+                }));
+            }
+        }
+        Ok(self
+            .json(&json!({"replays": replays, "next": page.next.as_ref().map(|id| id.broadcast)})))
     }
 
     async fn replay(&self, broadcast: u64) -> Result<Reply> {
-        let index = self.library()?.index(&RecordingId::new(self.room, broadcast)).await?;
-        self.playlist(Resource::Replay(broadcast), Form::Full, async move {
-            Ok(playlist::vod(index.replay()))
-        })
-        .await
+        let (library, recording) = self.recording(broadcast).await?;
+        let span_ms = match (self.number("from"), self.number("to")) {
+            (Some(from), to) => Some(from..to.unwrap_or(from.saturating_add(DEFAULT_SPAN_MS))),
+            (None, to) => to.map(|to| to.saturating_sub(DEFAULT_SPAN_MS)..to),
+        };
+        let (wanted, turns) = (span_ms.clone(), Arc::clone(&self.recorded.span_turns));
+        let render = async move {
+            let _turn = if wanted.is_some() { Some(turns.acquire().await) } else { None };
+            let segments = library.replay(&recording, wanted).await?;
+            tokio::task::spawn_blocking(move || playlist::vod(&segments))
+                .await
+                .map_err(Error::unavailable)
+        };
+        self.playlist(Resource::Replay(broadcast), Form::Full, span_ms, render).await
     }
 
     async fn chat(&self, broadcast: u64) -> Result<Reply> {
-        let all = self.library()?.chat(&RecordingId::new(self.room, broadcast)).await?;
-        let from_ms = self.number("from").unwrap_or(0);
-        let rest = &all[all.partition_point(|message| message.at_ms < from_ms)..];
-        // A page ends between two milliseconds.
-        let last_ms = rest.get(CHAT_PAGE).map_or(u64::MAX, |message| message.at_ms);
-        let (page, rest) = rest.split_at(rest.partition_point(|message| message.at_ms <= last_ms));
-        Ok(self.json(&json!({"messages": page, "next": rest.first().map(|message| message.at_ms)})))
+        let (library, recording) = self.recording(broadcast).await?;
+        let page = chat::page(&library, &recording, self.number("from").unwrap_or(0)).await?;
+        let (mut messages, mut events) = (Vec::new(), Vec::new());
+        for message in page.messages.into_iter().filter(|message| !message.removed) {
+            match message.event {
+                Some(event) => events.push(event),
+                None => messages.push(chat::Message { id: None, erased: false, ..message }),
+            }
+        }
+        Ok(self.json(&json!({"messages": messages, "events": events, "next": page.next})))
+    }
+
+    async fn cover(&self, broadcast: u64) -> Result<Reply> {
+        let (library, recording) = self.recording(broadcast).await?;
+        let body = Body::full(library.cover(&recording.id).await?);
+        Ok(reply::ok(HeaderValue::from_static("image/jpeg"), self.cache(), body))
+    }
+
+    async fn file(&self, broadcast: u64) -> Result<Reply> {
+        let (library, recording) = self.recording(broadcast).await?;
+        let span_ms = self.number("from").unwrap_or(0)..self.number("to").unwrap_or(u64::MAX);
+        self.download(&library, &download::files(&library, recording, span_ms, None).await?).await
     }
 
     async fn clip(&self, clip: ClipId) -> Result<Reply> {
-        let (library, id) = (self.library()?, RecordingId::new(self.room, clip.broadcast));
-        let live = self.live_for(clip).await?.map(|feed| feed.manifest());
+        let (library, recording) = self.recording(clip.broadcast).await?;
+        let live = self.live_for(&recording, clip).await.map(|feed| feed.manifest());
         let render = async move {
-            Ok(playlist::vod(playlist::clip(&library.timeline(&id, live.as_deref()).await?, clip)?))
+            Ok(playlist::vod(&library.clip(&recording, clip, live.as_deref()).await?))
         };
-        self.playlist(Resource::Clip(clip), Form::Full, render).await
+        self.playlist(Resource::Clip(clip), Form::Full, None, render).await
     }
 
     async fn clip_file(&self, clip: ClipId) -> Result<Reply> {
-        let pieces = self.library()?.mp4(self.room, clip, self.live_for(clip).await?).await?;
-        Ok(self.media(pieces, self.cache()))
+        let (library, recording) = self.recording(clip.broadcast).await?;
+        let (span_ms, live) = (playlist::span_of(clip)?, self.live_for(&recording, clip).await);
+        self.download(&library, &download::files(&library, recording, span_ms, live).await?).await
+    }
+
+    async fn download(
+        &self,
+        library: &Arc<Library>,
+        files: &[Arc<download::File>],
+    ) -> Result<Reply> {
+        let number = self.number("file").unwrap_or(1);
+        let (mut head, content) =
+            response::respond(library, files, number, self.caller.headers).await?.into_parts();
+        let len = head.headers.remove(http::header::CONTENT_LENGTH);
+        let len = len.and_then(|len| len.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let content = content.scan((), |(), bytes| std::future::ready(bytes.ok())).boxed();
+        let body = Body::download(content, len).counted(self.app.metrics.sent_bytes(Protocol::HLS));
+        let mut reply = reply::ok(HeaderValue::from_static("video/mp4"), self.cache(), body);
+        reply.headers_mut().extend(head.headers);
+        *reply.status_mut() = head.status;
+        Ok(reply)
     }
 
     async fn playlist(
         &self,
         resource: Resource,
         form: Form,
+        span_ms: Option<Range<u64>>,
         render: impl Future<Output = Result<String>> + Send + 'static,
     ) -> Result<Reply> {
         let load = async move {
             let text = Bytes::from(render.await?);
-            Ok(([text.clone(), gzip_once(&text)], Keep { bytes: text.len(), ttl: PLAYLIST_TTL }))
+            let plain = text.clone();
+            let gzip = match text.len() > LARGE_PLAYLIST_BYTES {
+                true => tokio::task::spawn_blocking(move || gzip_once(&plain))
+                    .await
+                    .map_err(Error::unavailable)?,
+                false => gzip_once(&plain),
+            };
+            Ok(([text.clone(), gzip], Keep { bytes: text.len(), ttl: PLAYLIST_TTL }))
         };
         let [plain, gzip] =
-            self.recorded.playlists.get((self.room.clone(), resource, form), load).await?;
+            self.recorded.playlists.get((self.room.clone(), resource, form, span_ms), load).await?;
         let coding =
             if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
         let reply = if let Some(query) = self.viewer.file_query() {
@@ -423,8 +541,10 @@ impl Request<'_> {
         )
     }
 
-    fn media(&self, pieces: Vec<Bytes>, cache: HeaderValue) -> Reply {
-        let body = Body::list(pieces).counted(self.app.metrics.sent_bytes(Protocol::HLS));
+    fn media(&self, bytes: Bytes) -> Reply {
+        // A CDN may serve a segment to any viewer of the room.
+        let cache = if self.is_staff() { PRIVATE } else { ONE_HOUR };
+        let body = Body::full(bytes).counted(self.app.metrics.sent_bytes(Protocol::HLS));
         range::apply(
             self.caller.headers,
             reply::ok(HeaderValue::from_static("video/mp4"), cache, body),
@@ -455,12 +575,17 @@ async fn status(
     live: Option<Arc<Manifest>>,
     window_ms: u64,
 ) -> Result<(Status, Keep)> {
-    let broadcasts = library.broadcasts(&room).await?;
-    let mut status = Status { has_replays: !broadcasts.is_empty(), dvr_ms: None };
-    if let Some(live) = live.filter(|live| broadcasts.contains(&live.header().generation)) {
+    let mut status = Status { broadcasts: library.newest_broadcasts(&room).await?, dvr_ms: None };
+    if let Some(live) = live {
         let id = RecordingId { room, broadcast: live.header().generation };
-        let segments = library.timeline(&id, Some(&live)).await.unwrap_or_default();
-        if let [first, .., last] = playlist::window(&segments, window_ms) {
+        // Without a catalog a listing tells; with one, the outline may be ahead of it.
+        let may_exist =
+            library.catalog().is_upgraded() || status.broadcasts.contains(&id.broadcast);
+        if may_exist
+            && library.recording(&id).await.is_ok()
+            && let [first, .., last] =
+                &library.window(&id, &live, window_ms).await.unwrap_or_default()[..]
+        {
             status.dvr_ms = Some(first.start_ms..last.end_ms());
         }
     }

@@ -13,8 +13,8 @@ use crate::server::RequestHead;
 
 /// Headers of a request; more are hyper's to refuse.
 const MAX_HEADERS: usize = 64;
-/// Suffixes of HLS resources.
-const SUFFIXES: [&str; 3] = [".m3u8", ".m4s", ".mp4"];
+/// Suffixes of HLS resources other than init segments.
+const SUFFIXES: [&str; 2] = [".m3u8", ".m4s"];
 
 /// Result of parsing the received bytes.
 pub(super) enum Parsed<'a> {
@@ -102,8 +102,14 @@ fn plain<'a>(head: &'a [u8], request: &httparse::Request<'_, 'a>) -> Option<Plai
     let is_query = |query: &str| {
         query.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.~&=%+,:;@/".contains(&b))
     };
-    // A room may be called x.mp4, and its events have no end.
-    let is_hls = SUFFIXES.iter().any(|suffix| path.ends_with(suffix)) && !path.starts_with("/sse/");
+    // Other MP4 files are downloads, which are streamed.
+    let is_init = || {
+        path.ends_with(".mp4")
+            && path.rsplit('/').next().is_some_and(|file| file.starts_with("init-"))
+    };
+    // A room may have such a name, and its events have no end.
+    let is_hls = (SUFFIXES.iter().any(|suffix| path.ends_with(suffix)) || is_init())
+        && !path.starts_with("/sse/");
     if !is_path || !is_hls || !path.starts_with('/') || !query.is_none_or(is_query) {
         return None;
     }

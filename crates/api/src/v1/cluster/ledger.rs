@@ -20,7 +20,8 @@ use recording::identity;
 use wire::NodeId;
 use wire::control::{FACTS_SINCE, NodeState, NodeStatus};
 
-use super::{node_id, upgrade::require_finished};
+use super::node_id;
+use crate::v1::require_finished;
 use crate::v1::{ApiResult, Routes, control, json, optional_json, router};
 use crate::{AdminState, audit::Subject, problem::Problem, view};
 

@@ -14,9 +14,8 @@ use config::shared::{KEYS, Key};
 use http::HeaderMap;
 use wire::control::ReportGroup;
 
-use super::upgrade::require_finished;
-use crate::v1::{ApiResult, Routes, control, json, router};
-use crate::{AdminState, audit::Subject, problem::Problem, view};
+use crate::v1::{ApiResult, Routes, control, json, recordings, require_finished, router};
+use crate::{AdminState, audit::Subject, guard::Principal, problem::Problem, view};
 
 pub(super) fn routes() -> Routes {
     router!("Cluster": cluster_config, set_cluster_config, confirm_cluster_config)
@@ -39,6 +38,7 @@ async fn cluster_config(State(state): State<AdminState>) -> ApiResult<Json<view:
     request_body = view::NewClusterConfig, responses((status = 200, body = view::ClusterConfig)))]
 async fn set_cluster_config(
     State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult<Response> {
@@ -70,6 +70,7 @@ async fn set_cluster_config(
         changes.push(format!("{}={}", key.name, setting.value));
     }
     // The audit has what was changed also if a later key failed.
+    recordings::audit_settings(&state, &caller, &changes).await;
     let subject = Extension(Subject(changes.join(" ")));
     Ok(match result {
         Ok(()) => (subject, cluster_config(State(state)).await).into_response(),

@@ -78,13 +78,3 @@ pub(super) fn upgrade_view(facts: &Facts, nodes: &[NodeStatus]) -> view::Upgrade
         waiting: WAITING.iter().filter(|_| !finished).map(|&feature| feature.to_owned()).collect(),
     }
 }
-
-/// Refuses a feature that waits for the upgrade.
-pub(in crate::v1) fn require_finished(facts: &Facts) -> ApiResult<()> {
-    if facts.is_upgraded() {
-        return Ok(());
-    }
-    let why = "this waits for the end of the upgrade, because the previous release would ignore it; upgrade all nodes, \
-               then run: tidewater cluster upgrade finish";
-    Err(Problem::new(StatusCode::CONFLICT, why).with_code("upgrade_not_finished"))
-}

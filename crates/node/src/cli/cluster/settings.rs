@@ -8,6 +8,7 @@ use crate::{
     admin::view::{ClusterConfig, ClusterSetting, NewClusterConfig},
     cli::{
         client::Client,
+        recording::{self, retention::Preview},
         table::{or_dash, table},
     },
     config::{Sources, shared::Key},
@@ -29,6 +30,8 @@ pub(in crate::cli) enum Command {
         /// KEY=VALUE, as in record.retention=90d, or KEY and VALUE
         #[arg(value_name = "KEY=VALUE", required = true)]
         values: Vec<String>,
+        #[command(flatten)]
+        preview: Preview,
         #[command(flatten)]
         ask: Ask,
     },
@@ -69,8 +72,11 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             })?;
             done(ask, &setting, value)
         }
-        Command::Set { values: arguments, .. } => {
+        Command::Set { values: arguments, preview, .. } => {
             let new = NewClusterConfig { settings: pairs(arguments)?.into_iter().collect() };
+            if !preview.allows(&client, retention_query(&new).as_deref(), ask.json)? {
+                return Ok(());
+            }
             let mut config: ClusterConfig = client.put(PATH, &new)?;
             config.settings.retain(|setting| new.settings.contains_key(&setting.key));
             done(ask, &config, &values(&config))
@@ -86,6 +92,20 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             done(ask, &config, &differences(&config))
         }
     }
+}
+
+/// The query for the preview of new settings; none unless they change a retention of recordings.
+fn retention_query(new: &NewClusterConfig) -> Option<String> {
+    let default = new
+        .settings
+        .get("record.retention")
+        .and_then(|text| crate::config::types::duration(text).ok());
+    let apps = new.settings.get("record.app_retention").cloned();
+    let query = recording::query(&[
+        ("retention_s", default.map(|it| it.as_secs().to_string())),
+        ("app_retention", apps),
+    ]);
+    Some(query).filter(|query| !query.is_empty())
 }
 
 fn pairs(arguments: &[String]) -> anyhow::Result<Vec<(String, String)>> {

@@ -1,49 +1,25 @@
-//! A plain MP4 file of segments, with its index in front, as editors and upload forms take it. Pure.
+//! The head of a plain MP4 file, whose `mdat` is the stored segments, byte for byte. Pure.
 //!
-//! Samples are neither decoded nor copied. Time starts at 0 and closes up at discontinuities.
+//! Its sample tables point past the boxes of the fragments. Time starts at 0 and closes up at discontinuities.
 
-use bytes::Bytes;
 use mp4_atom::{
     Ctts, CttsEntry, Decode, Encode as _, Ftyp, Moof, Moov, Stco, StscEntry, Stss, StszSamples,
     SttsEntry, Traf, Trak,
 };
 
 use crate::pack::Segment;
-use crate::{Error, Result};
 
 /// `sample_is_non_sync_sample` (ISO/IEC 14496-12, 8.8.3.1).
 const NON_SYNC: u32 = 0x1_0000;
 /// Ticks a second of the movie, and of segment durations.
 const TIMESCALE: i128 = 90_000;
 
-/// Makes the file, in pieces, of segments with less than 4 GiB that share `init`.
-///
-/// # Errors
-/// [`Error::Damaged`] if they are not the fragments that [`media::fmp4`] writes.
-pub fn remux(init: &[u8], segments: &[(Segment, Bytes)]) -> Result<Vec<Bytes>> {
-    let file = || {
-        let mut movie = Movie::new(init)?;
-        let mut previous: Option<&Segment> = None;
-        for (segment, bytes) in segments {
-            if segment.discontinuity || previous.is_none_or(|previous| !segment.follows(previous)) {
-                movie.shift = None;
-            }
-            let mut rest = bytes.clone();
-            while !rest.is_empty() {
-                rest = movie.add_fragment(&rest)?;
-            }
-            previous = Some(segment);
-        }
-        movie.finish()
-    };
-    file().ok_or(Error::Damaged("segment"))
-}
-
-struct Movie {
+/// The sample tables of segments with less than 4 GiB that share an init segment.
+pub(super) struct Movie {
     moov: Moov,
     tracks: Vec<Track>,
-    chunks: Vec<Bytes>,
-    chunk_bytes: u32,
+    previous: Option<Segment>,
+    mdat_bytes: u32,
     /// From the time of the stream to that of the movie; none at a discontinuity.
     shift: Option<i128>,
 }
@@ -67,7 +43,7 @@ struct Sample {
 }
 
 impl Movie {
-    fn new(mut init: &[u8]) -> Option<Self> {
+    pub(super) fn new(mut init: &[u8]) -> Option<Self> {
         Ftyp::decode(&mut init).ok()?;
         let moov = Moov { mvex: None, ..Moov::decode(&mut init).ok()? };
         let track = |trak: &Trak| Track {
@@ -76,12 +52,25 @@ impl Movie {
             ..Track::default()
         };
         let tracks = moov.trak.iter().map(track).collect();
-        Some(Self { moov, tracks, chunks: Vec::new(), chunk_bytes: 0, shift: None })
+        Some(Self { moov, tracks, previous: None, mdat_bytes: 0, shift: None })
+    }
+
+    /// Takes the next segment; none if it is not what [`media::fmp4`] writes.
+    pub(super) fn add(&mut self, segment: &Segment, mut bytes: &[u8]) -> Option<()> {
+        if segment.discontinuity || self.previous.is_none_or(|previous| !segment.follows(&previous))
+        {
+            self.shift = None;
+        }
+        self.previous = Some(*segment);
+        while !bytes.is_empty() {
+            bytes = self.add_fragment(bytes)?;
+        }
+        Some(())
     }
 
     /// Takes the `moof` and `mdat` at the start of `bytes`; returns the rest.
-    fn add_fragment(&mut self, bytes: &Bytes) -> Option<Bytes> {
-        let mut rest = &bytes[..];
+    fn add_fragment<'a>(&mut self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        let mut rest = bytes;
         let moof = Moof::decode(&mut rest).ok()?;
         let start = |traf: &Traf| {
             let track = self.tracks.iter().find(|track| track.id == traf.tfhd.track_id)?;
@@ -92,26 +81,28 @@ impl Movie {
         self.shift = Some(shift);
         for traf in &moof.traf {
             let track = self.tracks.iter_mut().find(|track| track.id == traf.tfhd.track_id)?;
-            let offset = usize::try_from(traf.trun.first()?.data_offset?).ok()?;
-            let size = track.add_chunk(traf, shift, self.chunk_bytes)?;
-            self.chunks.push(bytes.slice_ref(bytes.get(offset..offset + size as usize)?));
-            self.chunk_bytes = self.chunk_bytes.checked_add(size)?;
+            let offset = u32::try_from(traf.trun.first()?.data_offset?).ok()?;
+            let size = track.add_chunk(traf, shift, self.mdat_bytes.checked_add(offset)?)?;
+            bytes.get(..offset.checked_add(size)? as usize)?;
         }
-        let mdat_len = u32::from_be_bytes(*rest.first_chunk()?);
-        Some(bytes.slice_ref(rest.get(mdat_len as usize..)?))
+        let rest = rest.get(u32::from_be_bytes(*rest.first_chunk()?) as usize..)?;
+        self.mdat_bytes =
+            self.mdat_bytes.checked_add((bytes.len() - rest.len()).try_into().ok()?)?;
+        Some(rest)
     }
 
     fn duration(&self) -> i128 {
         self.tracks.iter().map(Track::duration).max().unwrap_or(0)
     }
 
-    fn finish(mut self) -> Option<Vec<Bytes>> {
+    /// All bytes before the first segment.
+    pub(super) fn finish(mut self) -> Option<Vec<u8>> {
         // The length of the head does not depend on the offsets in it.
         let head_len = self.head(0)?.len().try_into().ok()?;
-        Some([self.head(head_len)?.into()].into_iter().chain(self.chunks).collect())
+        self.head(head_len)
     }
 
-    /// All bytes before the first sample, which lies at `base`.
+    /// The head for segments that start at `base`.
     fn head(&mut self, base: u32) -> Option<Vec<u8>> {
         self.moov.mvhd.duration = self.duration().try_into().ok()?;
         for (trak, track) in self.moov.trak.iter_mut().zip(&self.tracks) {
@@ -123,7 +114,7 @@ impl Movie {
             .encode(&mut out)
             .ok()?;
         self.moov.encode(&mut out).ok()?;
-        out.extend(self.chunk_bytes.checked_add(8)?.to_be_bytes());
+        out.extend(self.mdat_bytes.checked_add(8)?.to_be_bytes());
         out.extend(b"mdat");
         Some(out)
     }
