@@ -1,6 +1,7 @@
 /** The recordings of a room at an edge: their URLs and their JSON. Times are milliseconds since 1970. */
 import { readDetail } from '../base/problem';
 import { sentenceOf } from '../player/fault';
+import type { ItemOf } from '../talk/items';
 
 export interface Dvr {
   readonly broadcast: number;
@@ -18,7 +19,22 @@ export interface Replay {
   readonly broadcast: number;
   readonly start_ms: number;
   readonly duration_ms: number;
+  /** Absent at edges of earlier releases, like `title`. */
+  readonly end_ms?: number;
+  readonly title?: string | null;
 }
+
+/** A span of program time; either end may be open. */
+export interface Span {
+  readonly fromMs?: number | undefined;
+  readonly toMs?: number | undefined;
+}
+
+/** A broadcast's replay or a span of it, or a clip by its `clipId`. */
+export type Source = ({ readonly broadcast: number } & Span) | { readonly clip: string };
+
+/** An application event, as members received it. */
+export type AppEvent = ItemOf<'app'>;
 
 export interface Message {
   readonly at_ms: number;
@@ -31,6 +47,7 @@ export interface Message {
 
 export interface ChatPage {
   readonly messages: readonly Message[];
+  readonly events?: readonly AppEvent[];
   readonly next: number | null;
 }
 
@@ -74,8 +91,26 @@ export class Recordings {
     return this.json('recording.json');
   }
 
-  replays(after: number | null = null): Promise<{ replays: Replay[]; next: number | null }> {
-    return this.json(after === null ? 'replays.json' : `replays.json?after=${after}`);
+  /** A page of the replays that overlap `span`, the newest first. An empty page may have a `next`. */
+  replays(after: number | null = null, span: Span = {}): Promise<{ replays: Replay[]; next: number | null }> {
+    return this.json(`replays.json${queryOf({ after, from: span.fromMs, to: span.toMs })}`);
+  }
+
+  /** The URL of a replay's cover. It responds 404 if there is none. */
+  cover(broadcast: number): string {
+    return this.url(`replay/${broadcast}.jpg`);
+  }
+
+  /** The URL of an MP4 file, counted from 1. */
+  file(source: Source, number = 1): string {
+    return this.url(pathOf(source, 'mp4', number > 1 ? number : undefined));
+  }
+
+  /** The URLs of all MP4 files: a change of codec begins another. The edge counts this request as a download. */
+  async files(source: Source): Promise<string[]> {
+    const response = await fetch(this.file(source), { method: 'HEAD', cache: 'no-store' });
+    if (!response.ok) throw new RecordingError(response.status, undefined);
+    return Array.from({ length: Number(response.headers.get('tidewater-files')) || 1 }, (_, at) => this.file(source, at + 1));
   }
 
   chat(broadcast: number, fromMs: number): Promise<ChatPage> {
@@ -87,6 +122,18 @@ export class Recordings {
     if (!response.ok) throw new RecordingError(response.status, await readDetail(response));
     return (await response.json()) as T;
   }
+}
+
+/** The path of a playlist or a file, below the room's URL. */
+export function pathOf(source: Source, extension: 'm3u8' | 'mp4', file?: number): string {
+  if ('clip' in source) return `clips/${encodeURIComponent(source.clip)}.${extension}${queryOf({ file })}`;
+  return `replay/${source.broadcast}.${extension}${queryOf({ from: source.fromMs, to: source.toMs, file })}`;
+}
+
+/** A query of the numbers that are given, with its question mark. */
+export function queryOf(numbers: Readonly<Record<string, number | null | undefined>>): string {
+  const pairs = Object.entries(numbers).flatMap(([name, value]) => (value === null || value === undefined ? [] : `${name}=${Math.floor(value)}`));
+  return pairs.length === 0 ? '' : `?${pairs.join('&')}`;
 }
 
 /** The name of a clip; null for a span that the server refuses. */

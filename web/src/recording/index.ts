@@ -1,10 +1,10 @@
 /** Replays, clips and DVR as applications import them: `tidewater-client/replay`. */
 import { parseRoom, roomLabel } from '../player/room';
-import { Recordings } from './api';
+import { pathOf, Recordings, type Source } from './api';
 import { Playback, type PlaybackFailed } from './playback';
 
-export { clipId, RecordingError, type ChatPage, type Dvr, type Message, type Replay, type Status } from './api';
-export { ChatReplay } from './chat';
+export { clipId, RecordingError, type AppEvent, type ChatPage, type Dvr, type Message, type Replay, type Source, type Span, type Status } from './api';
+export { ChatReplay, type ReplayEvents } from './chat';
 export type { Playback, Recordings };
 
 export interface RecordingsOptions {
@@ -16,8 +16,8 @@ export interface RecordingsOptions {
 }
 
 export interface PlaybackOptions extends RecordingsOptions {
-  /** A broadcast's replay, a clip by its `clipId`, or the DVR window of the live stream. */
-  readonly source: { readonly broadcast: number } | { readonly clip: string } | 'dvr';
+  /** A broadcast's replay or at most three days of it, a clip by its `clipId`, or the DVR window of the live stream. */
+  readonly source: Source | 'dvr';
   /** Program time to start at, in milliseconds since 1970; by default the beginning. */
   readonly startMs?: number;
   readonly failed?: PlaybackFailed;
@@ -34,6 +34,6 @@ export function recordingsOf({ edge, room, token }: RecordingsOptions): Recordin
 /** Plays a recording in a video element until `close`. */
 export function playRecording(video: HTMLVideoElement, options: PlaybackOptions): Playback {
   const { source, startMs = null, failed = () => undefined } = options;
-  const path = source === 'dvr' ? source : 'clip' in source ? `clips/${encodeURIComponent(source.clip)}` : `replay/${source.broadcast}`;
-  return new Playback(video, recordingsOf(options).url(`${path}.m3u8`), startMs, failed);
+  const path = source === 'dvr' ? 'dvr.m3u8' : pathOf(source, 'm3u8');
+  return new Playback(video, recordingsOf(options).url(path), startMs, failed);
 }
