@@ -17,6 +17,7 @@ export class Problem extends Error {
   constructor(
     readonly status: number,
     detail: string,
+    readonly code = '',
   ) {
     super(detail);
   }
@@ -26,19 +27,33 @@ export function keepToken(token: string): void {
   sessionStorage.setItem(TOKEN, token);
 }
 
+export const hasToken = (): boolean => sessionStorage.getItem(TOKEN) !== null;
+export const forgetToken = (): void => sessionStorage.removeItem(TOKEN);
+
 /** Asks the node that serves this page. */
 export async function ask<T>(method: string, path: string, body?: object, match?: string): Promise<T> {
+  const answer = await send(method, path, { body, match });
+  return (answer.status === 204 ? undefined : await answer.json().catch(() => ({}))) as T;
+}
+
+interface Sending {
+  readonly body?: object | undefined;
+  readonly match?: string | undefined;
+  readonly timeoutMs?: number;
+}
+
+/** The successful response to a request, with its body unread. */
+export async function send(method: string, path: string, { body, match, timeoutMs = TIMEOUT_MS }: Sending = {}): Promise<Response> {
   const headers: Record<string, string> = {};
   const token = sessionStorage.getItem(TOKEN);
   if (token !== null) headers['authorization'] = `Bearer ${token}`;
   if (body !== undefined) headers['content-type'] = 'application/json';
   if (match !== undefined) headers['if-match'] = match;
-  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const signal = AbortSignal.timeout(timeoutMs);
   const answer = await fetch(`/api/v1/${path}`, { method, headers, signal, ...(body === undefined ? {} : { body: JSON.stringify(body) }) });
-  if (answer.status === 204) return undefined as T;
-  const json: unknown = await answer.json().catch(() => ({}));
-  if (!answer.ok) throw new Problem(answer.status, (json as Partial<ProblemDocument>).detail ?? answer.statusText);
-  return json as T;
+  if (answer.ok) return answer;
+  const { detail, code } = (await answer.json().catch(() => ({}))) as Partial<ProblemDocument>;
+  throw new Problem(answer.status, detail ?? answer.statusText, code);
 }
 
 export const cluster = (): Promise<Cluster> => ask('GET', 'cluster');

@@ -13,7 +13,7 @@ export interface Question {
   readonly yes: string;
   /** Whether people lose something by it. */
   readonly harm?: boolean;
-  readonly choice?: { readonly label: string; readonly options: readonly (readonly [value: string, text: string])[] };
+  readonly choice?: { readonly label: string; readonly options: readonly (readonly [value: string, text: string])[]; readonly value?: string };
   readonly inputs?: readonly Input[];
   /** Gets the choice, and the text of each input. */
   act(choice: string, texts: readonly string[]): Promise<unknown>;
@@ -24,6 +24,8 @@ export interface Input {
   readonly hint: string;
   /** Whether it is hidden while it is typed. */
   readonly secret?: boolean;
+  /** Its text at first. */
+  readonly value?: string;
 }
 
 export function confirm(question: Question): Promise<boolean> {
@@ -37,8 +39,9 @@ export function confirm(question: Question): Promise<boolean> {
   choice.replaceChildren(
     ...(question.choice?.options ?? []).map(([value, text]) => Object.assign(make('option', '', text), { value })),
   );
-  const inputs = (question.inputs ?? []).map(({ hint, secret = false }) =>
-    Object.assign(make('input'), { type: secret ? 'password' : 'text', placeholder: hint, autocomplete: 'off', spellcheck: false }),
+  if (question.choice?.value !== undefined) choice.value = question.choice.value;
+  const inputs = (question.inputs ?? []).map(({ hint, secret = false, value = '' }) =>
+    Object.assign(make('input'), { type: secret ? 'password' : 'text', placeholder: hint, value, autocomplete: 'off', spellcheck: false }),
   );
   const labels = (question.inputs ?? []).map(({ label }) => make('label', '', label));
   labels.forEach((label, at) => label.append(inputs[at] ?? ''));
@@ -48,6 +51,12 @@ export function confirm(question: Question): Promise<boolean> {
   yes.dataset['harm'] = String(question.harm ?? false);
   yes.disabled = false;
   trouble.hidden = true;
+  // Enter would submit the form by its first button, which discards what was typed.
+  byId('confirm-inputs', HTMLElement).onkeydown = (event) => {
+    if (event.key !== 'Enter' || event.isComposing) return;
+    event.preventDefault();
+    yes.focus();
+  };
   dialog.returnValue = 'no';
   dialog.showModal();
   return new Promise((resolve) => {

@@ -1,13 +1,14 @@
 /**
  * The operator's console, assembled: nodes, links and rooms of the cluster, asked for again every few seconds while
- * somebody looks. Everything comes from `/api/v1` of the node that serves the page.
+ * somebody looks, and at `#recordings` the archive. Everything comes from `/api/v1` of the node that serves the page.
  */
 import './console.css';
 import { byId, make } from '../page/element';
-import { Problem, ask, cluster, keepToken, rooms, type Cluster, type Node, type Room } from './api';
+import { Problem, ask, cluster, forgetToken, hasToken, keepToken, rooms, type Cluster, type Node, type Room } from './api';
 import { confirm } from './confirm';
 import { Detail } from './detail';
 import { LinkTable } from './links';
+import { RecordingList } from './recordings/list';
 import { SortedColumns } from './sort';
 import { Table, type Cell, type Row } from './tables';
 import { bitrate, count, duration, health, notes, picture, rate, seconds } from './words';
@@ -24,11 +25,14 @@ const roomTable = new Table(byId('rooms', HTMLElement), [2, 5, 6, 7, 8], (id) =>
 const linkTable = new LinkTable();
 const order = new SortedColumns(byId('room-columns', HTMLElement), () => draw());
 const detail = new Detail(() => void refresh(), () => draw());
+const recordings = new RecordingList();
 const filter = byId('filter', HTMLInputElement);
 const troubled = byId('troubled', HTMLInputElement);
 
 async function refresh(): Promise<void> {
   clearTimeout(timer);
+  byId('forget', HTMLElement).hidden = !hasToken();
+  recordings.refresh();
   try {
     const [now, found] = await Promise.all([cluster(), rooms()]);
     known = { cluster: now, ...found };
@@ -173,14 +177,32 @@ function open(id: string): void {
   draw();
 }
 
+/** Shows the view that the address names. */
+function route(): void {
+  const isArchive = location.hash === '#recordings';
+  for (const [view, isShown] of [['cluster', !isArchive], ['recordings', isArchive]] as const) {
+    byId(`${view}-view`, HTMLElement).hidden = !isShown;
+    byId(`${view}-link`, HTMLElement).setAttribute('aria-current', isShown ? 'page' : 'false');
+  }
+  detail.close();
+  recordings.setShown(isArchive);
+}
+
+addEventListener('hashchange', route);
+byId('forget', HTMLButtonElement).addEventListener('click', () => {
+  forgetToken();
+  location.reload();
+});
 filter.addEventListener('input', draw);
 troubled.addEventListener('change', draw);
 byId('token', HTMLFormElement).addEventListener('submit', (event) => {
   event.preventDefault();
   keepToken(byId('token-text', HTMLInputElement).value);
+  route();
   void refresh();
 });
 document.addEventListener('visibilitychange', () => {
   if (!document.hidden) void refresh();
 });
+route();
 void refresh();

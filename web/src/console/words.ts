@@ -15,6 +15,13 @@ export function rate(bps: number | null | undefined): string {
   return `${bps} bit/s`;
 }
 
+export function size(bytes: number): string {
+  for (const [unit, size] of [['TB', 1e12], ['GB', 1e9], ['MB', 1e6], ['kB', 1e3]] as const) {
+    if (bytes >= size) return `${(bytes / size).toFixed(bytes >= 100 * size ? 0 : 1)} ${unit}`;
+  }
+  return `${bytes} B`;
+}
+
 export function duration(seconds: number | undefined): string {
   if (seconds === undefined) return DASH;
   const [days, hours, minutes] = [Math.floor(seconds / 86_400), Math.floor(seconds / 3600) % 24, Math.floor(seconds / 60) % 60];
