@@ -67,12 +67,14 @@ export function erase(recording: Recording, done: (outcome: string) => void): Qu
 
 /** Creates a token with the right `archive`, so that the browser streams the recording from an edge. */
 export function watch(recording: Recording, done: (access: RoomOpened) => void): Question {
+  // Edges serve the recording of a running broadcast only to those who may watch it live.
+  const caps = recording.state === 'recording' ? ['archive', 'live'] : ['archive'];
   return {
     title: `Watch or download ${label(recording)}`,
     text: `Until the links expire, anybody who has one can watch and download all recordings of ${recording.room}, including private ones.`,
     yes: 'Create the links',
     choice: { label: 'Valid for', options: LIFETIMES, value: '3600' },
-    act: async (seconds) => done(await explained(ask<RoomOpened>('PUT', `rooms/${recording.room}`, { user: 'console', caps: ['archive'], ttl_s: Number(seconds) }))),
+    act: async (seconds) => done(await explained(ask<RoomOpened>('PUT', `rooms/${recording.room}`, { user: 'console', caps, ttl_s: Number(seconds) }))),
   };
 }
 
