@@ -1,5 +1,6 @@
 /**
  * The console against a real cluster: it shows links and a room that is live, and ends its stream only when told twice.
+ * The node has no recording store.
  *
  * In: `node e2e/console.mjs http://admin app/name [screenshot.png]`. Out: exit 0, or what was not so.
  */
@@ -30,6 +31,8 @@ try {
   await page.waitForSelector('#confirm', { state: 'hidden', ...patience });
   await body('nobody publishes');
   if (complaints.console.length > 0) throw new Error(complaints.console.join('\n'));
+  await page.getByRole('link', { name: 'Recordings' }).click();
+  await page.locator('#recordings-note', { hasText: 'has no recording store' }).waitFor(patience);
 } finally {
   await close();
 }

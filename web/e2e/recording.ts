@@ -1,13 +1,18 @@
 /**
  * Thumbnails, DVR, replay and clips in Chromium, against an edge with a recorded room that has been live for 20 s and
- * has a chat message "hello" from its first seconds.
+ * has a chat message "hello" from its first seconds. With `--admin`, also the console's recordings.
  *
- *     npm run e2e:recording -- http://127.0.0.1:8080 live/demo [FOLDER FOR SCREENSHOTS]
+ *     npm run e2e:recording -- http://127.0.0.1:8080 live/demo [--admin URL] [FOLDER FOR SCREENSHOTS]
  */
 import assert from 'node:assert/strict';
+import { parseArgs } from 'node:util';
 import { openBrowser } from './browser.mjs';
 
-const [server, room, shots] = process.argv.slice(2);
+const DAY_MS = 86_400_000;
+const MARKUP = '<b>Sale</b> & more';
+
+const { values, positionals } = parseArgs({ options: { admin: { type: 'string' } }, allowPositionals: true });
+const [server, room, shots] = positionals;
 const { page, complaints, close } = await openBrowser();
 
 async function shot(name: string): Promise<void> {
@@ -22,6 +27,61 @@ async function plays(selector: string): Promise<number> {
     return video && last >= 0 && video.videoWidth > 0 && video.played.end(last) - video.played.start(last) > 1;
   }, selector);
   return page.$eval(selector, (video: HTMLVideoElement) => video.played.start(0));
+}
+
+/** On the replay page: the search by date, and downloads that fail, have two files, and succeed. */
+async function searchesAndDownloads(): Promise<void> {
+  await page.waitForSelector('#replays .cover');
+  await page.fill('#until', '2020-01-01');
+  await page.waitForSelector('#replays-note >> text=no replays on these dates');
+  await page.fill('#until', '');
+  await page.waitForSelector('#replays a[aria-current=true]');
+
+  await page.route('**/*.mp4', (route) => route.fulfill({ status: 503 }), { times: 1 });
+  await page.click('#download');
+  await page.waitForSelector('#download-note >> text=The download failed');
+  await page.route('**/*.mp4', (route) => route.fulfill({ headers: { 'Tidewater-Files': '2' } }), { times: 1 });
+  await page.click('#download');
+  await page.waitForSelector('#files a[href$="file=2"]');
+  const [download] = await Promise.all([page.waitForEvent('download'), page.click('#files >> text=File 1')]);
+  assert.match(download.suggestedFilename(), /-\d+\.mp4$/);
+  assert.equal(await download.failure(), null);
+}
+
+/** The replay as if it had a title, a notice, and four more days before it. */
+async function playsADay(): Promise<void> {
+  const { replays } = (await (await fetch(`${server}/${room}/replays.json`)).json()) as { replays: [{ start_ms: number }] };
+  const [replay] = replays;
+  const notice = { t: 'app', id: 'n', k: 'notice', ts: replay.start_ms + 500, d: { text: MARKUP } };
+  await page.route('**/replays.json*', (route) => route.fulfill({ json: { replays: [{ ...replay, title: MARKUP, start_ms: replay.start_ms - 4 * DAY_MS }], next: null } }));
+  await page.route('**/replay/*.json*', (route) => route.fulfill({ json: { messages: [], events: [notice], next: null } }));
+  await page.goto(`${server}/${room}/replay`);
+  await page.selectOption('#day', { label: await page.evaluate((ms) => new Date(ms).toLocaleDateString(), replay.start_ms) });
+  await Promise.all([page.waitForRequest(/\.m3u8\?from=\d+&to=\d+/), page.click('#day-play')]);
+  for (const part of ['#title', '#replays', '#chat .notice']) await page.locator(part, { hasText: MARKUP }).waitFor();
+  await shot('day');
+  await page.unrouteAll();
+}
+
+/** Gives the recording a title and a hold in the console, finds it by both, and releases the hold. */
+async function managesInConsole(admin: string): Promise<void> {
+  const answer = async (button: string, field: string, text: string): Promise<void> => {
+    await page.getByRole('button', { name: button }).click();
+    await page.locator('#confirm').getByLabel(field).fill(text);
+    await page.click('#confirm-yes');
+    await page.waitForSelector('#confirm', { state: 'hidden' });
+  };
+  await page.goto(`${admin}/console#recordings`);
+  await page.locator('#recordings tr', { hasText: room ?? '' }).first().click();
+  await answer('Edit…', 'Title', MARKUP);
+  await answer('Place hold…', 'Reason', 'case 1138 & 1139');
+  await page.fill('#search [name=title]', 'sale');
+  await page.check('#search [name=hold]');
+  await page.locator('#recordings tr', { hasText: MARKUP }).filter({ hasText: 'case 1138 & 1139' }).waitFor();
+  await shot('console');
+  await answer('Release hold…', 'Reason', 'case closed');
+  await page.waitForSelector('#recording-audit >> text=case closed');
+  await page.waitForSelector('#recordings-note >> text=No recording matches');
 }
 
 try {
@@ -51,11 +111,14 @@ try {
     await page.click(`#cut-${mark}`);
   }
   await page.waitForSelector('#chat >> text=hello');
+  await searchesAndDownloads();
   await shot('replay');
   await page.click('#cut-open');
   const file = await (await page.waitForSelector('#download')).getAttribute('href');
   await plays('#video');
   await shot('clip');
+  await playsADay();
+  if (values.admin !== undefined) await managesInConsole(values.admin);
   assert.deepEqual(complaints.console.filter((line: string) => line.startsWith('uncaught')), []);
 
   await page.goto(file ?? '');
