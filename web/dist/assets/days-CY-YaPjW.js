@@ -1,0 +1,1 @@
+function e(e){let t=new Date(`${e}T00:00`).getTime();return t>=0?n(t):null}function t(e,t){let r=[];for(let i=n(e);i.fromMs<t;i=n(i.toMs))r.push(i);return r}function n(e){let t=new Date(e),n=e=>new Date(t.getFullYear(),t.getMonth(),t.getDate()+e).getTime();return{fromMs:n(0),toMs:n(1)}}export{e as n,t};
