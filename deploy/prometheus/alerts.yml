@@ -513,6 +513,15 @@ groups:
           summary: "{{ $labels.instance }} has failed to record segments."
           action: "Make room for the spool, or repair the link to the rooms' homes."
 
+      - alert: TidewaterRoomNotRecorded
+        expr: tidewater_record_unrecorded_rooms > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterroomnotrecorded
+          summary: "{{ $labels.instance }} has live rooms that should be recorded and are not."
+          action: "Start an edge with record.recorder, or restore its access to the store."
+
       - alert: TidewaterRecordingSweepFailed
         expr: increase(tidewater_record_sweep_errors_total[1h]) > 0
         labels: { severity: ticket }

@@ -26,6 +26,17 @@ tests:
         exp_samples:
           - { labels: '{instance="e1"}', value: 4 }
 
+  - name: a live room without a recorder, and one whose recorder is back soon
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_record_unrecorded_rooms{instance="o1"}', values: "0 1x5" }
+      - { series: 'tidewater_record_unrecorded_rooms{instance="o2"}', values: "0 0 0 1 0" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="TidewaterRoomNotRecorded",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{instance="o1"}', value: 1 }
+
   - name: an export that fails for long, and one that recovers
     interval: 1m
     input_series:
