@@ -34,13 +34,13 @@ async fn widths(url: &str, start_s: &str) -> Result<Vec<String>> {
     Ok(tool::run("ffprobe", &probe, 2 * PATIENCE).await?.0.lines().map(str::to_owned).collect())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn file_plays_across_a_change_of_resolution() -> Result<()> {
-    let (data, mut clips) = (tempfile::tempdir()?, Vec::new());
+/// Two clips that differ in their video, and one with other audio.
+async fn clips(folder: &std::path::Path) -> Result<Vec<Clip>> {
+    let mut clips = Vec::new();
     for (size, rate, b_frames) in
         [("320x180", "48000", "0"), ("480x270", "48000", "2"), ("160x90", "44100", "0")]
     {
-        let path = data.path().join(format!("{size}.flv"));
+        let path = folder.join(format!("{size}.flv"));
         let options = format!(
             "-v error -f lavfi -i testsrc=s={size}:r=25 -f lavfi -i sine=r={rate} -t 4 -pix_fmt yuv420p -c:v libx264 -g 25 -bf {b_frames} -c:a aac"
         );
@@ -48,6 +48,13 @@ async fn file_plays_across_a_change_of_resolution() -> Result<()> {
             .await?;
         clips.push(Clip::read(&path, 4_000)?);
     }
+    Ok(clips)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn file_plays_across_a_change_of_resolution() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let clips = clips(data.path()).await?;
     let (node, ready) = dev(data.path(), &[]).await?;
     let mut sent = Vec::new();
     for clip in clips {
