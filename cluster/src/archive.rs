@@ -73,9 +73,11 @@ pub fn restore(
     node: &NodeId,
     addr: SocketAddr,
 ) -> Result<RestoredCluster, Error> {
-    let state = decode(backup)?;
-    let revision = state.revision();
-    create(state, revision, data, node, addr)
+    let mut state = decode(backup)?;
+    let (revision, rooms) = (state.revision(), state.room_count());
+    // They may have ended since, and a later push must not continue their recordings.
+    state.end_broadcasts();
+    Ok(RestoredCluster { rooms, ..create(state, revision, data, node, addr)? })
 }
 
 /// Founds an empty cluster in place of the one with this lineage, whose state is lost. Its nodes join the new one.

@@ -136,6 +136,15 @@ impl State {
         Ok(Response::Grant(grant))
     }
 
+    /// Ends all placements, so that the next push to each room is a new broadcast.
+    pub(crate) fn end_broadcasts(&mut self) {
+        let rooms =
+            Vec::from_iter(self.rooms.iter().map(|(room, placed)| (room.clone(), placed.msn_base)));
+        for (room, msn_base) in rooms {
+            self.remove_room(&room, self.next_msn_base(Some(msn_base)), &mut Changes::default());
+        }
+    }
+
     /// Grants every room of a home anew, to the same home.
     pub(super) fn renew(&mut self, home: &NodeId, changes: &mut Changes) {
         for room in self.homes.get(home).cloned().unwrap_or_default() {
