@@ -77,6 +77,19 @@ impl Policy {
         }
     }
 
+    /// These rules, keeping private what `other` does.
+    #[must_use]
+    pub fn restricted_by(&self, other: &Self) -> Self {
+        let apps = self.app_visibility.keys().chain(other.app_visibility.keys());
+        let of_app =
+            |app: &String| (app.clone(), self.visibility_of(app).max(other.visibility_of(app)));
+        Self {
+            visibility: self.visibility.max(other.visibility),
+            app_visibility: apps.map(of_app).collect(),
+            ..self.clone()
+        }
+    }
+
     /// The visibility of an app's recordings.
     #[must_use]
     pub fn visibility_of(&self, app: &str) -> Visibility {
@@ -153,6 +166,19 @@ fn retention_key(room: &RoomId) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restricted_policy_hides_what_either_hides() {
+        let private = |app: &str| Policy {
+            app_visibility: [(app.to_owned(), Visibility::Private)].into(),
+            ..Policy::default()
+        };
+        let both = private("shop").restricted_by(&private("law"));
+        assert_eq!(
+            ["shop", "law", "live"].map(|app| both.visibility_of(app).name()),
+            ["private", "private", "public"]
+        );
+    }
 
     #[test]
     fn extended_policy_keeps_what_either_keeps() {

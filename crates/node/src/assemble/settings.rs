@@ -81,7 +81,12 @@ impl Follower {
             }
             self.rooms.iter().for_each(|rooms| rooms.set_open_gifts(config.room.open_gifts));
             if let Some(library) = &self.library {
-                library.set_policy(config.record.policy(), effective.record_expiry);
+                let mut policy = config.record.policy();
+                // Settings from a backup must not publish what was made private since.
+                if known.as_ref().is_some_and(|facts| facts.is_unconfirmed()) {
+                    policy = policy.restricted_by(&library.policy());
+                }
+                library.set_policy(policy, effective.record_expiry);
             }
             self.client.report_fault(NAME, effective.fault.as_deref());
             self.gauges.upgraded.set(known.is_some_and(|facts| facts.is_upgraded()).into());
