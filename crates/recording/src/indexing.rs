@@ -35,7 +35,7 @@ pub async fn read(store: &Store, id: &RecordingId) -> Result<Option<Outline>> {
 
 /// Writes it.
 pub async fn save(store: &Store, id: &RecordingId, outline: &Outline) -> Result<()> {
-    store.put(&Object::Outline.key(id), vec![pack::frame(outline)]).await
+    store.replace(&Object::Outline.key(id), pack::frame(outline)).await
 }
 
 /// Changes the outline as it is now, if there is one.
@@ -210,7 +210,7 @@ pub(crate) async fn save_day(
     let (key, bytes) = (Object::Day(day).key(id), pack::frame(packs));
     let line = Stretch::of(packs).map(|line| Stretch { checksum: crc32fast::hash(&bytes), ..line });
     match &line {
-        Some(line) if Some(line.checksum) != saved => store.put(&key, vec![bytes]).await?,
+        Some(line) if Some(line.checksum) != saved => store.replace(&key, bytes).await?,
         Some(_) => {}
         None => store.delete(&key).await?,
     }

@@ -72,7 +72,7 @@ impl Recording {
 
     /// Saves the headers of a recording without an outline, in the format that earlier releases read.
     pub(crate) async fn save_headers(&self, store: &Store) -> Result<()> {
-        store.put(&Object::Index.key(&self.id), vec![pack::frame(&self.headers())]).await
+        store.replace(&Object::Index.key(&self.id), pack::frame(&self.headers())).await
     }
 
     fn headers(&self) -> Headers {

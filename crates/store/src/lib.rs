@@ -208,12 +208,28 @@ impl Store {
         self.health.writes.observe(self.write(key, PutPayload::from_iter(pieces)).await)
     }
 
-    async fn write(&self, key: &str, payload: PutPayload) -> Result<()> {
-        let size = payload.content_length() as u64;
+    /// Writes an object that other nodes may write at the same time. Its size is not confirmed, so its content needs a
+    /// checksum.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn replace(&self, key: &str, bytes: Bytes) -> Result<()> {
+        fail::fail_point!("recording::write");
+        self.check_access().await?;
+        self.health.writes.observe(self.send(key, bytes.into()).await)
+    }
+
+    async fn send(&self, key: &str, payload: PutPayload) -> Result<()> {
         let path = below(&self.top().await?, key);
         let written = self.limited(Operation::Put, self.objects.put(&path, payload)).await;
         optional(written)?.ok_or_else(|| Error::unavailable("the bucket does not exist"))?;
         self.gate.has_changed.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn write(&self, key: &str, payload: PutPayload) -> Result<()> {
+        let size = payload.content_length() as u64;
+        self.send(key, payload).await?;
         match self.stat(key).await? {
             Some(stat) if stat.size == size => Ok(()),
             _ => Err(Error::unavailable(format!("the store kept only a part of {key}"))),
