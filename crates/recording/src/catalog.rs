@@ -85,7 +85,7 @@ impl Cluster for Absent {
 pub struct State {
     /// The id of the store that it describes.
     pub store: String,
-    /// Rises before entries leave the journal. The store has a copy, which shows a catalog from an older backup.
+    /// Rises when entries of the journal have been visited. The store has a copy, which shows a catalog from an older backup.
     pub sequence: u64,
     /// Broadcasts that ended before this time have been checked for a recording.
     pub checked_ms: u64,

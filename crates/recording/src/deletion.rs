@@ -15,7 +15,7 @@ use crate::listing::{self, Listed, Listing};
 use crate::names::{DAY_MS, Object, RecordingId, number};
 use crate::outline::Outline;
 use crate::store::Store;
-use crate::{Error, Result, audit};
+use crate::{Error, Result, audit, visibility};
 
 /// Time for which a tombstone waits for late uploads, as from a recorder that is down.
 const TOMBSTONE_MS: u64 = 90 * DAY_MS;
@@ -157,6 +157,7 @@ pub async fn expire(
         indexing::save(store, id, &outline).await?;
     }
     if is_whole {
+        visibility::set(store, &id.room, Some(id.broadcast), None).await?;
         library.catalog().announce(id, "deleted", json!({ "by": RETENTION }));
     }
     Ok(left)

@@ -3,7 +3,7 @@
 //! A file leaves the spool only after the store has confirmed its pack. Each recording has one upload under way, so a
 //! stalled one holds up no other.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +59,6 @@ struct Lane {
     has_news: bool,
     /// The hour of the last entry in the journal, and its time.
     noted: Option<(u64, Instant)>,
-    stored_inits: BTreeSet<u64>,
     /// What the catalog has to hear, and the time of the recording's next check.
     progress: Option<(Summary, u64)>,
     /// Its row in the catalog has the settings of its room.
@@ -211,28 +210,30 @@ impl Uploader {
         let inits =
             BTreeMap::from_iter(spooled.iter().map(|one| (one.segment.init, one.init.clone())));
         for (hash, init) in &inits {
-            if !self.lane(id, |lane| lane.stored_inits.contains(hash)) {
-                store
-                    .put_once(&format!("{}/{}", id.room, init_name(*hash)), vec![init.clone()])
-                    .await?;
-                self.lane(id, |lane| lane.stored_inits.insert(*hash));
-            }
+            store
+                .put_once(&format!("{}/{}", id.room, init_name(*hash)), vec![init.clone()])
+                .await?;
         }
         let segments = Vec::from_iter(spooled.into_iter().map(|one| (one.segment, one.bytes)));
         let (name, pieces) = pack::encode(&segments);
         let size = pieces.iter().map(|piece| piece.len() as u64).sum();
         let (entries, is_flat) =
             (pack::decode(&pieces[0], size)?, !self.library.catalog().is_upgraded());
-        if !is_flat {
-            self.note_in_journal(id, name.hour()).await?;
+        let key = name.key(id, is_flat);
+        let is_new = store.stat(&key).await?.is_none_or(|stat| stat.size != size);
+        if is_new {
+            store.check_space(size).await?;
+            if !is_flat {
+                self.note_in_journal(id, name.hour()).await?;
+            }
+            store.put(&key, pieces).await?;
+            self.spool.metrics.uploaded_bytes.inc_by(size);
         }
-        let written = store.put_once(&name.key(id, is_flat), pieces).await?;
-        self.spool.metrics.uploaded_bytes.inc_by(written);
         if is_flat {
             self.spool.remove(batch).await?;
             // Recordings take turns by their number.
             let is_turn = batch.id.period % INDEX_EVERY == id.broadcast % INDEX_EVERY;
-            if written > 0
+            if is_new
                 && (batch.is_last || is_turn)
                 && let Some(recording) = optional(self.library.current(id).await)?
             {
@@ -241,7 +242,7 @@ impl Uploader {
             return Ok(());
         }
         let pack = Pack { size, modified_ms: unix_ms(), is_flat, entries };
-        self.index(id, (name, pack), inits, written > 0).await?;
+        self.index(id, (name, pack), inits, is_new).await?;
         self.spool.remove(batch).await
     }
 

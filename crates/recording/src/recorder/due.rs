@@ -178,12 +178,15 @@ async fn work_journal(shared: &Shared, seen: &mut HashMap<String, Instant>) -> R
         |key: &String| seen.get(key).is_some_and(|since| now - *since >= journal::SETTLED);
     let (mut rooms, mut recordings) =
         (BTreeSet::new(), BTreeMap::<RecordingId, Option<Scope>>::new());
-    for (_, subject) in entries.iter().filter(|(key, _)| !seen.contains_key(key) || is_settled(key))
+    for (key, subject) in
+        entries.iter().filter(|(key, _)| !seen.contains_key(key) || is_settled(key))
     {
         match subject.clone() {
             Subject::Room(room) => drop(rooms.insert(room)),
             Subject::Recording(id) => drop(recordings.entry(id).or_default()),
             Subject::Whole(id) => drop(recordings.insert(id, Some(Scope::All))),
+            // Its writer is still at work, and a comparison reads the index of a day.
+            Subject::Packs(id, _) if !is_settled(key) => drop(recordings.entry(id).or_default()),
             Subject::Packs(id, hour) => {
                 if let Scope::Hours(hours) =
                     recordings.entry(id).or_default().get_or_insert(Scope::Hours(BTreeSet::new()))
@@ -194,6 +197,7 @@ async fn work_journal(shared: &Shared, seen: &mut HashMap<String, Instant>) -> R
         }
     }
     let settled = Vec::from_iter(entries.iter().map(|(key, _)| key.clone()).filter(is_settled));
+    let has_visits = !rooms.is_empty() || !recordings.is_empty();
     for room in rooms {
         changes::refresh_room(&shared.library, &room).await?;
     }
@@ -210,9 +214,11 @@ async fn work_journal(shared: &Shared, seen: &mut HashMap<String, Instant>) -> R
         .iter()
         .map(|(key, _)| (key.clone(), seen.get(key).copied().unwrap_or(now)))
         .collect();
-    if !settled.is_empty() {
+    if has_visits {
         let state = catalog.update(|state| state.sequence += 1).await?;
         store.put_json(SEQUENCE_KEY, &state.sequence).await?;
+    }
+    if !settled.is_empty() {
         journal::remove(store, settled).await?;
     }
     Ok(true)
