@@ -16,6 +16,8 @@ use crate::pauses::Pause;
 pub(crate) const MAX_TAIL: usize = 30;
 /// Runs that a day lists; further holes in it are not told apart.
 const MAX_RUNS: usize = 256;
+/// Time between consecutive segments from which their publisher counts as absent.
+const ABSENCE_MS: u64 = 2_000;
 /// Pauses that an outline keeps; the holes of older ones count as lost.
 const MAX_PAUSES: usize = 1024;
 
@@ -80,7 +82,7 @@ pub struct Stretch {
     pub checksum: u32,
 }
 
-/// Segments with consecutive numbers.
+/// Segments with consecutive numbers and times.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// Number of the first.
@@ -150,8 +152,14 @@ impl Stretch {
         let mut runs = Vec::<Run>::new();
         for segment in &segments {
             let (run, is_full) = (Run::of(segment), runs.len() == MAX_RUNS);
+            // Holes matter more than absences.
+            let is_roomy = runs.len() < MAX_RUNS / 2;
             match runs.last_mut() {
-                Some(last) if is_full || last.touches(&run) => last.extend(&run),
+                Some(last)
+                    if is_full || last.touches(&run) && !(is_roomy && last.waits_for(&run)) =>
+                {
+                    last.extend(&run);
+                }
                 _ => runs.push(run),
             }
         }
@@ -194,6 +202,11 @@ impl Run {
     /// Whether no number lies between it and a run that starts later.
     pub(crate) fn touches(&self, next: &Self) -> bool {
         next.first_msn <= self.last_msn.saturating_add(1)
+    }
+
+    /// Whether time passes between it and the next run.
+    pub(crate) fn waits_for(&self, next: &Self) -> bool {
+        next.start_ms > self.end_ms.saturating_add(ABSENCE_MS)
     }
 
     pub(crate) fn extend(&mut self, next: &Self) {

@@ -21,9 +21,9 @@ pub struct Summary {
     pub duration_ms: u64,
     /// Its size in the store.
     pub bytes: u64,
-    /// Number of ranges in which media is missing.
+    /// Number of ranges in which media of the broadcast is missing.
     pub gaps: usize,
-    /// Those ranges, in order.
+    /// All ranges without media, in order.
     pub missing: Vec<Missing>,
     /// Whether media was lost.
     pub is_incomplete: bool,
@@ -42,15 +42,30 @@ pub struct Summary {
 pub struct Missing {
     /// Its program time.
     pub span_ms: Range<u64>,
-    /// Recording was switched off; otherwise the media is lost.
-    pub is_off: bool,
+    /// Its cause.
+    pub cause: Cause,
+}
+
+/// The reason why a range has no media.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// It was broadcast and not recorded.
+    Lost,
+    /// Recording was switched off.
+    Off,
+    /// Nothing was broadcast.
+    Absent,
 }
 
 impl Missing {
     /// Its reason in the API.
     #[must_use]
     pub fn reason(&self) -> &'static str {
-        if self.is_off { "off" } else { "lost" }
+        match self.cause {
+            Cause::Lost => "lost",
+            Cause::Off => "off",
+            Cause::Absent => "absent",
+        }
     }
 }
 
@@ -60,7 +75,7 @@ impl Summary {
     pub fn of(outline: &Outline) -> Self {
         let (stretches, broadcast) = (outline.stretches(), &outline.broadcast);
         let runs = runs(&stretches);
-        let missing = missing(&runs, &stretches, broadcast);
+        let mut missing = missing(&runs, &stretches, broadcast);
         let span_of_broadcast = || broadcast.start_ms.unwrap_or(0)..broadcast.end_ms.unwrap_or(0);
         let (start_ms, stored_ms) =
             (runs.iter().map(|it| it.start_ms), runs.iter().map(|it| it.end_ms));
@@ -68,14 +83,18 @@ impl Summary {
             start_ms.min().zip(stored_ms.max()).map_or_else(span_of_broadcast, |(a, b)| a..b);
         // A recording of nothing but a wait keeps it.
         let wait = wait(&stretches).filter(|wait| wait.msn > runs[0].first_msn);
+        missing.retain(|range| {
+            range.cause != Cause::Absent
+                || wait.is_none_or(|wait| range.span_ms.end < wait.start_ms)
+        });
         let ticks: u64 = stretches.iter().map(|stretch| stretch.ticks).sum();
         let ages = stretches.iter().flat_map(|stretch| stretch.ages_ms);
         Self {
             span_ms: stored.start..wait.map_or(stored.end, |wait| wait.start_ms.max(stored.start)),
             duration_ms: ticks.saturating_sub(wait.map_or(0, |wait| wait.ticks)) / 90,
             bytes: stretches.iter().map(|stretch| stretch.bytes).sum(),
-            gaps: missing.len(),
-            is_incomplete: missing.iter().any(|range| !range.is_off),
+            gaps: missing.iter().filter(|range| range.cause != Cause::Absent).count(),
+            is_incomplete: missing.iter().any(|range| range.cause == Cause::Lost),
             missing,
             is_closed: outline.is_closed,
             ages_ms: [ages.clone().min(), ages.max()].map(|age| age.unwrap_or(stored.end)),
@@ -90,7 +109,7 @@ fn runs(stretches: &[Stretch]) -> Vec<Run> {
     let mut all = Vec::from_iter(stretches.iter().flat_map(|stretch| &stretch.runs).copied());
     all.sort_by_key(|run| run.first_msn);
     all.dedup_by(|next, run| {
-        let touches = run.touches(next);
+        let touches = run.touches(next) && !run.waits_for(next);
         if touches {
             run.extend(next);
         }
@@ -113,8 +132,10 @@ fn wait(stretches: &[Stretch]) -> Option<Wait> {
 }
 
 fn missing(runs: &[Run], stretches: &[Stretch], broadcast: &Broadcast) -> Vec<Missing> {
-    let judge =
-        |span_ms: Range<u64>| Missing { is_off: is_off(&span_ms, &broadcast.pauses), span_ms };
+    let judge = |span_ms: Range<u64>| Missing {
+        cause: if is_off(&span_ms, &broadcast.pauses) { Cause::Off } else { Cause::Lost },
+        span_ms,
+    };
     let (Some(first), Some(last)) = (runs.first(), runs.last()) else {
         return Vec::from_iter(broadcast.start_ms.zip(broadcast.end_ms).map(|(a, b)| judge(a..b)));
     };
@@ -131,12 +152,19 @@ fn missing(runs: &[Run], stretches: &[Stretch], broadcast: &Broadcast) -> Vec<Mi
     // Filler shows that the publisher had left.
     let has_end = broadcast.has_ended || stretches.last().is_some_and(|it| it.ends_with_filler);
     let end_ms = broadcast.end_ms.filter(|end_ms| !has_end && *end_ms > last.end_ms + TOLERANCE_MS);
-    let holes = runs.windows(2).map(|pair| pair[0].end_ms..pair[1].start_ms.max(pair[0].end_ms));
+    let between = runs.windows(2).map(|pair| {
+        let span_ms = pair[0].end_ms..pair[1].start_ms.max(pair[0].end_ms);
+        if pair[0].touches(&pair[1]) {
+            Missing { span_ms, cause: Cause::Absent }
+        } else {
+            judge(span_ms)
+        }
+    });
     // What was not recorded before a room was switched on, or after it was switched off, is no gap.
-    let edge = |span_ms| Some(judge(span_ms)).filter(|range| !range.is_off);
+    let edge = |span_ms| Some(judge(span_ms)).filter(|range| range.cause == Cause::Lost);
     let start = lacks_start.then_some(start_ms..first.start_ms).and_then(edge);
     let end = end_ms.map(|end_ms| last.end_ms..end_ms).and_then(edge);
-    start.into_iter().chain(holes.map(judge)).chain(end).collect()
+    start.into_iter().chain(between).chain(end).collect()
 }
 
 /// Whether pauses account for a range.

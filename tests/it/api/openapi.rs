@@ -237,6 +237,12 @@ async fn call_media(api: &mut Caller, rtmp: SocketAddr) -> Result<()> {
         (format!("GET {path}").as_str(), Value::Null),
         (&format!("PUT {path}/hold"), Value::Null),
         (&format!("POST {path}/clips"), clip),
+        (&format!("PATCH {path}"), json!({"title": "Sale", "visibility": "public"})),
+        (&format!("GET {path}/chat"), Value::Null),
+        ("GET recordings/audit?room=live/a", Value::Null),
+        ("GET recordings/expiring", Value::Null),
+        ("POST recordings/catalog/rebuild", Value::Null),
+        ("GET recordings/catalog", Value::Null),
         ("PUT ~/recording", json!({"retention_s": 3600})),
         ("GET ~/recording", Value::Null),
         ("PUT ~/transcoding", json!({"enabled": false})),
@@ -304,8 +310,9 @@ async fn responses_hold_only_documented_fields() -> Result<()> {
     let problem = serde_json::from_slice(&http::get(ready.admin, "/api/v1/none").await?.body)?;
     check(&api.document, &api.document["components"]["schemas"]["Problem"], &problem)?;
 
-    // These need a second origin, a second control node, a CA in files, a lost ledger or PostgreSQL.
+    // These need a second origin, a second control node, a CA in files, a lost ledger, PostgreSQL or Object Lock.
     let need_a_cluster = [
+        "delete_rooms_app_name_recordings_broadcast",
         "post_cluster_ledger_accept_loss",
         "post_cluster_ledger_migrate",
         "post_cluster_members",

@@ -302,3 +302,33 @@ async fn archive_outlives_its_cluster() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn push_after_a_restore_is_a_new_recording() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [origin, edge] = lay_out(dir.path(), ["o1", "e1"]).await?;
+    for place in [&origin, &edge] {
+        let more = "[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\n";
+        std::fs::write(&place.config, std::fs::read_to_string(&place.config)? + more)?;
+    }
+    let ((node, _edge), admin) = (tokio::try_join!(origin.start(), edge.start())?, origin.at(8081));
+    let push = Push::start(origin.at(1935), 2).await?;
+    let (backup, config) =
+        (dir.path().join("backup").display().to_string(), origin.config.display().to_string());
+    origin.json(&["cluster", "backup", &backup]).await?;
+    push.finish().await?;
+    let first = close(admin).await?;
+    node.kill().await?;
+    std::fs::remove_file(origin.data().join("control.redb"))?;
+    let (status, _, errors) =
+        testkit::process::Tidewater::command(&["cluster", "restore", &backup, "--config", &config])
+            .await?;
+    ensure!(status == Some(0), "{errors}");
+    let _node = origin.start().await?;
+    let _push = Push::start(origin.at(1935), 0).await?;
+    let list =
+        http::json_when(admin, "/api/v1/recordings", |list| list["recordings"][1].is_object())
+            .await?;
+    ensure!(list["recordings"][1] == first, "{first}: {list}");
+    Ok(())
+}

@@ -74,13 +74,10 @@ async fn file_plays_across_a_change_of_resolution() -> Result<()> {
         ensure!(count >= sent, "{count} of {sent} frames of width {width}");
     }
     // A seek goes to an earlier key frame, and skips nothing after it.
-    let rest = widths(&url, "2.5").await?;
-    ensure!(decoded[0].ends_with(&rest) && (1..=50).contains(&(decoded[0].len() - rest.len())));
-    let rest = widths(&url, "7.5").await?;
-    ensure!(
-        decoded[0].ends_with(&rest) && rest.first().is_some_and(|width| width == "480"),
-        "{rest:?}"
-    );
+    for (start_s, skipped) in [("2.5", 1..=50), ("7.5", 51..=187)] {
+        let rest = widths(&url, start_s).await?;
+        ensure!(decoded[0].ends_with(&rest) && skipped.contains(&(decoded[0].len() - rest.len())));
+    }
 
     let (len, tag) = (whole.body.len(), whole.header("etag"));
     for (first, last) in [(0, 0), (900, 70_000), (len / 2, len - 2), (len - 1, len - 1)] {

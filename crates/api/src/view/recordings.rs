@@ -32,7 +32,7 @@ pub struct Recording {
     pub duration_ms: u64,
     /// Stored size, in bytes.
     pub bytes: u64,
-    /// Number of ranges without media.
+    /// Number of ranges that were broadcast and are not recorded.
     pub gaps: usize,
     /// Whether it is under legal hold.
     pub hold: bool,
@@ -49,21 +49,26 @@ pub struct Recording {
     #[serde(default)]
     pub missing: Vec<MissingRange>,
     /// Its title.
+    #[schema(required)]
     pub title: Option<String>,
     /// The visibility in force.
     #[serde(default)]
     #[schema(value_type = format::RecordingVisibility)]
     pub visibility: String,
     /// The visibility that is set for the recording itself.
-    #[schema(value_type = Option<format::RecordingVisibility>)]
+    #[schema(required, value_type = Option<format::RecordingVisibility>)]
     pub own_visibility: Option<String>,
     /// Time of its legal hold, in Unix milliseconds.
+    #[schema(required)]
     pub hold_unix_ms: Option<u64>,
     /// Author of its legal hold.
+    #[schema(required)]
     pub hold_by: Option<String>,
     /// Reason of its legal hold.
+    #[schema(required)]
     pub hold_reason: Option<String>,
     /// Time after which retention deletes it, in Unix milliseconds; null under a hold or without a retention.
+    #[schema(required)]
     pub expires_unix_ms: Option<u64>,
 }
 
@@ -118,7 +123,7 @@ pub struct MissingRange {
     pub start_unix_ms: u64,
     /// End, in Unix milliseconds.
     pub end_unix_ms: u64,
-    /// `off` if recording was switched off, otherwise `lost`.
+    /// `lost`; `off` if recording was switched off; `absent` if no stream arrived.
     pub reason: String,
 }
 
@@ -182,10 +187,12 @@ pub struct RecordingAuditEntry {
     /// `hold`, `release`, `delete`, `expire`, `trim`, `update` or `settings`.
     pub action: String,
     /// The recording, unless the entry is about settings.
+    #[schema(required)]
     pub broadcast: Option<u64>,
     /// The caller of the API, or `retention`.
     pub by: String,
     /// The reason that was given.
+    #[schema(required)]
     pub reason: Option<String>,
     /// The values that were set, or what was removed.
     #[schema(value_type = Object)]
@@ -198,6 +205,7 @@ pub struct RecordingCatalog {
     /// Whether it has all recordings. Until then, lists are read from the store.
     pub complete: bool,
     /// Recordings that a running rebuild has visited.
+    #[schema(required)]
     pub visited: Option<u64>,
 }
 

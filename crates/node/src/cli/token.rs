@@ -88,7 +88,7 @@ pub(super) enum Command {
 /// Rights and limits of a token.
 #[derive(Debug, Args)]
 pub(super) struct Terms {
-    /// Rights in place of the role's: watch (or live, replay, download), chat, gift, moderate, publish
+    /// Rights in place of the role's: watch (or live, replay, download), archive, chat, gift, moderate, publish
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     caps: Option<Vec<String>>,
     /// Maximum number of the user's concurrent playback sessions

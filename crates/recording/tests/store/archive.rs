@@ -128,6 +128,23 @@ async fn missing_start_middle_and_end_are_told_from_pauses() -> Result<()> {
 }
 
 #[tokio::test]
+async fn absence_of_the_publisher_is_listed_and_no_loss() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let fixture = Fixture::open(dir.path())?;
+    fixture.append(0..2, 5).await?;
+    let segment = Segment { start_ms: START_MS + 13_000, ..segment(2, 5) };
+    let spooled = recording::spool::Spooled { segment, init: "init".into(), bytes: content(2, 5) };
+    fixture.uploader.spool.append(&fixture.id, &spooled).await?;
+    fixture.upload().await?;
+    let summary = fixture.library().current(&fixture.id).await?.summary;
+    let missing =
+        Vec::from_iter(summary.missing.iter().map(|it| (it.span_ms.clone(), it.reason())));
+    assert_eq!(missing, [(START_MS + 2_000..START_MS + 13_000, "absent")]);
+    assert_eq!((summary.gaps, summary.is_incomplete), (0, false));
+    Ok(())
+}
+
+#[tokio::test]
 async fn unreadable_recording_is_marked_in_its_list() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let fixture = Fixture::open(dir.path())?;

@@ -45,7 +45,7 @@ test('missing ranges are summed by cause', () => {
 
 test('a recording without an expiry is held, kept or unknown', () => {
   const cases = [{ hold: true, state: 'ready' }, { hold: false, state: 'ready' }, { hold: false, state: 'unreadable' }] as const;
-  expect(cases.map(expiry)).toEqual(['not while on hold', 'never', '–']);
+  expect(cases.map((one) => expiry({ ...one, expires_unix_ms: null }))).toEqual(['not while on hold', 'never', '–']);
 });
 
 test('audit entries name the values that were set', () => {

@@ -24,7 +24,7 @@ export function time(unixMs: number | null | undefined): string {
 
 /** The sum of the ranges without media; empty if there are none. A list has only the first ranges. */
 export function missingSummary({ missing = [], gaps }: Pick<Recording, 'missing' | 'gaps'>): string {
-  const sums = ([['lost', 'lost'], ['off', 'paused']] as const).flatMap(([reason, word]) => {
+  const sums = ([['lost', 'lost'], ['off', 'paused'], ['absent', 'without a stream']] as const).flatMap(([reason, word]) => {
     const ms = missing.filter((range) => range.reason === reason).reduce((sum, range) => sum + range.end_unix_ms - range.start_unix_ms, 0);
     return ms === 0 ? [] : `${length(ms)} ${word}`;
   });
@@ -33,7 +33,7 @@ export function missingSummary({ missing = [], gaps }: Pick<Recording, 'missing'
 
 /** Each range without media: its cause, and its time. */
 export function missingRanges({ missing = [] }: Pick<Recording, 'missing'>): [string, string][] {
-  return missing.map(({ reason, start_unix_ms: start, end_unix_ms: end }) => [reason === 'off' ? 'Paused' : 'Lost', `${time(start)}, for ${length(end - start)}`]);
+  return missing.map(({ reason, start_unix_ms: start, end_unix_ms: end }) => [{ off: 'Paused', absent: 'No stream' }[reason] ?? 'Lost', `${time(start)}, for ${length(end - start)}`]);
 }
 
 function length(ms: number): string {

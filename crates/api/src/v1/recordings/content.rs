@@ -61,7 +61,9 @@ async fn recording_file(
     let (id, FileQuery { from, to, file }, library) =
         (id_of(path)?, query(wanted)?, library(&state)?);
     let span_ms = from.unwrap_or(0)..to.unwrap_or(u64::MAX);
-    let files = download::files(library, library.recording(&id).await?, span_ms, None).await?;
+    let files = download::files(library, library.recording(&id).await?, span_ms, None).await;
+    let files = recording::store::optional(files)?
+        .ok_or_else(|| Problem::not_found("nothing is recorded in this span"))?;
     Ok(response::respond(library, &files, file.unwrap_or(1), &headers)
         .await?
         .map(Body::from_stream))
