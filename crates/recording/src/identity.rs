@@ -252,7 +252,7 @@ async fn publish(
 }
 
 fn markers(store: &Store) -> Store {
-    store.sibling(ROOT).ungated()
+    store.sibling(ROOT).ungated().uncounted()
 }
 
 async fn list(markers: &Store) -> Result<Vec<Marker>> {

@@ -1,5 +1,6 @@
 //! The kinds of requests, their time limits and their counts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Uri};
@@ -80,6 +81,12 @@ impl Store {
     #[must_use]
     pub fn requests(&self) -> u64 {
         self.requests.counters.iter().map(IntCounter::get).sum()
+    }
+
+    /// The same objects, for routine checks: operations on a folder are not counted. Requests to a bucket still are.
+    #[must_use]
+    pub fn uncounted(&self) -> Self {
+        Self { requests: Arc::default(), ..self.clone() }
     }
 
     /// Exports [`Self::requests`] by operation.

@@ -64,17 +64,15 @@ async fn generate(folder: &Path, rooms: u64) -> Result<()> {
     Ok(())
 }
 
-/// The sum of the samples of a metric whose line contains `part`.
-async fn sum(ready: &Ready, name: &str, part: &str) -> Result<f64> {
+/// The sum of the samples of a metric.
+async fn sum(ready: &Ready, name: &str) -> Result<f64> {
     let all = found(ready.admin, "/metrics").await?.text();
-    let lines = all.lines().filter(|line| line.starts_with(name) && line.contains(part));
+    let lines = all.lines().filter(|line| line.starts_with(name));
     Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
 }
 
-/// Requests but listings, with which each node checks a folder's identity every second.
 async fn requests(ready: &Ready) -> Result<f64> {
-    let name = "tidewater_record_store_requests_total";
-    Ok(sum(ready, name, "").await? - sum(ready, name, "list").await?)
+    sum(ready, "tidewater_record_store_requests_total").await
 }
 
 async fn measure(rooms: u64) -> Result<()> {
@@ -121,8 +119,8 @@ async fn measure(rooms: u64) -> Result<()> {
     ensure!(found(edge, &segment.replace("..", &format!("/{last}"))).await?.body == "media");
     let (time, cost) = (started.elapsed(), requests(&ready).await? - before);
     println!("start of playback: {time:.1?}, {cost} requests");
-    ensure!(cost <= 4.0);
-    println!("memory: {:.0} MB", sum(&ready, "process_resident_memory_bytes", "").await? / 1e6);
+    ensure!(cost <= 5.0);
+    println!("memory: {:.0} MB", sum(&ready, "process_resident_memory_bytes").await? / 1e6);
     node.terminate().await?;
 
     let (node, ready) =
@@ -137,9 +135,9 @@ async fn measure(rooms: u64) -> Result<()> {
             .await?;
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }
-    ensure!(sum(&ready, "tidewater_record_stored_bytes", "").await? > 0.0);
+    ensure!(sum(&ready, "tidewater_record_stored_bytes").await? > 0.0);
     let cost = requests(&ready).await? - before;
     println!("a sweep with nothing due: {cost} requests");
-    ensure!(cost <= 9.0);
+    ensure!(cost <= 10.0);
     node.kill().await
 }
