@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
 use testkit::{PATIENCE, eventually, http, json_server};
 
@@ -179,7 +180,7 @@ async fn time_without_a_recorder_is_reported() -> Result<()> {
             "[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\n[hls]\nwindow_time = \"20s\"\n\
              [hooks]\nurl = \"http://{backend}/\"\nallow_private = true\nevents = [\"on_recording\"]\n"
         );
-        std::fs::write(&place.config, std::fs::read_to_string(&place.config)? + &more)?;
+        place.append(&more)?;
     }
     let ((_origin, recorder), admin) =
         (tokio::try_join!(origin.start(), edge.start())?, origin.at(8081));
@@ -309,7 +310,7 @@ async fn push_after_a_restore_is_a_new_recording() -> Result<()> {
     let [origin, edge] = lay_out(dir.path(), ["o1", "e1"]).await?;
     for place in [&origin, &edge] {
         let more = "[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\n";
-        std::fs::write(&place.config, std::fs::read_to_string(&place.config)? + more)?;
+        place.append(more)?;
     }
     let ((node, _edge), admin) = (tokio::try_join!(origin.start(), edge.start())?, origin.at(8081));
     let push = Push::start(origin.at(1935), 2).await?;
@@ -321,8 +322,7 @@ async fn push_after_a_restore_is_a_new_recording() -> Result<()> {
     node.kill().await?;
     std::fs::remove_file(origin.data().join("control.redb"))?;
     let (status, _, errors) =
-        testkit::process::Tidewater::command(&["cluster", "restore", &backup, "--config", &config])
-            .await?;
+        Tidewater::command(&["cluster", "restore", &backup, "--config", &config]).await?;
     ensure!(status == Some(0), "{errors}");
     let _node = origin.start().await?;
     let _push = Push::start(origin.at(1935), 0).await?;
@@ -331,4 +331,40 @@ async fn push_after_a_restore_is_a_new_recording() -> Result<()> {
             .await?;
     ensure!(list["recordings"][1] == first, "{first}: {list}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn catalog_of_a_restored_ledger_is_rebuilt() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [origin, edge] = lay_out(dir.path(), ["o1", "e1"]).await?;
+    for place in [&origin, &edge] {
+        let more =
+            "[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\nsweep_interval = \"1s\"\n";
+        place.append(more)?;
+    }
+    let (_nodes, admin) = (tokio::try_join!(origin.start(), edge.start())?, origin.at(8081));
+    let is_complete = |catalog: &Value| catalog["complete"] == true;
+    http::json_when(admin, "/api/v1/recordings/catalog", is_complete).await?;
+    let (backup, config) =
+        (dir.path().join("backup").display().to_string(), origin.config.display().to_string());
+    let (status, _, errors) =
+        Tidewater::command(&["events", "backup", "--config", &config, &backup]).await?;
+    ensure!(status == Some(0), "{errors}");
+
+    Push::start(origin.at(1935), 2).await?.finish().await?;
+    let broadcast = close(admin).await?["broadcast"].to_string();
+    // The sweeper visits a new entry of the journal, which would restore the row without a rebuild.
+    let sequence = || std::fs::read(dir.path().join("store/tidewater-v1/_catalog.json")).ok();
+    let before = sequence();
+    let held = origin.json(&["recording", "hold", "live/a", &broadcast]).await?;
+    eventually("the journal is read", async || (sequence() != before).then_some(())).await?;
+
+    origin.json(&["cluster", "ledger", "restore", &backup, "--accept-loss"]).await?;
+    eventually("the catalog has the held recording", async || {
+        // An incomplete catalog is not used for lists.
+        let catalog = json(admin, "/api/v1/recordings/catalog").await.ok()?;
+        let list = json(admin, "/api/v1/recordings?hold=true").await.ok()?;
+        (is_complete(&catalog) && list["recordings"][0] == held).then_some(())
+    })
+    .await
 }
