@@ -9,6 +9,7 @@
 pub(crate) mod candidates;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use media::manifest::Manifest;
@@ -238,6 +239,7 @@ impl RecoveredStream {
             }
         };
         closed.run_until_cancelled(fetched).await;
+        room.is_recovering.store(false, Ordering::Release);
     }
 }
 
