@@ -1,8 +1,9 @@
 //! A cluster of the released build is upgraded under load, one node after the other, and taken back again with the
-//! gifts and bans made meanwhile. Then the upgrade is finished, and the release is refused.
+//! gifts, bans and recordings made meanwhile. Then the upgrade is finished, and the release is refused.
 //!
 //! `make upgrade` builds the release and names its binary in `TIDEWATER_RELEASED`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use testkit::member::{Closed, Member};
 use testkit::process::{self, Tidewater};
 use testkit::publisher::Publisher;
@@ -71,6 +72,19 @@ async fn watch(edges: [SocketAddr; 2], is_over: Arc<AtomicBool>) -> Seen {
     seen
 }
 
+/// The paths of the segments in all replays of the room.
+async fn replay_segments(edge: SocketAddr) -> Result<BTreeSet<String>> {
+    let list: Value = serde_json::from_slice(&http::get(edge, "/live/a/replays.json").await?.body)?;
+    let mut paths = BTreeSet::new();
+    for replay in list["replays"].as_array().context("a list")? {
+        let playlist =
+            http::get(edge, &format!("/live/a/replay/{}.m3u8", replay["broadcast"])).await?.text();
+        let names = playlist.lines().filter_map(|line| line.strip_prefix("../"));
+        paths.extend(names.map(|name| format!("/live/a/{name}")));
+    }
+    Ok(paths)
+}
+
 /// An encoder that connects again when it is cut off, to the next origin.
 fn encoder(origins: [SocketAddr; 3]) -> JoinHandle<()> {
     tokio::spawn(async move {
@@ -88,6 +102,8 @@ struct Cluster {
     nodes: [Option<Tidewater>; 5],
     /// Steps after each of which an order was paid and a guest was banned.
     steps: Vec<String>,
+    /// Paths of the segments that replays have listed.
+    recorded: BTreeSet<String>,
 }
 
 impl Cluster {
@@ -127,6 +143,38 @@ impl Cluster {
         let response = http::post(admin, "/api/v1/rooms/live/a/moderation", &ban).await?;
         ensure!(response.status == 204, "{response:?}");
         self.steps.push(step);
+        Ok(())
+    }
+
+    /// Checks that the recording grows and keeps its segments, and that both edges serve them.
+    async fn check_replays(&mut self) -> Result<()> {
+        for edge in [3, 4].map(|at| self.places[at].at(8080)) {
+            let before = self.recorded.len();
+            self.recorded = eventually("the replays have grown", async || {
+                let listed = replay_segments(edge).await.ok()?;
+                (listed.len() > before && listed.is_superset(&self.recorded)).then_some(listed)
+            })
+            .await?;
+            for path in &self.recorded {
+                let response = http::get(edge, path).await?;
+                ensure!(response.status == 200, "{path}: {response:?}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the broadcast, and checks that the catalog has all that was recorded, with nothing lost.
+    async fn check_archive(&self) -> Result<()> {
+        let admin = self.places[1].at(8081);
+        http::json_when(admin, "/api/v1/recordings/catalog", |it| it["complete"] == true).await?;
+        http::request(admin, "POST", "/api/v1/rooms/live/a/push/stop", &[]).await?;
+        let list = http::json_when(admin, "/api/v1/recordings", |list| {
+            list["recordings"][0]["state"].as_str().is_some_and(|state| state != "recording")
+        })
+        .await?;
+        println!("{list}");
+        let recordings = list["recordings"].as_array().context("a list")?;
+        ensure!(recordings.iter().all(|it| it["state"] == "ready" && it["gaps"] == 0), "{list}");
         Ok(())
     }
 
@@ -245,7 +293,11 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
     let origins = [0, 1, 2].map(|at| places[at].at(1935));
     let edges = [3, 4].map(|at| places[at].at(8080));
-    let mut cluster = Cluster { places, nodes: Default::default(), steps: Vec::new() };
+    for place in &places {
+        place.append("[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\n")?;
+    }
+    let (steps, recorded) = Default::default();
+    let mut cluster = Cluster { places, nodes: Default::default(), steps, recorded };
     // A majority of the voters must start together.
     let [o1, o2, o3, ..] = &cluster.places;
     let start = |place: &Place| {
@@ -264,6 +316,7 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
     })
     .await?;
     cluster.add_state("released".to_owned()).await?;
+    cluster.check_replays().await?;
     for (binary, is_older) in [(&current, false), (&released, true), (&current, false)] {
         let is_over = Arc::new(AtomicBool::new(false));
         let viewer = tokio::spawn(watch(edges, Arc::clone(&is_over)));
@@ -273,8 +326,10 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
         println!("to {binary}: {seen:?}");
         changed.with_context(|| format!("to {binary}: {seen:?}"))?;
         ensure!(seen.lost == 0 && seen.status_5xx == 0 && seen.playlists > 100, "{seen:?}");
+        cluster.check_replays().await.with_context(|| format!("replays of {binary}"))?;
     }
     cluster.finish(&released).await?;
+    cluster.check_replays().await.context("replays after the upgrade is finished")?;
     pushing.abort();
-    Ok(())
+    cluster.check_archive().await
 }
