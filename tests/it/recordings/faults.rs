@@ -95,7 +95,11 @@ async fn outage(length: Duration) -> Result<()> {
 
     s3.set(Fault::Slow);
     let (node, ready) = dev(data.path(), &settings).await?;
-    metric(ready.admin, "tidewater_record_spool_bytes", |bytes| bytes == 0.0).await?;
+    // The packs of a recording are uploaded one at a time, so only progress has a time limit.
+    let mut left = f64::MAX;
+    while left > 0.0 {
+        left = metric(ready.admin, "tidewater_record_spool_bytes", |bytes| bytes < left).await?;
+    }
     s3.set(Fault::None);
     ensure_complete(ready.admin, ready.http[0], pushed).await?;
     let recorded = recording(ready.admin, 1).await?;
