@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use testkit::process::{self, Tidewater};
 use testkit::publisher::{Publisher, Refused};
 use testkit::{eventually, http};
 
@@ -113,11 +112,14 @@ async fn new_home_refuses_the_fetch_of_a_segment_that_no_donor_had() -> Result<(
     let wan = Wan::between(&places, |_, _| 0).await?;
     // Twice the rate of the stream.
     wan.limit(|from, _| from == "o1", 70_000);
+    for place in &places {
+        place.append("[hls]\nwindow_time = \"60s\"\n[log]\nfilter = \"info,origin=debug\"\n")?;
+    }
     let [origin, edge] = &places;
     let (old_home, _edge) = tokio::try_join!(origin.start(), edge.start())?;
     let push = async || Publisher::connect(origin.at(1935), "live", "a").await;
     let mut publisher = push().await?;
-    publisher.send(Duration::from_secs(12)).await?;
+    publisher.send(Duration::from_secs(20)).await?;
     keep_pushing(publisher);
     // An edge that joins late lists the whole window, and receives its oldest segment last.
     let playlist = eventually("a playlist", async || {
@@ -129,9 +131,7 @@ async fn new_home_refuses_the_fetch_of_a_segment_that_no_donor_had() -> Result<(
     old_home.kill().await?;
     wan.repair();
 
-    let mut program = tokio::process::Command::new("env");
-    program.arg("RUST_LOG=info,origin::replicate=debug").arg(process::binary());
-    let home = Tidewater::run_as(program, &origin.config, origin.at(8081)).await?;
+    let home = origin.start().await?;
     keep_pushing(eventually("the push returns", async || push().await.ok()).await?);
     home.log().says(&["edge subscribed"]).await?;
     let request = async {
