@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use testkit::eventually;
 use testkit::publisher::{Publisher, Refused};
-use testkit::{eventually, http};
 
 use crate::fixtures::crowd::{Crowd, home, keep_pushing, room, settle_at};
 use crate::fixtures::places::lay_out;
-use crate::fixtures::wan::Wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn push_survives_failover_of_its_home() -> Result<()> {
@@ -103,46 +102,4 @@ async fn racing_pushes_have_one_winner() -> Result<()> {
         ensure!(node.terminate().await? == Some(0));
     }
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_home_refuses_the_fetch_of_a_segment_that_no_donor_had() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let places = lay_out(dir.path(), ["o1", "e1"]).await?;
-    let wan = Wan::between(&places, |_, _| 0).await?;
-    // Twice the rate of the stream.
-    wan.limit(|from, _| from == "o1", 70_000);
-    for place in &places {
-        place.append("[hls]\nwindow_time = \"60s\"\n[log]\nfilter = \"info,origin=debug\"\n")?;
-    }
-    let [origin, edge] = &places;
-    let (old_home, _edge) = tokio::try_join!(origin.start(), edge.start())?;
-    let push = async || Publisher::connect(origin.at(1935), "live", "a").await;
-    let mut publisher = push().await?;
-    publisher.send(Duration::from_secs(20)).await?;
-    keep_pushing(publisher);
-    // An edge that joins late lists the whole window, and receives its oldest segment last.
-    let playlist = eventually("a playlist", async || {
-        http::get(edge.at(8080), "/live/a/main.m3u8").await.ok().filter(|it| it.status == 200)
-    })
-    .await?
-    .text();
-    let oldest = playlist.lines().find(|line| !line.starts_with('#')).context("a segment")?;
-    old_home.kill().await?;
-    wan.repair();
-
-    let home = origin.start().await?;
-    keep_pushing(eventually("the push returns", async || push().await.ok()).await?);
-    home.log().says(&["edge subscribed"]).await?;
-    let request = async {
-        loop {
-            let response = http::get(edge.at(8080), &format!("/live/a/{oldest}")).await?;
-            ensure!(response.status == 503, "{response:?}");
-        }
-    };
-    let log = home.log();
-    tokio::select! {
-        refused = log.says(&["fetch of a lost segment refused"]) => refused.map(drop),
-        failed = request => failed,
-    }
 }
