@@ -5,7 +5,6 @@
 //! the room. The [`crate::registry`] knows the rooms of this node; nothing here decides it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::{Instrument, debug, debug_span};
@@ -83,25 +82,14 @@ impl Replicate {
 
     async fn fetch(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
         let fetch: Fetch = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
-        let room = self.rooms.get(&fetch.feed.room);
-        let is_recovering =
-            room.as_ref().is_some_and(|it| it.is_recovering.load(Ordering::Acquire));
-        let feed = room.and_then(|room| match fetch.feed.rendition {
+        let feed = self.rooms.get(&fetch.feed.room).and_then(|room| match fetch.feed.rendition {
             None => Some(room.feed().clone()),
             Some(name) => room.renditions().get(name),
         });
         let msn = media::manifest::Msn(fetch.msn);
         let found = feed.filter(|feed| {
             let epoch = media::manifest::Epoch(fetch.epoch.0);
-            let Some(rest) = feed.segment_frames(msn, fetch.first_frame) else { return false };
-            // No donor had these frames. The edge must not hold a viewer's request for them.
-            let is_lost = !is_recovering
-                && rest.frames.is_empty()
-                && rest.total.is_some_and(|total| fetch.first_frame < total);
-            if is_lost {
-                debug!(room = %fetch.feed.room, %msn, "fetch of a lost segment refused");
-            }
-            rest.is_named(epoch) && !is_lost
+            feed.segment_frames(msn, u32::MAX).is_some_and(|s| s.is_named(epoch))
         });
         let Some(feed) = found else {
             sender.write_message(&FetchReply::Gone).await?;

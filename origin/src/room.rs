@@ -21,7 +21,7 @@ mod task;
 pub(crate) mod task_status;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use base::Refusal;
@@ -143,8 +143,6 @@ pub(crate) struct Room {
     commands: mpsc::Sender<Command>,
     facts: watch::Receiver<Facts>,
     closed: CancellationToken,
-    /// Donors may still supply bytes of the segments that an earlier home listed.
-    pub(crate) is_recovering: AtomicBool,
     audience_tracker: Arc<AudienceTracker>,
     subscribers: AtomicU64,
     metrics: Arc<Metrics>,
@@ -199,7 +197,6 @@ impl Room {
             commands,
             facts,
             closed: CancellationToken::new(),
-            is_recovering: AtomicBool::new(true),
             audience_tracker: Arc::clone(&audience_tracker),
             subscribers: AtomicU64::new(0),
             metrics: Arc::clone(metrics),

@@ -106,6 +106,8 @@ pub struct SegmentFrames {
     pub frames: Vec<Frame>,
     /// The number of frames of the whole segment once it is closed.
     pub total: Option<u32>,
+    /// Whether the frames that it lacks will never come: see [`Feed::abandon_missing`].
+    pub is_abandoned: bool,
     /// Ticks per second of its audio frames; 0 without audio.
     pub audio_timescale: u32,
 }
@@ -317,6 +319,15 @@ impl Feed {
         let mut state = self.shared.state.lock();
         let (index, can_wait) = (state.store.len(msn), state.defer(frame.track));
         self.push_into(state, msn, index, frame, can_wait)
+    }
+
+    /// Stops waiting for the frames that closed segments lack now. Returns the number of such segments.
+    #[must_use]
+    pub fn abandon_missing(&self) -> usize {
+        let mut state = self.shared.state.lock();
+        let abandoned = state.store.abandon_missing();
+        self.publish(state, false, false);
+        abandoned
     }
 
     /// Number of frames of segment `msn` in the feed: a resumed link continues there.

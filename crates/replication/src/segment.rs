@@ -20,7 +20,7 @@ const GONE: ResetCode = ResetCode::OutOfWindow;
 /// Sends the frames of segment `msn` from index `next` on, following the segment while it grows,
 /// and ends the stream. A segment whose bytes have left the feed resets the stream: the reader
 /// learns from the manifest that it has left the window. A suspension ends the stream after the last
-/// whole frame. `sent` is told the size of each frame.
+/// whole frame, and so does a segment whose rest is lost. `sent` is told the size of each frame.
 ///
 /// # Errors
 /// When the stream or its connection ends first.
@@ -53,7 +53,7 @@ pub async fn pump(
             sent(bytes);
             next += 1;
         }
-        if news.total.is_some_and(|total| next >= total) {
+        if news.is_abandoned || news.total.is_some_and(|total| next >= total) {
             sender.finish();
             return Ok(());
         }

@@ -9,7 +9,6 @@
 pub(crate) mod candidates;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use media::manifest::Manifest;
@@ -18,7 +17,7 @@ use replication::{Error, SegmentReceiver, donated_manifest};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 use wire::endpoint::{Endpoint, Peer};
 use wire::links::allowance;
 use wire::replica::{Donate, Donated, MAX_CONTROL_BYTES, Resume};
@@ -239,7 +238,10 @@ impl RecoveredStream {
             }
         };
         closed.run_until_cancelled(fetched).await;
-        room.is_recovering.store(false, Ordering::Release);
+        let segments = room.feed().abandon_missing();
+        if segments > 0 && !closed.is_cancelled() {
+            warn!(room = %room.id(), segments, "no donor had these segments of the earlier home");
+        }
     }
 }
 

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use testkit::eventually;
 use testkit::publisher::{Publisher, Refused};
+use testkit::{eventually, http};
 
 use crate::fixtures::crowd::{Crowd, home, keep_pushing, room, settle_at};
 use crate::fixtures::places::lay_out;
+use crate::fixtures::wan::Wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn push_survives_failover_of_its_home() -> Result<()> {
@@ -101,5 +102,41 @@ async fn racing_pushes_have_one_winner() -> Result<()> {
     for node in [nodes.0, nodes.1, nodes.2] {
         ensure!(node.terminate().await? == Some(0));
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fetch_of_a_segment_that_no_donor_delivered_ends() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    let wan = Wan::between(&places, |_, _| 0).await?;
+    for place in &places {
+        place.append("[hls]\nwindow_time = \"60s\"\n[log]\nfilter = \"info,edge=debug\"\n")?;
+    }
+    let [o1, e1, e2] = &places;
+    let (old_home, donor, edge) = tokio::try_join!(o1.start(), e1.start(), e2.start())?;
+    let push = async || Publisher::connect(o1.at(1935), "live", "a").await;
+    let mut publisher = push().await?;
+    publisher.send(Duration::from_secs(12)).await?;
+    keep_pushing(publisher);
+    let playlist = eventually("a playlist", async || {
+        http::get(e1.at(8080), "/live/a/main.m3u8").await.ok().filter(|it| it.status == 200)
+    });
+    let playlist = playlist.await?.text();
+    let oldest = playlist.lines().find(|line| !line.starts_with('#')).context("a segment")?;
+    let _viewer = testkit::flv::Viewer::connect(e1.at(8080), "/live/a.flv").await?;
+
+    // Donors send the oldest segment last: at this rate after half a minute.
+    wan.limit(|from, _| from == "e1", 12_000);
+    old_home.kill().await?;
+    let home = o1.start().await?;
+    keep_pushing(eventually("the push returns", async || push().await.ok()).await?);
+    home.log().says(&["stream taken over"]).await?;
+    donor.kill().await?;
+    home.log().says(&["no donor had"]).await?;
+    let response = http::get(e2.at(8080), &format!("/live/a/{oldest}")).await?;
+    ensure!(response.status == 503, "{response:?}");
+    edge.log().says(&["segment fetched again"]).await?;
+    ensure!(edge.log().has(&["segment fetched again", "Some(true)"]), "the fetch timed out");
     Ok(())
 }

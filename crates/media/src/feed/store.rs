@@ -44,6 +44,7 @@ struct Stored {
     /// Those of them whose bytes are here, from the first on.
     parts: Vec<Arc<Part>>,
     close: Option<Closed>,
+    is_abandoned: bool,
 }
 
 /// The end of a segment.
@@ -137,6 +138,7 @@ impl Store {
             listed: Vec::new(),
             parts: Vec::new(),
             close: None,
+            is_abandoned: false,
         });
     }
 
@@ -185,6 +187,14 @@ impl Store {
         self.void_segments.drain(..excess);
         let excess = self.void_parts.len().saturating_sub(MAX_VOID_PARTS);
         self.void_parts.drain(..excess);
+    }
+
+    /// Marks the closed segments that lack frames, and counts them.
+    pub(super) fn abandon_missing(&mut self) -> usize {
+        for segment in &mut self.segments {
+            segment.is_abandoned = segment.close.is_some() && !segment.is_whole();
+        }
+        self.segments.iter().filter(|segment| segment.is_abandoned).count()
     }
 
     /// The epoch that opened segment `msn`, if it is here.
@@ -307,6 +317,7 @@ impl Store {
             sealed: segment.sealed(),
             frames: segment.frames.get(skip..).unwrap_or_default().to_vec(),
             total: segment.total(),
+            is_abandoned: segment.is_abandoned,
             audio_timescale: segment.config.track(TrackId::Audio).map_or(0, |t| t.timescale),
         })
     }
