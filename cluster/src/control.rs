@@ -7,6 +7,7 @@
 //! cluster, as its only voter with the rest as wanted members; the leader then takes them in one by one, each under
 //! the raft id the log gives it. So a founder that dies at any moment leaves either nothing or a cluster, and a
 //! list that is edited later founds nothing. Nor does a node that remembers a cluster, or is dialled by a member of one.
+//! Of two nodes that each list themselves first, the one with the higher id yields.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -324,8 +325,9 @@ async fn bootstrap(
             }
         }
         if empty + 1 == config.control.len() && calls.try_send(Call::Bootstrap).is_ok() {
-            let _ = health.wait_for(|health| !health.is_empty).await;
-            return;
+            // The node stays empty while it yields to another founder.
+            let founded = health.wait_for(|health| !health.is_empty);
+            let _ = tokio::time::timeout(PEER_TIMEOUT, founded).await;
         }
     }
 }

@@ -39,6 +39,9 @@ pub(crate) const QUEUE: usize = 16_384;
 pub(crate) const MAX_BATCH: usize = 2048;
 /// The reason why a control node on an empty disk answers nothing.
 const NO_CLUSTER: &str = "the control node is in no cluster yet";
+/// Time for which an empty node founds no cluster after a probe of a control node with a lower id. That node may be
+/// first in its own list, and about to found one; this is twice the time limit of its probes.
+const YIELD_FOR: Duration = Duration::from_secs(4);
 /// Pauses before a member starts again, by the number of earlier faults within [`FAULT_WINDOW`].
 const RESTART: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Time for which a fault counts.
@@ -247,6 +250,7 @@ impl Runtime {
             (health.member, health.fault) = (None, None);
             health.is_empty = true;
         });
+        let mut yields_until = Instant::now();
         while let Ok(call) = self.calls.recv() {
             let (peer, request, reply) = match call {
                 Call::Request { peer, request, reply, .. } => (peer, request, reply),
@@ -255,6 +259,7 @@ impl Runtime {
                     let _ = reply.send(Err(Refusal::Unavailable(NO_CLUSTER.to_owned())));
                     continue;
                 }
+                Call::Bootstrap if Instant::now() < yields_until => continue,
                 Call::Bootstrap => {
                     self.bootstrap(disk)?;
                     return Ok(Exit::Joined);
@@ -262,7 +267,12 @@ impl Runtime {
                 Call::Stop => return Ok(Exit::Stopped),
             };
             let response = match request {
-                Request::Probe => Ok(Response::Probe(DiskContent::Empty { disk: name })),
+                Request::Probe => {
+                    if peer < self.me && self.is_control_node(&peer) {
+                        yields_until = Instant::now() + YIELD_FOR;
+                    }
+                    Ok(Response::Probe(DiskContent::Empty { disk: name }))
+                }
                 Request::Adopt { cluster, raft_id, disk: meant } => {
                     if meant != name {
                         Err(Refusal::Conflict("the raft id is for another disk".to_owned()))
