@@ -14,6 +14,7 @@ mod denylist;
 mod facts;
 mod heartbeat;
 mod keys;
+mod lag;
 pub(crate) mod link;
 mod membership;
 mod records;

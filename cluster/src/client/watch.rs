@@ -19,6 +19,7 @@ use wire::control::{
 };
 use wire::{NodeId, Receiver, Region, RoomId, Sender, StreamKind};
 
+use super::lag::Lag;
 use super::link::{Recipient, Target, jittered};
 use super::{Client, Shared};
 use crate::view::Watcher;
@@ -29,9 +30,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 const SILENCE: Duration = Duration::from_secs(2);
 /// The same for a node that is suspected of having failed.
 const SUSPECT_SILENCE: Duration = Duration::from_millis(700);
-/// A watch that is behind what the leader had applied this long ago is at a control node that the
-/// leader does not reach.
-const MAX_LAG: Duration = Duration::from_secs(2);
 
 /// The nodes of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -248,8 +246,7 @@ struct Session<'a> {
     /// The node table and the denials while a resync is under way.
     incoming: Option<(NodeTable, Vec<(DenialTarget, Denial)>)>,
     has_synced: bool,
-    /// The leader's applied index, and since when the watch has been behind it.
-    behind: Option<(u64, Instant)>,
+    lag: Lag,
 }
 
 /// Ends of a watch.
@@ -269,7 +266,13 @@ impl<'a> Session<'a> {
         let watched: Vec<RoomId> = shared.rooms.rooms.lock().keys().cloned().collect();
         shared.rooms.touched.lock().extend(watched);
         shared.rooms.wake.notify_one();
-        Self { shared, subscribed: HashSet::new(), incoming: None, has_synced: false, behind: None }
+        Self {
+            shared,
+            subscribed: HashSet::new(),
+            incoming: None,
+            has_synced: false,
+            lag: Lag::default(),
+        }
     }
 
     async fn follow_local(&mut self, watcher: Watcher) -> WatchError {
@@ -308,7 +311,7 @@ impl<'a> Session<'a> {
         };
         let mut suspected = self.shared.suspected.subscribe();
         let (mut heard, mut limit) = (Instant::now(), SILENCE);
-        while !self.is_lagging() {
+        while !self.is_lagging() && !self.lag.is_stalled(self.allowance()) {
             let left = limit.saturating_sub(heard.elapsed());
             tokio::select! {
                 Ok(()) = suspected.changed() => {
@@ -341,15 +344,17 @@ impl<'a> Session<'a> {
 
     /// Whether the control node has long been behind what the leader said it had applied.
     fn is_lagging(&self) -> bool {
-        self.behind.is_some_and(|(_, since)| since.elapsed() > self.shared.link.patience(MAX_LAG))
+        self.lag.is_lagging(Instant::now(), self.allowance())
+    }
+
+    fn allowance(&self) -> Duration {
+        self.shared.link.patience(Duration::ZERO)
     }
 
     /// The watch has come as far as `revision`.
     fn note_progress(&mut self, revision: u64) {
-        if self.behind.is_none_or(|(wanted, _)| wanted <= revision) {
-            let leader = self.shared.leader_revision.load(Ordering::Relaxed);
-            self.behind = (leader > revision).then(|| (leader, Instant::now()));
-        }
+        let leader = self.shared.leader_revision.load(Ordering::Relaxed);
+        self.lag.note(revision, leader, Instant::now());
     }
 
     /// Requests that make the subscriptions those watched.
