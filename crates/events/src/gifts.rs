@@ -132,6 +132,9 @@ async fn newest<E: Engine>(
 
 /// A key names one gift within the repeat window, and also if the clock has gone back since. A gift that a slow clock
 /// has dated is within the window if it was stored after one that is.
+///
+/// Searching the whole window for such a gift would read a day of gifts for each reused key. The earliest of the window
+/// covers a long time under a slow clock. The direct predecessors cover a window that begins with another slow date.
 async fn is_repeat<E: Engine>(
     engine: &E,
     found: &StoredGift,
@@ -142,8 +145,10 @@ async fn is_repeat<E: Engine>(
         return Ok(true);
     }
     let first = Query::new(schema::FIRST_GIFT).unsigned(start_ms).number(now.steady_ms);
-    let first = engine.select(&first, |row| rows::number(row, 0)).await?.pop();
-    Ok(first.is_some_and(|id| id < found.row.id))
+    let preceding = Query::new(schema::PRECEDING_GIFT).unsigned(found.row.id);
+    let preceding = preceding.unsigned(start_ms).number(now.steady_ms);
+    let ids = [&first, &preceding].map(|query| engine.select(query, |row| rows::number(row, 0)));
+    Ok(try_join_all(ids).await?.concat().iter().any(|&id| id < found.row.id))
 }
 
 /// The epoch of the room's last take-over.

@@ -301,6 +301,11 @@ pub(crate) const FIND_GIFT: &str = concat!(
 pub(crate) const FIRST_GIFT: &str =
     "SELECT id FROM gifts WHERE at_ms > $1 AND at_ms <= $2 ORDER BY at_ms, id LIMIT 1";
 
+/// The id of one of the 1,000 gifts before gift $1 that is dated after $2 up to $3.
+pub(crate) const PRECEDING_GIFT: &str = "SELECT id
+    FROM (SELECT id, at_ms FROM gifts WHERE id < $1 ORDER BY id DESC LIMIT 1000) AS preceding_gifts
+    WHERE at_ms > $2 AND at_ms <= $3 LIMIT 1";
+
 /// The gift of an order. The second condition is that of the index.
 pub(crate) const FIND_ORDER: &str =
     concat!("SELECT ", gift_columns!(), " FROM gifts WHERE order_id = $1 AND order_id <> ''");

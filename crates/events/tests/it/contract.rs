@@ -242,3 +242,16 @@ pub(crate) async fn keys_are_free_after_a_day(store: &Store, age: impl AsyncFn(u
     assert_eq!(commit(store, gift("day", "c1")).await.unwrap(), (second, true));
     assert_eq!(totals(store, Some("day")).await.duplicates, 0);
 }
+
+/// One gift is dated ten days early, and a later one eight hours early: that is the earliest of the repeat window.
+pub(crate) async fn slow_clocks_do_not_hide_a_repeat(store: &Store, execute: impl AsyncFn(&str)) {
+    commit(store, gift("slow", "c1")).await.unwrap();
+    let (first, _) = commit(store, gift("slow", "c2")).await.unwrap();
+    commit(store, gift("slow", "c3")).await.unwrap();
+    for (client_id, early_ms) in [("c2", 864_000_000), ("c3", 28_800_000)] {
+        let update = format!("SET at_ms = at_ms - {early_ms} WHERE client_id = '{client_id}'");
+        execute(&format!("UPDATE gifts {update}")).await;
+        let (again, is_repeat) = commit(store, gift("slow", "c2")).await.unwrap();
+        assert_eq!((again.id, is_repeat), (first.id, true), "after dating {client_id}");
+    }
+}

@@ -10,8 +10,8 @@ use events::{Server, Store};
 use wire::events::{EventKind, Refusal, Request};
 
 use crate::contract::{
-    commit, event, gift, keeps_its_promises, keys_are_free_after_a_day, metrics, node, take_over,
-    totals,
+    commit, event, gift, keeps_its_promises, keys_are_free_after_a_day, metrics, node,
+    slow_clocks_do_not_hide_a_repeat, take_over, totals,
 };
 
 /// The user `nobody`, which runs the server when the tests run as root: PostgreSQL refuses root.
@@ -218,9 +218,5 @@ async fn invalid_url_is_rejected_without_its_password() {
 async fn postgres_recognises_the_repeat_of_a_gift_that_a_slow_clock_dated() {
     let Some(postgres) = server().await else { return };
     let store = postgres.store().await;
-    commit(&store, gift("a", "c1")).await.unwrap();
-    let (late, _) = commit(&store, gift("a", "c2")).await.unwrap();
-    postgres.execute("UPDATE gifts SET at_ms = at_ms - 864000000 WHERE client_id = 'c2'").await;
-    let (again, is_repeat) = commit(&store, gift("a", "c2")).await.unwrap();
-    assert_eq!((again.id, is_repeat), (late.id, true));
+    slow_clocks_do_not_hide_a_repeat(&store, async |sql| postgres.execute(sql).await).await;
 }

@@ -10,7 +10,7 @@ use wire::events::{EventFilter, EventKind, Refusal, Request};
 
 use crate::contract::{
     commit, event, export, gift, keeps_its_promises, keys_are_free_after_a_day, metrics, node,
-    totals,
+    slow_clocks_do_not_hide_a_repeat, totals,
 };
 
 fn open(path: &Path) -> Store {
@@ -28,6 +28,16 @@ async fn sqlite_store_fulfils_the_contract() {
     let store = open(&path);
     assert_eq!(totals(&store, None).await, before);
     assert!(commit(&store, gift("a", "c1")).await.unwrap().1, "still the same gift");
+}
+
+#[tokio::test]
+async fn repeat_of_a_gift_that_a_slow_clock_dated_is_recognised() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("events.db");
+    slow_clocks_do_not_hide_a_repeat(&open(&path), async |sql| {
+        Connection::open(&path).unwrap().execute(sql, []).unwrap();
+    })
+    .await;
 }
 
 #[tokio::test]
