@@ -26,7 +26,8 @@ commands=(
 )
 # Packages that put no command into a user's PATH: servers, libraries and GStreamer elements.
 packages=(
-  nginx postgresql pgbouncer clickhouse-server libfaketime gstreamer1.0-libav gstreamer1.0-plugins-{base,good,bad,ugly}
+  nginx libnginx-mod-rtmp postgresql pgbouncer clickhouse-server libfaketime
+  gstreamer1.0-libav gstreamer1.0-plugins-{base,good,bad,ugly}
 )
 if $lab; then
   commands+=(nft:nftables vde_switch:vde-switch wirefilter:vde-wirefilter vlc:vlc-bin mpv:mpv)

@@ -82,6 +82,7 @@ pub struct ClientSession {
     purpose: Purpose,
     url: StreamUrl,
     phase: Phase,
+    is_offline: bool,
     /// What is there of the server's handshake.
     handshake: Vec<u8>,
     chunks: Reader,
@@ -116,6 +117,7 @@ impl ClientSession {
             purpose,
             url,
             phase: Phase::Handshake,
+            is_offline: false,
             handshake: Vec::new(),
             chunks: Reader::new(limits),
             aggregate: None,
@@ -343,12 +345,21 @@ impl ClientSession {
         }
     }
 
+    /// Whether the server has ended the session because it has no such stream, and not to refuse the client.
+    #[must_use]
+    pub fn is_offline(&self) -> bool {
+        self.is_offline
+    }
+
     fn ended(&mut self, values: &[Amf0]) -> ClientEvent {
         self.phase = Phase::Ended;
         let text = |name: &str| {
             let found = values.iter().find_map(|value| value.get(name).and_then(Amf0::as_str));
             found.map(str::trim).filter(|text| !text.is_empty())
         };
+        self.is_offline = text("code")
+            .and_then(|code| code.strip_prefix("NetStream.Play."))
+            .is_some_and(|code| ["StreamNotFound", "UnpublishNotify", "Stop"].contains(&code));
         let words = text("description").or_else(|| text("code")).unwrap_or("no reason given");
         ClientEvent::Ended(self.url.redacted(words))
     }

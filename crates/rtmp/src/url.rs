@@ -48,7 +48,8 @@ pub enum UrlError {
 }
 
 impl StreamUrl {
-    /// Reads a URL. With a `key` the whole path is the app; without it the path's last part is the key.
+    /// Reads a URL. With a `key` the whole path is the app; without it the path's last part is the key. A last
+    /// part that repeats the key or is a placeholder for it, such as `{stream_key}`, is dropped.
     ///
     /// # Errors
     /// [`UrlError`] says what is wrong.
@@ -76,15 +77,18 @@ impl StreamUrl {
         let port = port.unwrap_or(if is_tls { TLS_PORT } else { PORT });
         let path = path.trim_start_matches('/');
         let (app, name) = match key {
-            Some(key) => (path.trim_end_matches('/'), key.trim_start_matches('/')),
+            Some(key) => {
+                let key = key.trim_start_matches('/');
+                (without_key(path.trim_end_matches('/'), key), key)
+            }
             None => {
-                // A slash in the query is part of the key.
+                // A slash in the query is part of the key, unless the query belongs to the app.
                 let end = path.find('?').unwrap_or(path.len());
-                let slash = path[..end].rfind('/').ok_or(UrlError::Name)?;
+                let slash = path[..end].rfind('/').or(path.find('/')).ok_or(UrlError::Name)?;
                 (&path[..slash], &path[slash + 1..])
             }
         };
-        if app.is_empty() || name.is_empty() {
+        if app.is_empty() || name.is_empty() || is_placeholder(name) {
             return Err(UrlError::Name);
         }
         let (host, app, name) = (host.to_owned(), app.to_owned(), name.to_owned());
@@ -127,6 +131,19 @@ impl StreamUrl {
             .fold(text.to_owned(), |text, secret| text.replace(secret, "(key)"));
         text.chars().filter(|c| !c.is_control()).take(MAX_CHARS).collect()
     }
+}
+
+fn without_key<'a>(path: &'a str, key: &str) -> &'a str {
+    let repeated = path.strip_suffix(key).and_then(|app| app.strip_suffix('/'));
+    let placeholder = path.rsplit_once('/').filter(|(_, last)| is_placeholder(last));
+    repeated.or(placeholder.map(|(app, _)| app)).unwrap_or(path)
+}
+
+/// Whether this is how a platform's documentation marks the place of the key.
+fn is_placeholder(name: &str) -> bool {
+    ["{stream_key}", "{streamkey}", "<stream_key>", "<streamkey>"]
+        .iter()
+        .any(|known| name.replace('-', "_").eq_ignore_ascii_case(known))
 }
 
 impl fmt::Debug for StreamUrl {
@@ -210,9 +227,24 @@ mod tests {
     }
 
     #[test]
+    fn pasted_urls_are_normalised() {
+        for (url, key, expected) in [
+            ("rtmp://h/live2?backup=1/k", "", Ok("live2?backup=1 k")),
+            ("rtmp://h/app/{stream_key}", "k", Ok("app k")),
+            ("rtmp://h/app/k?sign=a/b", "k?sign=a/b", Ok("app k?sign=a/b")),
+            ("rtmp://h/live", "live", Ok("live live")),
+            ("rtmp://h/a/book", "k", Ok("a/book k")),
+            ("rtmp://h/app/{STREAM-KEY}", "", Err(UrlError::Name)),
+        ] {
+            let read = StreamUrl::parse(url, Some(key)).map(|it| format!("{} {}", it.app, it.name));
+            assert_eq!(read, expected.map(str::to_owned), "{url}");
+        }
+    }
+
+    #[test]
     fn keys_do_not_show() {
         let url = StreamUrl::parse("rtmps://h/app?t=s3cret/name-1?sign=s1gned", None);
-        assert_eq!(url, Err(UrlError::Name), "a query ends the app");
+        assert_eq!(url.unwrap().shown(), "rtmps://h/app");
         let url = StreamUrl::parse("rtmps://h:1/app?t=s3cret", Some("name-1?sign=s1gned")).unwrap();
         assert_eq!(url.shown(), "rtmps://h:1/app");
         assert_eq!(format!("{url:?}"), "StreamUrl(\"rtmps://h:1/app\")");

@@ -6,9 +6,11 @@
 mod player;
 mod url;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use cluster::Client;
+use media::flv::reader::Tag;
 use media::flv::{self, TagKind};
 use meter::Meter as _;
 use prometheus::{IntCounter, Registry};
@@ -24,7 +26,7 @@ pub use self::url::SourceUrl;
 use crate::ingest::Undelivered;
 use crate::ingest::{self, PublisherInfo, Pushed};
 use crate::ingest::{IngestMessage, Publication};
-use crate::room::task_status::{Records, Status};
+use crate::room::task_status::{OFFLINE_PAUSE, Records, Status};
 use crate::room::{Room, State};
 
 /// Interval at which the viewers are looked at.
@@ -32,6 +34,12 @@ pub(crate) const POLL: Duration = Duration::from_millis(500);
 
 /// Time for a server to begin and to send more, and for the room to take it.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Further time for which a connection without a stream is kept: nginx-rtmp sends on it once a publisher arrives.
+const MAX_IDLE: Duration = Duration::from_secs(50);
+
+/// Data messages kept from before the first media; older ones are dropped.
+const MAX_EARLY_TAGS: usize = 4;
 
 /// The encoder of a pulled stream, as the API shows it.
 const ENCODER: &str = "(pulled)";
@@ -144,6 +152,7 @@ impl Task<'_> {
     }
 
     async fn keep_pulling(&mut self, url: &str, status: &Status) {
+        let mut was_offline = false;
         loop {
             if self.has_publisher() {
                 self.has_stream = false;
@@ -152,25 +161,67 @@ impl Task<'_> {
                 continue;
             }
             status.connecting();
-            let Err(failure) = self.pull(url, status).await;
+            let failure = match self.open(url, status).await {
+                Err(failure) if failure.is_offline() => {
+                    if !std::mem::replace(&mut was_offline, true) {
+                        self.puller.failures.inc();
+                        info!(reason = %failure, "the source is offline");
+                    }
+                    sleep(status.offline(&failure)).await;
+                    continue;
+                }
+                Err(failure) => failure,
+                Ok((player, tags)) => {
+                    let Err(failure) = self.pull(player, tags, status).await;
+                    failure
+                }
+            };
+            was_offline = false;
             self.puller.failures.inc();
             let pause = status.failed(&failure);
             info!(reason = %failure, retry_s = pause.as_secs(), "pull failed");
-            sleep(pause).await;
+            let viewer_waits = async {
+                sleep(OFFLINE_PAUSE).await;
+                self.room.demand().renewed.notified().await;
+            };
+            tokio::select! {
+                () = sleep(pause) => {}
+                () = viewer_waits, if failure.is_outage() => {}
+            }
         }
     }
 
-    /// Pulls over one connection. The room is entered only when the server sends a stream.
-    async fn pull(
-        &mut self,
-        url: &str,
-        status: &Status,
-    ) -> Result<std::convert::Infallible, Failure> {
-        let Puller { client, outbound, received, .. } = self.puller;
+    /// Connects, and reads up to the first audio or video. Servers send data messages without a stream too.
+    async fn open(&self, url: &str, status: &Status) -> Result<(Player, Vec<Tag>), Failure> {
+        let Puller { client, outbound, .. } = self.puller;
         let url = SourceUrl::parse(url).map_err(Failure::Url)?;
         let mut player =
             timeout(TIMEOUT, Player::open(outbound, url, &client.user_agent())).await??;
-        let mut tag = timeout(TIMEOUT, player.next()).await??;
+        let mut begun = pin!(async move {
+            let mut tags: Vec<Tag> = Vec::new();
+            while tags.last().is_none_or(|tag| tag.kind == TagKind::Script) {
+                tags.drain(..tags.len().saturating_sub(MAX_EARLY_TAGS));
+                tags.push(player.next().await?);
+            }
+            Ok((player, tags))
+        });
+        match timeout(TIMEOUT, &mut begun).await {
+            Ok(begun) => begun,
+            Err(silence) => {
+                status.offline(&Failure::Silent(silence));
+                timeout(MAX_IDLE, begun).await?
+            }
+        }
+    }
+
+    /// Publishes `first`, and what the connection delivers after it.
+    async fn pull(
+        &mut self,
+        mut player: Player,
+        first: Vec<Tag>,
+        status: &Status,
+    ) -> Result<std::convert::Infallible, Failure> {
+        let Puller { client, received, .. } = self.puller;
         let (mut publication, intake) = Publication::new();
         let publisher = PublisherInfo {
             ingest: client.node().clone(),
@@ -187,8 +238,12 @@ impl Task<'_> {
         info!(server = %player.server, "pull started");
         status.live();
         deliver(&mut publication, IngestMessage::Numbered { next: 0 }).await?;
-        let mut deadline = Instant::now() + TIMEOUT;
+        let (mut first, mut deadline) = (first.into_iter(), Instant::now() + TIMEOUT);
         loop {
+            let tag = match first.next() {
+                Some(tag) => tag,
+                None => tokio::time::timeout_at(deadline, player.next()).await??,
+            };
             received.inc_by(tag.body.len() as u64);
             status.transferred(tag.body.len());
             for packet in flv::demux(&tag) {
@@ -197,7 +252,6 @@ impl Task<'_> {
             if tag.kind != TagKind::Script {
                 deadline = Instant::now() + TIMEOUT;
             }
-            tag = tokio::time::timeout_at(deadline, player.next()).await??;
         }
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use wire::control::{Record, RecordKind};
 use wire::node_api::TaskStatus;
 
+pub(crate) use self::life::OFFLINE_PAUSE;
 use self::life::{Life, Now};
 
 /// The records of a room, without those of its chat. The first change tells that they are known.
@@ -85,6 +86,11 @@ impl Status {
     /// Returns the time until the next attempt.
     pub(crate) fn failed(&self, reason: &impl Display) -> Duration {
         self.0.lock().failed(now(), &reason.to_string(), rand::random())
+    }
+
+    /// As [`Self::failed`], for a server that has no stream.
+    pub(crate) fn offline(&self, reason: &impl Display) -> Duration {
+        self.0.lock().offline(now(), &reason.to_string(), rand::random())
     }
 }
 

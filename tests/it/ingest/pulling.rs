@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
-use testkit::{flv, hls, http};
+use testkit::{addr, eventually, flv, hls, http, tool};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::fixtures::crowd::{home, keep_pushing};
 use crate::fixtures::places::lay_out;
@@ -138,4 +138,59 @@ async fn private_sources_are_refused() -> Result<()> {
     let (_node, here) = Tidewater::dev(data.path(), &[]).await?;
     set(here.admin, &format!("http://localhost:{}/metrics", here.admin.port()), "always").await?;
     fails_with(here.admin, "is private").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_nginx_rtmp_starts_no_broadcast_until_it_has_a_publisher() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (source, config) =
+        (SocketAddr::from((addr::fresh(), 1935)), data.path().join("nginx.conf"));
+    let text = format!(
+        "load_module /usr/lib/nginx/modules/ngx_rtmp_module.so; daemon off; master_process off; pid {}/pid;
+         events {{}} rtmp {{ access_log off; server {{ listen {source}; application live {{ live on; }} }} }}",
+        data.path().display()
+    );
+    std::fs::write(&config, text)?;
+    let _nginx =
+        tool::start("/usr/sbin/nginx", &["-c", &config.to_string_lossy(), "-e", "stderr"])?;
+    eventually("nginx listens", async || TcpStream::connect(source).await.ok()).await?;
+    let (node, here) = Tidewater::dev(data.path(), &SETTINGS).await?;
+    set(here.admin, &format!("rtmp://{source}/live/a"), "always").await?;
+
+    fails_with(here.admin, "sends no stream").await?;
+    ensure!(http::get(here.http[0], "/live/c.m3u8").await?.status == 404);
+    ensure!(!node.log().has(&["pull started"]));
+    let pushing = keep_pushing(Publisher::connect(source, "live", "a").await?);
+    let live = reaches(here.admin, "live").await?;
+    ensure!(live["failures"] == 1, "the idle connection was not kept: {live}");
+    let mut viewer = flv::Viewer::when_live(here.http[0], "/live/c.flv").await?;
+    ensure!(!viewer.watch(|seen| seen.video > 50 && seen.audio > 50).await?.ended);
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offline_source_is_retried_until_it_is_live() -> Result<()> {
+    let other = tempfile::tempdir()?;
+    let (_elsewhere, there) = Tidewater::dev(other.path(), &[]).await?;
+    let pull = async |url: String| {
+        let data = tempfile::tempdir()?;
+        let (node, here) = Tidewater::dev(data.path(), &SETTINGS).await?;
+        set(here.admin, &url, "always").await?;
+        // With growing pauses the seventh attempt would come after a minute, beyond this wait.
+        http::json_when(here.admin, API, |source| source["failures"].as_u64() >= Some(7)).await?;
+        anyhow::Ok((node, here, data))
+    };
+    let (by_http, by_rtmp) = tokio::try_join!(
+        pull(format!("http://{}/live/a.flv", there.http[0])),
+        pull(format!("rtmp://{}/live/a", there.rtmp)),
+    )?;
+    let pushing = keep_pushing(Publisher::connect(there.rtmp, "live", "a").await?);
+    for (_, here, _) in [&by_http, &by_rtmp] {
+        reaches(here.admin, "live").await?;
+        let metrics = http::get(here.admin, "/metrics").await?.text();
+        ensure!(metrics.contains("tidewater_pull_failures_total 1\n"), "one absence counts once");
+    }
+    pushing.abort();
+    Ok(())
 }

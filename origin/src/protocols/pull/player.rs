@@ -39,6 +39,8 @@ pub(super) enum Failure {
     Redirects,
     #[error("the server refused or ended the stream: {0}")]
     Ended(String),
+    #[error("the server refused or ended the stream: {0}")]
+    Offline(String),
     #[error("the server closed the connection")]
     Closed,
     #[error("the connection broke: {0}")]
@@ -51,6 +53,22 @@ pub(super) enum Failure {
     Flv(#[from] media::Error),
     #[error("{0}")]
     Room(String),
+}
+
+impl Failure {
+    /// Whether the server works and has no stream, if this happened before any media.
+    pub(super) fn is_offline(&self) -> bool {
+        matches!(self, Self::Silent(_) | Self::Offline(_) | Self::Status(StatusCode::NOT_FOUND))
+    }
+
+    /// Whether the server may only be restarting.
+    pub(super) fn is_outage(&self) -> bool {
+        match self {
+            Self::Connect(_) | Self::Closed | Self::Io(_) | Self::Http(_) => true,
+            Self::Status(status) => matches!(status.as_u16(), 502..=504),
+            _ => false,
+        }
+    }
 }
 
 /// A connection on which a stream was asked for.
@@ -100,7 +118,7 @@ impl Player {
                     let server = peer.address;
                     return Ok(Self {
                         server,
-                        protocol: Protocol::Http { response, tags: Reader::new() },
+                        protocol: Protocol::Http { response, tags: Reader::tolerant() },
                     });
                 }
                 _ => return Err(Failure::Status(response.status())),
@@ -130,6 +148,9 @@ impl Player {
                 match event {
                     Some(ClientEvent::Tag { kind, timestamp_ms, body }) => {
                         return Ok(Tag { kind, timestamp_ms, body });
+                    }
+                    Some(ClientEvent::Ended(why)) if session.is_offline() => {
+                        return Err(Failure::Offline(why));
                     }
                     Some(ClientEvent::Ended(why)) => return Err(Failure::Ended(why)),
                     None if stream.fill_buf().await?.is_empty() => return Err(Failure::Closed),

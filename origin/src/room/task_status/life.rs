@@ -12,6 +12,8 @@ use wire::node_api::{TaskState, TaskStatus, clip};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
+/// The longest pause while a source is offline, so that its room starts within three seconds of it.
+pub(crate) const OFFLINE_PAUSE: Duration = Duration::from_millis(1500);
 /// Time for which a stream must have lasted to count as good.
 const STABLE: Duration = Duration::from_secs(60);
 
@@ -32,18 +34,27 @@ pub(crate) struct Life {
     reason: Option<String>,
     /// Failures since the last good stream.
     failures: u32,
+    /// Those of them that lengthen the next pause.
+    backoffs: u32,
     bytes: u64,
 }
 
 impl Life {
     pub(crate) fn new(now: Now) -> Self {
-        Self { state: TaskState::Idle, since: now, reason: None, failures: 0, bytes: 0 }
+        Self {
+            state: TaskState::Idle,
+            since: now,
+            reason: None,
+            failures: 0,
+            backoffs: 0,
+            bytes: 0,
+        }
     }
 
     /// There is nothing to do.
     pub(crate) fn idle(&mut self, now: Now) {
         self.enter(TaskState::Idle, now);
-        (self.reason, self.failures) = (None, 0);
+        (self.reason, self.failures, self.backoffs) = (None, 0, 0);
     }
 
     /// An attempt begins. Why it failed last is still shown.
@@ -66,14 +77,21 @@ impl Life {
     pub(crate) fn failed(&mut self, now: Now, reason: &str, random: f64) -> Duration {
         let lasted = now.mono.saturating_sub(self.since.mono);
         if self.state == TaskState::Live && lasted >= STABLE {
-            self.failures = 0;
+            (self.failures, self.backoffs) = (0, 0);
         }
-        let pause = base::Backoff::new(FIRST_PAUSE, MAX_PAUSE).pause_after(self.failures);
-        self.failures += 1;
+        let pause = base::Backoff::new(FIRST_PAUSE, MAX_PAUSE).pause_after(self.backoffs);
+        (self.failures, self.backoffs) = (self.failures + 1, self.backoffs + 1);
         self.enter(TaskState::Failed, now);
         self.reason = Some(clip(reason));
         // From the pause itself down to three quarters of it, but never under a second.
         pause.mul_f64(1.0 - 0.25 * random.clamp(0.0, 1.0)).max(FIRST_PAUSE)
+    }
+
+    /// The server works, and has no stream. As [`Self::failed`], but pauses do not grow.
+    pub(crate) fn offline(&mut self, now: Now, reason: &str, random: f64) -> Duration {
+        self.failed(now, reason, random);
+        self.backoffs = 0;
+        OFFLINE_PAUSE.mul_f64(1.0 - 0.25 * random.clamp(0.0, 1.0))
     }
 
     pub(crate) fn status(&self, id: &str) -> TaskStatus {
@@ -117,6 +135,15 @@ mod tests {
         let spread = life.failed(at(1200), "closed", 1.0);
         assert_eq!(spread, Duration::from_secs(3));
         assert_eq!(Life::new(at(0)).failed(at(0), "", 1.0), FIRST_PAUSE);
+    }
+
+    #[test]
+    fn offline_source_is_retried_without_backoff() {
+        let mut life = Life::new(at(0));
+        assert_eq!((0..5).map(|s| life.failed(at(s), "refused", 0.0).as_secs()).max(), Some(16));
+        assert!((5..99).all(|s| life.offline(at(s), "404", 0.0) == OFFLINE_PAUSE));
+        assert_eq!(life.failed(at(99), "refused", 0.0), FIRST_PAUSE);
+        assert_eq!(life.status("a").failures, 100);
     }
 
     #[test]
