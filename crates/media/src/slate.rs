@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 
+use crate::codec::nal::NalCodec;
 use crate::codec::{Codec, avc};
 use crate::error::Error;
 use crate::flv::reader::Reader;
@@ -40,7 +41,8 @@ impl Slate {
                     track = Some(avc::parse(&config)?.track());
                 }
                 (Some(Body::Frame { payload, .. }), Some(track)) if avc::is_key(&payload)? => {
-                    return Ok(Self { track: Track::clone(track), picture: payload });
+                    let picture = NalCodec::Avc.with_parameter_sets(&track.config, &payload)?;
+                    return Ok(Self { track: Track::clone(track), picture });
                 }
                 _ => {}
             }

@@ -54,7 +54,7 @@ impl Ffmpeg {
         let Job { width, height, kbps, frame_rate_milli, .. } = job;
         let options = format!(
             "-vf scale={width}:{height} -maxrate {kbps}k -bufsize {}k \
-             -x264-params keyint=infinite:scenecut=0:fps={frame_rate_milli}/1000 pipe:1",
+             -x264-params keyint=infinite:scenecut=0:repeat-headers=1:fps={frame_rate_milli}/1000 pipe:1",
             kbps / 2
         );
         Ok(self.command(INPUT).args(options.split_whitespace()).stdout(Stdio::piped()).spawn()?)

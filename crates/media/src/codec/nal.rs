@@ -9,7 +9,7 @@ pub mod hevc;
 mod samples;
 mod unit;
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes};
 
 use unit::without_start_code;
 pub use unit::{AccessUnit, Framing, nal_units};
@@ -26,6 +26,10 @@ pub const MAX_PARAMETER_SET_BYTES: usize = 16 * 1024;
 
 /// The largest picture accepted, in luma samples on either side.
 pub const MAX_SIDE: u32 = 8192;
+
+/// SEI messages that tell how to decode or show a picture: recovery point, frame packing, orientation, mastering
+/// display, light level, transfer characteristics and ambient light.
+const LASTING_SEI_TYPES: [u8; 7] = [6, 45, 47, 137, 144, 147, 148];
 
 /// A codec whose access units consist of NAL units.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -83,6 +87,69 @@ impl NalCodec {
             Self::Avc => avc::in_band(payload, known),
             Self::Hevc => hevc::in_band(payload, known),
         }
+    }
+
+    /// A clean access unit that, if it is a key frame, has the parameter sets of `record`. Players that keep their first
+    /// init segment can decode a new configuration only from these.
+    ///
+    /// # Errors
+    /// When the access unit or the record is malformed.
+    pub fn with_parameter_sets(self, record: &[u8], payload: &Bytes) -> Result<Bytes, Error> {
+        let unit = AccessUnit::inspect(self, payload)?;
+        let mut types = (0..64).filter(|kind| self.parameter_set_types() >> kind & 1 == 1);
+        if !unit.is_key() || types.all(|kind| unit.has(kind)) {
+            return Ok(payload.clone());
+        }
+        let sets = match self {
+            Self::Avc => avc::parameter_sets(record)?,
+            Self::Hevc => hevc::parameter_sets(record)?,
+        };
+        // A delimiter must stay first.
+        let first = nal_units(payload, 4).next().transpose()?;
+        let at = first.filter(|nal| self.is_delimiter(nal)).map_or(0, |nal| 4 + nal.len());
+        let added: usize = sets.iter().map(|set| 4 + set.len()).sum();
+        let mut out = Vec::with_capacity(payload.len() + added);
+        out.put_slice(&payload[..at]);
+        for set in sets {
+            out.put_u32(set.len() as u32);
+            out.put_slice(set);
+        }
+        out.put_slice(&payload[at..]);
+        Ok(out.into())
+    }
+
+    /// A clean access unit without the SEI units that belong to one moment, such as captions and cues.
+    pub(crate) fn without_timed_data(self, payload: &Bytes) -> Bytes {
+        let is_timed = |nal: &[u8]| {
+            let first_message = match (self, self.nal_type(nal)) {
+                (Self::Avc, Some(6)) => nal.get(1),
+                (Self::Hevc, Some(39 | 40)) => nal.get(2),
+                _ => None,
+            };
+            first_message.is_some_and(|kind| !LASTING_SEI_TYPES.contains(kind))
+        };
+        let units: Result<Vec<_>, _> = nal_units(payload, 4).collect();
+        let Some(units) = units.ok().filter(|units| units.iter().any(|nal| is_timed(nal))) else {
+            return payload.clone();
+        };
+        let mut out = Vec::with_capacity(payload.len());
+        for nal in units.into_iter().filter(|nal| !is_timed(nal)) {
+            out.put_u32(nal.len() as u32);
+            out.put_slice(nal);
+        }
+        out.into()
+    }
+
+    /// An access unit delimiter that allows slices of any type.
+    pub(crate) fn delimiter(self) -> &'static [u8] {
+        match self {
+            Self::Avc => &[0x09, 0xf0],
+            Self::Hevc => &[0x46, 0x01, 0x50],
+        }
+    }
+
+    pub(crate) fn is_delimiter(self, nal: &[u8]) -> bool {
+        self.nal_type(nal) == self.nal_type(self.delimiter())
     }
 
     /// `nal_unit_type` of a NAL unit; none of an empty one.

@@ -2,8 +2,9 @@
 //! as they are.
 //!
 //! In: packets of one video track. Out: whole pictures in clean form ([`Framing::clean`]), each configuration
-//! before the first key frame that needs it. Slices that come as messages of their own are joined: the first
-//! picture of a push waits for the message after it, later ones only once the push has been seen to do so.
+//! before the first key frame that needs it, and its parameter sets in every key frame. Slices that come as messages of
+//! their own are joined: the first picture of a push waits for the message after it, later ones only once the push has
+//! been seen to do so.
 
 use bytes::{Bytes, BytesMut};
 use media::codec::nal::{AccessUnit, DecoderConfig, Framing, NalCodec, RareFormat, nal_units};
@@ -345,10 +346,15 @@ impl Video {
                 self.tell(out);
             }
         }
-        if self.config.is_none() {
+        let Some(config) = &self.config else {
             let missing = Fault::Undecodable("video without its configuration".into());
             return Err(if key { missing } else { Fault::NoKeyFrame });
-        }
+        };
+        let has_room = payload.len() + 2 * config.record.len() <= MAX_FRAME_BYTES;
+        let payload = match key && has_room {
+            true => self.codec.with_parameter_sets(&config.record, &payload)?,
+            false => payload,
+        };
         let (track, message_number) = (TrackId::Video, at.message_number);
         out.push(Event::Sample(Sample {
             track,

@@ -67,6 +67,11 @@ pub(super) fn in_band(
     Ok(Record::in_band(payload, known)?.map(|record| config(&record)))
 }
 
+/// The parameter sets of a record, in the order in which a decoder needs them.
+pub(super) fn parameter_sets(record: &[u8]) -> Result<Vec<&[u8]>, Error> {
+    Record::split(record).map(Record::into_sets)
+}
+
 fn config(record: &Record<'_>) -> DecoderConfig {
     let picture = record.picture;
     let rare_format = match picture.chroma {

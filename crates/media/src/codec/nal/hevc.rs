@@ -204,6 +204,11 @@ pub fn parse(record: &[u8]) -> Result<DecoderConfig, Error> {
     Sets::listed(record)?.config(length_size)
 }
 
+/// The parameter sets of a record, in the order in which a decoder needs them.
+pub(super) fn parameter_sets(record: &[u8]) -> Result<Vec<&[u8]>, Error> {
+    Sets::listed(record).map(|sets| [sets.vps, sets.sps, sets.pps].concat())
+}
+
 /// See [`NalCodec::in_band`]. Sets of one type replace all known ones of it.
 pub(super) fn in_band(
     payload: &[u8],

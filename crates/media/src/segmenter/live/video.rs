@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::super::cutter::Item;
 use super::super::{Frame, Now, Output, Phase, Sample, Segmenter};
 use super::{Boundary, LastVideo};
+use crate::codec::nal::NalCodec;
 use crate::manifest::TrackMark;
 use crate::track::TrackId;
 
@@ -204,6 +205,8 @@ impl Segmenter {
             }
             return;
         };
+        let codec = self.tracks().iter().find_map(|track| NalCodec::of(track.codec));
+        let payload = codec.map(|codec| codec.without_timed_data(&payload)).unwrap_or(payload);
         let video = self.timeline.put_video(from);
         let time = match self.clock.video {
             Some(last) => self.clock.after(last.time_of(start)),

@@ -63,6 +63,10 @@ impl<'a> Record<'a> {
         Ok(Self { length_size, sps, picture, pps, extension })
     }
 
+    pub(super) fn into_sets(self) -> Vec<&'a [u8]> {
+        [self.sps, self.pps].concat()
+    }
+
     /// The record that the parameter sets within an access unit make, `known` being the one in force.
     /// `None` when they say nothing new.
     pub(super) fn in_band(
