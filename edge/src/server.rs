@@ -21,6 +21,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body::Body as _;
 use hyper::body::Incoming;
 use media::manifest::{Epoch, Msn, PartNumber};
+use media::playlist::TS_NAME;
 use wire::{FeedId, Rendition, RoomId};
 
 use crate::http::connection::Conn;
@@ -159,9 +160,18 @@ impl<'a> Route<'a> {
                 room(app, name, |room| Self::Recorded(room, resource))
             }
             [Some(app), Some(name), Some(file), None, _] => match file.strip_suffix(".m3u8") {
+                Some(TS_NAME) => Self::hls(app, name, "main", Asset::TsPlaylist),
                 Some(list) => Self::hls(app, name, list, Asset::Playlist),
                 None => Self::nothing(),
             },
+            [Some(app), Some(name), Some(TS_NAME), Some(file), None] => {
+                match file.strip_suffix(".ts").and_then(numbered_file) {
+                    Some(Asset::Segment(msn, epoch)) => {
+                        Self::hls(app, name, "main", Asset::TsSegment(msn, epoch))
+                    }
+                    _ => Self::nothing(),
+                }
+            }
             [Some(app), Some(name), Some(list), Some(file), None] => match media_file(file) {
                 Some(asset) => Self::hls(app, name, list, asset),
                 None => Self::nothing(),
@@ -209,12 +219,16 @@ fn room<'a>(app: &str, name: &str, route: impl FnOnce(RoomId) -> Route<'a>) -> R
     }
 }
 
-/// Reads the name of a file under `main/`. A number has one spelling.
+/// Reads the name of a file under `main/`.
 fn media_file(file: &str) -> Option<Asset> {
     if file.starts_with("init-") && file.ends_with(".mp4") {
         return Some(Asset::Init(file.to_owned()));
     }
-    let stem = file.strip_suffix(".m4s")?;
+    numbered_file(file.strip_suffix(".m4s")?)
+}
+
+/// Reads the name of a segment or part without its extension. A number has one spelling.
+fn numbered_file(stem: &str) -> Option<Asset> {
     let kind = stem.chars().next()?;
     let (first, second) = stem.strip_prefix(kind)?.split_once('-')?;
     let (first, second) = (canonical(first)?, canonical(second)?);
@@ -376,6 +390,8 @@ mod tests {
             ("/live/demo/main/init-0a.mp4", hls(Asset::Init("init-0a.mp4".into()))),
             ("/live/demo/main/s7-3.m4s", hls(Asset::Segment(Msn(7), Epoch(3)))),
             ("/live/demo/main/p3-70.m4s", hls(Asset::Part(Epoch(3), PartNumber(70)))),
+            ("/live/demo/ts.m3u8", hls(Asset::TsPlaylist)),
+            ("/live/demo/ts/s7-3.ts", hls(Asset::TsSegment(Msn(7), Epoch(3)))),
             ("/live/demo/480p.m3u8", low(Asset::Playlist)),
             ("/live/demo/480p/s7-3.m4s", low(Asset::Segment(Msn(7), Epoch(3)))),
             ("/live/demo.flv", Route::Flv(demo())),
@@ -435,6 +451,9 @@ mod tests {
             "/live/demo/main/s07-3.m4s",
             "/live/demo/main/s+7-3.m4s",
             "/live/demo/main/s7-3.mp4",
+            "/live/demo/main/s7-3.ts",
+            "/live/demo/ts/p3-70.ts",
+            "/live/demo/ts/s7-3.m4s",
             "/live/demo/main/é7-3.m4s",
             "/live/demo/main/s7-3.m4s/x",
             "/live/demo/main/p1-99999999999999999999999.m4s",

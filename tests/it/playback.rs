@@ -1,5 +1,6 @@
 //! Playback with real players and proxies.
 
+mod changes;
 mod codecs;
 mod load;
 mod pages;

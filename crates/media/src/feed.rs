@@ -48,7 +48,7 @@ pub const MAX_SEGMENTS_LATE: u64 = 3;
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Payload bytes kept. Over it the oldest segments lose their bytes, unlisted ones first;
-    /// rendered forms come on top, at most one of each part.
+    /// rendered forms come on top, each made once.
     pub max_bytes: usize,
 }
 

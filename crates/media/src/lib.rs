@@ -3,7 +3,7 @@
 //! The path through this crate, in order: [`packet`]s (from FLV tags, for example) → [`frame`]s of
 //! [`track`]s → the timeline (room ticks) → the segmenter (parts, segments, numbers) → [`manifest`]
 //! (what the home says about them) → the feed (rolling window, one producer, many cursors) →
-//! playlists and fMP4, or FLV again (what viewers read).
+//! playlists and fMP4 or MPEG-TS, or FLV again (what viewers read).
 //!
 //! Pure: no socket, clock, task or disk. Callers pass the time in; `clippy.toml` holds the rule.
 
@@ -26,6 +26,7 @@ pub mod segmenter;
 pub mod slate;
 mod timeline;
 pub mod track;
+pub mod ts;
 mod warning;
 
 pub use error::Error;

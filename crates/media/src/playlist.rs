@@ -14,11 +14,13 @@ pub mod format;
 pub mod query;
 pub mod reload;
 mod reports;
+mod ts;
 
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use format::{Milli, Seconds, Utc};
+pub use ts::TS_NAME;
 
 use crate::codec;
 use crate::error::Error;
@@ -52,6 +54,8 @@ pub enum Form {
     Full,
     /// A delta update (`_HLS_skip`); the full form where nothing can be skipped.
     Delta,
+    /// Complete segments in MPEG-TS.
+    MpegTs,
 }
 
 /// A media playlist of a room: the stream itself, or a rendition of it.
@@ -173,6 +177,7 @@ pub fn render(manifest: &Manifest, list: Playlist<'_>, form: Form) -> Result<Str
     let skipped = match form {
         Form::Full => 0,
         Form::Delta => skippable(manifest, constants),
+        Form::MpegTs => return Ok(ts::render(manifest, constants)),
     };
     let listed = manifest.segments().len() - skipped;
     let parts: usize = manifest.segments().iter().rev().take(3).map(|s| s.parts.len()).sum();

@@ -21,10 +21,10 @@ use std::time::Duration;
 use base::Protocol;
 use http::HeaderValue;
 use media::feed::Part;
-use media::fmp4;
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, Status};
-use media::playlist::query;
 use media::playlist::reload::{self, BadQuery, Decision, ReloadQuery};
+use media::playlist::{Form, query};
+use media::{fmp4, ts};
 use tokio::time::Instant;
 
 use crate::http::body::Body;
@@ -34,7 +34,7 @@ use crate::metrics::{RequestKind, Resource};
 use crate::room::{Missed, Room};
 use crate::session::{FIRST_HOLD, ViewError, Viewer};
 use lookup::{Absent, File};
-use rendering::{Coding, HlsRoom as _, target_s};
+use rendering::{Coding, HlsRoom as _, Rendering, target_s};
 use sendfile::FileName;
 
 /// Time for the bytes of a listed document to arrive by themselves before they are fetched again: they normally
@@ -58,15 +58,23 @@ pub(crate) enum Asset {
     Segment(Msn, Epoch),
     /// `p{epoch}-{part}.m4s`
     Part(Epoch, PartNumber),
+    /// `ts.m3u8`
+    TsPlaylist,
+    /// `s{msn}-{epoch}.ts`
+    TsSegment(Msn, Epoch),
 }
 
 impl Asset {
+    pub(crate) fn is_playlist(&self) -> bool {
+        matches!(self, Self::Multivariant | Self::Playlist | Self::TsPlaylist)
+    }
+
     fn resource(&self) -> Resource {
         match self {
             Self::Multivariant => Resource::Multivariant,
-            Self::Playlist => Resource::Playlist,
+            Self::Playlist | Self::TsPlaylist => Resource::Playlist,
             Self::Init(_) => Resource::Init,
-            Self::Segment(..) => Resource::Segment,
+            Self::Segment(..) | Self::TsSegment(..) => Resource::Segment,
             Self::Part(..) => Resource::Part,
         }
     }
@@ -74,8 +82,8 @@ impl Asset {
     /// The same as failures are counted.
     pub(crate) fn request_kind(&self) -> RequestKind {
         match self {
-            Self::Multivariant | Self::Playlist => RequestKind::Playlist,
-            Self::Init(_) | Self::Segment(..) => RequestKind::Segment,
+            Self::Multivariant | Self::Playlist | Self::TsPlaylist => RequestKind::Playlist,
+            Self::Init(_) | Self::Segment(..) | Self::TsSegment(..) => RequestKind::Segment,
             Self::Part(..) => RequestKind::Part,
         }
     }
@@ -88,7 +96,7 @@ pub(crate) async fn answer(
     viewer: &Viewer<'_>,
     asset: &Asset,
 ) -> Result<Reply, ViewError> {
-    let (mut opened, began) = if matches!(asset, Asset::Multivariant | Asset::Playlist) {
+    let (mut opened, began) = if asset.is_playlist() {
         let is_entry = *asset == Asset::Multivariant;
         let (room, began) = viewer.poll(caller.conn.last_poll(), is_entry).await?;
         (Some(room), began)
@@ -100,8 +108,9 @@ pub(crate) async fn answer(
             Some(room) => room,
             None => viewer.open().await?,
         };
-        let request = Request { app, caller, viewer, room: &room, first_hold: began + FIRST_HOLD };
-        let response = match request.respond(asset).await {
+        let request =
+            Request { app, caller, viewer, asset, room: &room, first_hold: began + FIRST_HOLD };
+        let response = match request.respond().await {
             Ok(reply) => Ok(reply),
             Err(Interrupt::Refused(error)) => Err(error),
             Err(Interrupt::Retired) => continue,
@@ -139,20 +148,26 @@ struct Request<'a> {
     app: &'a App,
     caller: &'a Caller<'a>,
     viewer: &'a Viewer<'a>,
+    asset: &'a Asset,
     room: &'a Room,
     /// Until when it waits for the room's first playlist.
     first_hold: Instant,
 }
 
 impl Request<'_> {
-    async fn respond(&self, asset: &Asset) -> Result<Reply, Interrupt> {
-        match asset {
+    async fn respond(&self) -> Result<Reply, Interrupt> {
+        match self.asset {
             Asset::Multivariant => {
                 self.viewer.unless_starved(self.room, pin!(self.multivariant())).await?
             }
             Asset::Playlist => self.viewer.unless_starved(self.room, pin!(self.playlist())).await?,
             Asset::Init(name) => self.init(name).await,
-            Asset::Segment(msn, epoch) => self.file(FileName::Segment(*epoch, *msn)).await,
+            Asset::TsPlaylist => {
+                self.viewer.unless_starved(self.room, pin!(self.ts_playlist())).await?
+            }
+            Asset::Segment(msn, epoch) | Asset::TsSegment(msn, epoch) => {
+                self.file(FileName::Segment(*epoch, *msn)).await
+            }
             Asset::Part(epoch, number) => self.file(FileName::Part(*epoch, *number)).await,
         }
     }
@@ -189,9 +204,7 @@ impl Request<'_> {
             return Ok(refusal);
         }
         if query.msn.is_none() && playlist::is_apple_player(Some(self.caller.agent())) {
-            let long_enough = |m: &Arc<Manifest>| playlist::is_long_enough(m).then_some(());
-            // A list that is shorter than wished is better than none.
-            in_time(self.room.wait_for(self.first_hold, long_enough).await)?;
+            self.long_enough().await?;
         }
         let protocol = if query.msn.is_some() { Protocol::LLHLS } else { Protocol::HLS };
         self.viewer.count(self.caller.conn.last_poll(), self.room, protocol);
@@ -201,18 +214,43 @@ impl Request<'_> {
             let waited = rendering.since().elapsed();
             self.app.metrics.wake_seconds.observe(waited.as_secs_f64());
         }
-        let (form, coding) = (query.form(), self.coding());
+        Ok(self.media_playlist(&rendering, query.form(), protocol))
+    }
+
+    async fn ts_playlist(&self) -> Result<Reply, Interrupt> {
+        if let Some(refusal) = self.playable().await? {
+            return Ok(refusal);
+        }
+        let manifest = self.room.feed().manifest();
+        let mut listed = manifest.segments().iter();
+        if let Err(error) = listed.try_for_each(|segment| ts::check(&segment.config)) {
+            return Ok(not_in_ts(&error));
+        }
+        self.long_enough().await?;
+        self.viewer.count(self.caller.conn.last_poll(), self.room, Protocol::HLS);
+        let rendering = self.room.playlists().of(self.room.feed());
+        Ok(self.media_playlist(&rendering, Form::MpegTs, Protocol::HLS))
+    }
+
+    /// Waits for a playlist of several segments. If that times out, a short one is better than none.
+    async fn long_enough(&self) -> Result<(), Interrupt> {
+        let long_enough = |m: &Arc<Manifest>| playlist::is_long_enough(m).then_some(());
+        in_time(self.room.wait_for(self.first_hold, long_enough).await).map(drop)
+    }
+
+    fn media_playlist(&self, rendering: &Rendering, form: Form, protocol: Protocol) -> Reply {
+        let coding = self.coding();
         let made = match self.viewer.file_query() {
-            None => playlist::shared(&rendering, form, coding, &self.app.metrics),
-            Some(query) => playlist::personal(&rendering, form, coding, &query, &self.app.metrics),
+            None => playlist::shared(rendering, form, coding, &self.app.metrics),
+            Some(query) => playlist::personal(rendering, form, coding, &query, &self.app.metrics),
         };
-        Ok(match made {
+        match made {
             Ok(reply) => {
                 let sent = self.app.metrics.sent_bytes(protocol);
                 reply.map(|body| body.counted(sent))
             }
             Err(error) => self.broken("media playlist", &error),
-        })
+        }
     }
 
     /// Waits as the delivery directives ask. `Ok(true)` when it had to.
@@ -357,6 +395,12 @@ impl Request<'_> {
     }
 
     fn parts(&self, protocol: Protocol, parts: &[Arc<Part>]) -> Reply {
+        if let Asset::TsSegment(..) = self.asset {
+            return match Part::ts_segment(parts) {
+                Ok(segment) => self.media(ts::CONTENT_TYPE, protocol, vec![segment]),
+                Err(error) => not_in_ts(&error),
+            };
+        }
         let tracks = self.room.tracks();
         let content_type =
             parts.first().map_or("video/mp4", |p| fmp4::content_type(&p.config.select(tracks)));
@@ -396,6 +440,11 @@ impl Request<'_> {
 pub(crate) fn nothing_new(longest: Duration) -> ViewError {
     let seconds = longest.as_secs();
     ViewError::unavailable(1, format!("nothing new came in {seconds} s, three target durations"))
+}
+
+fn not_in_ts(error: &media::Error) -> Reply {
+    let detail = format!("{error}; publish H.264 or H.265 with AAC, or play main.m3u8");
+    reply::problem(http::StatusCode::NOT_ACCEPTABLE, reply::NO_STORE, &detail)
 }
 
 fn gone() -> Reply {

@@ -1,4 +1,4 @@
-//! A published part: its frames, and its fMP4 forms, each rendered once on first demand.
+//! A published part: its frames, and its rendered forms, each rendered once on first demand.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,6 +9,7 @@ use crate::fmp4;
 use crate::frame::Frame;
 use crate::manifest::{Config, Epoch, PartMeta, TrackTimes};
 use crate::track::{TrackId, Tracks};
+use crate::ts;
 
 /// A part whose bytes are all here. Shared by all readers of an edge.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct Part {
     pub frames: Vec<Frame>,
     fmp4: OnceLock<Result<Bytes, Error>>,
     audio: OnceLock<Result<Bytes, Error>>,
+    /// The segment that ends with this part, as MPEG-TS.
+    ts: OnceLock<Result<Bytes, Error>>,
 }
 
 impl Part {
@@ -35,7 +38,18 @@ impl Part {
         config: Arc<Config>,
         frames: Vec<Frame>,
     ) -> Self {
-        Self { epoch, meta, start, config, frames, fmp4: OnceLock::new(), audio: OnceLock::new() }
+        let (fmp4, audio, ts) = Default::default();
+        Self { epoch, meta, start, config, frames, fmp4, audio, ts }
+    }
+
+    /// The MPEG-TS form of the segment that consists of `parts`; rendered at most once.
+    ///
+    /// # Errors
+    /// As [`ts::segment`].
+    pub fn ts_segment(parts: &[Arc<Self>]) -> Result<Bytes, Error> {
+        let last = parts.last().ok_or_else(|| Error::invalid("MPEG-TS", "no parts"))?;
+        let frames = parts.iter().flat_map(|part| &part.frames);
+        last.ts.get_or_init(|| ts::segment(&last.config, last.meta.msn, frames)).clone()
     }
 
     /// The CMAF chunk (`moof` and `mdat`) of this part; rendered at most once.

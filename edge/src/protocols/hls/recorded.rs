@@ -202,7 +202,7 @@ impl Recorded {
     ) -> std::result::Result<Reply, ViewError> {
         let feed = &viewer.request.feed;
         let request = Request { app, recorded: self, caller, viewer, room: &feed.room };
-        if !matches!(asset, Asset::Multivariant | Asset::Playlist) {
+        if !asset.is_playlist() {
             viewer.fetch().await?;
         }
         if !viewer.may(Capability::Live) {

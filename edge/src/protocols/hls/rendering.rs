@@ -60,10 +60,10 @@ pub(crate) struct Rendering {
     manifest: Arc<Manifest>,
     /// Time of the first request for it: with waiting requests, of its publication.
     since: Instant,
-    media: [OnceLock<Result<Bytes, Error>>; 4],
+    media: [OnceLock<Result<Bytes, Error>>; 6],
     multivariant: OnceLock<Result<Bytes, Error>>,
     /// Answers with the media playlists, for the path without hyper.
-    answers: [Dated<Ready>; 4],
+    answers: [Dated<Ready>; 6],
 }
 
 /// An init segment that a listed segment needs, or lately needed.
@@ -154,8 +154,7 @@ impl Rendering {
         coding: Coding,
         renderings: &IntCounter,
     ) -> Result<Bytes, Error> {
-        let index = usize::from(form == Form::Delta) * 2 + usize::from(coding == Coding::Gzip);
-        self.media[index]
+        self.media[index(form, coding)]
             .get_or_init(|| match coding {
                 Coding::Identity => {
                     renderings.inc();
@@ -171,13 +170,16 @@ impl Rendering {
 
     /// The place for answers with this form.
     pub(crate) fn answer(&self, form: Form, coding: Coding) -> &Dated<Ready> {
-        let index = usize::from(form == Form::Delta) * 2 + usize::from(coding == Coding::Gzip);
-        &self.answers[index]
+        &self.answers[index(form, coding)]
     }
 
     pub(crate) fn since(&self) -> Instant {
         self.since
     }
+}
+
+fn index(form: Form, coding: Coding) -> usize {
+    form as usize * 2 + usize::from(coding == Coding::Gzip)
 }
 
 /// The media playlist of a feed.

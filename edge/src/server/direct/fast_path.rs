@@ -147,7 +147,7 @@ impl Requested {
             }
             Asset::Part(epoch, number) => Some(Self::Part(epoch, number)),
             Asset::Segment(msn, epoch) => Some(Self::Segment(epoch, msn)),
-            Asset::Multivariant | Asset::Init(_) => None,
+            Asset::Multivariant | Asset::Init(_) | Asset::TsPlaylist | Asset::TsSegment(..) => None,
         }
     }
 

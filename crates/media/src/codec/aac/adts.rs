@@ -1,11 +1,12 @@
-//! AAC that does not come as FLV asks for it: with ADTS headers, or with no configuration at all.
+//! AAC with ADTS headers, or with no configuration at all.
 //!
 //! In: the payloads of audio messages. Out: raw access units, and an `AudioSpecificConfig` made from the
-//! headers ([`split`]) or from what the frames themselves show ([`Guess`]).
+//! headers ([`split`]) or from what the frames themselves show ([`Guess`]). [`Header`] writes the headers.
 
 use bytes::{Buf, Bytes};
 
-use super::{RATES, object_type, silence};
+use super::{AudioConfig, BitReader, CONFIG, RATES, object_type, sample_rate, silence};
+use crate::error::Error;
 
 /// The most frames read from one message; the rest of it is dropped.
 pub const MAX_FRAMES: usize = 64;
@@ -42,6 +43,51 @@ pub fn split(payload: &mut Bytes) -> Option<AdtsFrame> {
     let mut frame = payload.split_to(len);
     frame.advance(header.min(len));
     Some(AdtsFrame { config: config(object_type, rate, layout), payload: frame })
+}
+
+/// The ADTS header of a configuration. HE-AAC is announced as its core; decoders find the rest in the frames.
+#[derive(Debug, Clone, Copy)]
+pub struct Header {
+    profile: u8,
+    rate_index: u8,
+    layout: u8,
+}
+
+impl Header {
+    /// The header for an `AudioSpecificConfig`.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] names what a header cannot express.
+    pub fn of(config: &Bytes) -> Result<Self, Error> {
+        let parsed = AudioConfig::parse(config)?;
+        let unfit = |what| Error::Unsupported { what: "ADTS", name: format!("AAC with {what}") };
+        let mut reader = BitReader::new(config, CONFIG);
+        object_type(&mut reader)?;
+        let core_rate = sample_rate(&mut reader)?;
+        let rate_index = RATES.iter().position(|rate| *rate == core_rate);
+        let rate_index = rate_index.ok_or_else(|| unfit("an unusual sample rate"))? as u8;
+        match reader.bits(4)? as u8 {
+            _ if !parsed.frame_samples.is_multiple_of(1024) => Err(unfit("frames of 960 samples")),
+            layout @ 1..=7 => Ok(Self { profile: parsed.core_object_type - 1, rate_index, layout }),
+            _ => Err(unfit("an unusual channel layout")),
+        }
+    }
+
+    /// The bytes before an access unit of `len` bytes.
+    ///
+    /// # Errors
+    /// When it is too large for the header's length field.
+    pub fn before(self, len: usize) -> Result<[u8; 7], Error> {
+        const MAX_BYTES: usize = (1 << 13) - 1;
+        let (Self { profile, rate_index, layout }, len) = (self, len + 7);
+        if len > MAX_BYTES {
+            let (found, limit) = (len as u64, MAX_BYTES as u64);
+            return Err(Error::TooLarge { what: "ADTS frame bytes", found, limit });
+        }
+        let third = profile << 6 | rate_index << 2 | layout >> 2;
+        let fourth = layout << 6 | (len >> 11) as u8;
+        Ok([0xff, 0xf1, third, fourth, (len >> 3) as u8, (len << 5) as u8 | 0x1f, 0xfc])
+    }
 }
 
 /// An `AudioSpecificConfig` of frames with 1024 samples (ISO/IEC 14496-3, 1.6.2.1).
