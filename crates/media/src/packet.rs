@@ -142,6 +142,14 @@ impl Hints {
     pub fn plausible_frame_rate(&self) -> Option<f64> {
         self.frame_rate.filter(|rate| (1.0..=240.0).contains(rate))
     }
+
+    /// The bit rate of video and audio together in kbit/s, if that of the video is announced and believable.
+    #[must_use]
+    pub fn plausible_kbps(&self) -> Option<u64> {
+        let video = self.video_kbps.filter(|kbps| (16.0..=1_000_000.0).contains(kbps))?;
+        let audio = self.audio_kbps.filter(|kbps| (0.0..=10_000.0).contains(kbps));
+        Some((video + audio.unwrap_or_default()) as u64)
+    }
 }
 
 impl From<Error> for Unusable {

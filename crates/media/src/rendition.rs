@@ -31,6 +31,8 @@ const MAX_CONFIG_BYTES: usize = 4 * 1024;
 pub enum Transcoded {
     /// The configuration of the pictures that follow.
     Track(Track),
+    /// The bit rate that the pictures may reach, in bits per second.
+    Limit(u64),
     /// A picture, with the [`timeline_stamp`] of the source's frame whose place it takes.
     Sample(Sample),
     /// Nothing follows.
@@ -144,6 +146,7 @@ impl RenditionSet {
                     self.source.header.frame_rate_milli,
                 );
             }
+            Transcoded::Limit(bps) => follower.limit_bps = bps,
             Transcoded::Sample(sample) => follower.push(sample),
             Transcoded::End => follower.stop(),
         }
@@ -259,8 +262,9 @@ impl RenditionSet {
             return None;
         }
         let audio = self.audio.rate().filter(|_| has(TrackId::Audio));
-        let mut video: Vec<VideoRendition> =
-            self.followers.iter().filter_map(|f| f.listed(audio.unwrap_or_default())).collect();
+        let source_bps = self.source.header.bandwidth_bps;
+        let listed = |follower: &Follower| follower.listed(audio.unwrap_or_default(), source_bps);
+        let mut video: Vec<VideoRendition> = self.followers.iter().filter_map(listed).collect();
         video.sort_by_key(|rendition| std::cmp::Reverse(rendition.rate.peak_bps));
         let listed = Renditions { audio, video };
         if listed == self.listed {

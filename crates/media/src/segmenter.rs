@@ -267,6 +267,12 @@ impl Segmenter {
         }
     }
 
+    /// Takes the bit rate that the publisher has declared. `BANDWIDTH` is at least that: players read it once, perhaps
+    /// during a still scene.
+    pub fn declare_rate(&mut self, bps: u64) {
+        self.listing.declared_bps = bps;
+    }
+
     /// The track in force in place of one that means the same.
     fn known(&self, track: Track) -> Track {
         let in_force = self.active.as_ref().and_then(|c| c.track(track.id));

@@ -279,6 +279,9 @@ impl Core {
             return Ok(());
         }
         self.pace.note(now_ms, &packet);
+        if let Packet::Hints(hints) = &packet {
+            self.segmenter.declare_rate(hints.plausible_kbps().unwrap_or(0) * 1000);
+        }
         let taken = self.ingest.take(at, packet, &mut self.events);
         for event in self.events.drain(..) {
             match event {

@@ -28,8 +28,6 @@ const BREAK_MS: u32 = 1_000;
 const FEW_FRAMES_PERCENT: u64 = 70;
 /// A bit rate above this share of the one announced is too high, in percent.
 const HIGH_RATE_PERCENT: u64 = 150;
-/// Bit rates that an announcement may name, in kbit/s.
-const BIT_RATES: std::ops::RangeInclusive<f64> = 16.0..=1_000_000.0;
 
 /// Watches one push.
 #[derive(Debug, Default)]
@@ -125,9 +123,7 @@ impl Announced {
     fn read(&mut self, hints: &Hints) {
         let rate = hints.plausible_frame_rate();
         self.frames_per_s = rate.map(|rate| rate as u64).or(self.frames_per_s);
-        let video = hints.video_kbps.filter(|kbps| BIT_RATES.contains(kbps));
-        let audio = hints.audio_kbps.unwrap_or_default().max(0.0);
-        self.kbps = video.map(|video| (video + audio) as u64).or(self.kbps);
+        self.kbps = hints.plausible_kbps().or(self.kbps);
     }
 }
 

@@ -237,11 +237,14 @@ impl Task<'_> {
             while let Some(output) = job.next().await? {
                 if let Transcoded::Sample(sample) = &output {
                     status.transferred(sample.payload.len());
+                    self.room.transcoded(&self.name, output).await;
                 } else {
                     info!(transcoder = %node, "transcoding started");
                     status.live();
+                    self.room.transcoded(&self.name, output).await;
+                    let limit = Transcoded::Limit(u64::from(self.rung.kbps) * 1000);
+                    self.room.transcoded(&self.name, limit).await;
                 }
-                self.room.transcoded(&self.name, output).await;
             }
             Ok(())
         };

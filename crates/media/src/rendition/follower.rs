@@ -102,6 +102,8 @@ pub(super) struct Follower {
     /// Composition offset of that frame.
     key_cts: i32,
     meter: Meter,
+    /// The highest bit rate of a transcoder's pictures, or 0.
+    pub(super) limit_bps: u64,
     out: Vec<Output>,
 }
 
@@ -134,6 +136,7 @@ impl Follower {
             last_key: None,
             key_cts: 0,
             meter: Meter::new(None),
+            limit_bps: 0,
             out: Vec::new(),
         }
     }
@@ -215,8 +218,14 @@ impl Follower {
     }
 
     /// Its line in the list of renditions, once it has a rate; `audio` is that of the sound.
-    pub(super) fn listed(&self, audio: BitRate) -> Option<VideoRendition> {
-        let rate = self.meter.rate()?;
+    ///
+    /// A transcoded rendition announces its limit, as far as that keeps it below the source: players sort by this rate.
+    pub(super) fn listed(&self, audio: BitRate, source_bps: u64) -> Option<VideoRendition> {
+        let mut rate = self.meter.rate()?;
+        if self.producer == Producer::Transcoder {
+            let below_source = source_bps.saturating_sub(audio.peak_bps) / 4 * 3;
+            rate.peak_bps = rate.peak_bps.max(self.limit_bps.min(below_source));
+        }
         Some(VideoRendition {
             name: self.name.clone(),
             track: self.track.clone()?,

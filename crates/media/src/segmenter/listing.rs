@@ -38,6 +38,7 @@ pub(super) struct Listing {
     total_bytes: u64,
     total_ticks: u64,
     peak_bps: u64,
+    pub(super) declared_bps: u64,
     segments: u64,
     min_segments: usize,
     min_ticks: u64,
@@ -72,6 +73,7 @@ impl Listing {
             total_bytes: 0,
             total_ticks: 0,
             peak_bps: 0,
+            declared_bps: 0,
             segments: 0,
             min_segments: settings.window.clamp(1, MAX_LISTED),
             min_ticks: u64::from(settings.window_ms) * 90,
@@ -148,7 +150,7 @@ impl Listing {
         if duration >= self.full_ticks || self.segments == 1 {
             self.peak_bps = self.peak_bps.max(rate_bps(closed.bytes, duration));
         }
-        let peak = self.peak_bps.max(average);
+        let peak = self.peak_bps.max(average).max(self.declared_bps);
         let was = self.header.bandwidth_bps;
         let grown = peak > was + was * PEAK_GROWTH_PERCENT / 100;
         if grown || self.segments.is_multiple_of(AVERAGE_EVERY) {
