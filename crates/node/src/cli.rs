@@ -79,7 +79,13 @@ enum Command {
     DecodeThumbnails,
     /// The child process of a node that becomes ffmpeg
     #[command(name = ::transcode::sandbox::COMMAND, hide = true)]
-    RunConfined { memory_bytes: u64, program: String, args: Vec<std::ffi::OsString> },
+    RunConfined {
+        #[arg(long)]
+        allow_files: bool,
+        memory_bytes: u64,
+        program: String,
+        args: Vec<std::ffi::OsString>,
+    },
     /// Make and revoke publish keys
     #[command(subcommand)]
     Key(key::Command),
@@ -192,8 +198,8 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::Room(command) => room::execute(command, sources),
         Command::Recording(command) => recording::execute(command, sources),
         Command::DecodeThumbnails => Ok(::recording::thumbnail::decoder::serve()?),
-        Command::RunConfined { memory_bytes, program, args } => {
-            match ::transcode::sandbox::exec(memory_bytes, &program, &args)? {}
+        Command::RunConfined { allow_files, memory_bytes, program, args } => {
+            match ::transcode::sandbox::exec(memory_bytes, allow_files, &program, &args)? {}
         }
         Command::Key(command) => key::execute(command, sources),
         Command::Events(command) => events::execute(command, sources),

@@ -33,6 +33,8 @@ pub struct Ffmpeg {
     pub preset: String,
     /// Memory of one process; one that needs more fails.
     pub memory_bytes: u64,
+    /// Whether it may open the files of the node's user.
+    pub allows_files: bool,
 }
 
 impl Ffmpeg {
@@ -61,7 +63,7 @@ impl Ffmpeg {
     }
 
     fn command(&self, input: &str) -> Command {
-        let mut command = sandbox::command(&self.program, self.memory_bytes);
+        let mut command = sandbox::command(&self.program, self.memory_bytes, self.allows_files);
         command.args([GENERAL, input, OUTPUT].into_iter().flat_map(str::split_whitespace));
         command.args(["-preset", &self.preset]);
         command.stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);

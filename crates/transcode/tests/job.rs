@@ -237,7 +237,12 @@ async fn failure_of_the_transcoder_reaches_the_home() {
 
 #[tokio::test]
 async fn worker_at_its_limit_refuses_a_job() {
-    let ffmpeg = Ffmpeg { program: String::new(), preset: String::new(), memory_bytes: 0 };
+    let ffmpeg = Ffmpeg {
+        allows_files: false,
+        program: String::new(),
+        preset: String::new(),
+        memory_bytes: 0,
+    };
     let worker = Worker::new(ffmpeg, 0, &prometheus::Registry::new()).unwrap();
     let (peer, _endpoints) = connect(Arc::new(worker)).await;
     let error = Job::open(&peer, &request(), feed(), track()).await.unwrap_err();

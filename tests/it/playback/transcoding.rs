@@ -1,6 +1,8 @@
 //! Transcoding with the real ffmpeg: the pictures of a rendition, when it is made, and failures of all its parts.
 
+use std::fs::Permissions;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -208,6 +210,55 @@ async fn rendition_outlives_transcoder_and_home() -> Result<()> {
     follows_source(e1.at(8080), 320, 180).await?;
     pushing.abort();
     Ok(())
+}
+
+/// The wrapper has the limits of ffmpeg, and encodes only if it could neither read nor delete a file.
+#[tokio::test]
+async fn ffmpeg_reaches_files_only_if_it_cannot_run_without() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (key, wrapper) = (data.path().join("node.key"), data.path().join("wrapper"));
+    std::fs::write(&key, "secret")?;
+    let (key, setting) = (key.display(), format!("transcode.ffmpeg={}", wrapper.display()));
+    let settings = [&ALWAYS[..], &["--set", &setting]].concat();
+    for (condition, is_confined) in [
+        (format!("! cat {key} && ! cat /proc/$PPID/environ && ! rm {key}"), true),
+        (format!("cat {key}"), false),
+    ] {
+        std::fs::write(&wrapper, format!("#!/bin/sh\n{condition} && exec ffmpeg \"$@\"\n"))?;
+        std::fs::set_permissions(&wrapper, Permissions::from_mode(0o755))?;
+        let (node, _) = Tidewater::dev(data.path(), &settings).await?;
+        let has_logged = |words| node.log().lines().iter().any(|line| line.contains(words));
+        eventually("the start is logged", async || has_logged("node started").then_some(()))
+            .await?;
+        ensure!(has_logged("can read the node's files") != is_confined, "{condition}");
+        node.kill().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn still_scene_announces_the_declared_rate_and_the_limit() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings =
+        ["--set", "transcode.ladder=180p@300k,240p@9000k", "--set", "transcode.viewers=0"];
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let args = format!(
+        "-v error -re -f lavfi -i color=size=640x360 -c:v libx264 -preset ultrafast -g 25 -b:v 1600k -f flv rtmp://{}/live/c",
+        ready.rtmp
+    );
+    let _encoder = tool::start("ffmpeg", &args.split(' ').collect::<Vec<_>>())?;
+    let rates = eventually("two renditions and the audio", async || {
+        let playlist = http::get(ready.http[0], "/live/c.m3u8").await.ok()?.text();
+        let rates =
+            playlist.split(":BANDWIDTH=").skip(1).map(|rest| rest.split(',').next()?.parse().ok());
+        rates.collect::<Option<Vec<u64>>>().filter(|rates| rates.len() == 4)
+    })
+    .await?;
+    // ffmpeg declares its rate in units of 1,024 bit/s.
+    let (source, audio) = (1_562_000, rates[3]);
+    let expected = [source, (source - audio) / 4 * 3 + audio, 300_000 + audio, audio];
+    ensure!(rates == expected, "{rates:?}");
+    node.kill().await
 }
 
 #[tokio::test]

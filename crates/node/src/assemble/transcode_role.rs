@@ -24,20 +24,28 @@ pub(super) async fn start(
         return Ok(None);
     }
     let settings = &config.transcode;
-    let ffmpeg = Ffmpeg {
+    let mut ffmpeg = Ffmpeg {
         program: settings.ffmpeg.clone(),
         preset: settings.preset.clone(),
         memory_bytes: *settings.memory as u64,
+        allows_files: false,
     };
     let unusable = || {
         format!(
             "transcode.ffmpeg: {:?} cannot encode; install ffmpeg 5.1 or later with x264, and check transcode.preset \
              and transcode.memory",
-            ffmpeg.program
+            settings.ffmpeg
         )
     };
-    let checked = tokio::time::timeout(CHECK_TIMEOUT, ffmpeg.check()).await;
-    checked.with_context(unusable)?.with_context(unusable)?;
+    let check = async |ffmpeg: &Ffmpeg| {
+        tokio::time::timeout(CHECK_TIMEOUT, ffmpeg.check()).await.with_context(unusable)
+    };
+    // Older kernels, and installations that need further files, keep working.
+    if let Err(reason) = check(&ffmpeg).await? {
+        ffmpeg.allows_files = true;
+        check(&ffmpeg).await?.with_context(unusable)?;
+        tracing::warn!(%reason, "ffmpeg can read the node's files; see docs/transcoding.md");
+    }
     let jobs = match *settings.jobs {
         0 => std::thread::available_parallelism().map_or(0, |cpus| cpus.get() as u32).max(2),
         jobs => jobs,
