@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { parseArgs } from 'node:util';
-import { openBrowser } from './browser.mjs';
+import { keepControls, openBrowser } from './browser.mjs';
 
 const DAY_MS = 86_400_000;
 const MARKUP = '<b>Sale</b> & more';
@@ -27,6 +27,21 @@ async function plays(selector: string): Promise<number> {
     return video && last >= 0 && video.videoWidth > 0 && video.played.end(last) - video.played.start(last) > 1;
   }, selector);
   return page.$eval(selector, (video: HTMLVideoElement) => video.played.start(0));
+}
+
+function liveLabels(): Promise<number> {
+  return page.getByText('Live', { exact: true }).filter({ visible: true }).count();
+}
+
+/** The player's own buttons pause, mute and resume the video of the past. */
+async function controlsThePast(): Promise<void> {
+  for (const [name, paused, muted] of [['Pause', true, false], ['Mute', true, true], ['Play', false, true]] as const) {
+    await page.locator('#controls').getByRole('button', { name, exact: true }).click();
+    await page.waitForFunction((wanted) => {
+      const video = document.querySelector<HTMLVideoElement>('.dvr-video');
+      return video?.paused === wanted.paused && video.muted === wanted.muted;
+    }, { paused, muted });
+  }
 }
 
 /** On the replay page: the search by date, and downloads that fail, have two files, and succeed. */
@@ -91,7 +106,9 @@ try {
 
   await page.goto(`${server}/watch/${room}`);
   await plays('#video');
-  await page.waitForSelector('.dvr input');
+  await keepControls(page);
+  await page.waitForSelector('#stage .dvr input');
+  assert.equal(await liveLabels(), 1);
   await page.$eval('.dvr input', (range: HTMLInputElement) => {
     range.value = String(Number(range.min) + 8_000);
     range.dispatchEvent(new Event('change'));
@@ -99,7 +116,9 @@ try {
   const position = await plays('.dvr-video');
   assert(position > 5 && position < 14, `asked for 8 s, began at ${position}`);
   await shot('dvr');
-  await page.click('.dvr button');
+  assert.equal(await liveLabels(), 0);
+  await controlsThePast();
+  await page.getByRole('button', { name: 'Back to live' }).click();
   await page.waitForSelector('.dvr-video', { state: 'detached' });
   await page.waitForSelector('#stage[data-state=playing]');
 

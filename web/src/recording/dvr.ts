@@ -1,10 +1,12 @@
 /**
  * The seek bar of the watch page, shown while the room is recorded.
  *
- * The past plays in a video of its own over the paused live player, which stays tuned for the live edge alone.
+ * The past plays in a video of its own over the paused live player, which stays tuned for the live edge alone. Commands
+ * to play, pause and go live pass through here to the video that is shown.
  */
 import './dvr.css';
-import { make } from '../page/element';
+import { byId, make } from '../page/element';
+import { t } from '../page/language';
 import type { TokenKeeper } from '../page/token-keeper';
 import { clipId, clock, Recordings, type Dvr } from './api';
 import { Playback } from './playback';
@@ -19,57 +21,65 @@ const CLIP_MS = 30_000;
 interface LivePlayer {
   readonly video: HTMLVideoElement;
   pause(): void;
+  togglePlay(): void;
   goLive(): void;
 }
 
-/** Adds the bar below `stage`, for the room at `{server}/{app}/{name}`. */
-export function addSeekBar(stage: HTMLElement, player: LivePlayer, roomUrl: string, access: TokenKeeper): void {
-  const bar = new SeekBar(stage, player, new Recordings(roomUrl, access.token));
-  access.subscribe((token) => bar.setToken(token));
-  void bar.poll();
-}
-
-class SeekBar {
-  private readonly bar = make('div', 'dvr');
-  private readonly range = Object.assign(make('input'), { type: 'range', step: '1000', max: '0' });
-  private readonly offset = make('output');
-  private readonly live = make('button', 'small', 'Live');
-  private readonly clip = make('a', '', 'Clip');
-  private readonly video = Object.assign(make('video', 'dvr-video'), { controls: true, playsInline: true });
+export class SeekBar {
+  private readonly bar = byId('dvr', HTMLElement);
+  private readonly range = byId('dvr-range', HTMLInputElement);
+  private readonly offset = byId('dvr-offset', HTMLElement);
+  private readonly clip = byId('dvr-clip', HTMLAnchorElement);
+  private readonly video = Object.assign(make('video', 'dvr-video'), { playsInline: true });
+  private readonly recordings: Recordings;
   private dvr: (Dvr & { readonly receivedAt: number }) | null = null;
   private playback: Playback | null = null;
   private isDragging = false;
   private failure = '';
 
+  /** `roomUrl` is `{server}/{app}/{name}`. `changed` is called when the past opens, closes, plays or pauses. */
   constructor(
-    private readonly stage: HTMLElement,
     private readonly player: LivePlayer,
-    private readonly recordings: Recordings,
+    roomUrl: string,
+    access: TokenKeeper,
+    private readonly changed: () => void,
   ) {
-    const replays = Object.assign(make('a', '', 'Replays'), { href: recordings.page() });
-    this.bar.append(this.range, this.offset, this.live, this.clip, replays);
-    this.bar.hidden = true;
-    stage.after(this.bar);
-    this.clip.title = 'Clip the last 30 seconds';
-    this.range.setAttribute('aria-label', 'Position in the broadcast');
+    this.recordings = new Recordings(roomUrl, access.token);
+    access.subscribe((token) => this.setToken(token));
+    byId('dvr-replays', HTMLAnchorElement).href = this.recordings.page();
     this.range.oninput = () => {
       this.isDragging = true;
       this.draw();
     };
     this.range.onchange = () => this.seek(-Number(this.range.value));
-    this.live.onclick = () => this.seek(0);
-    // Keys on this video are its own, not the live player's.
-    this.video.onkeydown = (event) => event.key.toLowerCase() === 'l' || event.stopPropagation();
+    this.video.onplay = this.video.onpause = changed;
+    player.video.addEventListener('volumechange', () => this.copySound());
     player.video.addEventListener('play', () => this.close());
     setInterval(() => this.draw(), DRAW_INTERVAL_MS);
+    void this.poll();
   }
 
-  setToken(token: string): void {
+  /** The video of the past, while the viewer watches it. */
+  get past(): HTMLVideoElement | null {
+    return this.playback === null ? null : this.video;
+  }
+
+  togglePlay(): void {
+    if (this.past === null) this.player.togglePlay();
+    else if (this.past.paused) this.past.play().catch(() => undefined);
+    else this.past.pause();
+  }
+
+  goLive(): void {
+    this.seek(0);
+  }
+
+  private setToken(token: string): void {
     this.recordings.setToken(token);
     this.playback?.setToken(token);
   }
 
-  async poll(): Promise<void> {
+  private async poll(): Promise<void> {
     const status = await this.recordings.status().catch(() => null);
     if (status?.enabled === false) return;
     if (status !== null) {
@@ -100,34 +110,39 @@ class SeekBar {
 
   private open(timeMs: number): void {
     this.player.pause();
-    Object.assign(this.video, { muted: this.player.video.muted, volume: this.player.video.volume });
-    this.stage.append(this.video);
+    this.copySound();
+    this.player.video.after(this.video);
     this.playback = new Playback(this.video, this.recordings.url('dvr.m3u8'), timeMs, (why) => {
       this.seek(0);
-      this.failure = why;
+      this.failure = t(why);
     });
     document.body.classList.add('time-shifted');
+    this.changed();
   }
 
   private close(): void {
-    this.playback?.close();
+    if (this.playback === null) return;
+    this.playback.close();
     this.playback = null;
     this.video.remove();
     document.body.classList.remove('time-shifted');
+    this.changed();
+  }
+
+  private copySound(): void {
+    Object.assign(this.video, { muted: this.player.video.muted, volume: this.player.video.volume });
   }
 
   private draw(): void {
     const { dvr, endMs, playback, range } = this;
     for (const part of [range, this.offset, this.clip]) part.hidden = dvr === null;
-    this.live.hidden = dvr === null && playback === null;
-    this.live.classList.toggle('quiet', playback === null);
     if (dvr === null) return;
     const shownMs = playback === null ? endMs : playback.timeMs;
     range.min = String(Math.floor((dvr.start_ms - endMs) / 1000) * 1000);
     if (!this.isDragging && shownMs !== null) range.value = String(shownMs - endMs);
     const behind = range.value === '0' ? '' : `−${clock(-Number(range.value))}`;
     this.offset.textContent = this.failure || behind;
-    range.setAttribute('aria-valuetext', behind || 'Live');
+    range.setAttribute('aria-valuetext', behind || t('Live'));
     if (shownMs !== null) this.clip.href = this.recordings.page(`?clip=${clipId(dvr.broadcast, shownMs - CLIP_MS, shownMs)}`);
   }
 }

@@ -8,12 +8,13 @@ import type { Player } from '../player/player';
 import type { State } from '../player/supervisor';
 import { byId, setIcon } from '../page/element';
 import { t } from '../page/language';
+import type { SeekBar } from '../recording/dvr';
 import type { Command } from './keys';
 import type { Stage } from './stage';
 
 /** Behind its target by more than this, the player is not live any more. */
 const LIVE_TOLERANCE_S = 2.5;
-/** How often the live mark is looked at. */
+/** How often the distance to the live edge is checked. */
 const LIVE_CHECK_MS = 1_000;
 
 const PILLS: Record<State['name'], string> = {
@@ -42,6 +43,7 @@ export class Controls {
 
   constructor(
     private readonly player: Player,
+    private readonly seekBar: SeekBar,
     stage: Stage,
     run: (command: Command) => void,
   ) {
@@ -67,9 +69,10 @@ export class Controls {
 
   refresh(): void {
     const { state, video } = this.player;
-    const resting = state.name === 'paused' || state.name === 'failed';
+    const { past } = this.seekBar;
+    const resting = past?.paused ?? (state.name === 'paused' || state.name === 'failed');
     relabel(this.play, resting ? 'play' : 'pause', resting ? 'Play' : 'Pause');
-    this.play.hidden = !PLAYABLE.has(state.name);
+    this.play.hidden = past === null && !PLAYABLE.has(state.name);
     this.bigPlay.hidden = state.name !== 'paused';
     const silent = video.muted || video.volume === 0;
     relabel(this.mute, silent ? 'muted' : 'sound', silent ? 'Unmute' : 'Mute');
@@ -77,19 +80,17 @@ export class Controls {
     this.sound.hidden = !this.player.soundBlocked || state.name !== 'playing';
     const full = document.fullscreenElement !== null;
     relabel(this.fullscreen, full ? 'shrink' : 'expand', full ? 'Leave full screen' : 'Full screen');
-    this.pill.textContent = t(PILLS[state.name]);
-    this.pill.dataset['state'] = state.name;
+    this.pill.textContent = t(past === null ? PILLS[state.name] : 'Replay');
+    this.pill.dataset['state'] = past === null ? state.name : 'past';
     byId('sound-only', HTMLElement).hidden = state.name !== 'playing' || video.videoWidth > 0;
     this.refreshLive();
   }
 
+  /** Offers the way back only to a viewer who is behind. */
   private refreshLive(): void {
     const { state, edge_latency_s, target_latency_s } = this.player.stats();
     const behindS = edge_latency_s === null ? 0 : edge_latency_s - (target_latency_s ?? edge_latency_s);
-    const isLive = state === 'playing' && behindS < LIVE_TOLERANCE_S;
-    this.live.classList.toggle('on', isLive);
-    this.live.hidden = state !== 'playing' && state !== 'paused';
-    this.live.setAttribute('aria-label', t(isLive ? 'At the live edge' : 'Go to the live edge'));
+    this.live.hidden = this.seekBar.past === null && (state !== 'playing' || behindS < LIVE_TOLERANCE_S);
   }
 }
 

@@ -18,7 +18,7 @@ import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
 import { keepAccess } from '../page/renewal';
 import type { TokenKeeper } from '../page/token-keeper';
-import { addSeekBar } from '../recording/dvr';
+import { SeekBar } from '../recording/dvr';
 import { Card, messageOf } from './card';
 import { Controls } from './controls';
 import { chooseLanguage, followViewport } from './device';
@@ -68,12 +68,12 @@ function watch(room: Room, access: TokenKeeper): void {
   const menu = new ProtocolMenu(abilities, (protocol) => choose(protocol));
   const qualities = new QualityMenu((quality) => chooseQuality(quality));
   const isBusy = (): boolean => menu.isOpen || qualities.isOpen;
-  const stage = new Stage(byId('stage', HTMLElement), video, () => isBusy() || player.state.name !== 'playing', () =>
-    player.togglePlay(),
-  );
+  const seekBar = new SeekBar(player, `${server}/${roomLabel(room)}`, access, () => refresh());
+  const isResting = (): boolean => seekBar.past?.paused ?? player.state.name !== 'playing';
+  const stage = new Stage(byId('stage', HTMLElement), video, () => isBusy() || isResting(), () => seekBar.togglePlay());
   const help = byId('help', HTMLDialogElement);
-  const run = (command: Command): void => obey(command, { player, overlay, stage, help });
-  const controls = new Controls(player, stage, run);
+  const run = (command: Command): void => obey(command, { player, seekBar, overlay, stage, help });
+  const controls = new Controls(player, seekBar, stage, run);
 
   function refresh(): void {
     const { state } = player;
@@ -119,7 +119,6 @@ function watch(room: Room, access: TokenKeeper): void {
   describe(room);
   window.tidewater = { stats: () => player.stats() };
   player.start();
-  addSeekBar(byId('stage', HTMLElement), player, `${server}/${roomLabel(room)}`, access);
   const chat = openPanel(room, server, token, () => player.stats().latency_s);
   access.subscribe((newer, isRenewal) => (isRenewal ? player.renewToken(newer) : player.setToken(newer)));
   access.subscribe((newer) => chat.setToken(newer));
@@ -127,15 +126,16 @@ function watch(room: Room, access: TokenKeeper): void {
 
 interface Parts {
   readonly player: Player;
+  readonly seekBar: SeekBar;
   readonly overlay: Overlay;
   readonly stage: Stage;
   readonly help: HTMLDialogElement;
 }
 
-function obey(command: Command, { player, overlay, stage, help }: Parts): void {
+function obey(command: Command, { player, seekBar, overlay, stage, help }: Parts): void {
   switch (command) {
     case 'toggle-play':
-      player.togglePlay();
+      seekBar.togglePlay();
       break;
     case 'toggle-mute':
       player.setMuted(!player.video.muted);
@@ -150,7 +150,7 @@ function obey(command: Command, { player, overlay, stage, help }: Parts): void {
       player.setVolume(player.video.volume - VOLUME_STEP);
       break;
     case 'go-live':
-      player.goLive();
+      seekBar.goLive();
       break;
     case 'toggle-overlay':
       overlay.toggle();

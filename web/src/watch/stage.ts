@@ -26,8 +26,12 @@ export class Stage {
     private readonly mustStay: () => boolean,
     onTap: () => void,
   ) {
-    for (const name of ['pointermove', 'pointerdown', 'focusin', 'keydown'] as const) {
-      stage.addEventListener(name, () => this.wake());
+    for (const name of ['pointermove', 'pointerdown', 'click', 'focusin', 'keydown'] as const) {
+      stage.addEventListener(name, (event) => {
+        // Controls that appear under a finger would receive its click.
+        const isEarly = name.startsWith('pointer') && (event as PointerEvent).pointerType === 'touch';
+        if (!isEarly || !stage.classList.contains('idle')) this.wake();
+      });
     }
     stage.addEventListener('pointerleave', (event) => {
       if (event.pointerType === 'mouse') this.sleepIn(600);
@@ -46,7 +50,7 @@ export class Stage {
   toggleFullscreen(): void {
     if (document.fullscreenElement !== null) void document.exitFullscreen();
     else if (this.stage.requestFullscreen) void this.stage.requestFullscreen().catch(() => undefined);
-    else this.video.webkitEnterFullscreen?.();
+    else (this.stage.querySelector<SafariVideo>('.dvr-video') ?? this.video).webkitEnterFullscreen?.();
   }
 
   get canPictureInPicture(): boolean {
