@@ -1,8 +1,9 @@
 // @ts-check
 /** Uses the player page on a phone. `SCREENSHOTS=DIR` keeps a picture of each layout. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { api, edge } from './api.mjs';
-import { openBrowser } from './browser.mjs';
+import { keepControls, openBrowser } from './browser.mjs';
 
 const { page, complaints, close } = await openBrowser({ phone: true });
 const [list, box] = [page.locator('#talk-list'), page.locator('#talk-text')];
@@ -22,6 +23,54 @@ async function fits(name, height) {
   if (folder) await page.screenshot({ path: `${folder}/${name}.png`, scale: 'css' });
 }
 
+/** Publishes a portrait test card to live/tall. */
+async function publishPortrait() {
+  const { push } = await (await fetch(`${edge}/`, { headers: { accept: 'application/json' } })).json();
+  const options = '-v error -re -f lavfi -i testsrc2=size=180x320:rate=15 -c:v libx264 -preset ultrafast -tune zerolatency -pix_fmt yuv420p -g 15 -t 120 -f flv';
+  return spawn('ffmpeg', [...options.split(' '), `${push}/tall`], { stdio: 'ignore' });
+}
+
+/** @param {string} selector */
+const boxOf = async (selector) => (await page.locator(selector).boundingBox()) ?? assert.fail(`${selector} is not shown`);
+
+/** A portrait stream fills the screen, and chat, likes, gifts and the player's buttons work over it. */
+async function usePortraitStream() {
+  await page.goto(`${edge}/watch/live/tall?lang=en`);
+  await page.waitForFunction(() => (document.querySelector('video')?.videoWidth ?? 0) > 0 && window.tidewater?.stats().state === 'playing');
+  assert.deepEqual(await boxOf('#video'), { x: 0, y: 0, width: 390, height: 844 });
+  assert.equal(await page.locator('#video').evaluate((video) => getComputedStyle(video).objectFit), 'cover');
+  await box.fill('How much?');
+  await press('Send');
+  await list.getByText('How much?').waitFor();
+  await press('Like');
+  await page.locator('#talk-likes', { hasText: '1' }).waitFor();
+  await press('Emotes and gifts');
+  await press('🌹 rose');
+  await list.getByText('sent 🌹 rose ×1').waitFor();
+  await press('Emotes and gifts');
+  assert.ok((await boxOf('#talk-scroll')).y > 844 / 2, 'the chat leaves the upper half free');
+
+  // The first tap only reveals the buttons, even where one of them is.
+  await page.waitForSelector('#stage.idle');
+  const mute = await boxOf('#mute');
+  await page.touchscreen.tap(mute.x + mute.width / 2, mute.y + mute.height / 2);
+  await page.waitForSelector('#stage:not(.idle)');
+  assert.equal(await page.getAttribute('#mute', 'aria-label'), 'Mute');
+  await keepControls(page);
+  await press('Mute');
+  await press('Unmute');
+  await fits('portrait-stream', 844);
+
+  await box.focus();
+  await page.setViewportSize({ width: 390, height: 480 });
+  await fits('portrait-stream-keyboard', 480);
+  await page.setViewportSize({ width: 844, height: 390 });
+  await fits('portrait-stream-sideways', 390);
+  const video = await boxOf('#video');
+  assert.ok(video.x + video.width <= (await boxOf('.talk')).x + 1, 'on its side, the chat is beside the video');
+}
+
+const publisher = await publishPortrait();
 try {
   for (let n = 1; n <= 60; n += 1) await say(`message ${n}.`);
   await api('POST', '/moderation', { action: 'set', key: 'title', value: 'Tea tasting' });
@@ -49,6 +98,7 @@ try {
   await say('hello @tester');
   await list.locator('.mention').getByText('VIP').waitFor();
   await fits('portrait', 844);
+  assert.ok((await boxOf('#video')).height <= (await boxOf('.talk')).y, 'the chat is below a landscape stream');
 
   await box.focus();
   const sizes = { 'portrait-keyboard': [390, 480], 'small-keyboard': [320, 290], landscape: [844, 390], 'landscape-keyboard': [844, 150], desktop: [1280, 800] };
@@ -69,7 +119,9 @@ try {
   // Safari's keyboard covers the page: only the visual viewport shrinks.
   await page.evaluate(() => Object.defineProperty(visualViewport, 'height', { value: 480 })?.dispatchEvent(new Event('resize')));
   await fits('chinese-covered', 480);
+  await usePortraitStream();
   assert.deepEqual(complaints.console.filter((text) => String(text).startsWith('uncaught')), []);
 } finally {
+  publisher.kill();
   await close();
 }

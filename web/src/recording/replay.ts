@@ -9,6 +9,7 @@ import { copyText, thank } from '../page/copy';
 import { daysOf } from '../page/days';
 import { byId, make } from '../page/element';
 import { keepAccess } from '../page/renewal';
+import { followShape } from '../page/shape';
 import type { TokenKeeper } from '../page/token-keeper';
 import { contentOf } from '../talk/line';
 import { clipId, clock, pathOf, queryOf, Recordings, type AppEvent, type Message, type Replay, type Source, type Span } from './api';
@@ -34,6 +35,7 @@ const spanQuery = queryOf({ from: span.fromMs, to: span.toMs });
 const video = byId('video', HTMLVideoElement);
 let current = parseInt(clip ?? query.get('broadcast') ?? '', 10);
 
+followShape(video);
 document.title = `${app}/${name} · Replays · Tidewater`;
 byId('title', HTMLElement).textContent = `${app}/${name}`;
 byId('watch', HTMLAnchorElement).href = `../../watch/${app}/${name}`;

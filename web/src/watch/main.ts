@@ -17,6 +17,7 @@ import { t } from '../page/language';
 import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
 import { keepAccess } from '../page/renewal';
+import { followShape } from '../page/shape';
 import type { TokenKeeper } from '../page/token-keeper';
 import { SeekBar } from '../recording/dvr';
 import { Card, messageOf } from './card';
@@ -32,6 +33,7 @@ import { Stage } from './stage';
 import { openPanel } from '../talk/panel';
 import { Still } from './still';
 import './phone.css';
+import './portrait.css';
 
 declare global {
   interface Window {
@@ -56,6 +58,7 @@ function watch(room: Room, access: TokenKeeper): void {
   const query = new URLSearchParams(location.search);
   const wanted = parseProtocol(query.get('protocol')) ?? DEFAULT_PROTOCOL;
   recallSound(video);
+  followShape(video);
 
   // The parts below are built before the player first reports, so `refresh` may use them all.
   const player = new Player(video, room, server, abilities, wanted, {
