@@ -78,6 +78,25 @@ async function playsADay(): Promise<void> {
   await page.unrouteAll();
 }
 
+/** The language of a link lasts from the room list to the replay, where a portrait video fills a phone. */
+async function replaysOnAChinesePhone(): Promise<void> {
+  await page.goto(`${server}/?lang=zh`);
+  await page.getByRole('heading', { name: '正在直播' }).waitFor();
+  await page.locator(`a.room[href$="${room}"]`, { hasText: '人观看' }).click();
+  await page.waitForSelector('#dvr-replays[href]');
+  await keepControls(page);
+  await page.getByRole('link', { name: '回放列表' }).click();
+  await page.getByRole('link', { name: '下载 MP4' }).waitFor();
+  await plays('#video');
+  await page.setViewportSize({ width: 390, height: 844 });
+  // The recording is landscape, so the element only reports a portrait size.
+  await page.$eval('#video', (video: HTMLVideoElement) => Object.defineProperty(video, 'videoHeight', { value: video.videoWidth * 2 }).dispatchEvent(new Event('resize')));
+  const [video, chat] = [await page.locator('#video').boundingBox(), await page.locator('aside').boundingBox()];
+  assert(video?.width === 390 && video.height > 760, `the video is ${video?.width} × ${video?.height}`);
+  assert(chat !== null && chat.y + chat.height < video.height, 'the chat is over the video');
+  await page.setViewportSize({ width: 1280, height: 800 });
+}
+
 /** Gives the recording a title and a hold in the console, finds it by both, and releases the hold. */
 async function managesInConsole(admin: string): Promise<void> {
   const answer = async (button: string, field: string, text: string): Promise<void> => {
@@ -137,6 +156,7 @@ try {
   await plays('#video');
   await shot('clip');
   await playsADay();
+  await replaysOnAChinesePhone();
   if (values.admin !== undefined) await managesInConsole(values.admin);
   assert.deepEqual(complaints.console.filter((line: string) => line.startsWith('uncaught')), []);
 

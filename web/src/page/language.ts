@@ -15,10 +15,17 @@ export function t(english: string): string {
   });
 }
 
+/** The locale for dates and numbers: the browser's, unless the page is in another language. */
+export function locale(): string {
+  const { lang } = document.documentElement;
+  return navigator.language.startsWith(lang.slice(0, 2)) ? navigator.language : lang;
+}
+
 /** Translates the page's markup, and all later texts. To be called before anything of a user is on the page. */
 export function translatePage(language: string, texts: Readonly<Record<string, string>>): void {
   dictionary = new Map(Object.entries(texts));
   document.documentElement.lang = language;
+  document.title = t(document.title);
   for (const element of document.body.querySelectorAll('*')) {
     for (const node of element.childNodes) if (node instanceof Text) node.data = t(node.data);
     for (const name of ['aria-label', 'title', 'placeholder']) {

@@ -3,6 +3,7 @@
  * checks the file. It does so on a click: the edge counts that request as a download, and has to index the file.
  */
 import { byId, make } from '../page/element';
+import { t } from '../page/language';
 import { RecordingError, type Recordings, type Source } from './api';
 
 /** Shows the link. `unauthorized` is called when the edge refuses the token. Returns a function that renews its URL. */
@@ -15,16 +16,16 @@ export function offerDownload(recordings: Recordings, source: Source, unauthoriz
     event.preventDefault();
     if (isChecking) return;
     isChecking = true;
-    note.textContent = 'Preparing the download…';
+    note.textContent = t('Preparing the download…');
     try {
       const urls = await recordings.files(source);
       const url = index === undefined && urls.length > 1 ? undefined : urls[index ?? 0];
-      note.textContent = urls.length > 1 ? `The codec settings change in this recording, so it has ${urls.length} files.` : '';
+      note.textContent = urls.length > 1 ? t(`The codec settings change in this recording, so it has ${urls.length} files.`) : '';
       if (url === undefined) parts.replaceChildren(...urls.map(fileLink));
       else Object.assign(make('a'), { href: url, download: '' }).click();
     } catch (error) {
       const status = error instanceof RecordingError ? error.status : undefined;
-      note.textContent = `The download failed. ${explainDownload(status)}`;
+      note.textContent = t(`The download failed. ${explainDownload(status)}`);
       if (status === 401) unauthorized();
     } finally {
       isChecking = false;
@@ -32,7 +33,7 @@ export function offerDownload(recordings: Recordings, source: Source, unauthoriz
   }
 
   function fileLink(href: string, index: number): HTMLElement {
-    return Object.assign(make('a', '', `File ${index + 1}`), { href, download: '', onclick: (event: Event) => download(event, index) });
+    return Object.assign(make('a', '', t(`File ${index + 1}`)), { href, download: '', onclick: (event: Event) => download(event, index) });
   }
 
   const renew = (): void => void (link.href = recordings.file(source));

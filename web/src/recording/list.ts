@@ -1,6 +1,7 @@
 /** The list of a room's replays on the replay page, with covers, titles and a search by date. */
 import { parseDay } from '../page/days';
 import { byId, make } from '../page/element';
+import { locale, t } from '../page/language';
 import type { TokenKeeper } from '../page/token-keeper';
 import { clock, RecordingError, type Recordings, type Replay, type Span } from './api';
 
@@ -59,17 +60,17 @@ export class ReplayList {
   }
 
   private say(text: string): void {
-    this.note.textContent = text;
+    this.note.textContent = t(text);
   }
 
   private offer(text: string, action: (() => unknown) | null): void {
-    Object.assign(this.more, { textContent: text, onclick: action, hidden: action === null });
+    Object.assign(this.more, { textContent: t(text), onclick: action, hidden: action === null });
   }
 
   private row({ broadcast, title, start_ms: startMs, duration_ms: durationMs }: Replay, current: number): HTMLElement {
     const [row, link, cover, about] = [make('li'), make('a'), make('span', 'cover'), make('span', 'about')];
     const image = Object.assign(make('img'), { alt: '', src: this.recordings.cover(broadcast), onerror: () => image.remove() });
-    const start = new Date(startMs).toLocaleString();
+    const start = new Date(startMs).toLocaleString(locale());
     cover.append(image);
     about.append(make('bdi', '', title ?? start), make('small', '', title ? start : ''));
     link.href = this.recordings.page(`?broadcast=${broadcast}`);

@@ -5,13 +5,16 @@
  * or `#embedder=…`. Without a query, the newest.
  */
 import './replay.css';
+import { chooseLanguage } from '../page/choose-language';
 import { copyText, thank } from '../page/copy';
 import { daysOf } from '../page/days';
 import { byId, make } from '../page/element';
+import { locale, t } from '../page/language';
 import { keepAccess } from '../page/renewal';
 import { followShape } from '../page/shape';
 import type { TokenKeeper } from '../page/token-keeper';
-import { contentOf } from '../talk/line';
+import { withEmotes } from '../talk/emotes';
+import { contentOf, giftLabel } from '../talk/line';
 import { clipId, clock, pathOf, queryOf, Recordings, type AppEvent, type Message, type Replay, type Source, type Span } from './api';
 import { ChatReplay } from './chat';
 import { offerDownload } from './download';
@@ -35,8 +38,9 @@ const spanQuery = queryOf({ from: span.fromMs, to: span.toMs });
 const video = byId('video', HTMLVideoElement);
 let current = parseInt(clip ?? query.get('broadcast') ?? '', 10);
 
+chooseLanguage();
 followShape(video);
-document.title = `${app}/${name} · Replays · Tidewater`;
+document.title = `${app}/${name} · ${t('Replays')} · Tidewater`;
 byId('title', HTMLElement).textContent = `${app}/${name}`;
 byId('watch', HTMLAnchorElement).href = `../../watch/${app}/${name}`;
 const share = byId('share', HTMLButtonElement);
@@ -62,7 +66,7 @@ function timeOf(name: string): number | undefined {
 }
 
 function note(text: string): void {
-  byId('note', HTMLElement).textContent = text;
+  byId('note', HTMLElement).textContent = t(text);
 }
 
 function play(access: TokenKeeper): void {
@@ -74,8 +78,8 @@ function play(access: TokenKeeper): void {
     isUnauthorized = status === 401;
     if (isUnauthorized) access.rejected();
   });
-  if (clip !== undefined) byId('kind', HTMLElement).textContent = 'Clip';
-  else if (spanQuery !== '') byId('download', HTMLElement).textContent = 'Download this part as MP4';
+  if (clip !== undefined) byId('kind', HTMLElement).textContent = t('Clip');
+  else if (spanQuery !== '') byId('download', HTMLElement).textContent = t('Download this part as MP4');
   const renewDownload = offerDownload(recordings, source, () => access.rejected());
   let isDescribed = false;
   const describe = async (): Promise<void> => {
@@ -109,10 +113,10 @@ function showTitle({ title }: Replay): void {
 function offerDays({ start_ms: startMs, end_ms: endMs = startMs }: Replay): void {
   if (endMs - startMs <= MAX_PLAYLIST_MS) return;
   const days = daysOf(startMs, endMs).reverse();
-  const options = days.map(({ fromMs, toMs }) => new Option(new Date(fromMs).toLocaleDateString(), queryOf({ from: fromMs, to: toMs })));
-  options.unshift(new Option('The last three days', ''));
+  const options = days.map(({ fromMs, toMs }) => new Option(new Date(fromMs).toLocaleDateString(locale()), queryOf({ from: fromMs, to: toMs })));
+  options.unshift(new Option(t('The last three days'), ''));
   // A link from another time zone names a span that is no day here.
-  if (!options.some(({ value }) => value === spanQuery)) options.unshift(new Option('The part in this link', spanQuery));
+  if (!options.some(({ value }) => value === spanQuery)) options.unshift(new Option(t('The part in this link'), spanQuery));
   const choice = byId('day', HTMLSelectElement);
   choice.replaceChildren(...options);
   choice.value = spanQuery;
@@ -128,10 +132,10 @@ function offerClips(playback: Playback): void {
     const button = byId(`cut-${mark}`, HTMLButtonElement);
     button.onclick = () => {
       marks[mark] = playback.timeMs;
-      button.textContent = `${mark === 'start' ? 'Start' : 'End'}: ${clock(video.currentTime * 1000)}`;
+      button.textContent = `${t(mark === 'start' ? 'Start' : 'End')}: ${clock(video.currentTime * 1000)}`;
       if (marks.start === null || marks.end === null) return;
       const id = clipId(current, marks.start, marks.end);
-      byId('cut-span', HTMLElement).textContent = id === null ? 'A clip ends within an hour after its start.' : '';
+      byId('cut-span', HTMLElement).textContent = id === null ? t('A clip ends within an hour after its start.') : '';
       open.hidden = id === null;
       open.href = recordings.page(`?clip=${id}`);
     };
@@ -160,7 +164,7 @@ async function followChat(playback: Playback): Promise<void> {
 
 function messageRow({ user, name, text, gift, count }: Message): HTMLElement {
   const row = make('li', gift === undefined ? '' : 'gift');
-  row.append(make('bdi', 'talk-who', name ?? user), ' ', make('bdi', '', text ?? `sent ${gift} × ${count}`));
+  row.append(make('bdi', 'talk-who', name ?? user), ' ', make('bdi', '', gift === undefined ? withEmotes(text ?? '') : `${t('sent')} ${giftLabel(gift)} ×${count}`));
   return row;
 }
 

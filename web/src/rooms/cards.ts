@@ -3,6 +3,7 @@
  * pointer stay where they are while it refreshes.
  */
 import { make } from '../page/element';
+import { t } from '../page/language';
 import { Cover } from './cover';
 import type { Entry } from './directory';
 
@@ -29,9 +30,9 @@ export class Cards {
     }
     entries.forEach((entry, index) => {
       const card = this.cards.get(entry.label) ?? this.create(entry);
-      card.pill.textContent = STATES[entry.state];
+      card.pill.textContent = t(STATES[entry.state]);
       card.pill.dataset['state'] = entry.state;
-      card.viewers.textContent = viewersText(entry.viewers);
+      card.viewers.textContent = viewersText(entry.viewers, document.documentElement.lang);
       if (this.list.children[index] !== card.item) this.list.insertBefore(card.item, this.list.children[index] ?? null);
     });
     for (const card of this.cards.values()) card.cover.refresh();
@@ -57,9 +58,9 @@ export class Cards {
   }
 }
 
-export function viewersText(viewers: number | null): string {
+export function viewersText(viewers: number | null, language: string): string {
   if (viewers === null) return '';
-  return viewers === 1 ? '1 viewer' : `${new Intl.NumberFormat('en', { notation: 'compact' }).format(viewers)} viewers`;
+  return `${new Intl.NumberFormat(language, { notation: 'compact' }).format(viewers)} ${t(viewers === 1 ? 'viewer' : 'viewers')}`;
 }
 
 /** A hue for a name: the same on every visit, between green and violet so that it suits the page. */

@@ -6,14 +6,17 @@
  */
 import './rooms.css';
 import { parseRoom, watchPath } from '../player/room';
+import { chooseLanguage } from '../page/choose-language';
 import { copyRow } from '../page/copy';
 import { byId } from '../page/element';
+import { t } from '../page/language';
 import { Cards } from './cards';
 import { fetchRooms, type Entry } from './directory';
 
 const REFRESH_MS = 5_000;
 const TIMEOUT_MS = 8_000;
 
+chooseLanguage();
 const cards = new Cards(byId('rooms', HTMLElement));
 let timer: ReturnType<typeof setTimeout> | undefined;
 let shownPush: string | undefined;
@@ -28,7 +31,7 @@ async function refresh(): Promise<void> {
     describePush(push ?? `rtmp://${location.hostname}/live`);
     setTrouble('');
   } catch {
-    setTrouble('The server cannot be reached right now. Trying again…');
+    setTrouble(t('The server cannot be reached right now. Trying again…'));
   } finally {
     clearTimeout(limit);
     clearTimeout(timer);
@@ -76,7 +79,7 @@ byId('goto', HTMLFormElement).addEventListener('submit', (event) => {
     location.assign(watchPath(room));
     return;
   }
-  field.setCustomValidity('A room is called app/name, in letters, digits, dots, dashes and underscores.');
+  field.setCustomValidity(t('A room is called app/name, in letters, digits, dots, dashes and underscores.'));
   field.reportValidity();
 });
 byId('goto-room', HTMLInputElement).addEventListener('input', (event) => {

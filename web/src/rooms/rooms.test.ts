@@ -40,7 +40,7 @@ test('the RTMP server is told as it is', () => {
 });
 
 test('viewers are counted in words', () => {
-  expect([null, 0, 1, 1_234].map(viewersText)).toEqual(['', '0 viewers', '1 viewer', '1.2K viewers']);
+  expect([null, 0, 1, 1_234].map((viewers) => viewersText(viewers, 'en'))).toEqual(['', '0 viewers', '1 viewer', '1.2K viewers']);
 });
 
 test('a room keeps its colour', () => {

@@ -1,21 +1,17 @@
 /** Fits the player page to the viewer's device: its language, and the part of the screen that a keyboard leaves. */
 import { byId } from '../page/element';
-import { translatePage } from '../page/language';
-import { store, stored } from '../page/storage';
-import { CHINESE } from './chinese';
+import { store } from '../page/storage';
 
 /** Below this height, in pixels, only video and message box have room. */
 const SHORT_PX = 300;
 
-/** The language is that of `?lang=`, of the settings, or of the browser. */
-export function chooseLanguage(): void {
-  const address = new URL(location.href);
-  const isChinese = (address.searchParams.get('lang') ?? (stored('language') || navigator.language)).startsWith('zh');
-  if (isChinese) translatePage('zh-Hans', CHINESE);
+/** Lets the viewer change the language in the settings. */
+export function offerLanguages(current: string): void {
   const choice = byId('language', HTMLSelectElement);
-  choice.value = isChinese ? 'zh' : 'en';
+  choice.value = current;
   choice.addEventListener('change', () => {
     store('language', choice.value);
+    const address = new URL(location.href);
     address.searchParams.set('lang', choice.value);
     location.replace(address);
   });

@@ -14,6 +14,7 @@ import { parseQuality, type Quality } from '../player/renditions';
 import { endpoints, roomFromPath, roomLabel, serverBase, type Room } from '../player/room';
 import type { Stats } from '../player/stats';
 import { t } from '../page/language';
+import { chooseLanguage } from '../page/choose-language';
 import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
 import { keepAccess } from '../page/renewal';
@@ -22,7 +23,7 @@ import type { TokenKeeper } from '../page/token-keeper';
 import { SeekBar } from '../recording/dvr';
 import { Card, messageOf } from './card';
 import { Controls } from './controls';
-import { chooseLanguage, followViewport } from './device';
+import { followViewport, offerLanguages } from './device';
 import { elsewhereRows } from './elsewhere';
 import { commandOf, type Command } from './keys';
 import { Overlay } from './overlay';
@@ -44,7 +45,7 @@ declare global {
 
 const VOLUME_STEP = 0.05;
 
-chooseLanguage();
+offerLanguages(chooseLanguage());
 followViewport();
 const server = serverBase(location);
 const room = roomFromPath(location.pathname);
