@@ -97,6 +97,9 @@ try {
   await list.getByText('tester sent 🚀 rocket ×1').waitFor();
   await say('hello @tester');
   await list.locator('.mention').getByText('VIP').waitFor();
+  const colours = await list.locator('.talk-badge').evaluateAll((badges) => badges.map((badge) => getComputedStyle(badge).backgroundColor));
+  assert.equal(new Set(colours).size, 3, 'host, level and VIP have a colour each');
+  assert.ok(await page.locator('#talk-more svg').isVisible(), 'the button needs no emoji font');
   await fits('portrait', 844);
   assert.ok((await boxOf('#video')).height <= (await boxOf('.talk')).y, 'the chat is below a landscape stream');
 

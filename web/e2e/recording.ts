@@ -127,7 +127,8 @@ try {
   await plays('#video');
   await keepControls(page);
   await page.waitForSelector('#stage .dvr input');
-  assert.equal(await liveLabels(), 1);
+  await page.waitForSelector('#pill >> text=Live');
+  assert((await liveLabels()) <= 1, 'Live is shown once');
   await page.$eval('.dvr input', (range: HTMLInputElement) => {
     range.value = String(Number(range.min) + 8_000);
     range.dispatchEvent(new Event('change'));

@@ -1,4 +1,5 @@
 /** One item as a line of the chat. Texts of users are only ever text, and keep their direction to themselves. */
+import './line.css';
 import { make } from '../page/element';
 import { t } from '../page/language';
 import { EMOTES, withEmotes } from './emotes';
@@ -6,7 +7,9 @@ import type { Item, User } from './frames';
 
 /** Badges of a profile that are shown. */
 const MAX_BADGES = 3;
-const ROLES: Readonly<Record<string, string>> = { host: 'Host', mod: 'Mod' };
+const ROLES: ReadonlyMap<string | undefined, string> = new Map(Object.entries({ host: 'Host', mod: 'Mod' }));
+/** A web address, in ASCII because Chinese text follows it without a space; closing punctuation is left out. */
+const ADDRESS = /(https?:\/\/[\w.~:/?#@!$&*+,;=%-]*[\w/#=~-])/;
 /** Reasons for a report that the page offers. */
 export const REASONS: ReadonlyMap<string, string> = new Map(
   Object.entries({ spam: 'Spam', abuse: 'Harassment or hate', sexual: 'Sexual content', violence: 'Violence', fraud: 'Fraud', copyright: 'Copyright', other: 'Something else' }),
@@ -23,7 +26,7 @@ export function contentOf(item: Item): (Node | string)[] {
     case 'gift':
       return [...author(item.u), ` ${t('sent')} `, make('bdi', '', giftLabel(item.g ?? '')), ` ×${item.n ?? 1}`];
     case 'join':
-      return item.u === undefined ? [t(`${item.n ?? 0} came`)] : [make('bdi', '', nameOf(item.u)), ` ${t('came')}`];
+      return item.u === undefined ? [t(`${item.n ?? 0} joined`)] : [make('bdi', '', nameOf(item.u)), ` ${t('joined')}`];
     case 'report': {
       const subject = item.message === undefined ? [t('This room')] : quoteOf(item.u && item);
       const reason = t(REASONS.get(item.reason ?? '') ?? item.reason ?? '');
@@ -49,16 +52,26 @@ export function giftLabel(gift: string): string {
   return picture === undefined ? `🎁 ${gift}` : `${picture} ${t(gift)}`;
 }
 
-function author(user: User | undefined): Node[] {
-  if (user === undefined) return [];
-  const own = field(user.p, 'badges');
-  const badges: unknown[] = [t(ROLES[user.r ?? ''] ?? ''), user.lv && `Lv ${user.lv}`, ...(Array.isArray(own) ? own.slice(0, MAX_BADGES) : [])];
-  const texts = badges.filter((text): text is string => typeof text === 'string' && text !== '');
-  return [...texts.map(badge), make('bdi', 'talk-who', nameOf(user))];
+/** A pinned text with its web addresses as links, each of which shows where it leads. */
+export function withLinks(text: string): (Node | string)[] {
+  return text.split(ADDRESS).map((part, at) => (at % 2 === 0 ? part : Object.assign(make('a', '', part), { href: part, target: '_blank', rel: 'noopener noreferrer' })));
 }
 
-function badge(text: string): HTMLElement {
-  return make('bdi', 'talk-badge', text);
+function author(user: User | undefined): Node[] {
+  if (user === undefined) return [];
+  const [role, profile] = [ROLES.get(user.r), field(user.p, 'badges')];
+  const own: unknown[] = Array.isArray(profile) ? profile.slice(0, MAX_BADGES) : [];
+  return [
+    ...(role === undefined ? [] : [badge(t(role), user.r)]),
+    ...(user.lv ? [badge(`Lv ${user.lv}`, 'level')] : []),
+    ...own.flatMap((text) => (typeof text === 'string' && text !== '' ? badge(text) : [])),
+    make('bdi', 'talk-who', nameOf(user)),
+  ];
+}
+
+/** Only a role has the `kind` of a role, so a profile's badge "Host" does not look like the host's. */
+function badge(text: string, kind = ''): HTMLElement {
+  return make('bdi', `talk-badge ${kind}`.trim(), text);
 }
 
 function nameOf(user: User | undefined): string {

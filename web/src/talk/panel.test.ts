@@ -107,6 +107,27 @@ test('a pinned text appears', () => {
   expect(element('talk-pin').textContent).toBe('be kind');
 });
 
+const receive = (item: object): void => say({ ...server.pinned, m: [{ ...server.pinned.m[0], ...item }] });
+
+test('web addresses in a pinned text are links, and the rest stays text', () => {
+  const text = '<b>Sale</b> https://shop.example/tea?a=1&b=2. 请看http://shop.example/cha，javascript:alert(1)';
+  receive({ v: text });
+  const links = [...element('talk-pin').querySelectorAll('*')].map((link) => [link.getAttribute('href'), link.getAttribute('rel')]);
+  expect(links).toEqual(['https://shop.example/tea?a=1&b=2', 'http://shop.example/cha'].map((href) => [href, 'noopener noreferrer']));
+  expect(element('talk-pin').textContent).toBe(text);
+});
+
+test('a badge of a profile does not pass for a role', () => {
+  receive({ t: 'chat', x: 'hi', u: { id: 'm', r: 'mod', lv: 3, p: { badges: ['Host'] } } });
+  const badges = [...document.querySelectorAll('.talk-line:last-child .talk-badge')].map(({ className, textContent }) => [className, textContent]);
+  expect(badges).toEqual([['talk-badge mod', 'Mod'], ['talk-badge level', 'Lv 3'], ['talk-badge', 'Host']]);
+});
+
+test('a new member has joined', () => {
+  receive({ t: 'join', u: { id: 'u9', n: 'Mei' } });
+  expect(document.querySelector('.talk-line:last-child')?.textContent).toBe('Mei joined');
+});
+
 test('a moderator lists sanctions and lifts one', async () => {
   const respond = async (response: object): Promise<object> => {
     const request = JSON.parse(FakeWebSocket.last.sent.at(-1) ?? '') as { c: string };

@@ -11,6 +11,7 @@ import { store, stored } from '../page/storage';
 import { roomLabel, type Room } from '../player/room';
 import { Composer } from './composer';
 import { Danmaku } from './danmaku';
+import { withLinks } from './line';
 import { MessageList } from './list';
 import { actsOn, refusalOf } from './moderation';
 import { outlookOf, reasonOf, waitOf, type Pause } from './pause';
@@ -144,7 +145,7 @@ class Panel {
 
   showKeys(keys: ReadonlyMap<string, string>): void {
     this.pin.hidden = !keys.has('pin');
-    this.pin.replaceChildren(keys.get('pin') ?? '', ...this.moderation({ Unpin: [{ a: 'pin', v: '' }] }));
+    this.pin.replaceChildren(...withLinks(keys.get('pin') ?? ''), ...this.moderation({ Unpin: [{ a: 'pin', v: '' }] }));
     this.sanctions.showMode(JSON.parse(keys.get('mode') ?? '{}') as Mode);
     const gifts = this.may.includes('gift') ? (keys.get('gifts') ?? GIFTS) : '';
     this.composer.offer(gifts, (gift) => void this.explain(this.client.gift(gift, 1)));
