@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -95,6 +96,17 @@ fn encoder(origins: [SocketAddr; 3]) -> JoinHandle<()> {
             sleep(Duration::from_millis(100)).await;
         }
     })
+}
+
+/// Replaces the ledger in one directory by that of another. Its newest writes may be in the write-ahead log.
+fn move_ledger(from: &Path, to: &Path) -> Result<()> {
+    for name in ["events.db", "events.db-wal", "events.db-shm"] {
+        let _ = fs::remove_file(to.join(name));
+        if from.join(name).exists() {
+            fs::rename(from.join(name), to.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 struct Cluster {
@@ -189,9 +201,9 @@ impl Cluster {
         for at in [4, 0] {
             self.nodes[at].take().context("it runs")?.terminate().await?;
             // As on a machine that was replaced from an old image.
-            let (ledger, aside) =
-                (self.places[at].data().join("events.db"), self.places[at].data().join("aside"));
-            let has_ledger = fs::rename(&ledger, &aside).is_ok();
+            let (data, aside) = (self.places[at].data(), tempfile::tempdir()?);
+            let has_ledger = data.join("events.db").exists();
+            move_ledger(&data, aside.path())?;
             let mut older = Command::new(released);
             older.args(["run", "--config"]).arg(&self.places[at].config);
             let older = Tidewater::spawn(older, [""; 0])?;
@@ -207,9 +219,7 @@ impl Cluster {
                 }
             }
             older.terminate().await?;
-            if has_ledger {
-                fs::rename(aside, ledger)?;
-            }
+            move_ledger(aside.path(), &data)?;
             self.start(at, &process::binary().to_string_lossy()).await?;
         }
         self.add_state("finished".to_owned()).await
