@@ -107,11 +107,11 @@ async fn metric(admin: SocketAddr, name: &str, is_it: impl Fn(f64) -> bool) -> R
     .await
 }
 
-/// Checksums of the video frames and of the audio frames, as ffmpeg reads them.
+/// Checksums of the video frames and of the audio frames, as ffmpeg reads them. The parameter sets that the origin adds
+/// to key frames are left out.
 async fn frames(url: &str) -> Result<[Vec<String>; 2]> {
-    let args = [
-        "-v", "error", "-i", url, "-map", "0:v", "-map", "0:a", "-c", "copy", "-f", "framecrc", "-",
-    ];
+    let output = "-map 0:v -map 0:a -c copy -bsf:v filter_units=remove_types=7|8 -f framecrc -";
+    let args: Vec<&str> = ["-v", "error", "-i", url].into_iter().chain(output.split(' ')).collect();
     let (out, _) = tool::run("ffmpeg", &args, 4 * PATIENCE).await?;
     let checksum = |line: &str| Some(line.split(',').nth(5)?.to_owned());
     Ok(["0,", "1,"].map(|track| {
