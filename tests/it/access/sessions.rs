@@ -80,7 +80,14 @@ async fn limit_holds_across_edges_and_failovers() -> Result<()> {
         let stream = until(a, 1, &flv, 200).await?;
         users.push((flv, tokio::spawn(ends_never(stream))));
     }
+    let mut newcomers = Vec::new();
+    for user in 0..12 {
+        let token = token(admin, &format!("v{user}"), json!({"max_sessions": 1})).await?;
+        newcomers.push(format!("/paid/c.flv?token={token}"));
+    }
     second.signal("STOP").await?;
+    // They ask the node before it is declared down, which periodic reports may not.
+    try_join_all(newcomers.iter().map(|flv| until(a, 1, flv, 200))).await?;
     edges.0.log().says(&["session registry unavailable"]).await?;
     third.kill().await?;
     // Without a leader, too. A probe that wins the race for the new registry leaves again at once.
