@@ -155,3 +155,49 @@ async fn ts_is_equal_at_all_edges_through_a_failover() -> Result<()> {
     ensure!(complaints.is_empty(), "{complaints}");
     Ok(())
 }
+
+/// ffmpeg must decode every frame of an absence to the picture of its key frame, in each of H.264's slice syntaxes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ffmpeg_decodes_an_absence_at_the_full_frame_rate() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings = ["--set", "hls.window_time=60s", "--set", "room.publish_grace=8s"];
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let encodings = [
+        ("cabac", "-s 320x180 -pix_fmt yuv420p"),
+        ("cavlc", "-s 320x180 -pix_fmt yuv420p -profile:v baseline"),
+        ("large", "-s 1920x1080 -pix_fmt yuv420p -preset superfast -tune zerolatency -crf 45"),
+        ("gray", "-s 16x16 -pix_fmt gray"),
+        ("deep", "-s 176x144 -pix_fmt yuv422p10le"),
+    ];
+    let check = async |(name, encoding): (&str, &str)| {
+        let path = data.path().join(format!("{name}.flv"));
+        let options = format!(
+            "-v error -f lavfi -i testsrc=r=25 -f lavfi -i sine=r=48000 -t 2 -c:v libx264 -g 25 {encoding} -c:a aac"
+        );
+        tool::run("ffmpeg", &Vec::from_iter(options.split(' ').chain(path.to_str())), PATIENCE)
+            .await?;
+        let mut publisher = Publisher::connect(ready.rtmp, "live", name)
+            .await?
+            .with_clip(Clip::read(&path, 2_000)?);
+        publisher.send(Duration::from_millis(1_900)).await?;
+        let sent = publisher.frames_sent(TagKind::Video);
+        publisher.finish().await?;
+        let playlist = format!("/live/{name}/main.m3u8");
+        sizes(ready.http[0], &playlist).await?;
+        let options = format!(
+            "-v error -err_detect explode -i http://{}{playlist} -an -fps_mode passthrough -f framemd5 -",
+            ready.http[0]
+        );
+        let (report, errors) =
+            tool::run("ffmpeg", &Vec::from_iter(options.split(' ')), PATIENCE).await?;
+        let frames = report.lines().filter(|line| !line.starts_with('#'));
+        let digests: Vec<_> = frames.filter_map(|line| line.rsplit(' ').next()).collect();
+        let (pushed, absence) = digests.split_at_checked(sent).context("frames are missing")?;
+        ensure!(errors.is_empty(), "{name}: {errors}");
+        ensure!(absence.len() >= 75, "{name}: {} frames in 4 s", absence.len());
+        ensure!(absence.iter().all(|digest| *digest == pushed[25]), "{name}: {absence:?}");
+        Ok(())
+    };
+    try_join_all(encodings.map(check)).await?;
+    node.kill().await
+}

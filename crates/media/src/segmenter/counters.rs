@@ -12,6 +12,8 @@ pub struct Counters {
     pub silent_frames: u64,
     /// Times that the last key frame was shown again where video was missing.
     pub held_frames: u64,
+    /// Frames between two showings of a held picture.
+    pub skip_frames: u64,
     /// Samples that wait for the track set to be fixed or for the first key frame.
     pub waiting: u64,
     /// Video frames before the first key frame of a publish.

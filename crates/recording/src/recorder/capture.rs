@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use media::codec::nal::avc::SkipFrames;
 use media::feed::{Lookup, Part};
 use media::manifest::{Epoch, Manifest, Msn, SegmentMeta, Status};
 use media::track::TrackId;
@@ -271,6 +272,10 @@ fn is_still(parts: &[Arc<Part>]) -> bool {
     [TrackId::Video, TrackId::Audio].into_iter().all(|track| {
         let mut frames =
             parts.iter().flat_map(|part| &part.frames).filter(|frame| frame.track == track);
-        frames.next().is_none_or(|first| frames.all(|frame| frame.payload == first.payload))
+        let Some(first) = frames.next() else { return true };
+        let mut skips = SkipFrames::after(&first.payload).into_iter().flatten();
+        frames.all(|frame| {
+            frame.payload == first.payload || skips.next().as_ref() == Some(&frame.payload)
+        })
     })
 }

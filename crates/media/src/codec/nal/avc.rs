@@ -5,9 +5,11 @@
 //! set is read in `sps`, access units in [`super`]. Slices are never decoded.
 
 mod record;
+mod skip;
 mod sps;
 
 use self::record::Record;
+pub use self::skip::SkipFrames;
 use super::{
     AccessUnit, DecoderConfig, MAX_PARAMETER_SET_BYTES, MAX_RECORD_BYTES, MAX_SIDE, NalCodec,
     RareFormat,

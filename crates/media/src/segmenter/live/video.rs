@@ -3,13 +3,16 @@
 //! So the video track never lacks data, segments begin with a key frame, and new viewers can join. Each
 //! showing lasts until the next one. Video that returns goes on at its next key frame, since no other
 //! frame can be decoded after one that is out of its order.
+//!
+//! Without a publisher, skip frames keep up the frame rate of H.264 between two showings: VLC and GStreamer fail at one
+//! frame a second. A publisher's video may lag its audio, and could not return behind them.
 
 use bytes::Bytes;
 
 use super::super::cutter::Item;
 use super::super::{Frame, Now, Output, Phase, Sample, Segmenter};
 use super::{Boundary, LastVideo};
-use crate::codec::nal::NalCodec;
+use crate::codec::nal::{NalCodec, avc::SkipFrames};
 use crate::manifest::TrackMark;
 use crate::track::TrackId;
 
@@ -21,6 +24,9 @@ const MAX_WAIT_MS: u64 = 10_000;
 
 /// Time for which a picture is shown before it is repeated: a segment, within these bounds.
 const SHOWN_MS: std::ops::RangeInclusive<u32> = 1_000..=2_000;
+
+/// Interval of skip frames: that of the stream, within these bounds.
+const SKIP_TICKS: std::ops::RangeInclusive<u64> = 3_000..=9_000;
 
 /// Time for which returning frames wait for a key frame. Pictures after that may be broken, and are better than one
 /// that stands for ever.
@@ -58,6 +64,8 @@ pub(in crate::segmenter) struct VideoState {
     /// Whether a key frame is asked for, and when it was asked for last.
     is_wanted: bool,
     requested_ms: Option<u64>,
+    /// The frames that follow the held picture, and the position of its next showing.
+    skips: Option<(Box<SkipFrames>, u64)>,
 }
 
 impl VideoState {
@@ -193,6 +201,7 @@ impl Segmenter {
             return;
         }
         let Some(start) = self.timeline.audio().map(|a| a.ticks(dts)) else { return };
+        self.add_skip_frames(start, out);
         let Some(from) = self.picture_due(now, start) else { return };
         let Some((payload, cts)) = self.video_state.key.clone() else {
             let is_requested = self
@@ -217,6 +226,10 @@ impl Segmenter {
         let segment_ms = self.settings.segment_ms.clamp(*SHOWN_MS.start(), *SHOWN_MS.end());
         let shown = (u64::from(segment_ms) * 90).min(self.listing.longest());
         let until = if video + shown > start { video + shown } else { start + shown };
+        let has_skips = self.filler.is_some() && codec == Some(NalCodec::Avc);
+        let skips = has_skips.then(|| SkipFrames::after(&payload)).flatten();
+        self.video_state.skips = skips.map(|skips| (Box::new(skips), until));
+        let until = self.skip_after(video).unwrap_or(until);
         if !std::mem::replace(&mut self.video_state.held, true) {
             self.video_state.since = video;
         }
@@ -236,6 +249,45 @@ impl Segmenter {
         let frame = Frame { track: TrackId::Video, dts: video, cts, key: true, payload };
         self.cutter.add(item, frame, out);
         self.counters.held_frames += 1;
+    }
+
+    /// Position of the frame after one at `dts`, while there are skip frames.
+    fn skip_after(&self, dts: u64) -> Option<u64> {
+        let (_, key_at) = self.video_state.skips.as_ref()?;
+        let interval =
+            self.timeline.video().interval().clamp(*SKIP_TICKS.start(), *SKIP_TICKS.end());
+        Some(if dts + interval * 3 / 2 > *key_at { *key_at } else { dts + interval })
+    }
+
+    /// Adds the skip frames that are due before audio that starts at `start`.
+    fn add_skip_frames(&mut self, start: u64, out: &mut Vec<Output>) {
+        while !self.discontinuity_due
+            && let VideoState {
+                skips: Some((skips, key_at)),
+                until: Some(due),
+                key: Some((_, cts)),
+                ..
+            } = &mut self.video_state
+            && let (due, cts) = (*due, *cts)
+            && due <= start
+            && due < *key_at
+            && let Some(payload) = skips.next()
+            && let Some(mut last) = self.clock.video
+        {
+            let dts = self.timeline.put_video(due);
+            let end = self.skip_after(dts).unwrap_or(dts).max(dts + 1);
+            let time = self.clock.after(last.time_of(start));
+            last.end = end;
+            (self.clock.now, self.clock.video) = (Some(time), Some(last));
+            (self.video_state.shown, self.video_state.until) = (dts, Some(end));
+            let item = Item { track: TrackId::Video, time, end, key: false, mark: None };
+            self.cutter.add(
+                item,
+                Frame { track: TrackId::Video, dts, cts, key: false, payload },
+                out,
+            );
+            self.counters.skip_frames += 1;
+        }
     }
 
     /// Position at which the picture is to be repeated before audio that starts at `start`, if it is.

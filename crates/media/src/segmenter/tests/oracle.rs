@@ -266,7 +266,7 @@ impl Oracle {
 
     /// Checks what must hold after every call.
     pub(super) fn check(&self, counters: &Counters) {
-        let inserted = counters.silent_frames + counters.held_frames;
+        let inserted = counters.silent_frames + counters.held_frames + counters.skip_frames;
         assert_eq!(counters.emitted + inserted, self.emitted);
         assert_eq!(counters.pushed, counters.emitted + counters.dropped() + counters.waiting);
         assert_eq!(counters.segments as usize, self.segments.len());

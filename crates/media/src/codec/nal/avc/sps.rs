@@ -33,8 +33,8 @@ pub(super) struct Picture {
     pub(super) chroma_depth: u8,
 }
 
-/// Reads the SPS in `nal`, its header byte included.
-pub(super) fn parse(nal: &[u8]) -> Result<Picture, Error> {
+/// Reads all fields of the SPS in `nal`, its header byte included.
+pub(super) fn fields(nal: &[u8]) -> Result<SeqParameterSet, Error> {
     // No NAL unit ends in a zero byte (ISO/IEC 14496-10, 7.4.1); some encoders pad with them.
     let used = nal.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     if used == 0 {
@@ -44,9 +44,14 @@ pub(super) fn parse(nal: &[u8]) -> Result<Picture, Error> {
     let mut rbsp = rbsp.into_owned();
     let level = rbsp.get_mut(2).ok_or(Error::Truncated { what: SPS })?;
     *level = LARGEST_LEVEL_IDC;
-    let sps = SeqParameterSet::from_bits(BitReader::new(rbsp.as_slice()))
+    SeqParameterSet::from_bits(BitReader::new(rbsp.as_slice()))
         .or_else(|_| SeqParameterSet::from_bits(WithoutVui(BitReader::new(rbsp.as_slice()))))
-        .map_err(|e| refusal(&e))?;
+        .map_err(|e| refusal(&e))
+}
+
+/// Reads the SPS in `nal`, its header byte included.
+pub(super) fn parse(nal: &[u8]) -> Result<Picture, Error> {
+    let sps = fields(nal)?;
     let (width, height) = dimensions(&sps)?;
     let chroma = &sps.chroma_info;
     Ok(Picture {
