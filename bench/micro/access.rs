@@ -19,8 +19,8 @@ const NOW_S: u64 = 1_795_350_000;
 /// One look at each kind of token, and one at a signed URL.
 pub(crate) fn all() -> Vec<Work> {
     let kept: Value = serde_json::from_str(TOKENS).expect("the file is part of the repository");
-    let mut keyring = Keyring::new(Requirements::default());
-    keyring.add_secret(Some("hs"), SECRET).expect("it is long enough");
+    let keyring = Keyring::new(Requirements::default());
+    keyring.set_secrets([SECRET]).expect("it is long enough");
     keyring.replace(TOKENS.as_bytes(), Trust::All).expect("these are keys");
     let play = TxKeys { primary: "key".to_owned(), backup: None, grace_s: 0 };
     let room = RoomId::parse("live/c").expect("a room's name");

@@ -426,10 +426,11 @@ impl Client {
     pub async fn create_join_token(
         &self,
         node: Option<&NodeId>,
+        roles: Option<wire::control::Roles>,
         ttl: Duration,
     ) -> Result<NewKey, Error> {
         let token = NewKey::random()?;
-        let (id, hash) = (token.id, keys::hash(&token.key));
+        let (id, hash) = (token.id, keys::hash(wire::identity::enrol::key_of(&token.key, roles)));
         let ttl_s = u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX);
         let request = Request::CreateJoinToken { id, hash, node: node.cloned(), ttl_s };
         self.request_done(request, "create join token").await?;
@@ -453,6 +454,12 @@ impl Client {
             "redeem join token",
         )
         .await
+    }
+
+    /// The control nodes that did not respond to this node's last heartbeats, with their addresses and the errors.
+    #[must_use]
+    pub fn unreachable_control_nodes(&self) -> Option<String> {
+        self.shared.link.unreachable()
     }
 
     /// The state of the control plane: the leader's view, or, without a leader, any control node's.

@@ -126,7 +126,7 @@ impl Edge {
         let load = |files| Certificate::load(files, &[b"h2", b"http/1.1"]);
         let certificate = config.tls.clone().map(load).transpose()?.map(Arc::new);
         let listen = |source| Error::Listen { address: config.listen, source };
-        let tcp = server::listener::bind(config.listen).map_err(listen)?;
+        let tcp = transport::listen::bind(config.listen).map_err(listen)?;
         let address = tcp.local_addr().map_err(listen)?;
         let metrics = Arc::new(Metrics::new(registry, refused)?);
         let ending = Ending::new(config.max_connections);

@@ -180,7 +180,7 @@ impl Origin {
             metrics: Arc::clone(&metrics),
         });
         let address = config.rtmp.listen;
-        let listener = Listener::bind(config.rtmp, Arc::clone(&publisher), metrics).await?;
+        let listener = Listener::bind(config.rtmp, Arc::clone(&publisher), metrics)?;
         let rtmp = Server::start(listener.with_limits(config.limits));
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
         let opener =

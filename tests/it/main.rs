@@ -12,4 +12,5 @@ mod ingest;
 mod playback;
 mod recordings;
 mod repo;
+mod setup;
 mod state;

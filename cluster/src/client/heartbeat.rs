@@ -32,6 +32,9 @@ const DISTANT: Duration = Duration::from_millis(100);
 /// Interval at which a distant node sends a heartbeat to all control nodes, so that it is connected to the next
 /// leader already.
 const CONNECT_EVERY: Duration = Duration::from_secs(10);
+/// Time without a leader after which unreachable control nodes are logged, and the interval of that warning.
+const WARN_AFTER: Duration = Duration::from_secs(5);
+const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Interval at which a node that was removed for good asks again.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -60,6 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut last_response = Instant::now();
     let mut last_received = Instant::now();
     let mut next_connect = Instant::now();
+    let mut next_warning = Instant::now();
     loop {
         let result = tokio::select! {
             biased;
@@ -77,6 +81,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 }
                 if silence > LEASE + allowance {
                     update_registration(&shared, |registration| registration.sees_leader = false);
+                }
+                if silence > WARN_AFTER + allowance
+                    && now >= next_warning
+                    && let Some(errors) = shared.link.unreachable()
+                {
+                    tracing::warn!(errors, "no leader reachable; check cluster.control and firewalls");
+                    next_warning = now + WARN_EVERY;
                 }
                 continue;
             }
@@ -166,10 +177,10 @@ enum HeartbeatResult {
 }
 
 async fn send_probe(shared: &Shared, target: Target) -> HeartbeatResult {
-    if shared.link.attempt(&target, Request::Probe).await.is_ok() {
+    let Err(error) = shared.link.attempt(&target, Request::Probe).await else {
         return HeartbeatResult::Received;
-    }
-    shared.link.note_failure(&target, String::new());
+    };
+    shared.link.note_unreachable(&target, &error);
     HeartbeatResult::Failed
 }
 
@@ -212,7 +223,7 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
             Ok(_) => return HeartbeatResult::Received,
             Err(error) => {
                 tracing::debug!(node = %target.0, %error, "heartbeat failed");
-                link.note_failure(&target, String::new());
+                link.note_unreachable(&target, &error);
                 return HeartbeatResult::Failed;
             }
         }

@@ -89,6 +89,8 @@ struct State {
     /// Control nodes of the node table that are not among the configured: asked after those.
     unlisted: Vec<Target>,
     idle: HashMap<NodeId, Vec<(Sender, Receiver)>>,
+    /// The last error of each control node, since a leader has responded.
+    errors: std::collections::BTreeMap<NodeId, String>,
 }
 
 impl ControlLink {
@@ -234,7 +236,22 @@ impl ControlLink {
 
     /// A target answered as leader.
     pub(crate) fn note_leader(&self, target: Target) {
-        self.state.lock().leader = Some(target);
+        let mut state = self.state.lock();
+        state.leader = Some(target);
+        state.errors.clear();
+    }
+
+    /// A target did not respond to a heartbeat.
+    pub(crate) fn note_unreachable(&self, target: &Target, error: &impl std::fmt::Display) {
+        let (node, address) = target;
+        self.state.lock().errors.insert(node.clone(), format!("{node} at {address}/udp: {error}"));
+        self.note_failure(target, String::new());
+    }
+
+    /// The errors of [`Self::note_unreachable`], if there are any.
+    pub(crate) fn unreachable(&self) -> Option<String> {
+        let errors: Vec<_> = self.state.lock().errors.values().cloned().collect();
+        (!errors.is_empty()).then(|| errors.join("; "))
     }
 
     /// A target says that another one leads. True if that is news.

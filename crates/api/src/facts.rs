@@ -3,10 +3,14 @@
 //! In: the handles of running roles, read for each request. Out: one answer per room, and why the process should
 //! get no new clients. Placement is not here: the home and its epoch come from the control plane.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use config::Config;
 use parking_lot::RwLock;
+use telemetry::Metrics;
+use tokio::sync::watch;
 use wire::RoomId;
 
 /// A role's reason why it should get no new clients now; `None` when it may.
@@ -18,18 +22,35 @@ pub type Warnings = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 /// Interval at which a process that starts looks whether it is ready.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
+/// The parts of a process that a self-check reads.
+pub(crate) struct Process {
+    pub(crate) config: watch::Receiver<Arc<Config>>,
+    pub(crate) metrics: Metrics,
+    pub(crate) rtmp: Option<SocketAddr>,
+    pub(crate) http: Option<SocketAddr>,
+}
+
 /// All roles of this process. Clones share the lists.
 #[derive(Clone, Default)]
 pub struct Facts {
     origin: Arc<OnceLock<origin::Rooms>>,
     not_ready: Arc<RwLock<Vec<NotReady>>>,
     warnings: Arc<RwLock<Vec<Warnings>>>,
+    process: Arc<OnceLock<Process>>,
 }
 
 impl Facts {
     /// Sets the origin of this process, which has at most one.
     pub fn add_origin(&self, rooms: origin::Rooms) {
         self.origin.get_or_init(|| rooms);
+    }
+
+    pub(crate) fn set_process(&self, process: Process) {
+        self.process.get_or_init(|| process);
+    }
+
+    pub(crate) fn process(&self) -> Option<&Process> {
+        self.process.get()
     }
 
     /// Asks this before the process is called ready.

@@ -70,13 +70,13 @@ pub fn authenticate(
     now_s: u64,
 ) -> Result<Principal, (&'static str, Problem)> {
     if let Some(sent) = bearer(headers) {
-        let Some(token) = &admin.token else {
+        if admin.token.is_none() {
             return Err(("token", unauthorized(NO_TOKEN_SET)));
-        };
-        if constant_time_eq(token, sent) {
+        }
+        if admin.tokens().any(|token| constant_time_eq(token, sent)) {
             return Ok(Principal::unlimited("admin"));
         }
-        return verify_scoped_token(token, denylist, sent, now_s);
+        return verify_scoped_token(admin, denylist, sent, now_s);
     }
     let trusted =
         listener == ListenerKind::Admin && !admin.require_token && is_local(caller, headers);
@@ -96,19 +96,22 @@ pub fn authenticate(
 
 /// A caller with a token that was signed with the admin token.
 fn verify_scoped_token(
-    admin: &Secret,
+    admin: &Admin,
     denylist: &Denylist,
     sent: &[u8],
     now_s: u64,
 ) -> Result<Principal, (&'static str, Problem)> {
     let wrong = |what: &str| ("token", unauthorized(what));
     let sent = std::str::from_utf8(sent).map_err(|_| wrong("the bearer token is wrong"))?;
-    let claims = verify_admin(sent, admin.reveal(), now_s).map_err(|denied| match denied {
-        auth::AuthError::Expired => {
-            ("token", unauthorized("the bearer token has expired").with_code("token_expired"))
-        }
-        _ => wrong("the bearer token is wrong"),
-    })?;
+    let mut results = admin.tokens().map(|token| verify_admin(sent, token.reveal(), now_s));
+    let signed = results.find(|result| matches!(result, Ok(_) | Err(auth::AuthError::Expired)));
+    let claims =
+        signed.unwrap_or(Err(auth::AuthError::BadSignature)).map_err(|denied| match denied {
+            auth::AuthError::Expired => {
+                ("token", unauthorized("the bearer token has expired").with_code("token_expired"))
+            }
+            _ => wrong("the bearer token is wrong"),
+        })?;
     if !denylist.is_known() {
         return Err(("token", Problem::unavailable(auth::AuthError::Unchecked.to_string())));
     }
@@ -191,6 +194,7 @@ mod tests {
             listen: "127.0.0.1:8081".to_owned().try_into().unwrap(),
             require_token,
             token: token.map(|t| Secret::new(t.to_owned())),
+            backup_token: None,
         }
     }
 

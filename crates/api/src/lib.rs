@@ -112,12 +112,15 @@ impl Sockets {
     pub async fn bind(config: &Config) -> anyhow::Result<Self> {
         let tls = config.api.tls().map(|tls| certificate("api", &tls)).transpose()?;
         let address = &*config.admin.listen;
-        let admin =
-            TcpListener::bind(address).await.with_context(|| in_use("admin.listen", address))?;
+        let admin = match address.parse() {
+            Ok(address) => transport::listen::bind(address),
+            Err(_) => TcpListener::bind(address).await,
+        };
+        let admin = admin.with_context(|| in_use("admin.listen", address))?;
         let api = match *config.api.listen {
             None => None,
             Some(address) => {
-                let api = TcpListener::bind(address).await;
+                let api = transport::listen::bind(address);
                 Some((api.with_context(|| in_use("api.listen", &address))?, tls))
             }
         };
@@ -133,6 +136,13 @@ impl Sockets {
         state: &AdminState,
         closed: &CancellationToken,
     ) -> anyhow::Result<(Listener, Option<Listener>)> {
+        let (config, metrics) = (state.config.clone(), state.metrics.clone());
+        state.facts.set_process(facts::Process {
+            config,
+            metrics,
+            rtmp: state.rtmp,
+            http: state.http,
+        });
         let admin = Listener::serve(self.admin, None, state, ListenerKind::Admin, closed)?;
         if let Some((_, Some(certificate))) = &self.api {
             let name = "tidewater_api_certificate_expiry_timestamp_seconds";

@@ -46,7 +46,7 @@ pub(super) async fn serve(
         };
         let accepted = tokio::select! {
             () = stop.cancelled() => break,
-            accepted = listener.accept() => accepted,
+            accepted = transport::listen::accept(&listener) => accepted,
         };
         match accepted {
             Ok((socket, peer)) => {

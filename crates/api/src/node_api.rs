@@ -3,6 +3,7 @@
 //! In: requests at any node's API, and those of other nodes. Out: the answer of this process where it is responsible,
 //! else of the node that is. So every command works at every node. The responsible node comes from the control plane.
 
+mod checkup;
 mod erasure;
 pub mod links;
 pub mod probe;
@@ -511,6 +512,7 @@ impl Inner {
                 NodeResponse::Pulled { is_live }
             }
             NodeRequest::Links { to, limit } => self.own_links(to.as_ref(), limit),
+            NodeRequest::Checkup { salt } => self.own_checkup(salt).await,
             NodeRequest::Sessions(report) => NodeResponse::Sessions(self.sessions.decide(&report)),
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
             NodeRequest::Stop { room, why } => self.stop(peer, &room, &clip(&why)).await,

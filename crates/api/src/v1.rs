@@ -274,10 +274,15 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
     }
 }
 
-/// `host:port` that a publisher should push to.
+/// `scheme://host:port` that a publisher should push to.
+async fn push_server(state: &AdminState, headers: &HeaderMap) -> ApiResult<String> {
+    let scheme = state.config.borrow().push_scheme();
+    Ok(format!("{scheme}://{}", push_host(state, headers).await?))
+}
+
 async fn push_host(state: &AdminState, headers: &HeaderMap) -> ApiResult<String> {
-    if let Some(advertised) = &state.config.borrow().rtmp.advertise {
-        return Ok(advertised.to_string());
+    if let Some(advertised) = state.config.borrow().push_address() {
+        return Ok(advertised);
     }
     if let Some(rtmp) = state.rtmp {
         return Ok(reachable_address(rtmp, headers));

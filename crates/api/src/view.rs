@@ -3,6 +3,7 @@
 //! Field names are a public contract: append only. Doc comments become the descriptions in the OpenAPI document.
 
 mod access;
+mod checkup;
 pub(crate) mod format;
 mod links;
 mod recordings;
@@ -18,6 +19,7 @@ pub use self::access::{
     Keys, NewAdminToken, NewForbidden, NewKey, NewToken, Obs, Play, Push, Revocation, Revocations,
     RoomOpened, RoomWanted, Rotation, TokenTerms, Visibilities, Visibility,
 };
+pub use self::checkup::{CertificateExpiry, Checkup, NodeCheckup};
 pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
     Clip, ExpiringRecordings, MissingRange, NewClip, NewRecordingCatalog, NewRecordingSettings,
@@ -187,6 +189,32 @@ pub struct NewJoinToken {
     /// Lifetime, in seconds.
     #[schema(minimum = 1, maximum = 604800)]
     pub ttl_s: u32,
+    /// Roles that the node may take with `tidewater join`, and whose secrets it receives. Needs `cluster.managed` and
+    /// `cluster.ca_key` on the responding node; `edge` by default there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<NodeRole>,
+}
+
+/// A role of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the OpenAPI document lists them by name")]
+pub enum NodeRole {
+    Control,
+    Origin,
+    Edge,
+    Transcode,
+}
+
+impl From<NodeRole> for config::Role {
+    fn from(role: NodeRole) -> Self {
+        match role {
+            NodeRole::Control => Self::Control,
+            NodeRole::Origin => Self::Origin,
+            NodeRole::Edge => Self::Edge,
+            NodeRole::Transcode => Self::Transcode,
+        }
+    }
 }
 
 /// A token with which one new node obtains its certificate.

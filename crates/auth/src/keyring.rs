@@ -1,6 +1,6 @@
 //! The keys whose signatures are accepted, and the one that signs.
 //!
-//! Two kinds: secrets shared with the application, which stand as long as the process, and the set of an issuer,
+//! Two kinds: secrets shared with the application ([`Keyring::set_secrets`]), and the set of an issuer,
 //! which is replaced as a whole when the issuer changes its keys ([`Keyring::replace`]). The callers read that set;
 //! a token signed by a key that is not known yet can wait for them ([`Keyring::renewed`]).
 
@@ -76,7 +76,7 @@ pub enum Trust {
 #[derive(Debug, Default)]
 pub struct Keyring {
     /// Secrets shared with the application.
-    own: Vec<Key>,
+    own: ArcSwap<Vec<Key>>,
     /// The issuer's.
     issued: ArcSwap<Vec<Key>>,
     requirements: Requirements,
@@ -100,16 +100,24 @@ impl Keyring {
         Self { requirements, ..Self::default() }
     }
 
-    /// Adds a secret shared with the issuer, for HS256.
+    /// Replaces the secrets shared with the application, for HS256.
     ///
     /// # Errors
-    /// When it is too short.
-    pub fn add_secret(&mut self, id: Option<&str>, secret: &[u8]) -> Result<(), KeyError> {
-        if secret.len() < MIN_SECRET_BYTES {
-            return Err(KeyError::ShortSecret { found: secret.len() });
-        }
-        let key = DecodingKey::from_secret(secret);
-        self.own.push(Key { id: id.map(str::to_owned), algorithm: Algorithm::HS256, key });
+    /// When one is too short. Then the ring is as it was.
+    pub fn set_secrets<'a>(
+        &self,
+        secrets: impl IntoIterator<Item = &'a [u8]>,
+    ) -> Result<(), KeyError> {
+        let key = |secret: &[u8]| match secret.len() {
+            found @ ..MIN_SECRET_BYTES => Err(KeyError::ShortSecret { found }),
+            _ => Ok(Key {
+                id: None,
+                algorithm: Algorithm::HS256,
+                key: DecodingKey::from_secret(secret),
+            }),
+        };
+        self.own.store(Arc::new(secrets.into_iter().map(key).collect::<Result<_, _>>()?));
+        self.verified.clear();
         Ok(())
     }
 
@@ -136,7 +144,7 @@ impl Keyring {
     /// Whether there is no key.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.own.is_empty() && self.issued.load().is_empty()
+        self.own.load().is_empty() && self.issued.load().is_empty()
     }
 
     /// Whether an issuer's keys are read again, and when that is asked for.
@@ -204,8 +212,8 @@ impl Keyring {
         validation.validate_exp = false;
         validation.validate_nbf = false;
         validation.validate_aud = false;
-        let issued = self.issued.load();
-        let keys = || self.own.iter().chain(issued.iter());
+        let (own, issued) = (self.own.load(), self.issued.load());
+        let keys = || own.iter().chain(issued.iter());
         for key in keys().filter(|key| key.may_have_signed(header)) {
             validation.algorithms = vec![key.algorithm];
             match jsonwebtoken::decode::<Claims>(token, &key.key, &validation) {

@@ -37,8 +37,8 @@ fn hs256(claims: &Value) -> String {
 }
 
 fn access() -> Access {
-    let mut keyring = Keyring::new(Requirements::default());
-    keyring.add_secret(None, SECRET).unwrap();
+    let keyring = Keyring::new(Requirements::default());
+    keyring.set_secrets([SECRET]).unwrap();
     Access { keyring, ..Access::default() }
 }
 
@@ -281,8 +281,8 @@ fn a_token_may_be_for_some_networks_only() {
 
 #[test]
 fn keys_that_cannot_be_used_are_refused() {
-    let mut keyring = Keyring::new(Requirements::default());
-    assert_eq!(keyring.add_secret(None, &[1; 31]), Err(KeyError::ShortSecret { found: 31 }));
+    let keyring = Keyring::new(Requirements::default());
+    assert_eq!(keyring.set_secrets([&[1; 31][..]]), Err(KeyError::ShortSecret { found: 31 }));
     assert!(matches!(keyring.replace(b"{", Trust::All), Err(KeyError::Malformed(_))));
     assert!(matches!(keyring.replace(b"{}", Trust::All), Err(KeyError::Malformed(_))));
     assert_eq!(
@@ -335,9 +335,11 @@ fn our_own_tokens_are_accepted() {
     };
     let token = sign(&claims, Some("k1"), SECRET).unwrap();
     assert_eq!(watch(&access(), &token), Ok(claims.clone()));
-    let mut keyring = Keyring::new(Requirements::default());
-    keyring.add_secret(Some("k2"), SECRET).unwrap();
-    assert_eq!(keyring.verify(&token, NOW_S), Err(AuthError::UnknownKey), "of another id");
+    let keyring = Keyring::new(Requirements::default());
+    keyring.set_secrets([&[7; 32][..], SECRET]).unwrap();
+    assert_eq!(keyring.verify(&token, NOW_S), Ok(claims.clone()), "by the second secret");
+    keyring.set_secrets([&[7; 32][..]]).unwrap();
+    assert_eq!(keyring.verify(&token, NOW_S), Err(AuthError::UnknownKey), "its secret is retired");
     assert!(sign(&claims, None, b"short").is_err());
 }
 

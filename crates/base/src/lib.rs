@@ -14,6 +14,7 @@ mod feed_id;
 pub mod file_version;
 pub mod id;
 mod network;
+pub mod private_file;
 mod protocol;
 pub mod range;
 mod refusal;

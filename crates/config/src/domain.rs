@@ -9,11 +9,12 @@ use std::{
 
 use auth::limits::{LimitScope, Operation, Rates};
 use cluster::placement::Distances;
-use wire::{NodeId, Region};
+use events::order::ShopKey;
+use wire::{NodeId, Region, control::Roles};
 
 use super::{
-    sections::{Api, Auth, Hooks, Http, Limits, Route, Rtmp},
-    types::{Secret, Setting, choice, host_port},
+    sections::{Admin, Api, Auth, Hooks, Http, Limits, Room, Route, Rtmp},
+    types::{Kind, Secret, Setting, choice, host_port},
 };
 
 choice! {
@@ -96,6 +97,24 @@ impl Role {
             Self::Edge => "edge",
             Self::Transcode => "transcode",
         }
+    }
+}
+
+impl From<Role> for Roles {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Control => Self::CONTROL,
+            Role::Origin => Self::ORIGIN,
+            Role::Edge => Self::EDGE,
+            Role::Transcode => Self::TRANSCODE,
+        }
+    }
+}
+
+impl Role {
+    /// The set of these roles.
+    pub fn set(roles: impl IntoIterator<Item = Self>) -> Roles {
+        roles.into_iter().map(Roles::from).fold(Roles::default(), Roles::with)
     }
 }
 
@@ -215,6 +234,8 @@ impl TryFrom<String> for EventStore {
 }
 
 impl Setting for EventStore {
+    const KIND: Kind = Kind::Secret;
+
     fn accepts() -> String {
         "secret".to_owned()
     }
@@ -288,7 +309,28 @@ impl TxSecrets {
     }
 }
 
+impl Admin {
+    /// The tokens that are accepted.
+    pub fn tokens(&self) -> impl Iterator<Item = &Secret> {
+        self.token.iter().chain(&self.backup_token)
+    }
+}
+
+impl Room {
+    /// The keys whose orders are accepted.
+    #[must_use]
+    pub fn shop_keys(&self) -> Option<ShopKey> {
+        let key = |key: &Option<Secret>| ShopKey::new(key.as_ref()?.reveal().as_bytes());
+        Some(key(&self.shop_key)?.with_backup(key(&self.backup_shop_key)))
+    }
+}
+
 impl Auth {
+    /// The secrets whose tokens are accepted.
+    pub fn token_secrets(&self) -> impl Iterator<Item = &[u8]> {
+        self.token_secret.iter().chain(&self.backup_token_secret).map(|it| it.reveal().as_bytes())
+    }
+
     /// Keys that sign push URLs as Tencent's live service does.
     #[must_use]
     pub fn tx_push(&self) -> TxSecrets {

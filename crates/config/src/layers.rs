@@ -16,13 +16,21 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{keys, nearest::nearest, types::Setting, value::Value};
+use super::{
+    keys,
+    nearest::nearest,
+    schema::Key,
+    types::{Kind, Setting},
+    value::Value,
+};
 
 /// Prefix of environment variables of the configuration.
 const ENV_PREFIX: &str = "TIDEWATER_";
 /// Substitute for the dot of a key in an environment variable. Variables without it are not configuration
 /// (Kubernetes makes `TIDEWATER_SERVICE_HOST` for a service of that name).
 const ENV_DOT: &str = "__";
+/// Suffix of a key that names the file with a secret.
+pub(super) const FILE_SUFFIX: &str = "_file";
 
 /// Source of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +71,7 @@ pub(super) struct Layers {
     values: BTreeMap<&'static str, (Value, Place)>,
     problems: Vec<Problem>,
     working_dir: PathBuf,
+    secret_files: Vec<PathBuf>,
 }
 
 impl Layers {
@@ -74,7 +83,12 @@ impl Layers {
             let text = text.map_or(key.default, |(_, text)| text);
             (key.name, (Value::Text(text.to_owned()), Place::Default))
         });
-        Self { values: values.collect(), problems: Vec::new(), working_dir }
+        Self {
+            values: values.collect(),
+            problems: Vec::new(),
+            working_dir,
+            secret_files: Vec::new(),
+        }
     }
 
     /// Adds the `text` of a configuration file; errors name its `path`.
@@ -120,10 +134,7 @@ impl Layers {
         let (value, place) = &self.values[name];
         match value.read::<T>() {
             Ok(mut value) => {
-                value.resolve(match place {
-                    Place::File { path, .. } => path.parent().unwrap_or(Path::new("")),
-                    _ => &self.working_dir,
-                });
+                value.resolve(self.base(place));
                 Some(value)
             }
             Err(error) => {
@@ -135,6 +146,19 @@ impl Layers {
                 None
             }
         }
+    }
+
+    /// The files that secrets were read from.
+    pub(super) fn secret_files(&self) -> &[PathBuf] {
+        &self.secret_files
+    }
+
+    /// The keys that are set, each with its value and the folder at which its relative paths start.
+    pub(super) fn given(&self) -> impl Iterator<Item = (&'static Key, &Value, &Path)> {
+        keys().filter_map(|key| {
+            let (value, place) = &self.values[key.name];
+            (*place != Place::Default).then(|| (key, value, self.base(place)))
+        })
     }
 
     /// Ends reading: the place of each value.
@@ -170,9 +194,44 @@ impl Layers {
     }
 
     fn add(&mut self, name: &str, value: Value, place: Place) {
-        match self.values.get_mut(name) {
-            Some(current) => *current = (value, place),
-            None => self.report(place, unknown("key", name, keys().map(|key| key.name))),
+        let secret = name.strip_suffix(FILE_SUFFIX);
+        let secret = keys().find(|key| key.kind == Kind::Secret && Some(key.name) == secret);
+        match (self.values.get_mut(name), secret) {
+            (Some(current), _) => *current = (value, place),
+            (None, Some(key)) => {
+                if let Err(why) = self.add_secret_file(key, &value, &place) {
+                    self.report(place, format!("{name} {why}"));
+                }
+            }
+            (None, None) => self.report(place, unknown("key", name, keys().map(|key| key.name))),
+        }
+    }
+
+    /// Reads the secret of `key` from the file that `value` names. An empty file sets nothing.
+    fn add_secret_file(&mut self, key: &Key, value: &Value, place: &Place) -> Result<(), String> {
+        let path: Option<PathBuf> = value.read().map_err(|error| error.to_string())?;
+        let Some(path) = path.map(|path| self.base(place).join(path)) else { return Ok(()) };
+        let text = super::read_file(&path)
+            .map_err(|error| format!("cannot be read: {}: {error}", path.display()))?;
+        self.secret_files.push(path.clone());
+        let text = text.trim();
+        if text.contains(['\n', '\r']) {
+            return Err(format!(
+                "has several lines: {}; it must hold the secret alone",
+                path.display()
+            ));
+        }
+        if !text.is_empty() {
+            self.values
+                .insert(key.name, (Value::Text(text.to_owned()), Place::File { path, line: 1 }));
+        }
+        Ok(())
+    }
+
+    fn base<'a>(&'a self, place: &'a Place) -> &'a Path {
+        match place {
+            Place::File { path, .. } => path.parent().unwrap_or(Path::new("")),
+            _ => &self.working_dir,
         }
     }
 }

@@ -4,11 +4,13 @@
 //! Out: one [`Config`] that every role's own settings are taken from, or all [`Problems`] at once,
 //! each with its file and line. Sections of roles a node lacks are checked and then ignored.
 //!
-//! Reads the configuration file and nothing else: whether certificates exist shows when a role starts, or
+//! Reads the configuration file and the files of secrets, nothing else: whether certificates exist shows when a role starts, or
 //! before by `check-config` ([`Config::preflight`]). A key is added in [`sections`] alone.
 
+pub mod acme;
 mod analytics;
 mod domain;
+pub mod draft;
 mod layers;
 pub mod listeners;
 mod logo;
@@ -21,10 +23,12 @@ mod rules;
 mod schema;
 pub mod sections;
 pub mod shared;
+pub mod sharing;
 pub mod timestamp;
 mod traces;
 pub mod types;
 mod value;
+mod warnings;
 
 use std::{
     borrow::Cow,
@@ -63,6 +67,33 @@ pub struct Sources {
     pub dev: bool,
 }
 
+impl Sources {
+    fn layers(&self) -> Result<Layers, Problems> {
+        let working_dir = std::env::current_dir().unwrap_or_default();
+        let mut layers = Layers::new(if self.dev { DEV_DEFAULTS } else { &[] }, working_dir);
+        if let Some(path) = &self.file {
+            match read_file(path) {
+                Ok(text) => layers.add_file(path, &text),
+                Err(error) => {
+                    let what = format!("cannot read the configuration {}: {error}", path.display());
+                    return Err(Problems(vec![Problem { place: Place::Default, what }]));
+                }
+            }
+        }
+        layers.add_env(self.env.iter().cloned());
+        for (key, value) in &self.set {
+            layers.add_argument(key, value, &format!("--set {key}"));
+        }
+        if let Some(roles) = &self.roles {
+            layers.add_argument("node.roles", roles, "--roles");
+        }
+        if self.dev {
+            reject_fixed_in_dev(&mut layers);
+        }
+        Ok(layers)
+    }
+}
+
 /// A key whose value a reload found different.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
@@ -78,28 +109,8 @@ impl Config {
     /// # Errors
     /// All its problems.
     pub fn load(sources: &Sources) -> Result<Self, Problems> {
-        let working_dir = std::env::current_dir().unwrap_or_default();
-        let mut layers = Layers::new(if sources.dev { DEV_DEFAULTS } else { &[] }, working_dir);
-        if let Some(path) = &sources.file {
-            match read_file(path) {
-                Ok(text) => layers.add_file(path, &text),
-                Err(error) => {
-                    let what = format!("cannot read the configuration {}: {error}", path.display());
-                    return Err(Problems(vec![Problem { place: Place::Default, what }]));
-                }
-            }
-        }
-        layers.add_env(sources.env.iter().cloned());
-        for (key, value) in &sources.set {
-            layers.add_argument(key, value, &format!("--set {key}"));
-        }
-        if let Some(roles) = &sources.roles {
-            layers.add_argument("node.roles", roles, "--roles");
-        }
-        if sources.dev {
-            reject_fixed_in_dev(&mut layers);
-        }
-        let config = Self::read(layers)?;
+        let mut config = Self::read(sources.layers()?)?;
+        config.use_acme();
         let problems = rules::check(&config);
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }

@@ -7,6 +7,7 @@ use std::{
     fs::File,
     io::Read as _,
     net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _},
+    path::Path,
 };
 
 use auth::{Keyring, Requirements, Trust};
@@ -57,6 +58,9 @@ impl Config {
     /// Whether this node uses the file of a key. All nodes may share a configuration without sharing its files.
     fn reads(&self, key: &str) -> bool {
         match key {
+            // The file of an automatic certificate is created at the start.
+            _ if !self.is_set(key) => false,
+            "acme.ca" => self.has(Role::Control),
             "room.slate" | "room.filter" | "forward.ca" => self.has(Role::Origin),
             "http.tls.cert" | "http.tls.key" | "analytics.mmdb" | "pages.logo" => {
                 self.has(Role::Edge)
@@ -72,13 +76,42 @@ impl Config {
         }
     }
 
-    fn serves_rtmp(&self) -> bool {
+    /// Whether this node has an RTMP listener.
+    #[must_use]
+    pub fn serves_rtmp(&self) -> bool {
         self.has(Role::Origin) || self.has(Role::Edge) && self.rtmp.play
     }
 
-    fn unreadable_files(&self) -> Vec<Problem> {
+    /// The files that this node reads, by key.
+    pub fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let files = self.entries().into_iter().filter_map(|entry| Some((entry.key, entry.file?)));
-        let unreadable = files.filter(|(key, _)| self.reads(key)).filter_map(|(key, file)| {
+        files.filter(|(key, _)| self.reads(key))
+    }
+
+    /// The files of this node's identity, if they are set.
+    #[must_use]
+    pub fn identity_files(&self) -> Option<IdentityFiles> {
+        let cluster = &self.cluster;
+        let (ca, cert, key) = (cluster.ca.clone()?, cluster.cert.clone()?, cluster.key.clone()?);
+        Some(IdentityFiles { ca, cert, key, renewed: Some(self.node.data.join("renewed.pem")) })
+    }
+
+    /// Whether this node responds to the challenges of an ACME CA, and where.
+    #[must_use]
+    pub fn challenge_listener(&self) -> Option<SocketAddr> {
+        let is_public = self.has(Role::Origin) || self.has(Role::Edge);
+        self.acme.listen.filter(|_| is_public && !self.acme.domains.is_empty())
+    }
+
+    /// The sum of the connection limits of this node's listeners.
+    #[must_use]
+    pub fn max_connections(&self) -> u64 {
+        u64::from(self.has(Role::Edge)) * u64::from(*self.http.max_connections)
+            + u64::from(self.serves_rtmp()) * u64::from(*self.rtmp.max_connections)
+    }
+
+    fn unreadable_files(&self) -> Vec<Problem> {
+        let unreadable = self.files().filter_map(|(key, file)| {
             let error = File::open(file).err()?;
             Some(self.problem(key, format!("cannot be read: {}: {error}", file.display())))
         });
@@ -87,9 +120,9 @@ impl Config {
 
     /// Checks that certificate, key and CA belong together and to this node.
     fn identity_problem(&self) -> Option<Problem> {
-        let cluster = &self.cluster;
-        let (ca, cert, key) = (cluster.ca.clone()?, cluster.cert.clone()?, cluster.key.clone()?);
-        let files = IdentityFiles { ca, cert, key };
+        // A node with the CA's key renews its certificate at the start.
+        let renews = |files: &IdentityFiles| self.cluster.ca_key.is_some() && files.has_expired();
+        let files = self.identity_files().filter(|files| !renews(files))?;
         let error = files.load(self.node.id.as_ref()?).err()?;
         Some(self.problem("cluster.cert", format!("cannot be used: {error}")))
     }
@@ -129,8 +162,8 @@ impl Config {
         Some(self.problem("auth.jwks", format!("{}: {error}", file.display())))
     }
 
-    /// Finds listeners on the TCP port of another one: the second could not start.
-    fn shared_ports(&self) -> Vec<Problem> {
+    /// The TCP listeners of this node with a fixed port, by key.
+    pub fn listeners(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
         let admin = match host_port(&self.admin.listen) {
             Ok(("localhost", port)) => Some((Ipv4Addr::LOCALHOST, port).into()),
             Ok((host, port)) => host.parse().ok().map(|ip: IpAddr| (ip, port).into()),
@@ -143,12 +176,19 @@ impl Config {
             ("rtmp.listen", serves_rtmp.then_some(*self.rtmp.listen)),
             ("rtmp.tls.listen", self.rtmp.tls_listen.filter(|_| serves_rtmp)),
             ("http.listen", self.has(Role::Edge).then_some(*self.http.listen)),
+            ("acme.listen", self.challenge_listener()),
             ("admin.listen", admin),
             ("api.listen", *self.api.listen),
         ];
+        listeners
+            .into_iter()
+            .filter_map(|(key, listen)| Some((key, listen.filter(|it| it.port() != 0)?)))
+    }
+
+    /// Finds listeners on the TCP port of another one: the second could not start.
+    fn shared_ports(&self) -> Vec<Problem> {
         let (mut taken, mut found) = (Vec::<(&str, SocketAddr)>::new(), Vec::new());
-        for (key, listen) in listeners {
-            let Some(listen) = listen.filter(|listen| listen.port() != 0) else { continue };
+        for (key, listen) in self.listeners() {
             let is_same = |(_, other): &&(&str, SocketAddr)| {
                 let (one, two) = (listen.ip(), other.ip());
                 listen.port() == other.port()

@@ -12,7 +12,7 @@ use media::manifest::MAX_RENDITIONS;
 use transport::http_url::HttpUrl;
 
 use super::{Config, EventStore, Problem, RecordStore, Role, Secret};
-use crate::Collector;
+use crate::{Collector, acme::MAX_DOMAINS};
 
 /// Numbers of control nodes that a cluster can be founded with.
 const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
@@ -26,6 +26,8 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.node();
     rules.control_nodes();
     rules.certificates();
+    rules.acme();
+    rules.backup_secrets();
     rules.urls();
     rules.listeners();
     rules.hls();
@@ -78,7 +80,7 @@ impl Rules<'_> {
         if voters == 0 {
             return;
         }
-        if !VOTER_COUNTS.contains(&voters) {
+        if !VOTER_COUNTS.contains(&voters) && !self.config.cluster.managed {
             let what = format!("lists {voters} nodes; a cluster starts with 1, 3 or 5");
             self.report("cluster.control", what);
         }
@@ -188,6 +190,44 @@ impl Rules<'_> {
                 (Some(_), None) => self.report(cert_key, format!("needs {key_key} beside it")),
                 (None, Some(_)) => self.report(key_key, format!("needs {cert_key} beside it")),
                 _ => {}
+            }
+        }
+    }
+
+    fn acme(&mut self) {
+        let acme = &self.config.acme;
+        if acme.domains.len() > MAX_DOMAINS {
+            self.report("acme.domains", format!("may have up to {MAX_DOMAINS} names"));
+        }
+        if !acme.directory.as_ref().is_some_and(|url| url.is_tls() && url.uri().is_ok()) {
+            self.report("acme.directory", "must be an https:// URL without user and password");
+        }
+    }
+
+    fn backup_secrets(&mut self) {
+        let Config { admin, auth, room, .. } = self.config;
+        for (key, backup, main_key, main, min_bytes) in [
+            ("admin.backup_token", &admin.backup_token, "admin.token", &admin.token, 0),
+            (
+                "auth.backup_token_secret",
+                &auth.backup_token_secret,
+                "auth.token_secret",
+                &auth.token_secret,
+                MIN_SECRET_BYTES,
+            ),
+            (
+                "room.backup_shop_key",
+                &room.backup_shop_key,
+                "room.shop_key",
+                &room.shop_key,
+                MIN_KEY_BYTES,
+            ),
+        ] {
+            let Some(backup) = backup else { continue };
+            if main.is_none() {
+                self.report(key, format!("is only for a rotation; set {main_key} too"));
+            } else if backup.reveal().len() < min_bytes {
+                self.report(key, format!("must have at least {min_bytes} bytes"));
             }
         }
     }

@@ -28,6 +28,8 @@ pub struct Key {
     pub docs: &'static [&'static str],
     /// Describes the accepted values, in Markdown.
     pub accepts: fn() -> String,
+    /// How its values are written.
+    pub kind: super::types::Kind,
 }
 
 /// Facts about the value of a key that no single field tells.
@@ -75,6 +77,8 @@ macro_rules! sections {
             $($(#[doc = $about_section])* pub $section: $Section,)*
             /// Source of each value.
             pub(crate) places: Places,
+            /// The files that secrets were read from.
+            pub secret_files: Vec<std::path::PathBuf>,
         }
 
         /// All sections and their keys.
@@ -87,6 +91,7 @@ macro_rules! sections {
                 reload: !stringify!($($reload)?).is_empty(),
                 docs: &[$($about),*],
                 accepts: <$Type as Setting>::accepts,
+                kind: <$Type as Setting>::KIND,
             }),*],
         }),*];
 
@@ -100,8 +105,9 @@ macro_rules! sections {
                     $(let $field = layers.read::<$Type>(key_name!($section, $field $(, $name)?));)*
                     (|| Some($Section { $($field: $field?),* }))()
                 };)*
+                let secret_files = layers.secret_files().to_vec();
                 let places = layers.finish()?;
-                let config = (|| Some(Self { $($section: $section?,)* places }))();
+                let config = (|| Some(Self { $($section: $section?,)* places, secret_files }))();
                 Ok(config.expect("a value that cannot be read is a problem"))
             }
 

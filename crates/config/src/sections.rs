@@ -10,6 +10,7 @@ use wire::{NodeId, Region, control::Network};
 
 use super::{
     Change,
+    acme::Domain,
     domain::{
         ControlNode, Distance, EventStore, HookEvent, HookFallback, HookFormat, LogFormat,
         PublishPolicy, ReviewFallback, Role,
@@ -18,7 +19,8 @@ use super::{
     record::{App, AppRetention, AppVisibility, RecordMode, RecordStore, RecordVisibility},
     schema::{Entry, Key, Section, key_name, sections},
     types::{
-        ByteSize, DurationMs, HostPort, List, Listen, Number, OptionalListen, Secret, Setting, Url,
+        ByteSize, DurationMs, Host, HostPort, List, Listen, Number, OptionalListen, Secret,
+        Setting, Url,
     },
     value::Value,
 };
@@ -49,7 +51,7 @@ sections! {
     /// Addresses and certificates with which nodes find and trust each other. All nodes have the same `control`; every
     /// node has a certificate of the same CA, whose first DNS name is its `node.id`.
     ///
-    /// `cluster.control` lists 1, 3 or 5 nodes: exactly those with the role `control`.
+    /// Unless `cluster.managed` is set, `cluster.control` lists 1, 3 or 5 nodes: exactly those with the role `control`.
     cluster: Cluster {
         /// UDP address of the QUIC endpoint.
         listen: Listen = "0.0.0.0:7400",
@@ -64,9 +66,12 @@ sections! {
         cert: Option<PathBuf> = "",
         /// Private key of this node.
         key: Option<PathBuf> = "",
-        /// Private key of the CA, on nodes that sign certificates for `certs node --join`. They listen on the TCP port
-        /// of `cluster.listen` too.
+        /// Private key of the CA, on control nodes that sign certificates for new nodes and renew those of the others.
+        /// They listen on the TCP port of `cluster.listen` too.
         ca_key: Option<PathBuf> = "",
+        /// Set by `init` and `join`. `cluster.control` need not be complete, and a node with `cluster.ca_key` gives
+        /// [nodes that join](production.md#add-nodes) the settings and secrets of their roles.
+        managed: bool = "false",
         /// Service account of Kubernetes whose pods get certificates as edges, as `namespace/name`; on nodes with
         /// `cluster.ca_key`. See [Kubernetes](../deploy/README.md#edges-that-come-and-go).
         kubernetes_account as "kubernetes.account": Option<String> = "",
@@ -94,8 +99,7 @@ sections! {
         /// Lets viewers watch `rtmp://HOST/{app}/{name}`. On a node that is an edge alone, `rtmp.listen` is for players
         /// only.
         play: bool = "false",
-        /// Address that publishers are told to push to. Default: the host of the API call, with the port of
-        /// `rtmp.listen`.
+        /// Address that publishers are told to push to. Default: `public.host`, with the port of `rtmp.listen`.
         advertise: Option<HostPort> = "",
         /// Maximum of RTMP connections; further ones wait.
         max_connections: Number<1, 1_000_000> = "4096",
@@ -142,11 +146,29 @@ sections! {
         drain_delay: DurationMs<0, MINUTE> = "5s",
     }
 
-    /// Addresses that an application hands out. The one for publishers is `rtmp.advertise`.
+    /// Addresses that an application hands out.
     public: Public {
+        /// Name or address in publish and playback URLs, unless `rtmp.advertise` or `public.http` overrides it. Default:
+        /// the first of `acme.domains`, else the host of the API call.
+        host: Option<Host> = "",
         /// Base URL of the edges, as in `https://live.example.org`: a load balancer, a CDN or one edge. Default:
-        /// `http.advertise`, else the host of the API call.
+        /// `public.host` with the port of `http.listen`, else `http.advertise`, else the host of the API call.
         http: Option<Url> = "" [reload],
+    }
+
+    /// [Automatic certificates](production.md#https-certificates) for HTTPS and RTMPS. With `acme.domains`, the sections
+    /// `http`, `rtmp` and `api` use them unless they have a `tls.cert`. Control nodes order them.
+    acme: Acme {
+        /// Names in the certificate. Setting them accepts the CA's terms of service.
+        domains: List<Domain> = "",
+        /// URL of the CA's directory; the same on all nodes.
+        directory: Option<Url> = "https://acme-v02.api.letsencrypt.org/directory",
+        /// Contact address for the account at the CA.
+        email: Option<String> = "",
+        /// CA certificates for the connection to the directory. Default: those of the system.
+        ca: Option<PathBuf> = "",
+        /// Address for the CA's HTTP challenges, on origins and edges. Other requests are redirected to HTTPS.
+        listen: OptionalListen = "[::]:80",
     }
 
     /// Metrics, health and the API, for operators. Callers on the same machine need no token unless `require_token` is
@@ -158,6 +180,8 @@ sections! {
         require_token: bool = "false" [reload],
         /// Bearer token of the admin API; better set in the environment, as `TIDEWATER_ADMIN__TOKEN`.
         token: Option<Secret> = "" [reload],
+        /// Second token that is accepted during a [rotation](production.md#rotate-a-secret).
+        backup_token: Option<Secret> = "" [reload],
     }
 
     /// The API alone, for application back-ends. It always requires the admin token, and TLS except on loopback.
@@ -235,7 +259,9 @@ sections! {
         filter: Option<PathBuf> = "",
         /// Key of 32 bytes or more that shops sign their orders with; better set in the environment, as
         /// `TIDEWATER_ROOM__SHOP_KEY`. See [events.md](events.md).
-        shop_key: Option<Secret> = "",
+        shop_key: Option<Secret> = "" [reload],
+        /// Second key whose orders are accepted during a [rotation](production.md#rotate-a-secret).
+        backup_shop_key: Option<Secret> = "" [reload],
     }
 
     /// Authentication of publishers, viewers and members. While anything here is open, `run` warns at its start and in
@@ -250,7 +276,9 @@ sections! {
         allow_guests: bool = "false",
         /// Secret of 32 bytes or more that tokens are signed with by HS256; the same on all nodes; better set in the
         /// environment.
-        token_secret: Option<Secret> = "",
+        token_secret: Option<Secret> = "" [reload],
+        /// Second secret whose tokens are accepted during a [rotation](production.md#rotate-a-secret).
+        backup_token_secret: Option<Secret> = "" [reload],
         /// File with the JWK set of a token issuer; read again when it changes.
         jwks: Option<PathBuf> = "",
         /// URL of that set instead, or of the issuer's `/.well-known/openid-configuration`.
@@ -540,4 +568,5 @@ pub(super) const NOT_IN_DEV: &[&str] = &[
     "cluster.key",
     "cluster.ca_key",
     "cluster.kubernetes.account",
+    "acme.domains",
 ];

@@ -470,3 +470,39 @@ fn byte_order_mark_is_ignored() {
     let (_dir, sources) = file("\u{feff}[node]\r\nid = \"o7\"\r\n");
     assert_eq!(Config::load(&sources).unwrap().node.id.unwrap().as_str(), "o7");
 }
+
+#[test]
+fn generated_numbers_and_secret_files_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let load = |text: &str| {
+        let file = dir.path().join("node.toml");
+        std::fs::write(&file, text).unwrap();
+        Config::load(&Sources { file: Some(file), ..Sources::default() })
+            .map_err(|problems| problems.to_string())
+    };
+    for number in ["20000.0", "2e4", "\"20000\""] {
+        assert_eq!(
+            *load(&format!("http.max_connections = {number}")).unwrap().http.max_connections,
+            20_000
+        );
+    }
+    for number in ["1.5", "inf", "1e300", "\"many\""] {
+        assert!(load(&format!("http.max_connections = {number}")).is_err(), "{number}");
+    }
+    let token = |content: &[u8]| {
+        std::fs::write(dir.path().join("token"), content).unwrap();
+        load("admin.token_file = 'token'")
+            .map(|config| config.admin.token.map(|it| it.reveal().to_owned()))
+    };
+    for content in [&b"ab"[..], b"ab\r\n", b"\xef\xbb\xbfab\n\n", b"\xff\xfea\0b\0"] {
+        assert_eq!(token(content), Ok(Some("ab".to_owned())), "{content:?}");
+    }
+    assert_eq!(token(b"\n"), Ok(None));
+    assert!(token(b"a\nb").unwrap_err().contains("several lines"));
+    assert!(
+        load("admin.token_file = 'missing'")
+            .unwrap_err()
+            .contains("admin.token_file cannot be read")
+    );
+    assert!(load("node.region_file = 'token'").unwrap_err().contains("unknown key"));
+}

@@ -17,8 +17,28 @@ use serde::{
 };
 use transport::http_url::HttpUrl;
 
+/// How a value is written, and what it stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// A TOML string.
+    Text,
+    /// A TOML boolean or integer.
+    Bare,
+    /// A TOML array of strings.
+    List,
+    /// A string that must not be shown, and may be given as a file.
+    Secret,
+    /// The path of a file.
+    File,
+    /// The path of a folder.
+    Folder,
+}
+
 /// Type of a setting.
 pub trait Setting: DeserializeOwned {
+    /// How its values are written.
+    const KIND: Kind = Kind::Text;
+
     /// Description of the accepted values, in Markdown.
     fn accepts() -> String;
 
@@ -46,8 +66,16 @@ macro_rules! plain_settings {
     )*};
 }
 
+impl Setting for bool {
+    const KIND: Kind = Kind::Bare;
+
+    fn accepts() -> String {
+        "`true` or `false`".to_owned()
+    }
+}
+
 plain_settings! {
-    bool: "`true` or `false`",
+    Option<Host>: "host",
     String: "text",
     Option<String>: "text",
     Option<wire::NodeId>: "text",
@@ -61,6 +89,8 @@ plain_settings! {
 
 /// A folder.
 impl Setting for PathBuf {
+    const KIND: Kind = Kind::Folder;
+
     fn accepts() -> String {
         "path".to_owned()
     }
@@ -72,6 +102,8 @@ impl Setting for PathBuf {
 
 /// A file.
 impl Setting for Option<PathBuf> {
+    const KIND: Kind = Kind::File;
+
     fn accepts() -> String {
         "path".to_owned()
     }
@@ -193,6 +225,8 @@ impl<'de, const MIN: u32, const MAX: u32> Deserialize<'de> for Number<MIN, MAX> 
 }
 
 impl<const MIN: u32, const MAX: u32> Setting for Number<MIN, MAX> {
+    const KIND: Kind = Kind::Bare;
+
     fn accepts() -> String {
         format!("{} to {}", with_commas(MIN), with_commas(MAX))
     }
@@ -279,6 +313,30 @@ impl fmt::Display for HostPort {
     }
 }
 
+/// A DNS name or an IP address, as in a URL: an IPv6 address has brackets.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Host(String);
+
+transparent!(Host => String);
+
+impl TryFrom<String> for Host {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let is_label = |label: &str| {
+            !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+        };
+        match text.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>() {
+            Ok(address) => Ok(Self(format!("[{address}]"))),
+            Err(_) if text.split('.').all(is_label) => Ok(Self(text)),
+            Err(_) => Err(format!(
+                "is {text:?}; it must be an ASCII host name or an IP address, without scheme and port"
+            )),
+        }
+    }
+}
+
 /// An `http:` or `https:` URL.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
@@ -333,6 +391,8 @@ impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for List<T> {
 }
 
 impl<T: FromStr<Err: fmt::Display>> Setting for List<T> {
+    const KIND: Kind = Kind::List;
+
     fn accepts() -> String {
         "list".to_owned()
     }
@@ -363,6 +423,8 @@ impl fmt::Debug for Secret {
 }
 
 impl Setting for Option<Secret> {
+    const KIND: Kind = Kind::Secret;
+
     fn accepts() -> String {
         "secret".to_owned()
     }

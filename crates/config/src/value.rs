@@ -140,6 +140,13 @@ impl<'de> Deserializer<'de> for Input<'_> {
                 Err(_) => Err(Error::invalid_value(Unexpected::Str(text), &visitor)),
             },
             Self::Toml(toml::Value::Integer(number)) => visitor.visit_i64(*number),
+            // Generators such as Helm write numbers in these forms.
+            Self::Toml(toml::Value::Float(number)) if number.fract() == 0.0 => {
+                visitor.visit_i64(*number as i64)
+            }
+            Self::Toml(toml::Value::String(text)) if let Ok(number) = text.parse() => {
+                visitor.visit_u64(number)
+            }
             Self::Toml(_) => Err(self.wrong_type(&visitor)),
         }
     }

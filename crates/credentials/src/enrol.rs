@@ -8,6 +8,7 @@
 //! Files are read anew for each newcomer: a renewed certificate or another CA counts at once.
 
 mod kubernetes;
+mod setup;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration, time::SystemTime};
 
@@ -18,7 +19,7 @@ use rustls_pki_types::ServerName;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     sync::Semaphore,
     time::{sleep, timeout},
 };
@@ -44,6 +45,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub use kubernetes::Pods;
+pub use setup::{Application, set_up};
 
 /// Settings of a node that signs.
 #[derive(Debug, Clone)]
@@ -56,6 +58,8 @@ pub struct Signer {
     pub ca_key: PathBuf,
     /// Pods that need no join token.
     pub pods: Option<Pods>,
+    /// The configuration whose settings new nodes take over, if they may.
+    pub shared: Option<config::Sources>,
 }
 
 impl Signer {
@@ -84,13 +88,13 @@ impl Signer {
 ///
 /// # Errors
 /// When it cannot listen, or the CA's key is no good.
-pub async fn serve(
+pub fn serve(
     signer: Signer,
     address: SocketAddr,
     client: Client,
 ) -> anyhow::Result<AbortOnDropHandle<()>> {
     signer.check()?;
-    let listener = TcpListener::bind(address).await.with_context(|| {
+    let listener = transport::listen::bind(address).with_context(|| {
         format!(
             "cluster.listen: cannot listen for newcomers on {address}/tcp (cluster.ca_key is set)"
         )
@@ -99,7 +103,7 @@ pub async fn serve(
     let (signer, permits) = (Arc::new(signer), Arc::new(Semaphore::new(MAX_JOINING_NODES)));
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            let (socket, from) = match listener.accept().await {
+            let (socket, from) = match transport::listen::accept(&listener).await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "join connection not accepted");
@@ -114,7 +118,9 @@ pub async fn serve(
             let (signer, client) = (Arc::clone(&signer), client.clone());
             tokio::spawn(async move {
                 let _permit = permit;
-                match timeout(JOIN_TIMEOUT, serve_joining_node(&signer, &client, socket)).await {
+                match timeout(JOIN_TIMEOUT, serve_joining_node(&signer, &client, socket, from))
+                    .await
+                {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => {
                         tracing::debug!(%from, error = format!("{error:#}"), "join failed");
@@ -130,6 +136,7 @@ async fn serve_joining_node(
     signer: &Arc<Signer>,
     client: &Client,
     socket: TcpStream,
+    from: SocketAddr,
 ) -> anyhow::Result<()> {
     let own = Arc::clone(signer);
     let loaded = tokio::task::spawn_blocking(move || own.load());
@@ -138,7 +145,13 @@ async fn serve_joining_node(
     })?;
     let tls = enrol::server_config(&identity, &signer.files.ca)?;
     let mut stream = TlsAcceptor::from(Arc::new(tls)).accept(socket).await?;
-    let request: Request = read(&mut stream).await?;
+    if stream.get_ref().1.alpn_protocol() == Some(enrol::SETUP_ALPN) {
+        let request = read(&mut stream, MAX_JOIN_BYTES).await?;
+        write(&mut stream, &setup::respond(&authority, signer, client, request, from).await)
+            .await?;
+        return Ok(stream.shutdown().await?);
+    }
+    let request: Request = read(&mut stream, MAX_JOIN_BYTES).await?;
     let reply = match certify(&authority, signer, client, &request).await {
         Ok(cert) => {
             tracing::info!(node = %request.node, token = %request.token, "certificate issued for a join token");
@@ -184,7 +197,7 @@ async fn pod_token(signer: &Signer, client: &Client, request: &Request) -> anyho
     let pods = signer.pods.as_ref().context("cluster.kubernetes.account is not set here")?;
     let pod = pods.name(&request.secret).await?;
     ensure!(pod == request.node.as_str(), "the token belongs to the pod {pod}");
-    let token = client.create_join_token(Some(&request.node), JOIN_TIMEOUT).await;
+    let token = client.create_join_token(Some(&request.node), None, JOIN_TIMEOUT).await;
     token.map_err(|error| match error {
         ClusterError::Refused(refusal) => refusal.into(),
         error => anyhow::Error::from(error).context("the control plane does not answer"),
@@ -212,42 +225,51 @@ pub async fn join(
     node: NodeId,
     hosts: Vec<String>,
 ) -> anyhow::Result<Joined> {
+    let pair = NewKeyPair::generate()?;
+    let request =
+        Request { node, hosts, csr: pair.csr().to_vec(), token: token.id, secret: token.key() };
+    match exchange(address, token, (enrol::JOIN_ALPN, MAX_JOIN_BYTES), &request).await? {
+        Reply::Certificate { cert, ca } => {
+            Ok(Joined { ca_pem: ca, cert_pem: cert, key_pem: pair.key_pem() })
+        }
+        Reply::Refused(why) => bail!("{address} says: {why}"),
+    }
+}
+
+/// Sends `request` to the signing node at `address`, and reads a response of up to `max_bytes`.
+async fn exchange<T: DeserializeOwned>(
+    address: &str,
+    token: &JoinToken,
+    (protocol, max_bytes): (&[u8], usize),
+    request: &impl Serialize,
+) -> anyhow::Result<T> {
     let exchange = async {
         let socket = TcpStream::connect(address).await.with_context(|| {
             format!("cannot reach {address} (tcp): is it a node with cluster.ca_key?")
         })?;
-        let pair = NewKeyPair::generate()?;
-        let connector = TlsConnector::from(Arc::new(enrol::client_config(token.ca)?));
+        let connector = TlsConnector::from(Arc::new(enrol::client_config(token.ca, protocol)?));
         // The name is of no account: the node is judged by the CA's fingerprint in the token.
         let name = ServerName::IpAddress(socket.peer_addr()?.ip().into());
         let tls = connector.connect(name, socket).await;
         let mut stream = tls.with_context(|| format!("cannot trust {address}"))?;
-        let request = Request {
-            node,
-            hosts,
-            csr: pair.csr().to_vec(),
-            token: token.id,
-            secret: token.secret.clone(),
-        };
-        write(&mut stream, &request).await?;
-        match read(&mut stream).await.with_context(|| format!("no answer from {address}"))? {
-            Reply::Certificate { cert, ca } => {
-                Ok(Joined { ca_pem: ca, cert_pem: cert, key_pem: pair.key_pem() })
-            }
-            Reply::Refused(why) => bail!("{address} says: {why}"),
-        }
+        write(&mut stream, request).await?;
+        read(&mut stream, max_bytes).await.with_context(|| format!("no answer from {address}"))
     };
-    timeout(JOIN_TIMEOUT, exchange)
-        .await
-        .with_context(|| format!("{address} did not answer within {JOIN_TIMEOUT:?}"))?
+    timeout(JOIN_TIMEOUT, exchange).await.with_context(|| {
+        format!("{address} did not answer within {JOIN_TIMEOUT:?}; its TCP port must be open to this machine")
+    })?
 }
 
-async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<T> {
+async fn read<T: DeserializeOwned>(
+    stream: &mut (impl AsyncRead + Unpin),
+    max_bytes: usize,
+) -> anyhow::Result<T> {
     let (mut frames, mut buffer) = (FrameDecoder::default(), BytesMut::new());
     loop {
+        buffer.reserve(MAX_JOIN_BYTES);
         ensure!(stream.read_buf(&mut buffer).await? > 0, "the connection was closed");
         let mut input = buffer.split().freeze();
-        if let Some(frame) = frames.push(&mut input, MAX_JOIN_BYTES)? {
+        if let Some(frame) = frames.push(&mut input, max_bytes)? {
             ensure!(!input.has_remaining(), "more than one message");
             return Ok(decode_message("join message", &frame)?);
         }

@@ -1,5 +1,16 @@
-//! Credentials that a node obtains over the network: its certificate ([`enrol`]) and the keys of a token issuer
-//! ([`issuer`]). The crate `auth` verifies tokens with those keys.
+//! Credentials that a node obtains over the network: its first certificate ([`enrol`]) and later ones ([`renewal`]), the
+//! certificate for viewers and publishers ([`acme`]), and the keys of a token issuer ([`issuer`]). The crate `auth`
+//! verifies tokens with those keys.
 
+pub mod acme;
+pub mod control_nodes;
 pub mod enrol;
 pub mod issuer;
+pub mod renewal;
+
+/// Runs work on files, which may hang, off the runtime's threads.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

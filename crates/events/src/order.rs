@@ -72,13 +72,24 @@ pub enum OrderError {
 
 /// The key that a shop shares with the cluster.
 #[derive(Clone)]
-pub struct ShopKey(hmac::Key);
+pub struct ShopKey {
+    key: hmac::Key,
+    /// A second key that is accepted during a rotation.
+    backup: Option<hmac::Key>,
+}
 
 impl ShopKey {
     /// A key of at least [`MIN_KEY_BYTES`].
     #[must_use]
     pub fn new(secret: &[u8]) -> Option<Self> {
-        (secret.len() >= MIN_KEY_BYTES).then(|| Self(hmac::Key::new(hmac::HMAC_SHA256, secret)))
+        let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
+        (secret.len() >= MIN_KEY_BYTES).then_some(Self { key, backup: None })
+    }
+
+    /// This key, also accepting the orders of `backup`.
+    #[must_use]
+    pub fn with_backup(self, backup: Option<Self>) -> Self {
+        Self { backup: backup.map(|backup| backup.key), ..self }
     }
 
     /// Signs an order, as a shop does.
@@ -86,7 +97,7 @@ impl ShopKey {
     pub fn sign(&self, order: &Order) -> String {
         let payload = serde_json::to_vec(order).expect("strings and numbers always serialise");
         let payload = URL_SAFE_NO_PAD.encode(payload);
-        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&self.0, payload.as_bytes()));
+        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&self.key, payload.as_bytes()));
         format!("{payload}.{tag}")
     }
 
@@ -107,7 +118,10 @@ impl ShopKey {
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part);
         let tag =
             decode(tag).map_err(|_| OrderError::Malformed("the signature is not base64url"))?;
-        hmac::verify(&self.0, payload.as_bytes(), &tag).map_err(|_| OrderError::BadSignature)?;
+        let mut keys = std::iter::once(&self.key).chain(&self.backup);
+        if !keys.any(|key| hmac::verify(key, payload.as_bytes(), &tag).is_ok()) {
+            return Err(OrderError::BadSignature);
+        }
         let json =
             decode(payload).map_err(|_| OrderError::Malformed("the payload is not base64url"))?;
         let order: Order = serde_json::from_slice(&json)

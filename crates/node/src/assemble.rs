@@ -5,8 +5,9 @@
 //! control plane, metrics.
 
 mod access;
-mod address;
+pub(crate) mod address;
 mod analytics;
+mod certificates;
 mod edge_role;
 mod handover;
 mod hooks;
@@ -61,7 +62,7 @@ use self::ledger::Ledger;
 use self::stores::Stores;
 use crate::{
     config::{Config, ControlNode, Role},
-    enrol::{self, Signer},
+    enrol::Signer,
     facts::Facts,
     load,
     node_api::NodeApi,
@@ -82,8 +83,8 @@ pub struct Plan {
     pub identity: Identity,
     /// Files of these, to follow their renewal; none if they exist in memory only.
     pub files: Option<IdentityFiles>,
-    /// The CA's private key, if it signs for newcomers.
-    pub ca_key: Option<PathBuf>,
+    /// Present if it signs certificates.
+    pub signer: Option<Signer>,
     /// Its region.
     pub region: Region,
     /// Its roles.
@@ -184,8 +185,8 @@ pub struct Node {
     /// The configuration in force.
     settings: watch::Receiver<Arc<Config>>,
     stores: Stores,
-    /// Signs certificates for nodes that have none.
-    newcomers: Option<AbortOnDropHandle<()>>,
+    /// Issue and renew certificates, and check the node's own address.
+    upkeep: Vec<AbortOnDropHandle<()>>,
     /// Tells the control plane how busy the node is.
     load: AbortOnDropHandle<()>,
     /// Tell the edge and the origin that the node is drained.
@@ -247,21 +248,28 @@ impl Node {
         let stores = Stores::new(&plan, own, origin.as_ref(), control.as_ref(), parts, facts)?;
         let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
-        let players = players::start(&plan, config, origin.as_ref(), edge_role, parts).await?;
+        let players = players::start(&plan, config, origin.as_ref(), edge_role, parts)?;
         let recording = record::start(&plan, config, origin.as_ref(), edge.as_ref(), parts)?;
         let thumbnails = recording.thumbnails.clone();
         let backups = control.as_ref().map(Control::backups);
+        let control_nodes = certificates::control_nodes(&plan, config, &client, &links);
         let node_api = NodeApi::new(plan.id.clone(), links, facts.clone(), backups, thumbnails);
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
         services.extend(ledger.services().into_iter().chain([node_api.service()]));
         services.extend(transcoder.clone().map(|worker| worker as _));
+        services.push(Arc::clone(&control_nodes) as _);
         endpoint.serve(services)?;
-        let newcomers = serve_newcomers(&plan, config, bound, &client).await?;
+        let mut upkeep = certificates::start(&plan, config, bound, &control_nodes, &metrics)?;
+        upkeep.extend(address::watch_own(&plan, address, &client));
         let load = report_load(config, roles, transcoder, &endpoint, &client, admission);
         let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
-        membership::add_conditions(&plan, &endpoint, control.as_ref(), &client, facts);
+        membership::add_conditions(&plan, config, &endpoint, control.as_ref(), &client, facts);
+        facts.add_warnings(Box::new({
+            let settings = settings.subscribe();
+            move || settings.borrow().warnings()
+        }));
         readiness::add_role_conditions(roles.0, roles.1, facts);
         let roles = role_names(&plan.roles);
         tracing::info!(node = %plan.id, roles, %bound, advertised = %address, "node started");
@@ -283,7 +291,7 @@ impl Node {
             traces,
             settings: settings.subscribe(),
             stores,
-            newcomers,
+            upkeep,
             load,
             drains,
             drain_delay: *config.http.drain_delay,
@@ -465,7 +473,7 @@ impl Node {
         // Other nodes may still ask: their gifts are refused, and asked again when it is back.
         self.stores.stop().await;
         tokio::join!(self.ledger.stop(), self.traces.finish());
-        drop((self.newcomers, self.load, self.client));
+        drop((self.upkeep, self.load, self.client));
         if let Some(control) = self.control {
             control.stop().await;
         }
@@ -494,21 +502,6 @@ pub(crate) fn lock(data: &Path) -> anyhow::Result<File> {
 
 /// Time that a step of a stop may take although the grace time is over.
 const MIN_STEP: Duration = Duration::from_secs(1);
-
-/// Signs certificates for newcomers, if this node is to.
-async fn serve_newcomers(
-    plan: &Plan,
-    config: &Config,
-    bound: SocketAddr,
-    client: &Client,
-) -> anyhow::Result<Option<AbortOnDropHandle<()>>> {
-    let (Some(files), Some(ca_key)) = (plan.files.clone(), plan.ca_key.clone()) else {
-        return Ok(None);
-    };
-    let pods = enrol::Pods::new(config);
-    let signer = Signer { node: plan.id.clone(), files, ca_key, pods };
-    Ok(Some(enrol::serve(signer, bound, client.clone()).await?))
-}
 
 fn bind(plan: &Plan, metrics: &NodeMetrics) -> anyhow::Result<Endpoint> {
     let hello = Hello {
@@ -606,13 +599,7 @@ fn spec(plan: &Plan, config: &Config, address: SocketAddr) -> NodeSpec {
 }
 
 fn roles(roles: &BTreeSet<Role>) -> Roles {
-    let bit = |role: &Role| match role {
-        Role::Control => Roles::CONTROL,
-        Role::Origin => Roles::ORIGIN,
-        Role::Edge => Roles::EDGE,
-        Role::Transcode => Roles::TRANSCODE,
-    };
-    roles.iter().map(bit).fold(Roles::default(), Roles::with)
+    Role::set(roles.iter().copied())
 }
 
 fn role_names(of: &BTreeSet<Role>) -> String {

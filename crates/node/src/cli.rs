@@ -9,6 +9,7 @@ mod chat;
 mod client;
 mod cluster;
 mod disaster;
+mod doctor;
 mod events;
 mod forward;
 mod key;
@@ -18,6 +19,7 @@ mod pull;
 mod recording;
 mod records;
 mod room;
+mod setup;
 mod shell;
 mod table;
 mod token;
@@ -55,6 +57,12 @@ struct Cli {
 enum Command {
     /// Run a whole cluster in one process, on loopback and open to all local clients
     Dev(DevArgs),
+    /// Set up this machine as the first node of a cluster, and start it
+    Init(setup::InitArgs),
+    /// Add this machine to a cluster, and start it
+    Join(setup::JoinArgs),
+    /// Check the cluster, and play a test stream from each edge; exits with 1 if there is an error
+    Doctor(doctor::Args),
     /// Run one node
     Run(RunArgs),
     /// Say what is wrong with a configuration file, or "ok"
@@ -131,7 +139,7 @@ struct RunArgs {
 /// The node that a command asks.
 #[derive(Debug, Args)]
 struct Ask {
-    /// Configuration file to take admin.listen and the token from
+    /// Configuration file to take admin.listen and the token from [default: /etc/tidewater/node.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// HTTP or HTTPS URL of the API, instead of admin.listen [env: TIDEWATER_API_URL]
@@ -188,6 +196,9 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
     let sources = Sources { env: environment(), set: cli.set, ..Sources::default() };
     match cli.command {
         Command::Dev(args) => node::dev(args, sources),
+        Command::Init(args) => setup::init(args, &sources),
+        Command::Join(args) => setup::join(args, &sources),
+        Command::Doctor(args) => doctor::execute(&args, sources),
         Command::Run(args) => {
             node::run(Sources { file: Some(args.config), roles: args.roles, ..sources })
         }
@@ -212,7 +223,10 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
 fn check_config(sources: &Sources, no_files: bool) -> anyhow::Result<()> {
     let config = Config::load(sources)?;
     let found = if no_files { config.conflicts() } else { config.preflight() };
+    config.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
     if !no_files {
+        let unreadable = crate::setup::account::unreadable_files(&config);
+        unreadable.iter().for_each(|warning| eprintln!("warning: {warning}"));
         config.ignored_keys().iter().for_each(|key| eprintln!("warning: {key}"));
     }
     if !found.is_empty() {

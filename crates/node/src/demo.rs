@@ -127,7 +127,7 @@ pub async fn run(card: TestCard, target: Target, stop: CancellationToken) {
 }
 
 /// One connection, from the handshake to `stop` (which is `Ok`) or an error.
-async fn push(
+pub(crate) async fn push(
     card: &TestCard,
     target: &Target,
     stop: &CancellationToken,

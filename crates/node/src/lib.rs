@@ -8,12 +8,14 @@ pub mod cli;
 pub mod demo;
 pub mod dev;
 mod disk;
+mod doctor;
 mod load;
 mod offline;
 mod overload;
 pub mod ports;
 mod restart;
 pub mod run;
+mod setup;
 pub mod shutdown;
 
 pub use api::{self as admin, facts, node_api};

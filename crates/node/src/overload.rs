@@ -12,11 +12,7 @@ use origin::Origin;
 use overload::{Admission, FeedSize, Monitor, Overloaded, Resource, RoomAudience, Workload};
 use wire::{Endpoint, RoomId, control::Conditions};
 
-use crate::{
-    config::{Config, Role},
-    facts::Facts,
-    telemetry::Metrics,
-};
+use crate::{config::Config, facts::Facts, telemetry::Metrics};
 
 /// Backlog of a link that has suspended one room, and of one that has suspended all.
 const SUSPENDED_BACKLOG: (Duration, Duration) =
@@ -41,10 +37,7 @@ pub(crate) fn start(config: &Config, metrics: &Metrics, facts: &Facts) -> anyhow
 /// Warns if the file limit allows fewer connections than the configuration.
 pub(crate) fn warn_of_file_limit(config: &Config) {
     let files = overload::raise_file_limit();
-    let is_edge = config.has(Role::Edge);
-    let has_rtmp = config.has(Role::Origin) || is_edge && config.rtmp.play;
-    let configured = u64::from(is_edge) * u64::from(*config.http.max_connections)
-        + u64::from(has_rtmp) * u64::from(*config.rtmp.max_connections);
+    let configured = config.max_connections();
     if files.for_new_work() < configured {
         tracing::warn!(
             file_limit = files.limit(),

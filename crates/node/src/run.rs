@@ -3,12 +3,18 @@
 //! In: the configuration and the operator's signals. Out: a node that serves until it is told to
 //! stop, or the reason why it could not. The order of the steps is the order they stand in.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
+use base::file_version::FileVersion;
+use credentials::{
+    acme,
+    enrol::{Pods, Signer},
+    renewal,
+};
+use sd_notify::NotifyState;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
-use wire::IdentityFiles;
 
 use crate::{
     admin::{self, AdminState, open_access_warning},
@@ -21,6 +27,11 @@ use crate::{
     telemetry::{Logs, Metrics},
     version::Versions,
 };
+
+/// Longest time for which systemd waits for readiness: a node may need others that have not started yet.
+const READY_WAIT: Duration = Duration::from_secs(10);
+/// Interval at which the files of secrets are checked for changes.
+const SECRETS_POLL: Duration = Duration::from_secs(1);
 
 /// Runs until a signal or a failure.
 ///
@@ -35,11 +46,12 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
     }
     warn_of_exposed_secrets(&config);
     warn_if_unreachable(&config);
+    config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     overload::warn_of_file_limit(&config);
 
     let started = tokio::select! {
         biased;
-        started = Running::start(config, &signals) => started?,
+        started = Running::start(config, &sources, &signals) => started?,
         () = signals.stop.cancelled() => {
             tracing::info!("stopped while starting");
             return Ok(());
@@ -49,7 +61,9 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
         () = signals.stop.cancelled() => None,
         failure = started.node.failed() => Some(failure),
         () = reload_on_signal(&signals, &sources, &started.live, &logs) => None,
+        () = notify_ready(&started.facts) => None,
     };
+    let _ = sd_notify::notify(false, &[NotifyState::Stopping]);
     signals.stop.cancel();
     let data = started.live.borrow().node.data.clone();
     started.stop().await;
@@ -65,9 +79,19 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
     }
 }
 
+/// Tells systemd that the start is complete. Never returns.
+async fn notify_ready(facts: &Facts) {
+    facts.ready_within(READY_WAIT).await;
+    if let Err(error) = sd_notify::notify(false, &[NotifyState::Ready]) {
+        tracing::warn!(%error, "cannot notify systemd");
+    }
+    std::future::pending::<()>().await;
+}
+
 /// The node of this process and its private listeners.
 struct Running {
     node: Node,
+    facts: Facts,
     live: watch::Sender<Arc<Config>>,
     admin: admin::Listener,
     api: Option<admin::Listener>,
@@ -76,8 +100,9 @@ struct Running {
 }
 
 impl Running {
-    async fn start(config: Config, signals: &Signals) -> anyhow::Result<Self> {
-        let plan = plan(&config)?;
+    async fn start(config: Config, sources: &Sources, signals: &Signals) -> anyhow::Result<Self> {
+        let plan = plan(&config, sources)?;
+        acme::prepare(&config).context("acme.domains")?;
         let sockets = admin::Sockets::bind(&config).await?;
         let metrics = Metrics::new(&Versions::of_this_build())?;
         let facts = Facts::default();
@@ -96,7 +121,7 @@ impl Running {
             node_api: node.node_api().clone(),
             refused: node.refused().clone(),
             metrics,
-            facts,
+            facts: facts.clone(),
             rtmp: node.rtmp(),
             http: node.http(),
             warn_open_access: true,
@@ -113,7 +138,7 @@ impl Running {
             admin = %admin.address,
             "running"
         );
-        Ok(Self { node, live, admin, api, closed, monitor })
+        Ok(Self { node, facts, live, admin, api, closed, monitor })
     }
 
     /// Finishes what is in flight, for at most `node.shutdown_grace`.
@@ -135,7 +160,24 @@ impl Running {
     }
 }
 
-/// Reads the configuration again at each SIGHUP and takes over what can be. Never returns.
+/// Resolves when one of `files` differs from `seen`, which it updates. Cancel-safe.
+async fn changed(files: &[PathBuf], seen: &mut Option<FileVersion>) {
+    if files.is_empty() {
+        return std::future::pending().await;
+    }
+    loop {
+        let files = files.to_vec();
+        if let Ok(now) = tokio::task::spawn_blocking(|| FileVersion::read(files)).await
+            && seen.replace(now.clone()).is_some_and(|before| before != now)
+        {
+            return;
+        }
+        tokio::time::sleep(SECRETS_POLL).await;
+    }
+}
+
+/// Reads the configuration again at each SIGHUP and each change of a secret's file, and takes over what can be. Never
+/// returns.
 pub(crate) async fn reload_on_signal(
     signals: &Signals,
     sources: &Sources,
@@ -143,7 +185,12 @@ pub(crate) async fn reload_on_signal(
     logs: &Logs,
 ) {
     let mut reloads = signals.reloads.clone();
-    while reloads.changed().await.is_ok() {
+    let (mut secret_files, mut seen) = (live.borrow().secret_files.clone(), None);
+    loop {
+        tokio::select! {
+            Ok(()) = reloads.changed() => {}
+            () = changed(&secret_files, &mut seen) => {}
+        }
         let owned = sources.clone();
         // A file on a hung mount must not keep the node from stopping. A panic has been logged.
         let Ok(loaded) = tokio::task::spawn_blocking(move || Config::load(&owned)).await else {
@@ -160,6 +207,9 @@ pub(crate) async fn reload_on_signal(
                 if sources.dev {
                     // May be a temporary folder, made at the start.
                     new.node.data.clone_from(&old.node.data);
+                }
+                if new.secret_files != secret_files {
+                    (secret_files, seen) = (new.secret_files.clone(), None);
                 }
                 let changes = new.changes_from(&old);
                 for change in &changes {
@@ -180,7 +230,6 @@ pub(crate) async fn reload_on_signal(
             }
         }
     }
-    std::future::pending::<()>().await;
 }
 
 /// Warns of secrets in arguments, which other users of the machine can read.
@@ -209,7 +258,7 @@ fn warn_if_unreachable(config: &Config) {
 }
 
 /// This node's plan by the configuration.
-fn plan(config: &Config) -> anyhow::Result<Plan> {
+fn plan(config: &Config, sources: &Sources) -> anyhow::Result<Plan> {
     let Some(id) = config.node.id.clone() else {
         bail!("node.id is not set; give this node the name that its certificate carries");
     };
@@ -217,17 +266,27 @@ fn plan(config: &Config) -> anyhow::Result<Plan> {
     if cluster.control.is_empty() && !config.has(Role::Control) {
         bail!("cluster.control is not set; list the control nodes, as in [\"o1@10.0.0.1:7400\"]");
     }
-    let (Some(ca), Some(cert), Some(key)) = (&cluster.ca, &cluster.cert, &cluster.key) else {
+    let Some(files) = config.identity_files() else {
         bail!(
             "cluster.ca, cluster.cert and cluster.key must be set; make the files with: \
              tidewater certs init --dir certs && tidewater certs node --dir certs {id}"
         );
     };
-    let files = IdentityFiles { ca: ca.clone(), cert: cert.clone(), key: key.clone() };
+    if files.is_key_exposed() {
+        tracing::warn!(path = %files.key.display(), "other users can read the node's private key; chmod 600");
+    }
+    let signer = cluster.ca_key.clone().map(|ca_key| Signer {
+        node: id.clone(),
+        files: files.clone(),
+        ca_key,
+        pods: Pods::new(config),
+        shared: cluster.managed.then(|| sources.clone()),
+    });
+    signer.as_ref().map(renewal::renew_expired).transpose().context("cannot renew cluster.cert")?;
     Ok(Plan {
         identity: files.load(&id)?,
         files: Some(files),
-        ca_key: cluster.ca_key.clone(),
+        signer,
         region: config.node.region.clone(),
         roles: config.node.roles.iter().copied().collect(),
         data: config.node.data.clone(),

@@ -143,6 +143,19 @@ impl Metrics {
     /// # Errors
     /// If a collected family is malformed: a mistake where it was registered.
     pub fn render(&self) -> anyhow::Result<String> {
+        Ok(TextEncoder::new().encode_to_string(&self.gather())?)
+    }
+
+    /// The first value of each gauge, by name. Blocks, since some are read from files.
+    #[must_use]
+    pub fn gauges(&self) -> BTreeMap<String, f64> {
+        let first = |family: MetricFamily| {
+            (family.name().to_owned(), family.get_metric()[0].get_gauge().get_value())
+        };
+        self.gather().into_iter().map(first).collect()
+    }
+
+    fn gather(&self) -> Vec<MetricFamily> {
         let mut families = self.process.gather();
         let nodes = self.nodes.lock().clone();
         match nodes.as_slice() {
@@ -151,7 +164,7 @@ impl Metrics {
         }
         // A family without a metric yet would be a HELP line alone.
         families.retain(|family| !family.get_metric().is_empty());
-        Ok(TextEncoder::new().encode_to_string(&families)?)
+        families
     }
 
     /// Notes that a backup of the control plane has been handed out now.

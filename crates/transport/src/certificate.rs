@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use wire::identity::certificate_expiry;
 
 /// Interval at which the files' times are checked.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Files of a listener's certificate. Both are read again when they change.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,6 +11,7 @@ pub mod certificate;
 pub mod documents;
 pub mod http_client;
 pub mod http_url;
+pub mod listen;
 pub mod outbound;
 pub mod proxy_header;
 pub mod signal;

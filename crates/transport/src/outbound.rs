@@ -49,6 +49,7 @@ pub struct Outbound {
     allow_private: bool,
     ca: Option<PathBuf>,
     tls: Arc<OnceLock<TlsConnector>>,
+    pinned: Option<SocketAddr>,
 }
 
 impl std::fmt::Debug for Outbound {
@@ -64,7 +65,14 @@ impl Outbound {
     /// of the system.
     #[must_use]
     pub fn new(allow_private: bool, ca: Option<PathBuf>) -> Self {
-        Self { allow_private, ca, tls: Arc::default() }
+        Self { allow_private, ca, tls: Arc::default(), pinned: None }
+    }
+
+    /// Connects to `address` for every host, which then only names the certificate: for one of several servers behind
+    /// a name.
+    #[must_use]
+    pub fn pinned_to(self, address: SocketAddr) -> Self {
+        Self { pinned: Some(address), ..self }
     }
 
     /// Connects to a server, with TLS if `is_tls`.
@@ -78,7 +86,12 @@ impl Outbound {
         port: u16,
         is_tls: bool,
     ) -> Result<Box<dyn Connected>, Error> {
-        let socket = open(host, port, self.allow_private).await?;
+        let socket = match self.pinned {
+            Some(address) => {
+                open(&address.ip().to_string(), address.port(), self.allow_private).await?
+            }
+            None => open(host, port, self.allow_private).await?,
+        };
         socket.set_nodelay(true)?;
         if !is_tls {
             return Ok(Box::new(socket));

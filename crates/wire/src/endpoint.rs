@@ -46,6 +46,7 @@ use crate::{
     stream::{Receiver, Sender},
 };
 
+pub use self::transport::dual_stack_socket;
 pub use dispatch::{KIND_TIMEOUT, SERVICE_END_GRACE};
 pub use membership::Membership;
 pub use peer::{OPEN_TIMEOUT, Peer};
@@ -441,7 +442,8 @@ async fn follow(endpoint: Weak<Inner>, files: IdentityFiles, every: Duration) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let paths = [&files.ca, &files.cert, &files.key].map(Clone::clone);
+        let paths = [&files.ca, &files.cert, &files.key].into_iter().chain(&files.renewed);
+        let paths: Vec<_> = paths.cloned().collect();
         let now = tokio::task::spawn_blocking(|| FileVersion::read(paths)).await.ok();
         if now == loaded {
             continue;

@@ -27,7 +27,8 @@ pub const ALPN: &[u8] = b"tidewater/1";
 ///   receipts of moderation; the session registry.
 /// * 8: the catalog of recordings.
 /// * 9: titles of rooms; conversion of audio; renditions that continue at a new home or transcoder; AMF data.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 9 };
+/// * 10: renewal of certificates; self-checks of nodes.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 10 };
 /// The first version whose ledger has the catalog of recordings.
 pub const CATALOG_SINCE: u16 = 8;
 /// The first wire version with values of gifts from the API, updates of counters, erasure from rooms and attendance.

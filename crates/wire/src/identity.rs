@@ -11,11 +11,13 @@
 
 pub mod authority;
 pub mod enrol;
+pub mod validity;
 
 use std::{
+    net::IpAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use rustls::{
@@ -26,7 +28,8 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::{NodeId, hello::ALPN, text_file};
+use self::validity::Validity;
+use crate::{NodeId, credentials::Renewal, hello::ALPN, text_file};
 
 /// Largest certificate or key file read. A chain of ten RSA certificates is some 20 KiB.
 pub const MAX_PEM_BYTES: u64 = 256 << 10;
@@ -40,6 +43,9 @@ pub struct IdentityFiles {
     pub cert: PathBuf,
     /// The node's private key.
     pub key: PathBuf,
+    /// A certificate for the same key that the node has obtained itself; the file need not exist. It is used if it is
+    /// valid and outlasts `cert`, which may be read-only.
+    pub renewed: Option<PathBuf>,
 }
 
 impl IdentityFiles {
@@ -48,13 +54,45 @@ impl IdentityFiles {
     /// # Errors
     /// [`IdentityError`] names the file and what is wrong.
     pub fn load(&self, node: &NodeId) -> Result<Identity, IdentityError> {
-        let sources = Sources {
-            ca: PemSource::read(&self.ca)?,
-            cert: PemSource::read(&self.cert)?,
-            key: PemSource::read(&self.key)?,
+        let load = |cert: &Path| {
+            let (ca, cert) = (PemSource::read(&self.ca)?, PemSource::read(cert)?);
+            Identity::from_sources(node, &Sources { ca, cert, key: PemSource::read(&self.key)? })
         };
-        warn_if_others_can_read(&self.key);
-        Identity::from_sources(node, &sources)
+        let renewed = self.renewed.as_deref().and_then(|renewed| load(renewed).ok());
+        match (load(&self.cert), renewed) {
+            (Ok(given), Some(renewed)) if given.not_after() >= renewed.not_after() => Ok(given),
+            (_, Some(renewed)) => Ok(renewed),
+            (given, None) => given,
+        }
+    }
+
+    /// Whether `cert` has expired.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        let validity = read_pem(&self.cert).ok().and_then(|pem| Validity::of_issued(&pem));
+        validity.is_some_and(|validity| validity.not_after <= SystemTime::now())
+    }
+
+    /// Whether users other than the owner and the group can read the key. Kubernetes grants access by group.
+    #[must_use]
+    pub fn is_key_exposed(&self) -> bool {
+        use std::os::unix::fs::PermissionsExt as _;
+        std::fs::metadata(&self.key).is_ok_and(|key| key.permissions().mode() & 0o007 != 0)
+    }
+
+    /// The request for a successor of `cert`, which may have expired: same key, names and lifetime. Reads files.
+    ///
+    /// # Errors
+    /// [`IdentityError`] names the file and what is wrong.
+    pub fn renewal(&self) -> Result<Renewal, IdentityError> {
+        let (cert, key) = (PemSource::read(&self.cert)?, PemSource::read(&self.key)?);
+        let info = LeafInfo::read(&cert.certificates()?[0])
+            .map_err(|why| IdentityError::BadCertificate { name: cert.name, why })?;
+        let csr = rcgen::KeyPair::from_pem(&String::from_utf8_lossy(&key.pem))
+            .and_then(|key| rcgen::CertificateParams::default().serialize_request(&key))
+            .map_err(|error| IdentityError::BadPem { name: key.name, why: error.to_string() })?;
+        let lifetime_s = info.validity.lifetime().saturating_sub(authority::BACKDATED).as_secs();
+        Ok(Renewal { csr: csr.der().to_vec(), hosts: info.hosts, lifetime_s })
     }
 }
 
@@ -69,7 +107,8 @@ struct Inner {
     roots: Arc<RootCertStore>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    not_after: SystemTime,
+    validity: Validity,
+    ca_not_after: SystemTime,
 }
 
 impl Identity {
@@ -95,7 +134,19 @@ impl Identity {
     /// Expiry of the certificate.
     #[must_use]
     pub fn not_after(&self) -> SystemTime {
-        self.inner.not_after
+        self.inner.validity.not_after
+    }
+
+    /// Validity period of the certificate.
+    #[must_use]
+    pub fn validity(&self) -> Validity {
+        self.inner.validity
+    }
+
+    /// Expiry of the trusted CA that lasts longest.
+    #[must_use]
+    pub fn ca_not_after(&self) -> SystemTime {
+        self.inner.ca_not_after
     }
 
     /// Whether `other` shows the same certificates and trusts the same CA.
@@ -149,8 +200,9 @@ impl Identity {
 
     fn from_sources(node: &NodeId, sources: &Sources) -> Result<Self, IdentityError> {
         let (ca, cert, key) = (&sources.ca, &sources.cert, &sources.key);
-        let mut roots = RootCertStore::empty();
+        let (mut roots, mut ca_not_after) = (RootCertStore::empty(), UNIX_EPOCH);
         for root in ca.certificates()? {
+            ca_not_after = ca_not_after.max(certificate_expiry(&root).unwrap_or(UNIX_EPOCH));
             roots.add(root).map_err(|error| IdentityError::BadCertificate {
                 name: ca.name.clone(),
                 why: error.to_string(),
@@ -174,9 +226,8 @@ impl Identity {
                 expected: node.clone(),
             });
         }
-        let not_after = info.not_after;
-        let inner =
-            Inner { node: node.clone(), roots: Arc::new(roots), chain, key: key_der, not_after };
+        let (node, roots, validity) = (node.clone(), Arc::new(roots), info.validity);
+        let inner = Inner { node, roots, chain, key: key_der, validity, ca_not_after };
         let identity = Self { inner: Arc::new(inner) };
         identity.verify(sources)?;
         Ok(identity)
@@ -227,7 +278,7 @@ impl std::fmt::Debug for Identity {
         // The key must not be printed.
         f.debug_struct("Identity")
             .field("node", &self.inner.node)
-            .field("not_after", &self.inner.not_after)
+            .field("not_after", &self.not_after())
             .finish_non_exhaustive()
     }
 }
@@ -400,7 +451,9 @@ impl PemSource {
 struct LeafInfo {
     /// The first DNS name, if it is a node id.
     node: Option<NodeId>,
-    not_after: SystemTime,
+    /// Its further names and addresses.
+    hosts: Vec<String>,
+    validity: Validity,
 }
 
 impl LeafInfo {
@@ -410,17 +463,23 @@ impl LeafInfo {
         let names = certificate
             .subject_alternative_name()
             .map_err(|error| format!("the names in the certificate cannot be read: {error}"))?;
-        let first = names.and_then(|names| {
-            names.value.general_names.iter().find_map(|name| match name {
-                GeneralName::DNSName(name) => Some(*name),
-                _ => None,
-            })
-        });
-        let seconds = certificate.validity().not_after.timestamp();
-        let since_epoch = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+        let names = names.iter().flat_map(|names| &names.value.general_names);
+        let (mut dns, mut addresses) = (Vec::new(), Vec::new());
+        for name in names {
+            match name {
+                GeneralName::DNSName(name) => dns.push((*name).to_owned()),
+                GeneralName::IPAddress(bytes) => {
+                    let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                    let address = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                    addresses.extend(address.map(|address| address.to_string()));
+                }
+                _ => {}
+            }
+        }
         Ok(Self {
-            node: first.and_then(|name| NodeId::new(name).ok()),
-            not_after: UNIX_EPOCH + since_epoch,
+            node: dns.first().and_then(|name| NodeId::new(name).ok()),
+            hosts: dns.into_iter().skip(1).chain(addresses).collect(),
+            validity: Validity::of(&certificate),
         })
     }
 }
@@ -430,7 +489,7 @@ impl LeafInfo {
 /// # Errors
 /// The reason why it cannot be read.
 pub fn certificate_expiry(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
-    LeafInfo::read(certificate).map(|info| info.not_after)
+    LeafInfo::read(certificate).map(|info| info.validity.not_after)
 }
 
 fn read_pem(path: &Path) -> Result<Vec<u8>, IdentityError> {
@@ -447,20 +506,11 @@ fn read_pem(path: &Path) -> Result<Vec<u8>, IdentityError> {
     Ok(text_file::pem(pem))
 }
 
-fn warn_if_others_can_read(key: &Path) {
-    use std::os::unix::fs::PermissionsExt;
-    if let Ok(metadata) = std::fs::metadata(key)
-        && metadata.permissions().mode() & 0o077 != 0
-    {
-        tracing::warn!(path = %key.display(), "other users can read the node's private key; chmod 600");
-    }
-}
-
 /// The usual refusals in an operator's words.
 fn describe(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the certificate has expired; make a new one"
+            "the certificate has expired; create a new one with tidewater certs node --replace"
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "the certificate is not valid yet; is this machine's clock right?"

@@ -27,6 +27,7 @@
 pub mod audience;
 pub mod contribute;
 pub mod control;
+pub mod credentials;
 pub mod egress;
 pub mod endpoint;
 pub mod error;

@@ -153,7 +153,15 @@ pub enum NodeRequest {
         /// At most [`MAX_ROOMS`].
         rooms: Vec<RoomId>,
     },
+    /// Asks for the node's self-check. Of nodes that speak wire version [`CHECKUP_SINCE`].
+    Checkup {
+        /// Key for the fingerprints of secrets.
+        salt: u64,
+    },
 }
+
+/// The wire version from which nodes respond to [`NodeRequest::Checkup`].
+pub const CHECKUP_SINCE: u16 = 10;
 
 /// The response to a [`NodeRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -251,6 +259,11 @@ pub enum NodeResponse {
     TitledRooms {
         /// State and title of each room, in the order of the request.
         rooms: Vec<(Option<RoomInfo>, Option<String>)>,
+    },
+    /// To [`NodeRequest::Checkup`].
+    Checkup {
+        /// The `NodeCheckup` of the HTTP API.
+        json: String,
     },
 }
 

@@ -21,6 +21,7 @@
 /// | 13 Transcode | home | both | a room's video to a transcoder, and one rendition back |
 /// | 14 LedgerCopy | next ledger node | both | a request to seal the SQLite ledger, then a copy of it |
 /// | 15 ConvertAudio | ingest | both | a push's audio to a transcoder, and AAC back |
+/// | 16 Credentials | any | both | a request for a certificate to a control node, and its response |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -41,11 +42,12 @@ pub enum StreamKind {
     Transcode = 13,
     LedgerCopy = 14,
     ConvertAudio = 15,
+    Credentials = 16,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -62,6 +64,7 @@ impl StreamKind {
         Self::Transcode,
         Self::LedgerCopy,
         Self::ConvertAudio,
+        Self::Credentials,
     ];
 
     /// The byte on the wire.
@@ -102,6 +105,7 @@ impl StreamKind {
             Self::Transcode => "transcode",
             Self::LedgerCopy => "ledger_copy",
             Self::ConvertAudio => "convert_audio",
+            Self::Credentials => "credentials",
         }
     }
 }
@@ -122,7 +126,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(16), None);
+        assert_eq!(StreamKind::from_byte(17), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

@@ -154,7 +154,9 @@ pub(crate) fn readyz(app: &App) -> Reply {
 /// The RTMP server that publishers push to, as an encoder wants it.
 fn push_url(app: &App, caller: &Caller<'_>) -> Option<String> {
     match app.config.push.as_ref()? {
-        PushTarget::Host(host) => Some(format!("rtmp://{host}/{DEFAULT_APP}")),
+        PushTarget::Host(host) => {
+            Some(format!("{}://{host}/{DEFAULT_APP}", app.config.settings.push_scheme()))
+        }
         PushTarget::Port(port) => {
             let here = app.proxies.base_url(
                 caller.conn.peer().ip(),

@@ -20,13 +20,13 @@ use futures_util::FutureExt;
 use http::StatusCode;
 use overload::{Descriptor, Overloaded, Resource};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 use transport::certificate::Certificate;
-use transport::proxy_header;
 use transport::socket::{ConnectionGuard, Transport};
+use transport::{listen, proxy_header};
 use wire::control::Network;
 
 use super::connection::{Protocols, serve_http1, serve_http2};
@@ -37,8 +37,6 @@ use crate::metrics::Refusal;
 use crate::server::Server;
 pub(crate) use turned::Turned;
 
-/// Connections the kernel keeps for us; capped by `net.core.somaxconn`.
-const BACKLOG: u32 = 4096;
 /// Pause after an accept error such as "too many open files".
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Least interval between two such log lines.
@@ -62,14 +60,6 @@ pub(crate) struct Listener {
     pub(crate) protocols: Arc<Protocols>,
 }
 
-/// Opens the viewer port.
-pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
-}
-
 impl Listener {
     /// Accepts from `tcp` until the node drains. Dropping `tcp` then refuses new connections.
     pub(crate) async fn run(self, tcp: TcpListener) {
@@ -79,7 +69,9 @@ impl Listener {
         loop {
             let permit = Arc::clone(&this.permits).acquire_owned();
             let Some(Ok(permit)) = drain.run_until_cancelled(permit).await else { return };
-            let Some(accepted) = drain.run_until_cancelled(tcp.accept()).await else { return };
+            let Some(accepted) = drain.run_until_cancelled(listen::accept(&tcp)).await else {
+                return;
+            };
             match accepted {
                 Ok((tcp, peer)) if this.app.config.admission.classify(&tcp) >= Descriptor::Last => {
                     this.refuse_for_files(tcp, peer);

@@ -99,8 +99,8 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        let mut access = auth::Access::default();
-        access.keyring.add_secret(None, SECRET).unwrap();
+        let access = auth::Access::default();
+        access.keyring.set_secrets([SECRET]).unwrap();
         let (access, webhooks, events) = (Arc::new(access), Arc::default(), Arc::default());
         let (hooks, tracker) = (backend(&webhooks).await, tracker(&events));
         let house = House::with(|config| {

@@ -80,7 +80,7 @@ impl Server {
         let (sender, opened) = mpsc::channel(16);
         let rooms = Arc::new(Rooms { opened: sender });
         let config = Config { listen: "127.0.0.1:0".parse().unwrap(), ..config };
-        let listener = Listener::bind(config, rooms, Arc::clone(&metrics)).await.unwrap();
+        let listener = Listener::bind(config, rooms, Arc::clone(&metrics)).unwrap();
         let address = listener.local_addr().unwrap();
         let (draining, shutdown) = (listener.draining(), CancellationToken::new());
         let running = tokio::spawn(listener.run(shutdown.clone()));

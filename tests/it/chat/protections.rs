@@ -19,7 +19,8 @@ use crate::fixtures::places::{Place, lay_out};
 pub(crate) async fn older_control_node(place: &Place, control: &Place) -> Result<Client> {
     let (id, certs) = (NodeId::new(place.id)?, place.config.with_file_name("certs"));
     let (cert, key) = (certs.join(format!("{id}.pem")), certs.join(format!("{id}.key")));
-    let identity = IdentityFiles { ca: certs.join("ca.pem"), cert, key }.load(&id)?;
+    let identity =
+        IdentityFiles { ca: certs.join("ca.pem"), cert, key, renewed: None }.load(&id)?;
     let (roles, region, addr) = (Roles::CONTROL, Region::default(), place.at(7400));
     let hello = Hello {
         wire: WIRE_VERSIONS,

@@ -43,6 +43,7 @@ impl Grey {
         let certs = place.config.with_file_name("certs");
         let file = |name: String| certs.join(name);
         let files = IdentityFiles {
+            renewed: None,
             ca: file("ca.pem".to_owned()),
             cert: file(format!("{}.pem", place.id)),
             key: file(format!("{}.key", place.id)),

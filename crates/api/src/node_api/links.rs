@@ -25,7 +25,7 @@ use crate::view::{Link, Links, MissingNode, MissingReason};
 /// Nodes that are asked at a time; further ones wait.
 const MAX_REQUESTS: usize = 256;
 /// Time limit for all nodes together.
-const GATHER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const GATHER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after the last call for which its connections stay open: longer than the console's refresh interval.
 const LINGER: Duration = Duration::from_secs(30);
 /// Steps in which queue delay and loss are compared, so that noise does not decide the order.
@@ -48,7 +48,7 @@ impl Survey {
     }
 
     /// Closes the connections [`LINGER`] from now, and not at the time that an earlier call has set.
-    fn postpone_closing(&self) {
+    pub(super) fn postpone_closing(&self) {
         let (mut closing, connections) = (JoinSet::new(), self.connections.clone());
         closing.spawn(async move {
             sleep(LINGER).await;
@@ -88,6 +88,35 @@ impl NodeApi {
         Links { links: links.collect(), total, missing }
     }
 
+    /// Sends `request` to another node that speaks the wire version `since`; to one that is down only if `is_wanted`.
+    pub(super) async fn survey(
+        &self,
+        node: &NodeInfo,
+        is_wanted: bool,
+        since: u16,
+        request: &NodeRequest,
+    ) -> Result<NodeResponse, MissingReason> {
+        let (id, addr) = (&node.spec.id, node.spec.addr);
+        if node.state == NodeState::Down && !is_wanted {
+            // Dialling it would delay every call for as long as the node is in the table.
+            return Err(MissingReason::Down);
+        }
+        let Inner { links, survey, .. } = &*self.inner;
+        let _permit = survey.requests.acquire().await;
+        let unreachable = |error| {
+            tracing::debug!(node = %id, %error, "no report from node");
+            MissingReason::Unreachable
+        };
+        let peer = match links.connected(id) {
+            Some(peer) => peer,
+            None => survey.connections.get(id, addr).await.map_err(unreachable)?,
+        };
+        if peer.version() < since {
+            return Err(MissingReason::OlderRelease);
+        }
+        exchange(&peer, request, RESPONSE_TIMEOUT).await.map_err(unreachable)
+    }
+
     /// The worst links from `node`, and the number of all of them.
     async fn links_of(
         &self,
@@ -95,29 +124,13 @@ impl NodeApi {
         only: Option<&NodeId>,
         limit: u16,
     ) -> Result<(Vec<LinkStats>, u32), MissingReason> {
-        let (id, addr) = (&node.spec.id, node.spec.addr);
+        let id = &node.spec.id;
         let to = only.filter(|only| *only != id);
         let response = if *id == self.inner.node {
             self.inner.own_links(to, limit)
-        } else if node.state == NodeState::Down && only != Some(id) {
-            // Dialling it would delay every call for as long as the node is in the table.
-            return Err(MissingReason::Down);
         } else {
-            let Inner { links, survey, .. } = &*self.inner;
-            let _permit = survey.requests.acquire().await;
-            let unreachable = |error| {
-                tracing::debug!(node = %id, %error, "no links from node");
-                MissingReason::Unreachable
-            };
-            let peer = match links.connected(id) {
-                Some(peer) => peer,
-                None => survey.connections.get(id, addr).await.map_err(unreachable)?,
-            };
-            if peer.version() < LINKS_SINCE {
-                return Err(MissingReason::OlderRelease);
-            }
             let request = NodeRequest::Links { to: to.cloned(), limit };
-            exchange(&peer, &request, RESPONSE_TIMEOUT).await.map_err(unreachable)?
+            self.survey(node, only == Some(id), LINKS_SINCE, &request).await?
         };
         match response {
             NodeResponse::Links { links, total } => Ok((links, total)),

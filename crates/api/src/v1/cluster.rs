@@ -8,7 +8,7 @@ mod settings;
 mod status;
 mod upgrade;
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use auth::AdminScope::{Cluster, Read};
 use axum::{
@@ -17,12 +17,14 @@ use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
 };
+use config::{Config, Role};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use wire::{
     NodeId,
-    identity::enrol::{Fingerprint, JoinToken},
+    control::Roles,
+    identity::enrol::{Fingerprint, Invitation, JoinToken},
 };
 
 use super::{
@@ -39,7 +41,7 @@ const MAX_JOIN_TTL_S: u32 = 7 * 86_400;
 
 pub(super) fn routes() -> Routes {
     router!("Cluster":
-        status, links, nodes, transfer_leader, add_member, backup, create_token, remove_node, drain, undo_drain)
+        status, links, checkup, nodes, transfer_leader, add_member, backup, create_token, remove_node, drain, undo_drain)
         .merge(ledger::routes())
         .merge(settings::routes())
         .merge(upgrade::routes())
@@ -102,6 +104,14 @@ async fn links(
         return Err(Problem::not_found(detail).with_code("unknown_node"));
     }
     Ok(Json(state.node_api.links(&table, only.as_ref(), limit).await))
+}
+
+/// Get each node's self-check: readiness, certificates, limits and backups. `tidewater doctor` evaluates it.
+#[utoipa::path(get, path = "/cluster/checkup", security(("bearer" = [Read])),
+    responses((status = 200, body = view::Checkup)))]
+async fn checkup(State(state): State<AdminState>) -> Json<view::Checkup> {
+    let table = state.client.nodes().borrow().clone();
+    Json(state.node_api.checkup(&table).await)
 }
 
 /// List nodes with their roles, state and load.
@@ -186,23 +196,42 @@ async fn create_token(
         Ok(Err(error)) => return Err(Problem::unavailable(format!("cluster.ca: {error}"))),
         Err(_) => return Err(Problem::unavailable("cluster.ca could not be read")),
     };
-    let ttl = Duration::from_secs(u64::from(new.ttl_s));
-    let ::cluster::NewKey { id, key } =
-        control(state.client.create_join_token(node.as_ref(), ttl)).await?;
-    let only = node.as_ref().map(tracing::field::display);
-    tracing::info!(token = %id, node = only, ttl_s = new.ttl_s, "join token created");
-    let token = JoinToken { id, secret: key, ca }.to_string();
     // Only a node that signs can say where: its own QUIC address, by TCP.
-    let join = match &config.cluster.ca_key {
-        Some(_) => {
-            let nodes = state.client.nodes();
-            let row = nodes.borrow().get(state.client.node()).map(|row| row.spec.addr);
-            row.map(|address| address.to_string())
-        }
-        None => None,
-    };
+    let own = state.client.nodes().borrow().get(state.client.node()).map(|row| row.spec.addr);
+    let join = own.filter(|_| config.cluster.ca_key.is_some());
+    let invitation = invitation(&config, join, &new.roles)?;
+    let (ttl, roles) = (Duration::from_secs(u64::from(new.ttl_s)), invitation.map(|it| it.roles));
+    let ::cluster::NewKey { id, key } =
+        control(state.client.create_join_token(node.as_ref(), roles, ttl)).await?;
+    let only = node.as_ref().map(tracing::field::display);
+    let roles = roles.map(tracing::field::debug);
+    tracing::info!(token = %id, node = only, roles, ttl_s = new.ttl_s, "join token created");
+    let token = JoinToken { id, secret: key, ca, invitation }.to_string();
+    let join = join.map(|address| address.to_string());
     let made = view::CreatedJoinToken { token, ttl_s: new.ttl_s, join };
     Ok((StatusCode::CREATED, Json(made)).into_response())
+}
+
+/// What a token of this node, which signs at `address`, permits beyond a certificate.
+fn invitation(
+    config: &Config,
+    address: Option<SocketAddr>,
+    roles: &[view::NodeRole],
+) -> ApiResult<Option<Invitation>> {
+    let wanted = Role::set(roles.iter().copied().map(Role::from));
+    match (config.cluster.managed, config.cluster.ca_key.is_some(), address) {
+        (true, true, Some(address)) => Ok(Some(Invitation {
+            roles: if roles.is_empty() { Roles::EDGE } else { wanted },
+            address,
+        })),
+        (true, true, None) => Err(Problem::unavailable("this node has not joined its cluster yet")),
+        _ if roles.is_empty() => Ok(None),
+        _ => {
+            let why =
+                "roles: create the token on a control node with cluster.managed and cluster.ca_key";
+            Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"))
+        }
+    }
 }
 
 /// Remove a node permanently.

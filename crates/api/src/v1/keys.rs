@@ -17,7 +17,7 @@ use wire::{
 };
 
 use super::{
-    ApiResult, Page, Routes, control, json, limit, next_page, optional_json, page, push_host,
+    ApiResult, Page, Routes, control, json, limit, next_page, optional_json, page, push_server,
     room_id, router,
 };
 use crate::{
@@ -64,10 +64,10 @@ async fn create(
 ) -> ApiResult<Response> {
     let new: view::NewKey = json(&headers, &body)?;
     let room = room_id(&new.room)?;
-    let (terms, host) = (terms(&new.terms)?, push_host(&state, &headers).await?);
+    let (terms, server) = (terms(&new.terms)?, push_server(&state, &headers).await?);
     let key = control(state.client.store_key(&room, terms, None)).await?;
     tracing::info!(%room, key = %key.id, "publish key created");
-    Ok(created(&host, &room, key))
+    Ok(created(&server, &room, key))
 }
 
 /// Replace a publish key with a new one that has the same restrictions.
@@ -94,10 +94,10 @@ async fn rotate(
     let room = found.info.room;
     // The time that was the old key's end is the new one's, unless it is over.
     let terms = KeyTerms { once: false, ..found.terms };
-    let host = push_host(&state, &headers).await?;
+    let server = push_server(&state, &headers).await?;
     let key = control(state.client.store_key(&room, terms, Some((old, overlap_s)))).await?;
     tracing::info!(%room, key = %key.id, replaces = %old, overlap_s, "publish key rotated");
-    Ok(created(&host, &room, key))
+    Ok(created(&server, &room, key))
 }
 
 /// Revoke a publish key.
@@ -113,9 +113,9 @@ async fn revoke(State(state): State<AdminState>, Path(id): Path<String>) -> ApiR
 }
 
 /// Nothing may fail once the key is stored: its secret would be lost.
-fn created(host: &str, room: &RoomId, made: ::cluster::NewKey) -> Response {
+fn created(server: &str, room: &RoomId, made: ::cluster::NewKey) -> Response {
     let ::cluster::NewKey { id, key } = made;
-    let push_url = format!("rtmp://{host}/{room}?token={key}");
+    let push_url = format!("{server}/{room}?token={key}");
     let created = view::CreatedKey { id: id.to_string(), room: room.to_string(), key, push_url };
     let subject = Subject(format!("{room} {id}"));
     (StatusCode::CREATED, Extension(subject), Json(created)).into_response()

@@ -20,8 +20,8 @@ use wire::{
 
 use super::tokens::{self, Holder, sign_token};
 use super::{
-    ApiResult, Routes, control, obs, optional_json, push_host, pushes, reachable_address, room_of,
-    router,
+    ApiResult, Routes, control, obs, optional_json, push_server, pushes, reachable_address,
+    room_of, router,
 };
 use crate::{AdminState, problem::Problem, view};
 use config::{Config, PublishPolicy};
@@ -62,7 +62,7 @@ async fn open(
     opened.forbidden = pushes::forbidden(&state, &room);
     // Apps pass the answer on: a viewer must not find a way to push in it.
     if wanted.role.as_deref() == Some("host") || wanted.push_ttl_s.is_some() {
-        let push = format!("rtmp://{}/{room}", push_host(&state, &headers).await?);
+        let push = format!("{}/{room}", push_server(&state, &headers).await?);
         add_push(&mut opened, &config, &room, &push, &base, &wanted, push_until_s)?;
     } else {
         let what = "no push_url: for a streamer, send \"role\":\"host\" with a user, or push_ttl_s";
@@ -227,8 +227,8 @@ async fn home(state: &AdminState, room: &RoomId, open: bool) -> ApiResult<Option
 /// Base URL for viewers, without a slash at its end.
 async fn viewer_base(state: &AdminState, headers: &HeaderMap) -> ApiResult<String> {
     let config = state.config.borrow().clone();
-    if let Some(url) = config.public.http.as_ref().or(config.http.advertise.as_ref()) {
-        return Ok(url.trim_end_matches('/').to_owned());
+    if let Some(url) = config.viewer_url() {
+        return Ok(url);
     }
     if let Some(http) = state.http {
         let scheme = if config.http.tls().is_some() { "https" } else { "http" };
@@ -242,7 +242,7 @@ async fn viewer_base(state: &AdminState, headers: &HeaderMap) -> ApiResult<Strin
     let named = up.filter_map(|node| node.info.spec.viewer_urls.first()).next();
     named.map(|url| url.trim_end_matches('/').to_owned()).ok_or_else(|| {
         Problem::unavailable(
-            "no edge says where viewers reach it: set public.http or http.advertise",
+            "no edge says where viewers reach it: set public.host, public.http or http.advertise",
         )
     })
 }

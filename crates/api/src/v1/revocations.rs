@@ -115,8 +115,8 @@ async fn authorize(state: &AdminState, caller: &Principal, on: &DenialTarget) ->
     if caller.has_scope(Cluster) {
         return Ok(());
     }
-    let secret = state.config.borrow().admin.token.clone();
-    let is_api_token = secret.is_some_and(|secret| auth::is_admin_id(id, secret.reveal()))
+    let admin = state.config.borrow().admin.clone();
+    let is_api_token = admin.tokens().any(|secret| auth::is_admin_id(id, secret.reveal()))
         || control(state.client.api_tokens(0)).await?.iter().any(|claims| claims.id == *id);
     if is_api_token { Err(guard::missing_scope(Cluster)) } else { Ok(()) }
 }

@@ -208,8 +208,8 @@ mod tests {
     const NOW_S: u64 = 1_000_000;
 
     fn access() -> Access {
-        let mut keyring = Keyring::new(Requirements::default());
-        keyring.add_secret(None, SECRET).unwrap();
+        let keyring = Keyring::new(Requirements::default());
+        keyring.set_secrets([SECRET]).unwrap();
         Access { keyring, ..Access::default() }
     }
 

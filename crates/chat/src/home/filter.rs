@@ -28,7 +28,7 @@ impl Filter {
     #[must_use]
     pub fn new(list: &str) -> Self {
         let (mut phrases, mut whole, mut left_out) = (Vec::new(), Vec::new(), 0);
-        for line in list.lines().map(str::trim) {
+        for line in list.split(['\n', '\r']).map(str::trim) {
             let (phrase, is_whole) = match line.strip_prefix('=') {
                 Some(phrase) => (phrase.trim(), true),
                 None => (line, false),

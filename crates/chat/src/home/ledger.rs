@@ -85,6 +85,11 @@ pub trait Shop: Debug + Send + Sync + 'static {
     /// # Errors
     /// The reason why it is no order for this gift, or no longer.
     fn check(&self, gift: &Gift, now_unix_ms: u64) -> Result<Paid, String>;
+
+    /// Whether it has a key to verify orders with.
+    fn has_key(&self) -> bool {
+        true
+    }
 }
 
 /// Content of a shop's order.

@@ -26,10 +26,8 @@ pub(super) fn access(
     let auth = &config.auth;
     let requirements =
         Requirements { issuer: auth.issuer.clone(), audience: auth.audience.clone() };
-    let mut keyring = Keyring::new(requirements);
-    if let Some(secret) = &auth.token_secret {
-        keyring.add_secret(None, secret.reveal().as_bytes()).context("auth.token_secret")?;
-    }
+    let keyring = Keyring::new(requirements);
+    keyring.set_secrets(auth.token_secrets()).context("auth.token_secret")?;
     let (push, play) = (auth.tx_push().keys(*auth.tx_grace), auth.tx_play().keys(*auth.tx_grace));
     let access = Arc::new(Access { keyring, push, play, signs_app: auth.tx_signs_app, denylist });
     let source = match (&auth.jwks, &auth.jwks_url) {

@@ -1,5 +1,4 @@
-//! Addresses of nodes: resolving those of the control nodes, response out the own one, and looking again when they
-//! fail.
+//! Addresses of nodes: resolving those of the control nodes, finding the own one, and looking again when they fail.
 //!
 //! In: names from the configuration, the cluster's node table. Out: socket addresses. Asks the resolver and the
 //! routing table, sends nothing.
@@ -12,13 +11,14 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use cluster::NodeTable;
+use cluster::{Client, NodeTable};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
+use tokio_util::task::AbortOnDropHandle;
 use wire::{NodeId, links::Addresses};
 
 use super::Plan;
@@ -32,6 +32,11 @@ const RESOLVE_EVERY: Duration = Duration::from_secs(1);
 const FRESH_FOR: Duration = Duration::from_secs(1);
 /// Longest a dial waits for the resolver. Its answer is kept for the next dial.
 const LOOKUP_TIME: Duration = Duration::from_millis(400);
+
+/// Interval at which the node's own name is resolved again.
+const OWN_CHECK_EVERY: Duration = Duration::from_secs(15);
+/// Subject of the fault of an own name that leads elsewhere.
+pub(super) const NAME: &str = "address";
 
 /// Further addresses of nodes, for when the given one fails: for those of `cluster.control` the ones their names
 /// resolve to now, then the address in the node table.
@@ -117,12 +122,51 @@ pub(super) async fn find(
     plan: &Plan,
     bound: SocketAddr,
 ) -> anyhow::Result<(Vec<(NodeId, SocketAddr)>, SocketAddr)> {
-    let mut control = resolve_all(&plan.control, &plan.id).await?;
-    let own = advertised(plan, bound, &control).await?;
+    let mut control = resolve_all(&plan.control, &plan.id, bound).await?;
+    let mut own = advertised(plan, bound, &control).await?;
+    // Debian resolves a host's own name to 127.0.1.1.
+    let mut others = control.iter().map(|(_, address)| *address);
+    let remote = others.find(|other| !other.ip().is_loopback() && !other.ip().is_unspecified());
+    if own.ip().is_loopback()
+        && own_name(plan).is_some()
+        && let Some(ip) = remote.and_then(|remote| route_to(remote).ok())
+    {
+        own.set_ip(ip);
+        control.iter_mut().filter(|(id, _)| *id == plan.id).for_each(|(_, address)| *address = own);
+    }
     if control.is_empty() {
         control.push((plan.id.clone(), own));
     }
     Ok((control, own))
+}
+
+/// The `host:port` from which this node takes its address, if the host is a name.
+fn own_name(plan: &Plan) -> Option<&str> {
+    let listed = plan.control.iter().find(|node| node.id == plan.id).map(|node| &node.address);
+    let own = plan.advertise.as_ref().or(listed)?;
+    own.parse::<SocketAddr>().is_err().then_some(own)
+}
+
+/// Reports a fault while the node's name does not resolve to `own`, as when DNS was stale at its start.
+pub(super) fn watch_own(
+    plan: &Plan,
+    own: SocketAddr,
+    client: &Client,
+) -> Option<AbortOnDropHandle<()>> {
+    let (name, client) = (own_name(plan)?.to_owned(), client.clone());
+    Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(OWN_CHECK_EVERY).await;
+            let found: Vec<_> =
+                tokio::net::lookup_host(&name).await.into_iter().flatten().collect();
+            let other =
+                found.iter().find(|address| !address.ip().is_loopback() && !found.contains(&own));
+            let fault = other.map(|other| {
+                format!("it advertises {own}, but {name} now resolves to {other}; restart the node")
+            });
+            client.report_fault(NAME, fault.as_deref());
+        }
+    })))
 }
 
 /// Resolves the list of control nodes. The own entry must have an address, or any entry where this node is not
@@ -134,11 +178,12 @@ pub(super) async fn find(
 async fn resolve_all(
     control: &[ControlNode],
     me: &NodeId,
+    bound: SocketAddr,
 ) -> anyhow::Result<Vec<(NodeId, SocketAddr)>> {
     let is_listed = control.iter().any(|node| node.id == *me);
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     loop {
-        let found = join_all(control.iter().map(|node| lookup(&node.address))).await;
+        let found = join_all(control.iter().map(|node| lookup(&node.address, bound))).await;
         let is_enough = control.is_empty()
             || control
                 .iter()
@@ -174,10 +219,10 @@ fn unresolved(name: &str) -> SocketAddr {
 }
 
 /// Resolves `host:port`, again and again for [`RESOLVE_TIMEOUT`].
-async fn resolve(name: &str) -> anyhow::Result<SocketAddr> {
+async fn resolve(name: &str, bound: SocketAddr) -> anyhow::Result<SocketAddr> {
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     loop {
-        match lookup(name).await {
+        match lookup(name, bound).await {
             Ok(address) => return Ok(address),
             Err(error) if Instant::now() >= deadline => return Err(error),
             Err(error) => {
@@ -188,9 +233,19 @@ async fn resolve(name: &str) -> anyhow::Result<SocketAddr> {
     }
 }
 
-async fn lookup(name: &str) -> anyhow::Result<SocketAddr> {
-    let found = tokio::net::lookup_host(name).await.context("cannot resolve the name")?.next();
-    found.context("the name has no address")
+async fn lookup(name: &str, bound: SocketAddr) -> anyhow::Result<SocketAddr> {
+    let found = tokio::net::lookup_host(name).await.context("cannot resolve the name")?;
+    best(found, bound).context("the name has no address")
+}
+
+/// The first of the addresses that a socket at `bound` can use; loopback only if it listens there or there is no other.
+fn best(found: impl Iterator<Item = SocketAddr>, bound: SocketAddr) -> Option<SocketAddr> {
+    found.min_by_key(|address| {
+        (
+            address.is_ipv6() && bound.is_ipv4(),
+            address.ip().is_loopback() != bound.ip().is_loopback(),
+        )
+    })
 }
 
 /// The address at which this node is reached: as configured, else its own entry in the list of control nodes, else
@@ -204,7 +259,7 @@ async fn advertised(
     control: &[(NodeId, SocketAddr)],
 ) -> anyhow::Result<SocketAddr> {
     if let Some(advertise) = &plan.advertise {
-        return resolve(advertise).await.context("cluster.advertise");
+        return resolve(advertise, bound).await.context("cluster.advertise");
     }
     if let Some((_, address)) = control.iter().find(|(id, _)| *id == plan.id) {
         return Ok(*address);
@@ -227,7 +282,7 @@ async fn advertised(
 }
 
 /// The local address from which packets to `target` leave. Connecting a UDP socket sends nothing.
-fn route_to(target: SocketAddr) -> std::io::Result<std::net::IpAddr> {
+pub(crate) fn route_to(target: SocketAddr) -> std::io::Result<std::net::IpAddr> {
     let any: SocketAddr = match target {
         SocketAddr::V4(_) => ([0, 0, 0, 0], 0).into(),
         SocketAddr::V6(_) => (std::net::Ipv6Addr::UNSPECIFIED, 0).into(),
@@ -235,4 +290,22 @@ fn route_to(target: SocketAddr) -> std::io::Result<std::net::IpAddr> {
     let socket = UdpSocket::bind(any)?;
     socket.connect(target)?;
     Ok(socket.local_addr()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usable_address_of_a_name_is_chosen() {
+        for (found, bound, expected) in [
+            (["[2001:db8::1]:1", "10.0.0.1:1"], "0.0.0.0:1", "10.0.0.1:1"),
+            (["[2001:db8::1]:1", "10.0.0.1:1"], "[::]:1", "[2001:db8::1]:1"),
+            (["127.0.1.1:1", "10.0.0.1:1"], "0.0.0.0:1", "10.0.0.1:1"),
+            (["[::1]:1", "127.0.0.1:1"], "127.0.0.1:1", "127.0.0.1:1"),
+        ] {
+            let found = found.into_iter().map(|address| address.parse().unwrap());
+            assert_eq!(best(found, bound.parse().unwrap()).unwrap().to_string(), expected);
+        }
+    }
 }

@@ -19,8 +19,7 @@ use crate::{
 
 /// Address for publishers, as far as this node knows.
 fn push_target(plan: &Plan, config: &Config, origin: Option<&Origin>) -> Option<edge::PushTarget> {
-    let advertised = config.rtmp.advertise.as_ref();
-    let advertised = advertised.map(|address| edge::PushTarget::Host(address.to_string()));
+    let advertised = config.push_address().map(edge::PushTarget::Host);
     let port = origin.map(|origin| origin.rtmp().rtmp_addr().port()).or(plan.push_port);
     advertised.or(port.map(edge::PushTarget::Port))
 }

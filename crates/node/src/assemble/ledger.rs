@@ -16,9 +16,10 @@ use chat::home::ledger::{
     self, Answer, AudienceStats, Committed, EventKind as Kind, Gift, LedgerError, MAX_UNMARKED,
     Paid, Place, Shop,
 };
-use events::order::{ExpectedGift, ShopKey};
+use events::order::ExpectedGift;
 use events::{Client, ClientConfig, LedgerService, Metrics, Recorder, RecorderTask, Store};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::events::{
@@ -159,25 +160,29 @@ impl Ledger {
     }
 }
 
-/// The verifier of a shop's orders, if one has a key.
+/// The verifier of a shop's orders, by the keys in force.
 #[must_use]
-pub fn shop(config: &Config) -> Option<Arc<dyn Shop>> {
-    let key = ShopKey::new(config.room.shop_key.as_ref()?.reveal().as_bytes())?;
-    Some(Arc::new(SignedOrders { key }))
+pub fn shop(settings: watch::Receiver<Arc<Config>>) -> Arc<dyn Shop> {
+    Arc::new(SignedOrders { settings })
 }
 
 /// Orders that carry a shop's signature.
 #[derive(Debug)]
 struct SignedOrders {
-    key: ShopKey,
+    settings: watch::Receiver<Arc<Config>>,
 }
 
 impl Shop for SignedOrders {
+    fn has_key(&self) -> bool {
+        self.settings.borrow().room.shop_key.is_some()
+    }
+
     fn check(&self, gift: &Gift, now_unix_ms: u64) -> Result<Paid, String> {
+        let key = self.settings.borrow().room.shop_keys().ok_or("room.shop_key is not set")?;
         let wanted =
             ExpectedGift { room: &gift.room, user: &gift.uid, gift: &gift.gift, count: gift.count };
         let order =
-            self.key.check(gift.order.as_deref().unwrap_or_default(), wanted, now_unix_ms / 1000);
+            key.check(gift.order.as_deref().unwrap_or_default(), wanted, now_unix_ms / 1000);
         order
             .map(|order| Paid { order: order.id, value: order.value })
             .map_err(|error| error.to_string())

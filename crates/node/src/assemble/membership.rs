@@ -62,6 +62,7 @@ pub(super) fn join(
 /// Adds the conditions and warnings that follow from the cluster's facts.
 pub(super) fn add_conditions(
     plan: &Plan,
+    config: &Config,
     endpoint: &Endpoint,
     control: Option<&Control>,
     client: &Client,
@@ -93,12 +94,14 @@ pub(super) fn add_conditions(
         let (node, lineage) = stranger.membership().stranger()?;
         Some(format!("{node} has connected, and belongs to another cluster, {lineage}"))
     }));
-    let listed: Vec<_> = plan.control.iter().map(|node| node.id.clone()).collect();
+    // After a disk loss, a managed node joins again and gets the current list.
+    let listed = plan.control.iter().map(|node| node.id.clone());
+    let listed: Option<Vec<_>> = (!config.cluster.managed).then(|| listed.collect());
     let (client, id) = (client.clone(), plan.id.clone());
-    facts.add_warnings(Box::new(move || warnings(&client, &id, &listed)));
+    facts.add_warnings(Box::new(move || warnings(&client, &id, listed.as_deref())));
 }
 
-fn warnings(client: &Client, id: &NodeId, listed: &[NodeId]) -> Vec<String> {
+fn warnings(client: &Client, id: &NodeId, listed: Option<&[NodeId]>) -> Vec<String> {
     let mut warnings: Vec<_> = client.faults().into_iter().map(|(_, fault)| fault).collect();
     let differences = client.differences();
     if !differences.is_empty() {
@@ -109,6 +112,7 @@ fn warnings(client: &Client, id: &NodeId, listed: &[NodeId]) -> Vec<String> {
     }
     let Some(facts) = client.facts().borrow().clone() else { return warnings };
     warnings.extend(lost_ledger(client, &facts));
+    let Some(listed) = listed else { return warnings };
     let is_listed = |node: &NodeId| listed.contains(node) || listed.is_empty() && node == id;
     let unlisted: Vec<_> = facts.voters.iter().filter(|(node, _)| !is_listed(node)).collect();
     if let Some((node, _)) = unlisted.first() {

@@ -7,7 +7,7 @@ use origin::{
     rtmp_server::{self, Tls},
 };
 
-use super::ledger::{self, Ledger};
+use super::ledger;
 use super::{Plan, RoleParts, certificate, in_use};
 use crate::{
     config::{Config, Problems, Role},
@@ -26,14 +26,14 @@ pub(super) async fn start(
     if !plan.roles.contains(&Role::Origin) {
         return Ok(None);
     }
-    let RoleParts { client, rules, links, tracer, ledger, metrics, admission, .. } = parts;
+    let RoleParts { client, rules, links, tracer, metrics, admission, .. } = parts;
     let origin = origin::Config {
         rtmp: rtmp_config(config, *config.rtmp.listen, parts)?,
         settings: parts.settings.subscribe(),
         slate: config.slate().map_err(|problem| Problems(vec![problem]))?,
         access: Arc::clone(&rules.access),
         limits: Arc::clone(&rules.limits),
-        rooms: chat_config(config, ledger),
+        rooms: chat_config(config, parts),
         region: plan.region.clone(),
         hooks: rules.hooks.clone(),
         tracer: tracer.clone(),
@@ -80,10 +80,11 @@ pub(super) fn named(error: origin::Error, config: &Config) -> anyhow::Error {
     anyhow::Error::new(error).context(in_use(key, &address))
 }
 
-fn chat_config(config: &Config, ledger: &Ledger) -> chat::home::Config {
+fn chat_config(config: &Config, parts: RoleParts<'_>) -> chat::home::Config {
+    let RoleParts { ledger, settings, .. } = parts;
     chat::home::Config {
         open_gifts: config.room.open_gifts,
-        shop: ledger::shop(config),
+        shop: Some(ledger::shop(settings.subscribe())),
         filter: config.room.filter.clone(),
         ledger: Some(ledger.handle()),
         data: Some(ledger.room_data()),

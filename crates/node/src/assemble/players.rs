@@ -37,7 +37,7 @@ pub(super) fn connect(port: &Server, edge: &Edge) {
 
 /// Lets players watch by RTMP, if they may: through the origin's port, or through one of the edge's own, which is
 /// returned.
-pub(super) async fn start(
+pub(super) fn start(
     plan: &Plan,
     config: &Config,
     origin: Option<&Origin>,
@@ -54,7 +54,7 @@ pub(super) async fn start(
     let publishers =
         NoPublishing { elsewhere: config.rtmp.advertise.as_ref().map(ToString::to_string) };
     let (limits, refused) = (Arc::clone(&parts.rules.limits), parts.metrics.refused.clone());
-    let port = Server::start_for_players(rtmp, publishers, limits, refused).await;
+    let port = Server::start_for_players(rtmp, publishers, limits, refused);
     let port = port.map_err(|error| origin_role::named(error, config))?;
     connect(&port, edge);
     Ok(Some(port))

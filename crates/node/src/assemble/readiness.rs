@@ -79,13 +79,14 @@ pub(super) fn add_conditions(
             is_alone.then(|| warning.clone())
         }));
     }
-    let (registration, denylist) = (client.registration(), client.denylist());
+    let (registration, denylist, link) = (client.registration(), client.denylist(), client.clone());
     facts.add_condition(Box::new(move || {
         let registration = *registration.borrow();
         if registration.is_removed {
             Some(format!("{id} was removed from the cluster"))
         } else if !registration.is_registered {
-            Some(format!("{id} has not joined the cluster yet"))
+            let why = link.unreachable_control_nodes().map(|errors| format!(": {errors}"));
+            Some(format!("{id} has not joined the cluster yet{}", why.unwrap_or_default()))
         } else if !denylist.is_known() {
             Some(format!("{id} has not received the denylist yet"))
         } else if !without_leader.is_ready() && !registration.sees_leader {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use auth::{Guests, limits::Limits};
+use auth::{Access, Guests, limits::Limits};
 use cluster::Client;
 use meter::Meter as _;
 use prometheus::{IntGauge, IntGaugeVec, Registry};
@@ -14,8 +14,11 @@ use crate::config::Config;
 /// Subject of the faults of settings.
 const NAME: &str = "config";
 /// Subjects of all faults; the labels of their metric.
-const SUBJECTS: [&str; 6] = [
+const SUBJECTS: [&str; 9] = [
     NAME,
+    super::address::NAME,
+    credentials::acme::NAME,
+    credentials::renewal::NAME,
     ledger::NAME,
     ledger::backups::NAME,
     recording::identity::NAME,
@@ -30,6 +33,7 @@ pub(super) struct Follower {
     pub(super) own: Config,
     pub(super) client: Client,
     pub(super) settings: watch::Sender<Arc<Config>>,
+    pub(super) access: Arc<Access>,
     pub(super) limits: Arc<Limits>,
     pub(super) guests: Guests,
     pub(super) rooms: Option<origin::Rooms>,
@@ -70,7 +74,13 @@ impl Follower {
     pub(super) async fn run(mut self, mut file: watch::Receiver<Arc<Config>>) {
         let mut facts = self.client.facts();
         loop {
-            self.own = self.own.reloaded(&file.borrow_and_update());
+            let own = self.own.reloaded(&file.borrow_and_update());
+            if !own.auth.token_secrets().eq(self.own.auth.token_secrets())
+                && let Err(error) = self.access.keyring.set_secrets(own.auth.token_secrets())
+            {
+                tracing::warn!(%error, "token secrets not changed");
+            }
+            self.own = own;
             self.limits.set(self.own.limits.rates());
             let known = facts.borrow_and_update().clone();
             let effective = self.own.effective(known.as_deref());

@@ -47,6 +47,7 @@ impl Stores {
             own,
             client: client.clone(),
             settings: settings.clone(),
+            access: Arc::clone(&rules.access),
             limits: Arc::clone(&rules.limits),
             guests: rules.guests.clone(),
             rooms: origin.map(Origin::rooms),

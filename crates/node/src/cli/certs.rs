@@ -21,7 +21,7 @@ use wire::{
 use crate::enrol;
 
 /// Environment variable for a token, since every user of a machine can read the command line.
-const TOKEN_VARIABLE: &str = "TIDEWATER_JOIN_TOKEN";
+pub(super) const TOKEN_VARIABLE: &str = "TIDEWATER_JOIN_TOKEN";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -104,7 +104,7 @@ fn of_pod(file: &Path, ca: &Path) -> anyhow::Result<JoinToken> {
     let secret = std::fs::read_to_string(file);
     let secret = secret.with_context(|| format!("cannot read {}", file.display()))?;
     let secret = secret.trim().to_owned();
-    Ok(JoinToken { id: POD_TOKEN, secret, ca: Fingerprint::of_file(ca)? })
+    Ok(JoinToken { id: POD_TOKEN, secret, ca: Fingerprint::of_file(ca)?, invitation: None })
 }
 
 /// Gets the certificate from a node that signs. Files that would be in the way are looked for first: a

@@ -21,6 +21,7 @@ use super::Ask;
 use crate::{
     admin::{problem::Problem, view::REVISION_HEADER},
     config::{Config, Secret, Sources},
+    setup,
 };
 
 /// Time limit for a response.
@@ -54,7 +55,11 @@ impl Client {
         let has_listen = sources.set.iter().any(|(key, _)| key == "admin.listen");
         let url = ask.api_url.clone().or(variable("TIDEWATER_API_URL").filter(|_| !has_listen));
         let ca = ask.api_ca.clone().or(variable("TIDEWATER_API_CA").map(PathBuf::from));
-        let admin = Config::load(&Sources { file: ask.config.clone(), ..sources })?.admin;
+        // The token of this machine's node is never sent to another address.
+        let is_local =
+            url.is_none() && !has_listen && variable("TIDEWATER_ADMIN__LISTEN").is_none();
+        let file = ask.config.clone().or_else(|| setup::installed_config().filter(|_| is_local));
+        let admin = Config::load(&Sources { file, ..sources })?.admin;
         let url = match (url, admin.listen.rsplit_once(':')) {
             (Some(url), _) => base_url(&url).context("--api-url or TIDEWATER_API_URL")?,
             // A node that listens on all addresses is reached on loopback.
@@ -128,6 +133,11 @@ impl Client {
     /// As [`Client::get`].
     pub(super) fn delete(&self, path: &str) -> anyhow::Result<()> {
         self.send(Method::DELETE, path, Vec::new()).map(drop)
+    }
+
+    /// Runs `work` to its end.
+    pub(super) fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
+        self.runtime.block_on(work)
     }
 
     /// Waits between two polls.
@@ -236,7 +246,7 @@ impl Client {
         match serde_json::from_slice::<Problem>(response.body()) {
             Ok(problem) if status == StatusCode::UNAUTHORIZED => {
                 bail!(
-                    "{address} refuses: {} (set it as TIDEWATER_ADMIN__TOKEN here)",
+                    "{address} refuses: {} (set it as TIDEWATER_ADMIN__TOKEN here, or run as a user who can read the node's --config)",
                     problem.detail
                 )
             }

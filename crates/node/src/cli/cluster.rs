@@ -14,13 +14,13 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
-use wire::{ClusterId, NodeId};
+use wire::{ClusterId, NodeId, identity::enrol::JoinToken};
 
 use super::{Ask, client::Client, disaster, room};
 use crate::{
     admin::view::{self, Admitted, CreatedJoinToken, NewJoinToken, NewLeader, NewMember},
     config::{
-        Sources,
+        Role, Sources,
         types::{duration, show},
     },
 };
@@ -92,8 +92,11 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Make a token with which one new node gets its certificate: certs node --join
+    /// Create a single-use token for a new node, and print the command that uses it
     Token {
+        /// Roles that the node may take with tidewater join [default: edge]
+        #[arg(long, value_name = "ROLE,…", value_delimiter = ',', value_parser = role)]
+        roles: Vec<view::NodeRole>,
         /// The only node it is for, new or not; without it, any that the cluster does not know
         #[arg(long, value_name = "ID", value_parser = NodeId::new)]
         node: Option<NodeId>,
@@ -209,7 +212,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             }
             drained(&client, &node, timeout, &ask)
         }
-        Command::Token { node, ttl, ask } => token(node.as_ref(), ttl, &ask, sources),
+        Command::Token { roles, node, ttl, ask } => token(roles, node.as_ref(), ttl, &ask, sources),
         Command::Backup { file, ask } => backup(&file, &ask, sources),
         Command::Restore { file, node } => disaster::restore(&file, &node, sources),
         Command::Recover { sole_survivor: _, node } => disaster::recover(&node, sources),
@@ -312,20 +315,33 @@ fn publishers(client: &Client, node: &NodeId) -> anyhow::Result<u64> {
     Ok(here.filter(|room| room.state == Some(view::RoomState::Live)).count() as u64)
 }
 
-fn token(node: Option<&NodeId>, ttl: Duration, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
+fn role(text: &str) -> Result<view::NodeRole, String> {
+    let name = text.trim().parse::<Role>()?.name();
+    serde_json::from_value(name.into()).map_err(|error| error.to_string())
+}
+
+fn token(
+    roles: Vec<view::NodeRole>,
+    node: Option<&NodeId>,
+    ttl: Duration,
+    ask: &Ask,
+    sources: Sources,
+) -> anyhow::Result<()> {
     let ttl_s = u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX);
-    let body = NewJoinToken { node: node.map(ToString::to_string), ttl_s };
+    let body = NewJoinToken { node: node.map(ToString::to_string), ttl_s, roles };
     let made: CreatedJoinToken =
         Client::new(ask, sources)?.post("/api/v1/cluster/tokens", &body)?;
     let id = node.map_or("ID", NodeId::as_str);
     let at = made.join.as_deref().unwrap_or("HOST:PORT-OF-A-NODE-WITH-cluster.ca_key");
-    let text = format!(
-        "{}\n\nGood once, for {}. On the new node:\n  \
-         tidewater certs node {id} --join {at} --token {}",
-        made.token,
-        show(ttl),
-        made.token
-    );
+    let token = &made.token;
+    let command = match token.parse::<JoinToken>().ok().and_then(|token| token.invitation) {
+        Some(_) => {
+            format!("join {token}{}", node.map(|id| format!(" --id {id}")).unwrap_or_default())
+        }
+        None => format!("certs node {id} --join {at} --token {token}"),
+    };
+    let text =
+        format!("{token}\n\nGood once, for {}. On the new node:\n  tidewater {command}", show(ttl));
     done(ask, &made, &text)
 }
 

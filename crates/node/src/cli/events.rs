@@ -135,7 +135,8 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Ok(())
         }
         Command::Backup { file, config, store } => {
-            let sources = Sources { file: config, ..sources };
+            let sources =
+                Sources { file: config.or_else(crate::setup::installed_config), ..sources };
             let store = store.map_or_else(|| store_file(&sources), Ok)?;
             let bytes = events::backup(&store, &file)?;
             println!("{}: {bytes} bytes", file.display());

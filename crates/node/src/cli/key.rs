@@ -100,6 +100,11 @@ fn show(key: &view::CreatedKey, ask: &Ask) -> anyhow::Result<()> {
     println!("push to         {}", key.push_url);
     println!("OBS server      {server}");
     println!("OBS stream key  {stream_key}");
+    if ["//127.", "//localhost:", "//[::1]:"].iter().any(|host| server.contains(host)) {
+        eprintln!(
+            "note: this URL works only on this machine; set public.host to the name that publishers use"
+        );
+    }
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use ring::{
     hkdf, hmac,
     rand::{SecureRandom, SystemRandom},
 };
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Socket, Type};
 
 use crate::{Error, egress::Egress, identity::Identity};
 
@@ -260,14 +260,25 @@ impl ConnectionIdGenerator for ConnectionIds {
     }
 }
 
+/// An unbound socket for `address`, and the address to bind it to. An IPv6 socket takes IPv4 too; on a host without
+/// IPv6, `[::]` becomes `0.0.0.0`.
+///
+/// # Errors
+/// Those of the system.
+pub fn dual_stack_socket(address: SocketAddr, kind: Type) -> std::io::Result<(Socket, SocketAddr)> {
+    match Socket::new(Domain::for_address(address), kind, None) {
+        Ok(socket) if address.is_ipv6() => socket.set_only_v6(false).map(|()| (socket, address)),
+        Err(_) if address.ip() == std::net::Ipv6Addr::UNSPECIFIED => {
+            dual_stack_socket(([0, 0, 0, 0], address.port()).into(), kind)
+        }
+        socket => Ok((socket?, address)),
+    }
+}
+
 /// A UDP socket with large buffers; IPv6 ones take IPv4 too.
 pub(super) fn bind_socket(address: SocketAddr) -> Result<std::net::UdpSocket, Error> {
     let failed = |error: std::io::Error| Error::Listen { address, why: error.to_string() };
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))
-        .map_err(failed)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false).map_err(failed)?;
-    }
+    let (socket, address) = dual_stack_socket(address, Type::DGRAM).map_err(failed)?;
     // Less than asked for is no reason not to start.
     let requested = std::env::var(SOCKET_BUFFER_VARIABLE).ok().and_then(|bytes| bytes.parse().ok());
     let _ = socket.set_recv_buffer_size(requested.unwrap_or(SOCKET_BUFFER_BYTES));

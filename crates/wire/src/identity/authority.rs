@@ -7,9 +7,7 @@
 
 use std::{
     fs,
-    io::Write,
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -28,7 +26,7 @@ pub const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * DAY_SECONDS);
 /// Lifetime of a node's certificate unless the operator says otherwise.
 pub const NODE_VALIDITY: Duration = Duration::from_secs(2 * 365 * DAY_SECONDS);
 /// Certificates begin in the past, so that nodes whose clocks differ can use them at once.
-const BACKDATED: Duration = Duration::from_secs(DAY_SECONDS);
+pub(super) const BACKDATED: Duration = Duration::from_secs(DAY_SECONDS);
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 /// Bytes of a serial number: under the 20 of RFC 5280 section 4.1.2.2, too random to repeat.
 const SERIAL_BYTES: usize = 16;
@@ -88,6 +86,12 @@ impl Authority {
     #[must_use]
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
+    }
+
+    /// The CA's private key, PEM. Keep it from logs.
+    #[must_use]
+    pub fn key_pem(&self) -> String {
+        self.key.serialize_pem()
     }
 
     /// Issues the certificate of `node`, valid for `validity` from `now`, for use as server and as
@@ -335,19 +339,6 @@ fn write_pair(
     Ok((cert_path, key_path))
 }
 
-/// Writes the whole file under a temporary name first, with its mode from the first byte on.
 fn write_file(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = PathBuf::from(temporary);
-    // Left over from a run that was cut off; its mode is not to be trusted.
-    match fs::remove_file(&temporary) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file =
-        fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)
+    base::private_file::replace(path, text.as_bytes(), mode)
 }

@@ -7,13 +7,14 @@
 //!
 //! Messages are frames of [`crate::frame`]. Opens no socket, keeps no tokens.
 
+mod token;
+
 use std::sync::Arc;
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, KeyPair, PKCS_ECDSA_P256_SHA256,
     PublicKeyData,
 };
-use ring::digest::{SHA256, digest};
 use rustls::{
     DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -25,104 +26,23 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer, ServerName, UnixTime};
 use serde::{Deserialize, Serialize};
 
+pub use self::token::{Fingerprint, InvalidJoinToken, Invitation, JoinToken, POD_TOKEN, key_of};
 use super::{Identity, IdentityError, LeafInfo, PemSource, provider};
-use crate::{NodeId, control::KeyId};
+use crate::{
+    NodeId,
+    control::{KeyId, Roles},
+};
 
 /// The protocol of joining, as TLS agrees on it. A new version gets a new name.
 pub const JOIN_ALPN: &[u8] = b"tidewater-join/1";
-/// Longest frame either side accepts.
+/// The protocol in which a node also obtains its settings: a [`SetupRequest`], then a `Result<Setup, String>`.
+pub const SETUP_ALPN: &[u8] = b"tidewater-join/2";
+/// Longest [`Setup`]; it holds files such as the slate.
+pub const MAX_SETUP_BYTES: usize = 16 << 20;
+/// Longest other frame.
 pub const MAX_JOIN_BYTES: usize = 64 << 10;
 /// Most further names in one request.
 pub const MAX_JOIN_HOSTS: usize = 16;
-/// Prefix of a token: its kind and version.
-const PREFIX: &str = "twjoin1";
-/// Hexadecimal digits of the secret.
-const SECRET_DIGITS: usize = 40;
-
-/// In the place of a join token's name: the secret is the token that Kubernetes gave the pod.
-pub const POD_TOKEN: KeyId = KeyId(0);
-
-/// Token that an operator hands to a new node: good once, for a while, at one cluster.
-#[derive(Clone, PartialEq, Eq)]
-pub struct JoinToken {
-    /// Its public name.
-    pub id: KeyId,
-    /// The holder's secret, in hexadecimal digits.
-    pub secret: String,
-    /// The CA to trust.
-    pub ca: Fingerprint,
-}
-
-/// SHA-256 of a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fingerprint([u8; 32]);
-
-impl Fingerprint {
-    fn of(certificate: &CertificateDer<'_>) -> Self {
-        let mut bytes = [0; 32];
-        bytes.copy_from_slice(digest(&SHA256, certificate).as_ref());
-        Self(bytes)
-    }
-
-    /// Of the first certificate of a CA's file.
-    ///
-    /// # Errors
-    /// [`IdentityError`] if the file cannot be read or holds none.
-    pub fn of_file(path: &std::path::Path) -> Result<Self, IdentityError> {
-        let found = PemSource::read(path)?.certificates()?;
-        found
-            .first()
-            .map(Self::of)
-            .ok_or(IdentityError::NoCertificate { name: path.display().to_string() })
-    }
-}
-
-impl std::fmt::Display for Fingerprint {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl std::fmt::Display for JoinToken {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{PREFIX}-{}-{}-{}", self.id, self.secret, self.ca)
-    }
-}
-
-impl std::fmt::Debug for JoinToken {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinToken").field("id", &self.id).finish_non_exhaustive()
-    }
-}
-
-/// Reasons why a text is no join token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a join token; it begins with {PREFIX}- and is 130 characters long, copy all of it")]
-pub struct InvalidJoinToken;
-
-impl std::str::FromStr for JoinToken {
-    type Err = InvalidJoinToken;
-
-    fn from_str(text: &str) -> Result<Self, InvalidJoinToken> {
-        let mut pieces = text.trim().split('-');
-        let mut piece = || pieces.next().ok_or(InvalidJoinToken);
-        let (prefix, id, secret, ca) = (piece()?, piece()?, piece()?, piece()?);
-        let is_hex = |text: &str| text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-        let is_whole = prefix == PREFIX && id.len() == 16 && secret.len() == SECRET_DIGITS;
-        if !is_whole || ca.len() != 64 || ![id, secret, ca].into_iter().all(is_hex) {
-            return Err(InvalidJoinToken);
-        }
-        if pieces.next().is_some() {
-            return Err(InvalidJoinToken);
-        }
-        let mut fingerprint = [0; 32];
-        for (byte, at) in fingerprint.iter_mut().zip((0..).step_by(2)) {
-            *byte = u8::from_str_radix(&ca[at..at + 2], 16).map_err(|_| InvalidJoinToken)?;
-        }
-        let id = id.parse().map_err(|_| InvalidJoinToken)?;
-        Ok(Self { id, secret: secret.to_owned(), ca: Fingerprint(fingerprint) })
-    }
-}
 
 /// From a newcomer: make me a certificate.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +80,66 @@ pub enum Reply {
     },
     /// No, and why, for the operator to read.
     Refused(String),
+}
+
+/// From a new node without a configuration.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetupRequest {
+    /// The request for its certificate, with the token's bare secret.
+    pub certificate: Request,
+    /// The roles in its token.
+    pub permitted: Roles,
+    /// The roles that it takes.
+    pub roles: Roles,
+    /// The port of its QUIC endpoint.
+    pub port: u16,
+    /// The address of that endpoint, if it is not the one that this request comes from.
+    pub advertise: Option<std::net::SocketAddr>,
+}
+
+/// Everything from which a new node writes its configuration.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Setup {
+    /// Its certificate, PEM.
+    pub cert: String,
+    /// Trusted CA certificates of the cluster, PEM.
+    pub ca: String,
+    /// The CA's private key, for a control node.
+    pub ca_key: Option<String>,
+    /// The address at which other nodes reach it.
+    pub address: std::net::SocketAddr,
+    /// The other control nodes.
+    pub control: Vec<(NodeId, std::net::SocketAddr)>,
+    /// Configuration keys and their values.
+    pub settings: Vec<(String, SettingValue)>,
+    /// What the operator must still do.
+    pub notes: Vec<String>,
+}
+
+impl std::fmt::Debug for Setup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Setup").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+/// The value of a configuration key, apart from the machine that it was written on.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SettingValue {
+    /// A TOML value.
+    Toml(String),
+    /// A secret, which is kept in a file of its own.
+    Secret(String),
+    /// The content of the file that the key names.
+    File(Vec<u8>),
+}
+
+impl std::fmt::Debug for SettingValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Toml(text) => f.write_str(text),
+            Self::Secret(_) | Self::File(_) => f.write_str("(hidden)"),
+        }
+    }
 }
 
 /// A newcomer's fresh key, and the request that proves it is the newcomer's.
@@ -239,7 +219,7 @@ pub fn server_config(
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
         .with_single_cert(chain, identity.inner.key.clone_key())?;
-    config.alpn_protocols = vec![JOIN_ALPN.to_vec()];
+    config.alpn_protocols = vec![SETUP_ALPN.to_vec(), JOIN_ALPN.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
@@ -249,13 +229,16 @@ pub fn server_config(
 ///
 /// # Errors
 /// [`IdentityError::Tls`] if the TLS library cannot do what is needed.
-pub fn client_config(ca: Fingerprint) -> Result<rustls::ClientConfig, IdentityError> {
+pub fn client_config(
+    ca: Fingerprint,
+    protocol: &[u8],
+) -> Result<rustls::ClientConfig, IdentityError> {
     let mut config = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(PinnedCaVerifier { ca }))
         .with_no_client_auth();
-    config.alpn_protocols = vec![JOIN_ALPN.to_vec()];
+    config.alpn_protocols = vec![protocol.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(config)
 }
@@ -324,23 +307,6 @@ mod tests {
 
     use super::super::authority::{Authority, NODE_VALIDITY};
     use super::*;
-
-    fn token(ca: Fingerprint) -> JoinToken {
-        JoinToken { id: KeyId(0xa1), secret: "5".repeat(SECRET_DIGITS), ca }
-    }
-
-    #[test]
-    fn join_token_round_trips() {
-        let token = token(Fingerprint([0xc4; 32]));
-        let text = token.to_string();
-        assert_eq!(text.len(), 130, "as the error says");
-        assert_eq!(format!(" {text}\n").parse(), Ok(token.clone()));
-        assert!(!format!("{token:?}").contains(&token.secret));
-        for bad in ["", "x", &text[1..], &text[..text.len() - 1], &format!("{text}-1")] {
-            assert_eq!(bad.parse::<JoinToken>(), Err(InvalidJoinToken), "{bad}");
-        }
-        assert_eq!(text.replace('5', "G").parse::<JoinToken>(), Err(InvalidJoinToken));
-    }
 
     #[test]
     fn certificate_request_proves_its_key() {

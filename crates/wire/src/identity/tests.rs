@@ -13,6 +13,7 @@ fn node(id: &str) -> NodeId {
 
 fn files(dir: &Path, stem: &str) -> IdentityFiles {
     IdentityFiles {
+        renewed: None,
         ca: dir.join("ca.pem"),
         cert: dir.join(format!("{stem}.pem")),
         key: dir.join(format!("{stem}.key")),

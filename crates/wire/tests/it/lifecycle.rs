@@ -45,6 +45,7 @@ async fn changed_certificate_files_are_reloaded() {
     cluster.authority.write(dir.path()).unwrap();
     write(10, Existing::Keep);
     let files = IdentityFiles {
+        renewed: None,
         ca: dir.path().join("ca.pem"),
         cert: dir.path().join("o1.pem"),
         key: dir.path().join("o1.key"),

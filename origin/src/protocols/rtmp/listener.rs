@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, error, field, info, info_span, warn};
 use transport::certificate::Certificate;
+use transport::listen;
 use transport::proxy_header;
 use wire::control::Network;
 
@@ -126,14 +127,10 @@ impl<P: Publishes> Listener<P> {
     ///
     /// # Errors
     /// If an address cannot be bound.
-    pub async fn bind(
-        config: Config,
-        publishes: Arc<P>,
-        metrics: Arc<Metrics>,
-    ) -> Result<Self, Error> {
-        let tcp = bind(config.listen).await?;
+    pub fn bind(config: Config, publishes: Arc<P>, metrics: Arc<Metrics>) -> Result<Self, Error> {
+        let tcp = bind(config.listen)?;
         let tls = match config.tls.as_ref().and_then(|tls| tls.listen) {
-            Some(address) => Some(bind(address).await?),
+            Some(address) => Some(bind(address)?),
             None => None,
         };
         let most = u32::try_from(config.max_connections_per_ip).unwrap_or(u32::MAX);
@@ -349,20 +346,20 @@ impl<P: Publishes> Admission<P> {
     }
 }
 
-async fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
-    TcpListener::bind(address).await.map_err(|source| Error::Listen { address, source })
+fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
+    listen::bind(address).map_err(|source| Error::Listen { address, source })
 }
 
 /// The next connection to either port. Cancel-safe.
 async fn accept(plain: &TcpListener, tls: Option<&TcpListener>) -> io::Result<Incoming> {
     let on_tls = async {
         match tls {
-            Some(tls) => tls.accept().await,
+            Some(tls) => listen::accept(tls).await,
             None => std::future::pending().await,
         }
     };
     let ((tcp, peer), port) = tokio::select! {
-        accepted = plain.accept() => (accepted?, Port::Plain),
+        accepted = listen::accept(plain) => (accepted?, Port::Plain),
         accepted = on_tls => (accepted?, Port::Tls),
     };
     Ok(Incoming { tcp, peer, port })

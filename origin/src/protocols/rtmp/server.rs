@@ -41,7 +41,7 @@ impl Server {
     ///
     /// # Errors
     /// When an address cannot be bound.
-    pub async fn start_for_players(
+    pub fn start_for_players(
         config: Config,
         publishers: NoPublishing,
         limits: Arc<Limits>,
@@ -49,7 +49,7 @@ impl Server {
     ) -> Result<Self, Error> {
         let address = config.listen;
         let metrics = Arc::new(Metrics::of_an_edge(refused)?);
-        let listener = Listener::bind(config, Arc::new(publishers), metrics).await?;
+        let listener = Listener::bind(config, Arc::new(publishers), metrics)?;
         Self::start(listener.with_limits(limits))
             .map_err(|source| Error::Listen { address, source })
     }

@@ -4,7 +4,7 @@
 //! gift, and places and reports it with the stored value.
 
 use base::clock;
-use events::order::{ExpectedGift, ShopKey};
+use events::order::ExpectedGift;
 use serde_json::json;
 use wire::events::{ClientInfo, Detail, Gift, Id, Name, Refusal};
 use wire::room::relay::{OLDER_HOME, Payment};
@@ -79,8 +79,7 @@ impl Sale<'_> {
             Payment::Stated { order, value } => return Ok(Ok((order.unwrap_or_default(), value))),
             Payment::Signed(signed) => signed,
         };
-        let secret = state.config.borrow().room.shop_key.clone();
-        let key = secret.and_then(|secret| ShopKey::new(secret.reveal().as_bytes()));
+        let key = state.config.borrow().room.shop_keys();
         let key = key.ok_or_else(|| {
             Problem::unavailable(format!("{OLDER_HOME}, and this node has no room.shop_key"))
         })?;

@@ -165,7 +165,7 @@ impl Core {
 
     /// Puts the order and value of a payment into a gift, or refuses it.
     fn pay(&self, now: Now, edge: EdgeId, payment: Payment, gift: &mut Gift) -> Option<Verdict> {
-        match (payment, &self.rules.shop) {
+        match (payment, self.rules.shop.as_ref().filter(|shop| shop.has_key())) {
             (Payment::Stated { order, value }, _) => (gift.order, gift.value) = (order, value),
             (Payment::Signed(order), Some(shop)) => {
                 gift.order = Some(order);

@@ -70,7 +70,7 @@ impl Core {
         if let MessageContent::Gift { gift, order, .. } = &mut message.message.content
             && edge != API
             && self.rules.open_gifts
-            && (order.is_none() || self.rules.shop.is_none())
+            && (order.is_none() || !self.rules.shop.as_ref().is_some_and(|shop| shop.has_key()))
         {
             let Ok(name) = text::normalise(gift) else {
                 return Some(refused(Code::UnknownGift, None));

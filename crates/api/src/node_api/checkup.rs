@@ -1,0 +1,124 @@
+//! Self-checks: what this node reports about itself, and the reports of all nodes.
+//!
+//! In: the configuration in force, metrics and conditions. Out: facts without a verdict; `tidewater doctor` judges them.
+
+use std::sync::Arc;
+
+use cluster::NodeTable;
+use config::{Config, Role};
+use futures_util::future::join_all;
+use ring::hmac;
+use tokio::time::{Instant, timeout_at};
+use wire::{
+    control::NodeInfo,
+    node_api::{CHECKUP_SINCE, NodeRequest, NodeResponse},
+};
+
+use super::{Inner, NodeApi, links::GATHER_TIMEOUT};
+use crate::facts::Process;
+use crate::view::{CertificateExpiry, Checkup, MissingNode, MissingReason, NodeCheckup};
+
+impl NodeApi {
+    /// The self-checks of the nodes of `table`.
+    pub async fn checkup(&self, table: &NodeTable) -> Checkup {
+        let (deadline, salt) = (Instant::now() + GATHER_TIMEOUT, rand::random());
+        self.inner.survey.postpone_closing();
+        let reports = table.nodes.values().map(|node| async move {
+            let report = timeout_at(deadline, self.checkup_of(node, salt)).await;
+            (node.spec.id.to_string(), report.unwrap_or(Err(MissingReason::TimedOut)))
+        });
+        let mut checkup = Checkup::default();
+        for (node, report) in join_all(reports.collect::<Vec<_>>()).await {
+            match report {
+                Ok(report) => checkup.nodes.push(NodeCheckup { node, ..report }),
+                Err(reason) => checkup.missing.push(MissingNode { node, reason }),
+            }
+        }
+        checkup
+    }
+
+    async fn checkup_of(&self, node: &NodeInfo, salt: u64) -> Result<NodeCheckup, MissingReason> {
+        let response = match node.spec.id == self.inner.node {
+            true => self.inner.own_checkup(salt).await,
+            false => {
+                self.survey(node, false, CHECKUP_SINCE, &NodeRequest::Checkup { salt }).await?
+            }
+        };
+        let NodeResponse::Checkup { json } = response else {
+            return Err(MissingReason::Unreachable);
+        };
+        serde_json::from_str(&json).map_err(|_| MissingReason::Unreachable)
+    }
+}
+
+impl Inner {
+    pub(super) async fn own_checkup(&self, salt: u64) -> NodeResponse {
+        let facts = self.facts.clone();
+        let report = tokio::task::spawn_blocking(move || {
+            let report = facts.process()?.read(salt);
+            let report =
+                NodeCheckup { not_ready: facts.not_ready(), warnings: facts.warnings(), ..report };
+            serde_json::to_string(&report).ok()
+        });
+        match report.await {
+            Ok(Some(json)) => NodeResponse::Checkup { json },
+            _ => NodeResponse::Refused { why: "the node is starting".to_owned() },
+        }
+    }
+}
+
+impl Process {
+    /// Blocks.
+    fn read(&self, salt: u64) -> NodeCheckup {
+        let (config, gauges) = (Arc::clone(&self.config.borrow()), self.metrics.gauges());
+        let gauge = |name: &str| {
+            gauges.get(name).filter(|value| value.is_finite()).map(|value| *value as u64)
+        };
+        let time = |name| gauge(name).filter(|time| *time > 0);
+        let certificates = [
+            ("cluster.cert", "wire_certificate", true),
+            ("cluster.ca", "wire_ca", false),
+            ("http.tls.cert", "edge_certificate", !config.is_set("http.tls.cert")),
+            ("rtmp.tls.cert", "rtmp_certificate", !config.is_set("rtmp.tls.cert")),
+            ("api.tls.cert", "api_certificate", !config.is_set("api.tls.cert")),
+        ];
+        let certificates = certificates.into_iter().filter_map(|(key, metric, automatic)| {
+            let expires_unix_s = gauge(&format!("tidewater_{metric}_expiry_timestamp_seconds"))?;
+            Some(CertificateExpiry { key: key.to_owned(), expires_unix_s, automatic })
+        });
+        let udp = std::fs::read_to_string("/proc/sys/net/core/rmem_max");
+        NodeCheckup {
+            open_access: config.open_access().into_iter().map(str::to_owned).collect(),
+            certificates: certificates.collect(),
+            secrets: fingerprints(&config, salt).collect(),
+            file_limit: gauge("process_max_fds"),
+            max_connections: config.max_connections(),
+            udp_buffer_bytes: udp.ok().and_then(|bytes| bytes.trim().parse().ok()),
+            disk_free_bytes: gauge("tidewater_disk_free_bytes"),
+            control_backup_unix_s: time("tidewater_control_backup_timestamp_seconds"),
+            ledger_backup_unix_s: time("tidewater_events_backup_timestamp_seconds"),
+            rtmp_listen: self.rtmp.map(|address| address.to_string()),
+            http_listen: self.http.map(|address| address.to_string()),
+            http_tls: config.http.tls().is_some(),
+            http_advertise: config.http.advertise.as_ref().map(|url| url.to_string()),
+            ..NodeCheckup::default()
+        }
+    }
+}
+
+/// Of the shared secrets that this node uses. Only those with a minimum length, which cannot be guessed from it.
+fn fingerprints(config: &Config, salt: u64) -> impl Iterator<Item = (String, String)> {
+    let (is_origin, is_edge) = (config.has(Role::Origin), config.has(Role::Edge));
+    let secrets = [
+        ("auth.token_secret", &config.auth.token_secret, is_origin || is_edge),
+        ("room.shop_key", &config.room.shop_key, is_origin),
+    ];
+    secrets.into_iter().filter(|(.., is_used)| *is_used).map(move |(key, secret, _)| {
+        let fingerprint = secret.as_ref().map_or("unset".to_owned(), |secret| {
+            let key = hmac::Key::new(hmac::HMAC_SHA256, secret.reveal().as_bytes());
+            let tag = hmac::sign(&key, format!("tidewater checkup {salt}").as_bytes());
+            tag.as_ref()[..4].iter().map(|byte| format!("{byte:02x}")).collect()
+        });
+        (key.to_owned(), fingerprint)
+    })
+}

@@ -1,0 +1,155 @@
+//! The settings that a node which joins takes over, by its roles.
+//!
+//! In: the configuration of the node that admits it. Out: keys and values. A control node gets all that are shared,
+//! because it admits further nodes.
+
+use wire::{control::Roles, identity::enrol::SettingValue};
+
+use super::{Config, EventStore, Sources, draft::Draft};
+
+const NONE: Roles = Roles(0);
+const CONTROL: Roles = Roles::CONTROL;
+const ORIGIN: Roles = CONTROL.with(Roles::ORIGIN);
+const EDGE: Roles = CONTROL.with(Roles::EDGE);
+const MEDIA: Roles = ORIGIN.with(EDGE);
+const ALL: Roles = MEDIA.with(Roles::TRANSCODE);
+
+/// The roles that get a key, by the first prefix that matches it.
+const RECIPIENTS: &[(&str, Roles)] = &[
+    ("node.shutdown_grace", ALL),
+    ("node.", NONE),
+    ("cluster.hub_edges", CONTROL),
+    ("cluster.", NONE),
+    ("rtmp.tls.cert", NONE),
+    ("rtmp.tls.key", NONE),
+    ("rtmp.", MEDIA),
+    ("http.tls.", NONE),
+    ("http.advertise", NONE),
+    ("http.", MEDIA),
+    ("public.", ALL),
+    ("acme.email", CONTROL),
+    ("acme.ca", CONTROL),
+    ("acme.", MEDIA),
+    ("admin.listen", NONE),
+    ("admin.require_token", ALL),
+    ("admin.", CONTROL),
+    ("api.", NONE),
+    ("hls.", MEDIA),
+    ("route.", MEDIA),
+    ("room.shop_key", ORIGIN),
+    ("room.backup_shop_key", ORIGIN),
+    ("room.slate", ORIGIN),
+    ("room.filter", ORIGIN),
+    ("room.", MEDIA),
+    ("auth.tx_push", ORIGIN),
+    ("auth.tx_play", MEDIA),
+    ("auth.", MEDIA),
+    ("limits.", MEDIA),
+    ("hooks.", MEDIA),
+    ("forward.", ORIGIN),
+    ("transcode.ffmpeg", NONE),
+    ("transcode.jobs", NONE),
+    ("transcode.", ORIGIN.with(Roles::TRANSCODE)),
+    ("pages.", EDGE),
+    ("record.recorder", NONE),
+    ("record.", MEDIA),
+    ("thumbnails.", ORIGIN),
+    ("events.node", ALL),
+    ("events.", CONTROL),
+    ("backup.", CONTROL),
+    ("analytics.mmdb", NONE),
+    ("analytics.", MEDIA),
+    ("export.", CONTROL),
+    ("traces.", ALL),
+    ("log.", ALL),
+];
+
+/// Files that change or are large, and that each machine therefore needs its own of.
+const NOT_COPIED: [&str; 3] = ["http.tls.cert", "rtmp.tls.cert", "analytics.mmdb"];
+
+/// What a new node takes over.
+#[derive(Debug)]
+pub struct Shared {
+    /// Keys and values.
+    pub settings: Vec<(String, SettingValue)>,
+    /// Settings that the operator must make by hand.
+    pub notes: Vec<String>,
+}
+
+/// The settings in `sources` for a node with `roles`. Reads files.
+///
+/// # Errors
+/// An invalid configuration, or a file that cannot be copied.
+pub fn for_roles(sources: &Sources, roles: Roles) -> anyhow::Result<Shared> {
+    let config = Config::load(sources)?;
+    let is_shared = |key: &str| recipients(key).0 & roles.0 != 0 && is_portable(&config, key);
+    // The platform replaces this token, at the same path on every machine.
+    let copies = |key: &str| is_shared(key) && key != "record.s3.web_identity_token_file";
+    let mut draft = Draft::of(sources, copies)?;
+    if let (EventStore::Sqlite(_), [node]) = (&config.events.store, &config.ledger_nodes()[..]) {
+        draft.default_to("events.node", node);
+    }
+    let settings = draft.into_values().filter(|(key, _)| is_shared(key));
+    let missing = NOT_COPIED.into_iter().filter(|key| config.is_set(key) && roles.0 & MEDIA.0 != 0);
+    Ok(Shared {
+        settings: settings.map(|(key, value)| (key.to_owned(), value)).collect(),
+        notes: missing
+            .map(|key| format!("{key} is not copied; give this node a file of its own"))
+            .collect(),
+    })
+}
+
+fn recipients(key: &str) -> Roles {
+    let found = RECIPIENTS.iter().find(|(prefix, _)| key.starts_with(prefix));
+    found.map_or(NONE, |(_, roles)| *roles)
+}
+
+/// Whether the value of `key` means the same on another machine.
+fn is_portable(config: &Config, key: &str) -> bool {
+    let is_wildcard = |listen: std::net::SocketAddr| listen.ip().is_unspecified();
+    match key {
+        // Without the certificate, the node would serve plain HTTP on the port of HTTPS.
+        "http.listen" => is_wildcard(*config.http.listen) && !config.is_set("http.tls.cert"),
+        "rtmp.listen" => is_wildcard(*config.rtmp.listen),
+        "rtmp.tls.listen" => {
+            config.rtmp.tls_listen.is_none_or(is_wildcard) && !config.is_set("rtmp.tls.cert")
+        }
+        "acme.listen" => config.acme.listen.is_none_or(is_wildcard),
+        "public.host" => {
+            let own = config.cluster.advertise.as_ref().and_then(|own| own.rsplit_once(':'));
+            own.map(|(host, _)| host) != config.public.host.as_ref().map(|host| host.as_str())
+        }
+        "events.store" => matches!(config.events.store, EventStore::Postgres(_)),
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{keys, types::Kind};
+
+    #[test]
+    fn every_key_has_a_rule() {
+        for key in keys() {
+            let has_rule = RECIPIENTS.iter().any(|(prefix, _)| key.name.starts_with(prefix));
+            assert!(has_rule, "add {} to RECIPIENTS", key.name);
+        }
+    }
+
+    #[test]
+    fn roles_get_only_their_secrets() {
+        let secrets = |role: Roles| {
+            let secrets = keys().filter(|key| key.kind == Kind::Secret).map(|key| key.name);
+            secrets.filter(|key| recipients(key).has(role)).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(secrets(Roles::TRANSCODE), "traces.authorization");
+        assert_eq!(
+            secrets(Roles::EDGE),
+            "auth.token_secret auth.backup_token_secret auth.tx_play_key auth.tx_play_backup_key hooks.secret \
+             hooks.backup_secret record.s3.secret_key record.s3.session_token traces.authorization"
+        );
+        assert!(!secrets(Roles::ORIGIN).contains("admin."));
+        assert!(!secrets(Roles::ORIGIN).contains("events.store"));
+    }
+}

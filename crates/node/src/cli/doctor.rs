@@ -1,0 +1,134 @@
+//! `tidewater doctor`: collects what the checks need from the API, and prints their findings.
+
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+use wire::RoomId;
+
+use super::{Ask, client::Client, table::printable};
+use crate::{
+    admin::view::{Checkup, Cluster, CreatedKey, RoomOpened},
+    config::Sources,
+    doctor::{Check, Finding, Status, cluster, nodes, pass, stream::Test},
+};
+
+/// Lifetime of the test stream's key and token, in case this command is interrupted.
+const TEST_LIFETIME_S: u64 = 600;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Skip the test stream, which webhooks and analytics see as a broadcast of the app doctor
+    #[arg(long)]
+    no_stream: bool,
+    /// CA certificates for HTTPS and RTMPS, instead of the system's
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    #[command(flatten)]
+    ask: Ask,
+}
+
+pub(super) fn execute(args: &Args, sources: Sources) -> anyhow::Result<()> {
+    let mut findings = examine(&Client::new(&args.ask, sources)?, args).unwrap_or_else(|error| {
+        let remedy = "start the node (systemctl status tidewater@node), or name another with --config or --api-url";
+        vec![Check::Nodes.error(format!("{error:#}"), remedy)]
+    });
+    findings.sort_by_key(|finding| (finding.check, finding.status));
+    let count = |status| findings.iter().filter(|finding| finding.status == status).count();
+    let (errors, warnings) = (count(Status::Error), count(Status::Warning));
+    if args.ask.json {
+        println!("{}", json!({ "errors": errors, "warnings": warnings, "findings": findings }));
+    } else {
+        findings.iter().for_each(print);
+        println!("\nerrors: {errors}, warnings: {warnings}");
+    }
+    ensure!(errors == 0, "the cluster has failed a check");
+    Ok(())
+}
+
+fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
+    let status: Cluster = client.get("/api/v1/cluster?remembered=true")?;
+    let checkup: Checkup = client.get("/api/v1/cluster/checkup")?;
+    let mut findings = cluster::status(&status);
+    findings.extend(nodes::findings(&status, &checkup, base::clock::unix_s()));
+    findings.extend(stores(client, &status));
+    if !args.no_stream {
+        findings.extend(test_stream(client, args, &status, &checkup).unwrap_or_else(|error| {
+            let remedy = "correct the other errors; an API token needs the scopes keys and rooms";
+            vec![Check::Stream.error(format!("cannot create a test room: {error:#}"), remedy)]
+        }));
+    }
+    // After the stream, which opens the links to idle edges.
+    findings.extend(client.get("/api/v1/cluster/links").iter().flat_map(cluster::links));
+    let count = checkup.nodes.len();
+    for passed in [
+        Check::Nodes.ok(format!("{count} of {count} ready, with a leader")),
+        Check::Settings.ok("the nodes agree"),
+        Check::Certificates.ok("all are valid, and none needs attention"),
+        Check::Limits.ok("file limits, UDP buffers and disk space suffice"),
+    ] {
+        // Without reports nothing is known to pass.
+        if count > 0 {
+            pass(&mut findings, passed);
+        }
+    }
+    Ok(findings)
+}
+
+/// Reads from the ledger and from the recording store.
+fn stores(client: &Client, status: &Cluster) -> Vec<Finding> {
+    let ledger = ("ledger", "/api/v1/events?limit=1", "see tidewater cluster ledger status");
+    let recordings =
+        ("recording store", "/api/v1/recordings?limit=1", "see docs/recording-stores.md");
+    let stores = [ledger].into_iter().chain(status.recordings.as_ref().map(|_| recordings));
+    let check = |(name, path, remedy)| match client.get::<Value>(path) {
+        Ok(_) => Check::Stores.ok(format!("the {name} responds")),
+        Err(error) => Check::Stores.error(format!("cannot read the {name}: {error:#}"), remedy),
+    };
+    stores.map(check).collect()
+}
+
+fn test_stream(
+    client: &Client,
+    args: &Args,
+    status: &Cluster,
+    checkup: &Checkup,
+) -> anyhow::Result<Vec<Finding>> {
+    let room = RoomId::new("doctor", &format!("{:08x}", rand::random::<u32>()))?;
+    let (path, until_unix_s) =
+        (format!("/api/v1/rooms/{room}"), base::clock::unix_s() + TEST_LIFETIME_S);
+    let key: CreatedKey = client
+        .post("/api/v1/keys", &json!({ "room": room.as_str(), "until_unix_s": until_unix_s }))?;
+    // These fail without a recording store, and without a public URL.
+    let recording = client.put::<Value>(&format!("{path}/recording"), &json!({ "enabled": false }));
+    let opened = client.put::<RoomOpened>(&path, &json!({ "ttl_s": TEST_LIFETIME_S })).ok();
+    let base = opened.as_ref().and_then(|opened| {
+        Some(format!("http{}", opened.ws.strip_prefix("ws")?.strip_suffix("/ws")?))
+    });
+    let query = opened.and_then(|opened| Some(format!("?{}", opened.play?.hls.split_once('?')?.1)));
+    let test = Test {
+        room,
+        push_url: key.push_url,
+        base,
+        query: query.unwrap_or_default(),
+        ca: args.ca.clone(),
+    };
+    let findings = client.block_on(test.run(status, checkup));
+    // What fails here expires, or is without effect.
+    let _ = client.delete(&format!("/api/v1/keys/{}", key.id));
+    let _ = client.act(&format!("{path}/push/stop"), &json!({}));
+    if recording.is_ok() {
+        let _ = client.delete(&format!("{path}/recording"));
+    }
+    Ok(findings)
+}
+
+fn print(finding: &Finding) {
+    let word = |value: Value| value.as_str().unwrap_or_default().to_owned();
+    let (status, check) = (word(json!(finding.status)), word(json!(finding.check)));
+    let node = finding.node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
+    println!("{status:8} {check:13} {}", printable(&format!("{node}{}", finding.message)));
+    if let Some(remedy) = &finding.remedy {
+        println!("{:22} remedy: {}", "", printable(remedy));
+    }
+}

@@ -1,0 +1,158 @@
+//! Findings from the cluster's status and links. Pure.
+
+use std::collections::BTreeSet;
+
+use super::{Check, Finding, Status, pass};
+use crate::admin::view::{Cluster, Links, Node};
+
+/// Loss on a link from which viewers notice delays.
+const LOSSY_PPM: u32 = 50_000;
+/// Queue delay from which a link counts as full.
+const QUEUED_US: u32 = 200_000;
+
+/// Leader, voters, roles, clocks, versions and the ledger.
+pub(crate) fn status(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = quorum(cluster);
+    let is_up = |node: &&Node| node.state == "up";
+    for role in ["origin", "edge"] {
+        if !cluster.nodes.iter().filter(is_up).any(|node| node.roles.iter().any(|has| has == role))
+        {
+            let remedy =
+                format!("start one, or add one with tidewater cluster token --roles {role}");
+            findings.push(Check::Nodes.error(format!("no {role} is up"), remedy));
+        }
+    }
+    for node in &cluster.nodes {
+        findings.extend(of_node(node).into_iter().map(|finding| finding.at(&node.id)));
+    }
+    let versions: BTreeSet<_> =
+        cluster.nodes.iter().filter(is_up).filter_map(|node| node.version.as_deref()).collect();
+    let names = versions.iter().copied().collect::<Vec<_>>().join(", ");
+    if versions.len() > 1 {
+        let remedy = "upgrade the older nodes, which tidewater cluster status lists";
+        findings.push(
+            Check::Versions.warning(format!("nodes run different versions: {names}"), remedy),
+        );
+    } else if cluster.upgrade.as_ref().is_some_and(|upgrade| !upgrade.finished) {
+        let remedy = "once you no longer need to roll back, run tidewater cluster upgrade finish";
+        findings.push(Check::Versions.warning("the last upgrade is not finished", remedy));
+    } else if !versions.is_empty() {
+        findings.push(Check::Versions.ok(format!("all nodes run {names}")));
+    }
+    if let Some(node) = cluster.ledger.as_ref().and_then(|ledger| ledger.node.as_deref())
+        && cluster.members.len() > 1
+    {
+        let remedy = "see \"Migrating to PostgreSQL\" in docs/cluster-state.md";
+        findings.push(
+            Check::Stores
+                .warning("gifts, counters and chat history depend on this node", remedy)
+                .at(node),
+        );
+    }
+    findings
+}
+
+fn quorum(cluster: &Cluster) -> Vec<Finding> {
+    if cluster.leader.is_none()
+        || cluster.source.as_deref().is_some_and(|source| source != "leader")
+    {
+        let remedy =
+            "start a majority of the control nodes; if they are lost, see docs/operations.md";
+        return vec![
+            Check::Nodes.error("no leader is reachable: new streams cannot start", remedy),
+        ];
+    }
+    let mut findings = Vec::new();
+    let voters = cluster.members.iter().filter(|member| member.part == "voter").count();
+    if voters % 2 == 0 {
+        let message =
+            format!("{voters} voters tolerate no more failures than {}", voters.saturating_sub(1));
+        findings.push(
+            Check::Nodes.warning(message, "add one with tidewater cluster token --roles control"),
+        );
+    }
+    for member in cluster.members.iter().filter(|member| member.part != "voter") {
+        let remedy = format!(
+            "start it and open {}/udp, or run tidewater cluster remove {}",
+            member.address, member.id
+        );
+        findings.push(Check::Nodes.warning("it does not vote yet", remedy).at(&member.id));
+    }
+    findings
+}
+
+fn of_node(node: &Node) -> Vec<Finding> {
+    let (id, mut findings) = (&node.id, Vec::new());
+    if node.state == "down" {
+        let remedy = format!(
+            "start it and check {}/udp; if it is gone, run tidewater cluster remove {id}",
+            node.address
+        );
+        // Edges come and go with the load.
+        let status = if node.roles == ["edge"] { Status::Warning } else { Status::Error };
+        return vec![Finding { status, ..Check::Nodes.error("it is down", remedy) }];
+    }
+    if let Some(offset_ms) =
+        node.clock_offset_ms.filter(|ms| ms.unsigned_abs() > ::cluster::MAX_CLOCK_OFFSET_MS)
+    {
+        let message = format!("its clock is off by {} s", offset_ms.unsigned_abs() / 1000);
+        findings.push(
+            Check::Nodes.warning(message, "enable time synchronisation: timedatectl set-ntp true"),
+        );
+    }
+    if !node.differences.is_empty() {
+        let message = format!("it differs from the cluster in {}", node.differences.join(", "));
+        findings.push(
+            Check::Settings
+                .warning(message, "see tidewater cluster config diff, and correct its file"),
+        );
+    }
+    for condition in &node.conditions {
+        let remedy = "add nodes or capacity; see \"Overload\" in docs/operations.md";
+        findings.push(Check::Limits.warning(format!("it refuses new work ({condition})"), remedy));
+    }
+    for fault in &node.faults {
+        let (check, fallback) = match fault.subject.as_str() {
+            "acme" => (Check::Certificates, "see \"HTTPS certificates\" in docs/production.md"),
+            "certificate" => {
+                (Check::Certificates, "see \"Node certificates\" in docs/production.md")
+            }
+            "address" | "config" => (Check::Settings, "see \"Cluster state\" in docs/runbook.md"),
+            subject if subject == ledger::backups::NAME => {
+                (Check::Backups, "see \"Backups\" in docs/cluster-state.md")
+            }
+            _ => (Check::Stores, "see \"Cluster state\" in docs/runbook.md"),
+        };
+        let (message, remedy) = super::split_remedy(&fault.detail, fallback);
+        findings.push(check.error(message, remedy));
+    }
+    findings
+}
+
+/// Loss and queues on the links between nodes.
+pub(crate) fn links(links: &Links) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for link in &links.links {
+        let (to, remedy) = (&link.to, "add bandwidth or an edge in that region; see docs/links.md");
+        let finding = if link.suspended_rooms > 0 {
+            Check::Links.error(
+                format!("the link to {to} cannot carry {} rooms", link.suspended_rooms),
+                remedy,
+            )
+        } else if link.queue_delay_us >= QUEUED_US {
+            Check::Links.warning(
+                format!("the link to {to} queues for {} ms", link.queue_delay_us / 1000),
+                remedy,
+            )
+        } else if link.loss_ppm >= LOSSY_PPM {
+            let message =
+                format!("the link to {to} loses {} % of its packets", link.loss_ppm / 10_000);
+            Check::Links.warning(message, "check the path and its MTU; see docs/links.md")
+        } else {
+            continue;
+        };
+        findings.push(finding.at(&link.from));
+    }
+    pass(&mut findings, Check::Links.ok(format!("{} links, none lossy or congested", links.total)));
+    findings
+}

@@ -1,0 +1,207 @@
+//! Findings from the nodes' self-checks. Pure.
+
+use std::collections::BTreeMap;
+
+use credentials::renewal::CA_WARN_BEFORE;
+
+use super::{Check, Finding, split_remedy};
+use crate::admin::view::{CertificateExpiry, Checkup, Cluster, MissingReason, NodeCheckup};
+
+const DAY_S: u64 = 86_400;
+/// Time before the expiry of a certificate from files from which that is a warning. Certbot renews at 30 days.
+const WARN_BEFORE_S: u64 = 14 * DAY_S;
+/// Age from which a backup is too old, as in the alerts.
+const BACKUP_AGE_S: u64 = 2 * DAY_S;
+const MIN_FREE_BYTES: u64 = 1 << 30;
+/// Smallest UDP buffer that holds the key frames of many rooms.
+const MIN_UDP_BUFFER_BYTES: u64 = 2 << 20;
+const READ_THE_LOG: &str = "read the node's log, and see docs/runbook.md";
+
+/// All findings at `now_s`, without the faults that `cluster` already shows.
+pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for missing in &checkup.missing {
+        let finding = match missing.reason {
+            MissingReason::Down => continue,
+            MissingReason::OlderRelease => {
+                Check::Versions.warning("its release has no self-check", "upgrade it")
+            }
+            MissingReason::Unreachable | MissingReason::TimedOut => Check::Nodes.error(
+                "the queried node cannot reach it",
+                "open the UDP port of cluster.listen between all nodes",
+            ),
+        };
+        findings.push(finding.at(&missing.node));
+    }
+    for node in &checkup.nodes {
+        let certificates = node.certificates.iter().filter_map(|it| certificate(it, now_s));
+        let all = conditions(cluster, node).into_iter().chain(certificates).chain(limits(node));
+        findings.extend(all.map(|finding| finding.at(&node.node)));
+    }
+    findings.extend(secrets(&checkup.nodes));
+    findings.extend(backups(cluster, &checkup.nodes, now_s));
+    findings
+}
+
+fn conditions(cluster: &Cluster, node: &NodeCheckup) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for reason in &node.not_ready {
+        let (message, remedy) = split_remedy(reason, READ_THE_LOG);
+        findings.push(match reason.ends_with("is draining") {
+            true => Check::Nodes
+                .warning("it is draining", format!("tidewater cluster drain {} --undo", node.node)),
+            false => Check::Nodes.error(format!("not ready: {message}"), remedy),
+        });
+    }
+    let faults = cluster.nodes.iter().filter(|row| row.id == node.node).flat_map(|row| &row.faults);
+    let is_known = |text: &&String| {
+        faults.clone().any(|fault| fault.detail == **text)
+            || text.contains("differs from the cluster")
+    };
+    for warning in node.warnings.iter().filter(|text| !is_known(text)) {
+        let (message, remedy) = split_remedy(warning, READ_THE_LOG);
+        findings.push(Check::Nodes.warning(message, remedy));
+    }
+    // Public playback is an ordinary choice.
+    for setting in
+        node.open_access.iter().filter(|setting| !setting.starts_with("auth.allow_guests"))
+    {
+        findings.push(
+            Check::Settings
+                .warning(format!("{setting} requires no credentials"), "remove it in production"),
+        );
+    }
+    findings
+}
+
+fn certificate(certificate: &CertificateExpiry, now_s: u64) -> Option<Finding> {
+    let CertificateExpiry { key, expires_unix_s, automatic } = certificate;
+    let remedy = match (key.as_str(), automatic) {
+        ("cluster.ca", _) => "see \"Replace the CA\" in docs/production.md",
+        ("cluster.cert", _) => "see \"Node certificates\" in docs/production.md",
+        (_, true) => "see \"HTTPS certificates\" in docs/production.md",
+        (_, false) => "replace the file, or set acme.domains instead",
+    };
+    let margin_s = if key == "cluster.ca" { CA_WARN_BEFORE.as_secs() } else { WARN_BEFORE_S };
+    match expires_unix_s.saturating_sub(now_s) {
+        0 => Some(
+            Check::Certificates.error(format!("{key} has expired or was never issued"), remedy),
+        ),
+        left_s if left_s < margin_s && !automatic => Some(
+            Check::Certificates
+                .warning(format!("{key} expires within {} days", left_s.div_ceil(DAY_S)), remedy),
+        ),
+        _ => None,
+    }
+}
+
+fn limits(node: &NodeCheckup) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Some(limit) = node.file_limit.filter(|limit| *limit < node.max_connections) {
+        let message = format!(
+            "it may open {limit} files, for {} configured connections",
+            node.max_connections
+        );
+        findings.push(
+            Check::Limits
+                .warning(message, "raise LimitNOFILE (ulimit -Hn), or lower http.max_connections"),
+        );
+    }
+    if let Some(bytes) = node.udp_buffer_bytes.filter(|bytes| *bytes < MIN_UDP_BUFFER_BYTES) {
+        let remedy =
+            "install 90-tidewater.conf in /etc/sysctl.d, run sysctl --system, and restart the node";
+        findings.push(
+            Check::Limits.warning(format!("net.core.rmem_max is only {bytes} bytes"), remedy),
+        );
+    }
+    if let Some(bytes) = node.disk_free_bytes.filter(|bytes| *bytes < MIN_FREE_BYTES) {
+        let message = format!("the disk of node.data has {} MiB free", bytes >> 20);
+        findings.push(Check::Limits.warning(message, "free or add space"));
+    }
+    findings
+}
+
+/// Secrets that differ between the nodes that use them.
+fn secrets(nodes: &[NodeCheckup]) -> Vec<Finding> {
+    let mut groups: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for node in nodes {
+        for (key, fingerprint) in &node.secrets {
+            groups.entry(key).or_default().entry(fingerprint).or_default().push(&node.node);
+        }
+    }
+    let differing = groups.into_iter().filter(|(_, values)| values.len() > 1);
+    let finding = |(key, values): (&str, BTreeMap<&str, Vec<&str>>)| {
+        let groups: Vec<_> =
+            values.values().map(|nodes| format!("({})", nodes.join(", "))).collect();
+        let message = format!("{key} differs between {}", groups.join(" and "));
+        Check::Settings.error(message, "set the same on all nodes, or finish its rotation")
+    };
+    differing.map(finding).collect()
+}
+
+fn backups(cluster: &Cluster, nodes: &[NodeCheckup], now_s: u64) -> Vec<Finding> {
+    let control = nodes.iter().filter_map(|node| node.control_backup_unix_s).max();
+    // PostgreSQL is backed up by its own tools.
+    let holder = cluster.ledger.as_ref().and_then(|ledger| ledger.node.as_deref());
+    let holder = nodes.iter().find(|node| Some(node.node.as_str()) == holder);
+    let kinds = [
+        Some(("control plane", control)),
+        holder.map(|node| ("ledger", node.ledger_backup_unix_s)),
+    ];
+    let remedy = "enable tidewater-backup@node.timer or set backup.interval; see \"Backup\" in docs/operations.md";
+    let finding =
+        |(what, time): (&str, Option<u64>)| match time.map(|time| now_s.saturating_sub(time)) {
+            None => Check::Backups
+                .warning(format!("no backup of the {what} since the nodes started"), remedy),
+            Some(age_s) if age_s > BACKUP_AGE_S => Check::Backups.warning(
+                format!("the last backup of the {what} is {} days old", age_s / DAY_S),
+                remedy,
+            ),
+            Some(age_s) => Check::Backups
+                .ok(format!("the last backup of the {what} is {} min old", age_s / 60)),
+        };
+    kinds.into_iter().flatten().map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::Status;
+
+    const NOW_S: u64 = 1000 * DAY_S;
+
+    #[test]
+    fn expiry_is_judged_by_who_renews() {
+        for (key, days, automatic, expected) in [
+            ("http.tls.cert", 0, true, Some(Status::Error)),
+            ("http.tls.cert", 3, true, None),
+            ("http.tls.cert", 13, false, Some(Status::Warning)),
+            ("http.tls.cert", 14, false, None),
+            ("cluster.ca", 179, false, Some(Status::Warning)),
+        ] {
+            let expiry = CertificateExpiry {
+                key: key.to_owned(),
+                expires_unix_s: NOW_S + days * DAY_S,
+                automatic,
+            };
+            assert_eq!(
+                certificate(&expiry, NOW_S).map(|finding| finding.status),
+                expected,
+                "{expiry:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn newest_backup_of_any_node_counts() {
+        let status = |ages_s: [u64; 2]| {
+            let node = |age_s| NodeCheckup {
+                control_backup_unix_s: Some(NOW_S - age_s),
+                ..NodeCheckup::default()
+            };
+            backups(&Cluster::default(), &ages_s.map(node), NOW_S)[0].status
+        };
+        assert_eq!(status([9 * DAY_S, DAY_S]), Status::Ok);
+        assert_eq!(status([9 * DAY_S, 3 * DAY_S]), Status::Warning);
+    }
+}

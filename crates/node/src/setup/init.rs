@@ -1,0 +1,75 @@
+//! The first node of a cluster: its CA, secrets and configuration.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    time::SystemTime,
+};
+
+use anyhow::Context as _;
+use wire::identity::authority::{Authority, NODE_VALIDITY};
+
+use super::{FILES, Keys, Layout, new_secret};
+use crate::{
+    assemble::address::route_to,
+    config::{Config, Role, draft::Draft},
+};
+
+/// Addresses for documentation (RFC 5737, RFC 3849), which only the default routes lead to. Nothing is sent to them.
+const ELSEWHERE: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
+
+/// Writes a new node with the settings of `draft`. After an error there is none.
+///
+/// # Errors
+/// Invalid settings, or files that cannot be written.
+pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
+    layout.add_defaults(&mut draft);
+    let given = draft.preview()?;
+    anyhow::ensure!(given.has(Role::Control), "node.roles: the first node needs the role control");
+    let id = given.node.id.clone().context("node.id is empty")?;
+    let own = SocketAddr::new(own_ip(*given.cluster.listen), given.cluster.listen.port());
+    let advertise = given.cluster.advertise.as_ref().map_or(own.to_string(), ToString::to_string);
+    draft.default_to("cluster.control", format!("{id}@{advertise}"));
+    draft.default_to("cluster.advertise", &advertise);
+    add_listeners(&mut draft, &given, &advertise);
+    draft.default_to("auth.token_secret", new_secret());
+    draft.default_to("room.shop_key", new_secret());
+    layout.prepare(&draft, false)?;
+    let authority = Authority::create(SystemTime::now())?;
+    let issued = authority.issue(&id, &[], SystemTime::now(), NODE_VALIDITY)?;
+    let (ca, ca_key) = (authority.cert_pem(), authority.key_pem());
+    layout.write(
+        draft,
+        &Keys { ca, ca_key: Some(&ca_key), cert: issued.cert_pem(), key: issued.key_pem() },
+    )?;
+    // Nothing has used these files yet, and with them a corrected command would be ignored.
+    layout.load().map(drop).inspect_err(|_| {
+        let _ = std::fs::remove_file(&layout.config);
+        let _ = std::fs::remove_dir_all(layout.folder().join(FILES));
+    })
+}
+
+fn add_listeners(draft: &mut Draft, given: &Config, advertise: &str) {
+    draft.default_to("rtmp.listen", "[::]:1935");
+    draft.default_to(
+        "http.listen",
+        if given.http.tls().is_some() { "[::]:443" } else { "[::]:8080" },
+    );
+    if given.public_host().is_none() {
+        let bound = given.http.listen.ip();
+        let own = advertise.rsplit_once(':').map_or(advertise, |(host, _)| host);
+        draft.default_to(
+            "public.host",
+            if bound.is_unspecified() { own.to_owned() } else { bound.to_string() },
+        );
+    }
+}
+
+/// The address of `listen`, or for a wildcard that of the default route.
+fn own_ip(listen: SocketAddr) -> IpAddr {
+    let routed = || ELSEWHERE.iter().find_map(|target| route_to(target.parse().ok()?).ok());
+    let bound = Some(listen.ip()).filter(|ip| !ip.is_unspecified());
+    bound.or_else(routed).unwrap_or_else(|| {
+        eprintln!("warning: this machine has no default route; other nodes can join only if you pass --advertise");
+        Ipv4Addr::LOCALHOST.into()
+    })
+}

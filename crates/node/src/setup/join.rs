@@ -1,0 +1,93 @@
+//! A further node: its files, from what a control node sends for a join token.
+
+use std::net::ToSocketAddrs as _;
+
+use anyhow::{Context as _, ensure};
+use credentials::enrol::{self, Application};
+use wire::identity::enrol::{JoinToken, Setup};
+
+use super::{Keys, Layout, list, move_aside, service};
+use crate::config::{Role, acme::Domain, draft::Draft};
+
+/// Options that are not configuration keys.
+#[derive(Debug)]
+pub(crate) struct Options {
+    /// The control node to contact, instead of the token's.
+    pub(crate) via: Option<String>,
+    /// A name of this edge alone.
+    pub(crate) domain: Option<Domain>,
+    /// Whether an existing node is moved aside.
+    pub(crate) replaces: bool,
+}
+
+/// Uses `token`, and writes the node. Returns what the operator must still do.
+///
+/// # Errors
+/// Invalid settings, a refusal, or files that cannot be written. What can be checked first costs no token.
+pub(crate) fn create(
+    layout: &Layout,
+    mut draft: Draft,
+    token: &JoinToken,
+    options: Options,
+) -> anyhow::Result<Vec<String>> {
+    let invitation = token.invitation.context(
+        "this token yields only a certificate (tidewater certs node --join); for join, create it on a control node with \
+         cluster.managed and cluster.ca_key",
+    )?;
+    layout.add_defaults(&mut draft);
+    draft.default_to("node.roles", list(invitation.roles.names()));
+    let given = draft.preview()?;
+    ensure!(
+        !(given.has(Role::Edge) && given.has(Role::Transcode)),
+        "a node cannot be both edge and transcoder; choose with --roles"
+    );
+    ensure!(options.domain.is_none() || given.has(Role::Edge), "--domain needs the role edge");
+    layout.prepare(&draft, options.replaces)?;
+    let advertise = given.cluster.advertise.as_ref().map(|address| address.to_socket_addrs());
+    let advertise =
+        advertise.transpose().context("cluster.advertise")?.and_then(|mut found| found.next());
+    let listen = *given.cluster.listen;
+    let application = Application {
+        node: given.node.id.clone().context("node.id is empty")?,
+        roles: Role::set(given.node.roles.iter().copied()),
+        port: listen.port(),
+        advertise: advertise.or(Some(listen).filter(|listen| !listen.ip().is_unspecified())),
+    };
+    let address = options.via.unwrap_or(invitation.address.to_string());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (setup, key) = runtime.block_on(enrol::set_up(&address, token, application))?;
+
+    adopt(&mut draft, &setup, options.domain)?;
+    if options.replaces {
+        service::stop(layout);
+        move_aside(&layout.config)?;
+        move_aside(&layout.data(&draft)?)?;
+    }
+    layout.write(
+        draft,
+        &Keys { ca: &setup.ca, ca_key: setup.ca_key.as_deref(), cert: &setup.cert, key: &key },
+    )?;
+    Ok(setup.notes)
+}
+
+/// Completes `draft` with the cluster's settings and this node's addresses.
+fn adopt(draft: &mut Draft, setup: &Setup, domain: Option<Domain>) -> anyhow::Result<()> {
+    for (key, value) in &setup.settings {
+        draft.inherit(key, value.clone())?;
+    }
+    let config = draft.preview()?;
+    // The first node of the list may found a cluster, so this one is last.
+    let own =
+        config.node.id.clone().filter(|_| config.has(Role::Control)).map(|id| (id, setup.address));
+    let control = setup.control.iter().cloned().chain(own);
+    draft.set("cluster.control", list(control.map(|(id, address)| format!("{id}@{address}"))));
+    draft.default_to("cluster.advertise", setup.address);
+    if let Some(domain) = domain {
+        draft.set("acme.domains", list(config.acme.domains.iter().chain([&domain])));
+        draft.default_to("http.listen", "[::]:443");
+        draft.default_to("http.advertise", draft.preview()?.viewer_url_at(&domain.to_string()));
+    } else if config.public_host().is_none() && config.has(Role::Edge) && config.has(Role::Origin) {
+        draft.default_to("public.host", setup.address.ip());
+    }
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Requests of a node for certificates, sent to a control node.
+//!
+//! A stream of `StreamKind::Credentials` carries one [`Request`] and its [`Response`]. The requester is the node that
+//! TLS has authenticated.
+
+use serde::{Deserialize, Serialize};
+
+/// The wire version from which nodes serve these requests.
+pub const CREDENTIALS_SINCE: u16 = 10;
+/// Longest message.
+pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
+
+/// A request to a control node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// A new node certificate for the requester. The response is [`Response::Pem`].
+    Renew(Renewal),
+    /// The certificate and key for public names, as [`Response::Pem`].
+    PublicCertificate {
+        /// Its names and CA.
+        subject: Subject,
+        /// Whether to order one if the control node has none, or one that is due for renewal.
+        order: bool,
+    },
+    /// The key authorization of an HTTP challenge of an order under way (RFC 8555 section 8.3).
+    Challenge {
+        /// The token in the URL.
+        token: String,
+    },
+}
+
+/// The content of a renewed node certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renewal {
+    /// PKCS #10 in DER; only its key is used.
+    pub csr: Vec<u8>,
+    /// Names and addresses besides the node id.
+    pub hosts: Vec<String>,
+    /// Requested lifetime, in seconds.
+    pub lifetime_s: u64,
+}
+
+/// What identifies a certificate of an ACME CA. Nodes with equal subjects share one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Subject {
+    /// URL of the CA's directory.
+    pub directory: String,
+    /// The DNS names, sorted.
+    pub domains: Vec<String>,
+}
+
+/// The response to a [`Request`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Response {
+    /// A certificate chain, and for a public certificate its key.
+    Pem(String),
+    /// To [`Request::Challenge`].
+    KeyAuthorization(String),
+    /// An order is under way.
+    Ordering,
+    /// The node has nothing for this request.
+    Absent,
+    /// The reason for a failure, for the operator.
+    Failed(String),
+}
+
+impl std::fmt::Debug for Response {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Response").field(&std::mem::discriminant(self)).finish()
+    }
+}

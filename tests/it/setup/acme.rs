@@ -1,0 +1,55 @@
+//! Certificates from an ACME CA: renewal for several edges behind one name, and failures.
+
+use anyhow::{Result, ensure};
+use testkit::http;
+
+use super::machine::{CHALLENGE_PORT, DOMAIN, Site, now_s};
+use super::pebble::Pebble;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificate_is_renewed_through_another_edge() -> Result<()> {
+    let site = Site::new()?;
+    let pebble = Pebble::start(&site, 24).await?;
+    let (mut n1, mut e2) = (site.machine("n1", &pebble.options)?, site.machine("e2", "")?);
+    // The edge is set up first: a failed order is not repeated for minutes.
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    let token = n1.token("").await?;
+    site.point_at(&e2)?;
+    e2.run(&format!("tidewater join {token} --domain {DOMAIN}")).await?;
+    e2.start().await?;
+    let first = e2.certificate_after(now_s()).await?;
+    e2.certificate_after(first).await?;
+    ensure!(n1.log().has(&["certificate issued"]) && !e2.log().has(&["ordering a certificate"]));
+    ensure!(e2.run(&format!("curl -sf https://{DOMAIN}:8443/healthz")).await?.contains("ok"));
+
+    let port_80 = e2.at(CHALLENGE_PORT);
+    let moved = http::get(port_80, "/watch/live/a?q=1").await?;
+    ensure!(
+        (moved.status, moved.header("location"))
+            == (308, "https://live.example.org:8443/watch/live/a?q=1")
+    );
+    ensure!(http::get(port_80, "/.well-known/acme-challenge/unknown").await?.status == 404);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_order_is_explained_and_not_repeated_at_once() -> Result<()> {
+    let site = Site::new()?;
+    let pebble = Pebble::start(&site, 86_400).await?;
+    let mut n1 = site.machine("n1", &pebble.options)?;
+    site.point_at(&site.machine("elsewhere", "")?)?;
+    n1.run(&format!("tidewater init --domain {DOMAIN}")).await?;
+    n1.start().await?;
+    let error = n1.has_error("certificates n1: no certificate for live.example.org").await?;
+    ensure!(error.contains("connection refused"), "the CA's reason is missing: {error}");
+    ensure!(
+        n1.log().lines().iter().filter(|line| line.contains("ordering a certificate")).count() == 1
+    );
+    let errors = n1.findings("", "error").await?;
+    ensure!(
+        errors.iter().any(|error| error.starts_with("stream -: cannot push to rtmps://")),
+        "{errors:?}"
+    );
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Hand-written configurations that are valid and do not work: each says why.
+
+use std::ffi::OsStr;
+use std::fs;
+
+use anyhow::{Result, ensure};
+use testkit::process::Tidewater;
+use testkit::{eventually, http};
+
+use crate::fixtures::places::lay_out;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_config_warns_of_what_cannot_work() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [_, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
+    let file = e1.config.display().to_string();
+    for (setting, warning) in [
+        ("log.filter=info", ""),
+        ("auth.allow_guests=false", "warning: viewers get 401"),
+        ("cluster.control=o1@[::1]:7400", "cannot reach o1 at [::1]:7400; set it to [::]:7400"),
+    ] {
+        let (code, _, error) =
+            Tidewater::command(&["check-config", &file, "--set", setting]).await?;
+        ensure!(
+            code == Some(0) && error.contains(warning) && error.is_empty() == warning.is_empty(),
+            "{setting}: {error}"
+        );
+    }
+    // Only root can give a folder away, and only root's check would miss this.
+    fs::create_dir_all(e1.data())?;
+    if std::os::unix::fs::chown(e1.data(), Some(65534), Some(65534)).is_ok() {
+        let (_, _, error) = Tidewater::command(&["check-config", &file]).await?;
+        ensure!(error.contains("the node's user (uid 65534) cannot read cluster.key"), "{error}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unreachable_control_node_is_named() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
+    let edge = Tidewater::start([OsStr::new("run"), "--config".as_ref(), e1.config.as_ref()])?;
+    let words = format!("o1 at {}/udp: ", o1.quic());
+    edge.log().says(&["WARN", "no leader reachable", &words]).await?;
+    ensure!(http::get(e1.at(8081), "/readyz").await?.text().contains(&words));
+    ensure!(
+        !http::get(e1.at(8080), "/readyz").await?.text().contains(&words),
+        "viewers see no internal address"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_names_the_edge_that_refuses_the_test_stream() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1, e2] = &lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    let mut nodes = Vec::new();
+    for (place, letter) in [(o1, "a"), (e1, "a"), (e2, "b")] {
+        let text = fs::read_to_string(&place.config)?.replace("allow_guests = true", "");
+        fs::write(&place.config, text)?;
+        place.set("auth", &format!("token_secret = \"{}\"", letter.repeat(32)))?;
+        place.append("[record]\nstore = \"file:store\"\n")?;
+        nodes.push(place.start().await?);
+    }
+    let (code, report, _) = o1.command(&["doctor"]).await?;
+    for words in [
+        "e1: played from",
+        "e2: cannot play from",
+        "access denied",
+        "differs between",
+        "auth.publish=open",
+    ] {
+        ensure!(code == Some(1) && report.contains(words), "{words}: {report}");
+    }
+    eventually("the test room leaves nothing behind", async || {
+        let is_empty =
+            async |args| o1.json(args).await.is_ok_and(|list| list == serde_json::json!([]));
+        (is_empty(&["key", "list"]).await && is_empty(&["room", "list"]).await).then_some(())
+    })
+    .await?;
+    let recordings = http::get(o1.at(8081), "/api/v1/recordings").await?.text();
+    ensure!(recordings.contains("\"recordings\":[]"), "{recordings}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn systemd_is_notified_once_commands_work() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1] = &lay_out(dir.path(), ["o1"]).await?;
+    o1.append("[public]\nhost = \"live.example.org\"\n")?;
+    let socket = tokio::net::UnixDatagram::bind(dir.path().join("notify"))?;
+    let mut program = tokio::process::Command::new(testkit::process::binary());
+    program.env("NOTIFY_SOCKET", dir.path().join("notify"));
+    let _node =
+        Tidewater::spawn(program, [OsStr::new("run"), "--config".as_ref(), o1.config.as_ref()])?;
+    let mut message = [0; 64];
+    let length = tokio::time::timeout(testkit::PATIENCE, socket.recv(&mut message)).await??;
+    ensure!(&message[..length] == b"READY=1\n");
+    let key = o1.json(&["key", "create", "live/a"]).await?;
+    ensure!(
+        key["push_url"]
+            .as_str()
+            .is_some_and(|url| url.starts_with("rtmp://live.example.org:1935/")),
+        "{key}"
+    );
+    Ok(())
+}

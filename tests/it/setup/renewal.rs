@@ -1,0 +1,86 @@
+//! Renewal of node certificates, in clusters with hand-written configurations.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use testkit::process::{Tidewater, binary};
+use testkit::{PATIENCE, eventually, http, tool};
+
+use super::machine::now_s;
+use crate::fixtures::places::{Place, lay_out};
+
+const LIFETIME_S: i64 = 2 * 365 * 86_400;
+const YEAR_S: f64 = 365.0 * 86_400.0;
+
+/// Replaces the certificate of `place` by one that expires in `left_s`.
+async fn age(dir: &Path, place: &Place, left_s: i64) -> Result<()> {
+    let (offset, program, certs) =
+        (format!("-{}", LIFETIME_S - left_s), binary(), dir.join("certs"));
+    let (program, certs) = (program.display().to_string(), certs.display().to_string());
+    let args = [
+        "-f",
+        &offset,
+        &program,
+        "certs",
+        "node",
+        "--replace",
+        "--dir",
+        &certs,
+        place.id,
+        "--host",
+        "10.1.2.3",
+    ];
+    tool::run("faketime", &args, PATIENCE).await.map(drop)
+}
+
+async fn is_renewed(place: &Place) -> Option<()> {
+    let text = http::get(place.at(8081), "/metrics").await.ok()?.text();
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix("tidewater_wire_certificate_expiry_timestamp_seconds "));
+    (line?.parse::<f64>().ok()? > now_s() + YEAR_S).then_some(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_are_renewed_before_and_after_they_expire() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
+    o1.set("cluster", r#"ca_key = "certs/ca.key""#)?;
+    age(dir.path(), o1, -3600).await?;
+    age(dir.path(), e1, 3600).await?;
+    // The unit runs this before every start.
+    ensure!(
+        Tidewater::command(&["check-config", &o1.config.display().to_string()]).await?.0 == Some(0)
+    );
+    let (_origin, edge) = (o1.start().await?, e1.start().await?);
+    ensure!(is_renewed(o1).await.is_some());
+    eventually("the edge uses a new certificate", || is_renewed(e1)).await?;
+    let renewed = e1.data().join("renewed.pem").display().to_string();
+    let (names, _) = tool::run(
+        "openssl",
+        &["x509", "-noout", "-ext", "subjectAltName", "-in", &renewed],
+        PATIENCE,
+    )
+    .await?;
+    ensure!(names.contains("DNS:e1, IP Address:10.1.2.3"), "{names}");
+    edge.kill().await?;
+    let _edge = e1.start().await?;
+    ensure!(is_renewed(e1).await.is_some(), "the renewed certificate outlasts a restart");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expiry_without_a_signer_is_reported() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
+    age(dir.path(), e1, 9 * 86_400 - 60).await?;
+    let (_origin, edge) = (o1.start().await?, e1.start().await?);
+    let words = "the node's certificate expires within 9 days";
+    edge.log().says(&[words]).await?;
+    ensure!(http::get(e1.at(8081), "/readyz").await?.text().contains(words));
+    eventually("doctor fails", async || {
+        let (code, report, _) = o1.command(&["doctor", "--no-stream"]).await.ok()?;
+        (code == Some(1) && report.contains(&format!("e1: {words}"))).then_some(())
+    })
+    .await
+}
