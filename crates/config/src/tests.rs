@@ -108,7 +108,7 @@ fn unrelated_environment_is_ignored() {
 
 #[test]
 fn problems_are_reported_with_line() {
-    let (_dir, sources) = file("[hls]\npart = 200\nwindow = \"8\"\n[auth]\npublish = \"all\"\n");
+    let (_dir, sources) = file("[hls]\npart = 200\nwindow = \"eight\"\n[auth]\npublish = \"all\"\n");
     let found = problems(&sources);
     assert_eq!(found.len(), 3, "{found:#?}");
     assert!(found[0].contains("t.toml:2: hls.part is 200 without a unit"), "{}", found[0]);
@@ -133,7 +133,7 @@ fn invalid_values_are_rejected() {
         ("hls", "part = true", "must be a duration such as \"200ms\", not a boolean"),
         ("hls", "part = \"5\"", "is \"5\"; write a duration as 200ms, 10s, 5m or 1h"),
         ("hls", "part = \"3s\"", "must be from 50ms to 2s"),
-        ("hls", "window = \"8\"", "hls.window must be a number"),
+        ("hls", "window = \"eight\"", "hls.window must be a number"),
         ("hls", "window = 2.5", ", not a fraction"),
         ("hls", "window = 2", "number from 3 to 100"),
         ("hls", "window = -8", "number from 3 to 100"),
@@ -200,7 +200,7 @@ fn invalid_urls_are_reported_by_key_without_their_text() {
         |key, url| Sources { set: set(&[&s3[..], &[(key, url)]].concat()), ..Sources::default() };
     let url_keys =
         Vec::from_iter(keys().filter(|key| (key.accepts)() == "URL").map(|key| key.name));
-    assert_eq!(url_keys.len(), 9, "{url_keys:?}");
+    assert_eq!(url_keys.len(), 10, "{url_keys:?}");
     for key in url_keys {
         let mut invalid = vec![
             "http://h:80800/t0ken",

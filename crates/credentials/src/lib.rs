@@ -7,6 +7,7 @@ pub mod control_nodes;
 pub mod enrol;
 pub mod issuer;
 pub mod renewal;
+pub mod service;
 
 /// Runs work on files, which may hang, off the runtime's threads.
 async fn blocking<T: Send + 'static>(

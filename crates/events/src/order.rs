@@ -192,6 +192,16 @@ mod tests {
         assert!(ShopKey::new(b"short").is_none());
     }
 
+    #[test]
+    fn orders_of_the_backup_key_are_accepted() {
+        let (room, old) = (RoomId::parse(&order().room).unwrap(), ShopKey::new(SECRET));
+        let Order { user, gift, count, .. } = &order();
+        let expected = ExpectedGift { room: &room, user, gift, count: *count };
+        let new = ShopKey::new(&[7; 32]).unwrap();
+        assert_eq!(new.check(GOLDEN, expected, 0), Err(OrderError::BadSignature));
+        assert_eq!(new.with_backup(old).check(GOLDEN, expected, 0), Ok(order()));
+    }
+
     const GOLDEN: &str = "eyJpZCI6IkEtMSIsInJvb20iOiJsaXZlL3I5IiwidXNlciI6InU3IiwiZ2lmdCI6InJvc2UiLCJjb3VudCI6MiwidmFsdWUiOjUyMCwiZXhwIjoxMDAwfQ.x6VLp28izN03x5MeeqdJKl_5bg0uzpr6O6nwpFAlwl0";
 
     proptest! {

@@ -256,6 +256,7 @@ async fn call_media(api: &mut Caller, rtmp: SocketAddr) -> Result<()> {
     ] {
         api.call(request, body).await?;
     }
+    api.call("GET cluster/checkup", Value::Null).await?;
     for path in
         "rooms room-records ~/records ~/viewers ~/targets cluster cluster/links nodes".split(' ')
     {

@@ -21,7 +21,7 @@ async fn certificate_is_renewed_through_another_edge() -> Result<()> {
     let first = e2.certificate_after(now_s()).await?;
     e2.certificate_after(first).await?;
     ensure!(n1.log().has(&["certificate issued"]) && !e2.log().has(&["ordering a certificate"]));
-    ensure!(e2.run(&format!("curl -sf https://{DOMAIN}:8443/healthz")).await?.contains("ok"));
+    ensure!(e2.run(&format!("curl -sSf https://{DOMAIN}:8443/healthz")).await?.contains("ok"));
 
     let port_80 = e2.at(CHALLENGE_PORT);
     let moved = http::get(port_80, "/watch/live/a?q=1").await?;

@@ -4,8 +4,8 @@ use std::ffi::OsStr;
 use std::fs;
 
 use anyhow::{Result, ensure};
+use testkit::http;
 use testkit::process::Tidewater;
-use testkit::{eventually, http};
 
 use crate::fixtures::places::lay_out;
 
@@ -72,12 +72,13 @@ async fn doctor_names_the_edge_that_refuses_the_test_stream() -> Result<()> {
     ] {
         ensure!(code == Some(1) && report.contains(words), "{words}: {report}");
     }
-    eventually("the test room leaves nothing behind", async || {
-        let is_empty =
-            async |args| o1.json(args).await.is_ok_and(|list| list == serde_json::json!([]));
-        (is_empty(&["key", "list"]).await && is_empty(&["room", "list"]).await).then_some(())
-    })
-    .await?;
+    let (_, again, _) = o1.command(&["doctor"]).await?;
+    ensure!(again.contains("e1: played from"), "{again}");
+    ensure!(o1.json(&["key", "list"]).await? == serde_json::json!([]));
+    // Recorders upload what they have when they stop.
+    for edge in nodes.split_off(1) {
+        edge.terminate().await?;
+    }
     let recordings = http::get(o1.at(8081), "/api/v1/recordings").await?.text();
     ensure!(recordings.contains("\"recordings\":[]"), "{recordings}");
     Ok(())

@@ -76,6 +76,7 @@ pub(super) fn in_site(site: &Path) -> Command {
     command
         .current_dir(site)
         .env("SSL_CERT_FILE", site.join("roots.pem"))
+        .env("CURL_CA_BUNDLE", site.join("roots.pem"))
         .env("no_proxy", "*")
         .kill_on_drop(true);
     command

@@ -64,9 +64,9 @@ async fn five_commands_make_three_nodes_with_https_that_survive_the_first() -> R
     n1.start().await?;
     let expiry = n1.certificate_after(now_s()).await?;
     let encoder = n1.stream(&push, &hls).await?;
-    ensure!(n1.run(&format!("curl -sf '{watch}'")).await?.contains("<video"));
+    ensure!(n1.run(&format!("curl -sSf '{watch}'")).await?.contains("<video"));
     ensure!(
-        n1.run(&format!("curl -sf '{}'", printed(&output, "console")?)).await?.contains("<html")
+        n1.run(&format!("curl -sSf '{}'", printed(&output, "console")?)).await?.contains("<html")
     );
     let guest = hls.split('?').next().unwrap_or_default();
     ensure!(n1.run(&format!("curl -s -o /dev/null -w '%{{http_code}}' {guest}")).await? == "401");

@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn phrases_are_found_in_disguise() {
-        let filter = Filter::new("# list\n\nbadword\n坏词\n= ass\n");
+        let filter = Filter::new("# list\r\n\nbadword\r坏词\n= ass\n");
         assert_eq!((filter.len(), filter.left_out()), (3, 0));
         for text in [
             "a badword here",

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context as _;
 use cluster::Client;
-use credentials::{acme, control_nodes::ControlNodes, enrol, renewal};
+use credentials::{acme, control_nodes::ControlNodes, enrol, renewal, service::CertificateService};
 use meter::Meter as _;
 use tokio_util::task::AbortOnDropHandle;
 use wire::Links;
@@ -15,17 +15,11 @@ use crate::{
     telemetry::NodeMetrics,
 };
 
-/// Client and server of requests for certificates.
-pub(super) fn control_nodes(
-    plan: &Plan,
-    config: &Config,
-    client: &Client,
-    links: &Links,
-) -> Arc<ControlNodes> {
+/// The server of requests for certificates.
+pub(super) fn service(plan: &Plan, config: &Config, client: &Client) -> Arc<CertificateService> {
     let orders = plan.roles.contains(&Role::Control) && !plan.is_dev;
-    Arc::new(ControlNodes {
+    Arc::new(CertificateService {
         client: client.clone(),
-        links: links.clone(),
         signer: plan.signer.clone(),
         orders: orders.then(|| acme::Orders::new(config.clone())),
     })
@@ -36,9 +30,10 @@ pub(super) fn start(
     plan: &Plan,
     config: &Config,
     bound: SocketAddr,
-    nodes: &Arc<ControlNodes>,
+    (service, links): (Arc<CertificateService>, Links),
     metrics: &NodeMetrics,
 ) -> anyhow::Result<Vec<AbortOnDropHandle<()>>> {
+    let nodes = &Arc::new(ControlNodes { client: service.client.clone(), links, local: service });
     let mut tasks = Vec::new();
     if let Some(signer) = plan.signer.clone() {
         tasks.push(enrol::serve(signer, bound, nodes.client.clone())?);

@@ -13,12 +13,14 @@ use crate::{
     doctor::{Check, Finding, Status, cluster, nodes, pass, stream::Test},
 };
 
+/// One room for all runs, whose recording stays off: recorders take up a room that has just ended, too.
+const TEST_ROOM: &str = "doctor/test";
 /// Lifetime of the test stream's key and token, in case this command is interrupted.
 const TEST_LIFETIME_S: u64 = 600;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Skip the test stream, which webhooks and analytics see as a broadcast of the app doctor
+    /// Skip the test stream, which webhooks and analytics see as a broadcast of the room doctor/test
     #[arg(long)]
     no_stream: bool,
     /// CA certificates for HTTPS and RTMPS, instead of the system's
@@ -94,13 +96,13 @@ fn test_stream(
     status: &Cluster,
     checkup: &Checkup,
 ) -> anyhow::Result<Vec<Finding>> {
-    let room = RoomId::new("doctor", &format!("{:08x}", rand::random::<u32>()))?;
+    let room = RoomId::parse(TEST_ROOM)?;
     let (path, until_unix_s) =
         (format!("/api/v1/rooms/{room}"), base::clock::unix_s() + TEST_LIFETIME_S);
     let key: CreatedKey = client
         .post("/api/v1/keys", &json!({ "room": room.as_str(), "until_unix_s": until_unix_s }))?;
     // These fail without a recording store, and without a public URL.
-    let recording = client.put::<Value>(&format!("{path}/recording"), &json!({ "enabled": false }));
+    let _ = client.put::<Value>(&format!("{path}/recording"), &json!({ "enabled": false }));
     let opened = client.put::<RoomOpened>(&path, &json!({ "ttl_s": TEST_LIFETIME_S })).ok();
     let base = opened.as_ref().and_then(|opened| {
         Some(format!("http{}", opened.ws.strip_prefix("ws")?.strip_suffix("/ws")?))
@@ -114,12 +116,9 @@ fn test_stream(
         ca: args.ca.clone(),
     };
     let findings = client.block_on(test.run(status, checkup));
-    // What fails here expires, or is without effect.
+    // If these fail, the key expires and the stream ends after its grace period.
     let _ = client.delete(&format!("/api/v1/keys/{}", key.id));
     let _ = client.act(&format!("{path}/push/stop"), &json!({}));
-    if recording.is_ok() {
-        let _ = client.delete(&format!("{path}/recording"));
-    }
     Ok(findings)
 }
 

@@ -64,7 +64,7 @@ impl Test {
                 findings
             }
             Err(error) = pushed => {
-                let remedy = "check public.host, DNS and the firewall; an on_publish webhook must allow the app doctor";
+                let remedy = "check public.host, DNS and the firewall; an on_publish webhook must allow doctor/test";
                 vec![Check::Stream.error(format!("cannot push to {server}: {error:#}"), remedy)]
             }
         }
@@ -129,7 +129,7 @@ impl Test {
             Err(error) => {
                 let remedy = match (error.is::<Unauthorized>(), &node) {
                     (true, _) => {
-                        "give all nodes the same auth.token_secret; an on_play webhook must allow the app doctor"
+                        "give all nodes the same auth.token_secret; an on_play webhook must allow doctor/test"
                     }
                     (_, Some(_)) => {
                         "check its firewall, its certificate (--ca names a private CA) and its links"
@@ -144,7 +144,7 @@ impl Test {
         Finding { node, ..finding }
     }
 
-    /// Fetches the first segment, once the playlist lists one. `last` describes the latest attempt.
+    /// Fetches the newest segment, once the playlist lists one. `last` describes the latest attempt.
     async fn play(&self, client: &HttpClient, base: &str, last: &mut String) -> anyhow::Result<()> {
         let folder = format!("{base}/{}", self.room);
         loop {
@@ -152,7 +152,9 @@ impl Test {
             let playlist =
                 String::from_utf8_lossy(playlist.as_deref().unwrap_or_default()).into_owned();
             if let Some(uri) =
-                playlist.lines().find(|line| !line.is_empty() && !line.starts_with('#'))
+                playlist.lines().rfind(|line| !line.is_empty() && !line.starts_with('#'))
+                // The stream of the previous run has ended.
+                && !playlist.contains("#EXT-X-ENDLIST")
             {
                 let segment = get(client, &format!("{folder}/{uri}"))
                     .await?

@@ -95,7 +95,7 @@ fn invalid_identity_names_its_file() {
     let cases = [
         ("missing", "o1", "cannot read {dir}/missing.pem: No such file or directory"),
         ("o1", "o2", "{dir}/o1.pem: the certificate is of node o1, this is node o2"),
-        ("expired", "o1", "{dir}/expired.pem: the certificate has expired; make a new one"),
+        ("expired", "o1", "{dir}/expired.pem: the certificate has expired; create a new one"),
         ("early", "o1", "{dir}/early.pem: the certificate is not valid yet; is this machine's"),
         ("stranger", "o1", "{dir}/stranger.pem: the certificate is not of this CA (trusting"),
         ("mixed", "o1", "{dir}/mixed.key: not the key of the certificate in {dir}/mixed.pem"),

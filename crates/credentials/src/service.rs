@@ -1,0 +1,83 @@
+//! This node's responses to requests for certificates, those of other nodes and its own.
+
+use std::sync::Arc;
+
+use cluster::Client;
+use futures_util::future::BoxFuture;
+use wire::{
+    NodeId, Peer, Service, Stream, StreamKind,
+    control::Roles,
+    credentials::{MAX_MESSAGE_BYTES, Request, Response},
+    service::Serving,
+};
+
+use crate::{
+    acme::Orders,
+    control_nodes::{Local, TIMEOUT},
+    enrol::Signer,
+    renewal,
+};
+
+/// What this node can issue.
+pub struct CertificateService {
+    /// Its handle on the cluster.
+    pub client: Client,
+    /// Present if it has the CA's key.
+    pub signer: Option<Signer>,
+    /// Present if it has the control role.
+    pub orders: Option<Arc<Orders>>,
+}
+
+impl CertificateService {
+    async fn respond(&self, from: &NodeId, request: Request) -> Response {
+        // A removed node still has a valid certificate.
+        let roles = self.client.nodes().borrow().get(from).map(|node| node.spec.roles);
+        if roles.is_none() && from != self.client.node() {
+            return Response::Failed(format!("{from} is not in the cluster"));
+        }
+        match (request, &self.signer, &self.orders) {
+            (Request::Renew(renewal), Some(signer), _) => {
+                let (signer, node) = (signer.clone(), from.clone());
+                let signed = crate::blocking(move || renewal::sign(&signer, &node, &renewal)).await;
+                signed.map_or_else(|error| Response::Failed(format!("{error:#}")), Response::Pem)
+            }
+            (Request::PublicCertificate { .. }, ..) if roles == Some(Roles::TRANSCODE) => {
+                Response::Failed("a transcoder has no public listener".to_owned())
+            }
+            (Request::PublicCertificate { subject, order }, _, Some(orders)) => {
+                orders.certificate(subject, order).await
+            }
+            (Request::Challenge { token }, _, Some(orders)) => orders
+                .key_authorization(&token)
+                .map_or(Response::Absent, Response::KeyAuthorization),
+            _ => Response::Absent,
+        }
+    }
+}
+
+impl Local for CertificateService {
+    fn request(&self, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(self.respond(self.client.node(), request))
+    }
+}
+
+impl Service for CertificateService {
+    fn kinds(&self) -> &'static [StreamKind] {
+        &[StreamKind::Credentials]
+    }
+
+    fn serve(self: Arc<Self>, peer: Arc<Peer>, stream: Stream) -> Serving {
+        Box::pin(async move {
+            let served = async {
+                let (mut sender, mut receiver) = stream.both()?;
+                let request = receiver.read_response(MAX_MESSAGE_BYTES, TIMEOUT).await?;
+                sender.write_message(&self.respond(peer.node(), request).await).await?;
+                sender.finish();
+                Ok::<(), wire::Error>(())
+            };
+            if let Err(error) = served.await {
+                tracing::debug!(node = %peer.node(), %error, "request for a certificate failed");
+            }
+        })
+    }
+}
