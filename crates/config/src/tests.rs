@@ -108,7 +108,8 @@ fn unrelated_environment_is_ignored() {
 
 #[test]
 fn problems_are_reported_with_line() {
-    let (_dir, sources) = file("[hls]\npart = 200\nwindow = \"eight\"\n[auth]\npublish = \"all\"\n");
+    let (_dir, sources) =
+        file("[hls]\npart = 200\nwindow = \"eight\"\n[auth]\npublish = \"all\"\n");
     let found = problems(&sources);
     assert_eq!(found.len(), 3, "{found:#?}");
     assert!(found[0].contains("t.toml:2: hls.part is 200 without a unit"), "{}", found[0]);

@@ -253,7 +253,8 @@ impl Node {
         let thumbnails = recording.thumbnails.clone();
         let backups = control.as_ref().map(Control::backups);
         let issuer = certificates::service(&plan, config, &client);
-        let node_api = NodeApi::new(plan.id.clone(), links.clone(), facts.clone(), backups, thumbnails);
+        let node_api =
+            NodeApi::new(plan.id.clone(), links.clone(), facts.clone(), backups, thumbnails);
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
         services.extend(ledger.services().into_iter().chain([node_api.service()]));
