@@ -73,7 +73,7 @@ sections! {
         /// [nodes that join](production.md#add-nodes) the settings and secrets of their roles.
         managed: bool = "false",
         /// Service account of Kubernetes whose pods get certificates as edges, as `namespace/name`; on nodes with
-        /// `cluster.ca_key`. See [Kubernetes](../deploy/README.md#edges-that-come-and-go).
+        /// `cluster.ca_key`. See [Kubernetes](kubernetes.md).
         kubernetes_account as "kubernetes.account": Option<String> = "",
         /// URL of the API of Kubernetes, which confirms tokens of these pods.
         kubernetes_api as "kubernetes.api": Option<Url> = "https://kubernetes.default.svc",

@@ -63,8 +63,7 @@ impl Client {
         let url = match (url, admin.listen.rsplit_once(':')) {
             (Some(url), _) => base_url(&url).context("--api-url or TIDEWATER_API_URL")?,
             // A node that listens on all addresses is reached on loopback.
-            (_, Some(("0.0.0.0", port))) => base_url(&format!("http://127.0.0.1:{port}"))?,
-            (_, Some(("[::]", port))) => base_url(&format!("http://[::1]:{port}"))?,
+            (_, Some(("0.0.0.0" | "[::]", port))) => base_url(&format!("http://127.0.0.1:{port}"))?,
             _ => base_url(&format!("http://{}", admin.listen)).context("admin.listen")?,
         };
         let http = HttpClient::new(Outbound::new(true, ca), None);

@@ -81,7 +81,8 @@ async fn serve(
     incoming: Incoming,
     permit: OwnedSemaphorePermit,
 ) {
-    let address = incoming.remote_address();
+    let mut address = incoming.remote_address();
+    address.set_ip(address.ip().to_canonical());
     let accepted = accept(&shared, incoming).await;
     drop(permit);
     match accepted {

@@ -71,7 +71,9 @@ impl Peer {
     /// Its address on this connection.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.connection.remote_address()
+        let mut address = self.connection.remote_address();
+        address.set_ip(address.ip().to_canonical());
+        address
     }
 
     /// A number that is unique among the connections of this process.
