@@ -1,10 +1,12 @@
-# Settings of the chart. values.schema.json holds their types; deploy/README.md says how to begin.
+# Settings of the chart. values.schema.json holds their types; docs/kubernetes.md is the manual.
 
 image:
   repository: tidewater
   # Default: appVersion of the chart.
   tag: ""
   pullPolicy: IfNotPresent
+# As in [{ name: registry }].
+imagePullSecrets: []
 
 # Names of Secrets that must exist.
 secrets:
@@ -17,13 +19,33 @@ secrets:
   # Optional. Keys `access_key` and `secret_key`: the credentials of the bucket in config.record.store.
   store: ""
 
+# Secret keys of the configuration that existing Secrets hold. These override `config`.
+#   auth.token_secret: { name: tidewater-auth, key: token_secret }
+secretRefs: {}
+
 store:
   # Instead of secrets.store: gives each node a service account token for this audience, such as sts.amazonaws.com.
   # Needs role_arn and sts_endpoint in config.record.s3.
   tokenAudience: ""
 
 # Further configuration of all nodes, by section and key: { hls: { part: 200ms } }
+# Secret keys go into a Secret, but also stay in Helm's history: prefer secretRefs.
 config: {}
+
+# Options of all nodes' pods, in the format of Kubernetes. origins, edges, recorders and transcoders take the same keys,
+# and a `config` of their own. There, extra* lists are appended, labels and annotations merged, and the rest replaced.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+affinity: {}
+# Default: across machines. A constraint without labelSelector selects the pods of the same component.
+topologySpreadConstraints: []
 
 # Nodes that vote on placement, take pushes and are the homes of rooms.
 origins:
@@ -34,9 +56,11 @@ origins:
   storageClass: ""
   resources:
     requests: { cpu: "1", memory: 1Gi }
-  # Where encoders push, 1935/tcp.
+  # Where encoders push. Every `service` also takes loadBalancerClass, loadBalancerSourceRanges and ipFamilyPolicy,
+  # which is PreferDualStack by default.
   service:
     type: LoadBalancer
+    port: 1935
     annotations: {}
 
 # Nodes that serve viewers. They get their certificates by themselves.
@@ -51,9 +75,10 @@ edges:
     max: 20
     # Mean of the edges, in bytes a second: 70 % of what one machine can send.
     sentBytesPerSecond: 90M
-  # Where viewers connect, 80/tcp.
+  # Where viewers connect. Use ClusterIP with an Ingress.
   service:
     type: LoadBalancer
+    port: 80
     annotations: {}
 
 # Edges that only record, with their spools on persistent volumes.
@@ -67,16 +92,67 @@ recorders:
   resources:
     requests: { cpu: 500m, memory: 1Gi }
 
+# Nodes that run ffmpeg; see docs/transcoding.md.
+transcoders:
+  count: 0
+  # An image with ffmpeg. Default: image.repository, and image.tag with the suffix -ffmpeg.
+  image:
+    repository: ""
+    tag: ""
+  resources:
+    requests: { cpu: "2", memory: 2Gi }
+
+# An Ingress for viewers.
+ingress:
+  enabled: false
+  className: ""
+  host: ""
+  # Secret with the certificate of `host`. Without it, URLs start with http://.
+  tlsSecret: ""
+  # Added to those that turn off buffering and raise the timeouts of ingress-nginx.
+  annotations: {}
+
+# A Service for application back-ends: the API of the origins, on port 80, or 443 with TLS.
+api:
+  enabled: false
+  # Secret with tls.crt and tls.key. Required unless the type is ClusterIP.
+  tlsSecret: ""
+  service:
+    type: ClusterIP
+    annotations: {}
+
+# Objects for the Prometheus Operator.
+monitoring:
+  serviceMonitor: false
+  interval: 10s
+  # The label `cluster` of all metrics. Default: the name of the release.
+  cluster: ""
+  # Text of a PrometheusRule: --set-file monitoring.rules=deploy/prometheus/alerts.yml
+  rules: ""
+  # Replaces https://example.org/tidewater in the links from alerts to the runbook.
+  docsUrl: ""
+  # Labels by which your Prometheus selects both objects.
+  labels: {}
+
 # Lets only publishers, viewers, nodes and pods with these labels in.
 networkPolicy:
   enabled: true
   # Pods that may use the admin listener, such as Prometheus; from any namespace.
   admins:
     app.kubernetes.io/name: prometheus
+  # NetworkPolicy peers that may use the API Service. Default: the pods of this namespace; with TLS, any address.
+  apiClients: []
 
-# Both backups, into a volume of their own.
+# Both backups, into a volume of their own. The job has the nodeSelector, tolerations and priorityClassName of the
+# origins, and takes the pod options above except affinity and topologySpreadConstraints.
 backup:
   enabled: true
   schedule: "17 3 * * *"
   keepDays: 14
   storage: 20Gi
+  # Includes a SQLite ledger. Set it to false if extraEnv or a file selects PostgreSQL.
+  ledger: true
+  resources: {}
+
+# Stops all origins and starts an idle pod on the volume of each; see "Disaster recovery" in docs/kubernetes.md.
+maintenance: false

@@ -1,31 +1,33 @@
 {{- /* What differs between pods (id, certificate, key) comes from their environment. */}}
-{{- $control := include "tidewater.control" . }}
-{{- $account := printf "%s/%s-edge" .Release.Namespace (include "tidewater.name" .) }}
-{{- $common := dict
-  "node" (dict "data" "/var/lib/tidewater" "shutdown_grace" "10s")
-  "cluster" (dict "control" (printf "[%s]" $control | fromJsonArray) "ca" "/certs/ca.pem")
-  "admin" (dict "listen" "0.0.0.0:8081") }}
-{{- $origin := dict
-  "node" (dict "roles" (list "control" "origin"))
-  "cluster" (dict "ca_key" "/ca/ca.key" "kubernetes" (dict "account" $account))
-  "auth" (dict "publish" "key") }}
-{{- $edge := dict
-  "node" (dict "roles" (list "edge"))
-  "http" (dict "drain_delay" "5s")
-  "auth" (dict "allow_guests" true) }}
+{{- $name := include "tidewater.name" . }}
+{{- $secrets := dict }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "tidewater.name" . }}
+  name: {{ $name }}-config
   labels: {{- include "tidewater.labels" . | nindent 4 }}
 data:
-  origin.toml: |
-    {{- mustMergeOverwrite (deepCopy $common) $origin (deepCopy .Values.config) | toToml | trim | nindent 4 }}
-  {{- $edge = mustMergeOverwrite (deepCopy $common) $edge (deepCopy .Values.config) }}
-  {{- if (.Values.recorders).count }}
-  recorder.toml: |
-    {{- mustMergeOverwrite (deepCopy $edge) (dict "record" (dict "recorder" true)) | toToml | trim | nindent 4 }}
-  {{- $edge = mustMergeOverwrite $edge (dict "record" (dict "recorder" false)) }}
+  {{- range $component := include "tidewater.components" . | splitList " " }}
+  {{- $settings := include "tidewater.settings" (dict "root" $ "component" $component) | fromJson }}
+  {{- range $key, $value := $settings.inline }}
+  {{- $_ := set $secrets (printf "%s.%s" $component $key) (b64enc $value) }}
   {{- end }}
-  edge.toml: |
-    {{- $edge | toToml | trim | nindent 4 }}
+  {{ $component }}.toml: |
+    {{- include "tidewater.toml" $settings.plain | trim | nindent 4 }}
+  {{- end }}
+  {{- if .Values.backup.enabled }}
+  {{- $origin := include "tidewater.settings" (dict "root" . "component" "origin") | fromJson }}
+  {{- $address := printf "%s.%s-nodes:8081" (include "tidewater.ledgerNode" .) $name }}
+  backup.toml: |
+    {{- include "tidewater.toml" (pick $origin.plain "node.data" | merge (dict "admin.listen" $address)) | trim | nindent 4 }}
+  {{- end }}
+{{- with $secrets }}
+---
+# The secrets that the values have under `config`.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-config
+  labels: {{- include "tidewater.labels" $ | nindent 4 }}
+data: {{- toYaml . | nindent 2 }}
+{{- end }}

@@ -15,7 +15,7 @@ spec:
     matchLabels:
       {{- include "tidewater.selector" . | nindent 6 }}
       app.kubernetes.io/component: edge
-  template: {{- include "tidewater.edgePod" (dict "root" . "component" "edge") | nindent 4 }}
+  template: {{- include "tidewater.nodePod" (dict "root" . "component" "edge") | nindent 4 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -29,6 +29,7 @@ spec:
       {{- include "tidewater.selector" . | nindent 6 }}
       app.kubernetes.io/component: edge
 ---
+# Also that of recorders and transcoders: origins sign certificates for the pods of one account.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,8 +1,8 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "tidewater.name" . }}
 {{- $ports := dict "origin" 1935 "edge" 8080 }}
-{{- if (.Values.recorders).count }}{{ $_ := set $ports "recorder" 0 }}{{ end }}
-{{- range $role, $port := $ports }}
+{{- range $role := include "tidewater.components" . | splitList " " }}
+{{- $port := get $ports $role }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -33,5 +33,17 @@ spec:
           podSelector:
             matchLabels: {{- toYaml $.Values.networkPolicy.admins | nindent 14 }}
       ports: [{ port: 8081, protocol: TCP }]
+    {{- if and (eq $role "origin") ($.Values.api).enabled }}
+    {{- if $.Values.api.tlsSecret }}
+    - ports: [{ port: 8443, protocol: TCP }]
+      {{- with $.Values.networkPolicy.apiClients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- else }}
+    # Without TLS, only the pods of this namespace by default.
+    - ports: [{ port: 8081, protocol: TCP }]
+      from: {{- $.Values.networkPolicy.apiClients | default (list (dict "podSelector" dict)) | toYaml | nindent 8 }}
+    {{- end }}
+    {{- end }}
 {{- end }}
 {{- end }}

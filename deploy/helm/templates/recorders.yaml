@@ -14,7 +14,7 @@ spec:
     matchLabels:
       {{- include "tidewater.selector" . | nindent 6 }}
       app.kubernetes.io/component: recorder
-  template: {{- include "tidewater.edgePod" (dict "root" . "component" "recorder") | nindent 4 }}
+  template: {{- include "tidewater.nodePod" (dict "root" . "component" "recorder") | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
         name: data
