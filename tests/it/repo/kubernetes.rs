@@ -1,12 +1,13 @@
 //! The chart in `deploy/helm`, rendered without a cluster: every combination of its switches against the schemas of the
 //! Kubernetes API, and the configuration of each workload by `tidewater check-config`, as its first pod would see it.
+//! `make kubernetes` runs it on a real API server.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::process;
 use tokio::process::Command;
 
@@ -28,9 +29,17 @@ const CREDENTIALS: [&str; 2] = [
     "store.tokenAudience=sts,config.record.s3.role_arn=r,config.record.s3.sts_endpoint=https://sts.test",
 ];
 
+/// What the production example leaves out.
+const OTHER_BRANCHES: [&str; 2] = [
+    "maintenance=true,api.enabled=true,ingress.enabled=true,ingress.host=live.test",
+    "config.events.store=postgres://u:p@db/live,edges.service.loadBalancerClass=x.test/lb",
+];
+
 /// Holds each document of a file to the schemas of the oldest and the newest version that the chart is for.
 const VALIDATE: &str = "import sys, yaml, kubernetes_validate
 for document in filter(None, yaml.safe_load_all(open(sys.argv[1]))):
+    if document['apiVersion'].startswith('monitoring.coreos.com/'):
+        continue
     for version in '1.32', '1.37':
         kubernetes_validate.validate(document, version, strict=True)";
 
@@ -64,6 +73,17 @@ async fn helm(command: &[&str], values: &str) -> Result<String> {
     run(&program, &[command, &[&chart, "--namespace", "video", "--set", values]].concat()).await
 }
 
+/// Renders the chart with a values file, whose numbers Helm reads as floats, unlike those of `--set`.
+async fn render(values: &str) -> Result<String> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, values)?;
+    helm(&["template", "live", "--values", &file.path().to_string_lossy()], "").await
+}
+
+fn production() -> Result<String> {
+    Ok(fs::read_to_string(root().join("deploy/helm/production.yaml"))?)
+}
+
 /// Runs Python on a file with this text.
 async fn python(script: &str, text: &str) -> Result<String> {
     let file = tempfile::NamedTempFile::new()?;
@@ -79,8 +99,10 @@ async fn chart_matches_the_api_schemas() -> Result<()> {
         combinations = combinations.iter().flat_map::<Vec<String>, _>(with).collect();
     }
     combinations.extend(CREDENTIALS.map(|credentials| format!("{RECORDING},{credentials}")));
+    combinations.extend(OTHER_BRANCHES.map(str::to_owned));
     // Most documents are the same in most combinations.
     let mut documents = BTreeSet::new();
+    documents.extend(render(&production()?).await?.split("\n---\n").map(str::to_owned));
     for values in &combinations {
         let rendered = helm(&["template", "live"], values).await?;
         documents.extend(rendered.split("\n---\n").map(str::to_owned));
@@ -114,32 +136,127 @@ async fn configuration_in_chart_is_valid() -> Result<()> {
     for credentials in CREDENTIALS {
         check_workloads(&objects(&format!("{RECORDING},{credentials}")).await?, 3).await?;
     }
+    check_workloads(&parse(&render(&production()?).await?).await?, 4).await
+}
+
+#[tokio::test]
+async fn numbers_of_a_values_file_stay_integers() -> Result<()> {
+    let rendered = render("config: { http: { max_connections: 2000000 } }").await?;
+    ensure!(rendered.contains("http.max_connections = 2000000\n"), "{rendered}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_secret_key_is_rendered_outside_a_secret() -> Result<()> {
+    let page = fs::read_to_string(root().join("docs/configuration.md"))?;
+    let rows = page.lines().filter(|row| row.split('|').nth(2) == Some(" secret "));
+    let keys: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
+    ensure!(keys.len() > 10, "only {keys:?}");
+    let values: Vec<_> = keys.iter().map(|key| format!("config.{key}={FILLED_IN}")).collect();
+    let objects = objects(&format!("transcoders.count=1,{}", values.join(","))).await?;
+    for object in &objects {
+        ensure!(!object.to_string().contains(FILLED_IN), "add the key to _config.tpl: {object}");
+    }
+    let secrets = |kind, name| -> Result<BTreeSet<String>> {
+        let files = secret_files(&find(&objects, kind, name)?["spec"]["template"]["spec"]);
+        Ok(files.into_iter().map(str::to_owned).collect())
+    };
+    let all: BTreeSet<String> = keys.iter().map(|key| (*key).to_owned()).collect();
+    ensure!(secrets("StatefulSet", "live-origin")? == all);
+    let edge = secrets("Deployment", "live-edge")?;
+    ensure!(edge.contains("auth.token_secret") && !edge.contains("events.store"), "{edge:?}");
+    for key in secrets("Deployment", "live-transcoder")? {
+        ensure!(key.starts_with("admin.") || key.starts_with("traces."), "a transcoder has {key}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn components_append_or_replace_pod_options() -> Result<()> {
+    let values = json!({
+        "extraEnv": [{ "name": "ALL", "value": "1" }],
+        "nodeSelector": { "pool": "all" },
+        "origins": {
+            "extraEnv": [{ "name": "OWN", "value": "1" }],
+            "nodeSelector": { "disk": "ssd" },
+        },
+    });
+    let objects = parse(&render(&values.to_string()).await?).await?;
+    let origin = &find(&objects, "StatefulSet", "live-origin")?["spec"]["template"]["spec"];
+    let edge = &find(&objects, "Deployment", "live-edge")?["spec"]["template"]["spec"];
+    let job = &find(&objects, "CronJob", "live-backup")?["spec"]["jobTemplate"]["spec"];
+    ensure!(origin["nodeSelector"] == json!({ "disk": "ssd" }));
+    ensure!(edge["nodeSelector"] == json!({ "pool": "all" }));
+    ensure!(job["template"]["spec"]["nodeSelector"] == origin["nodeSelector"]);
+    for (pod, expected) in [(origin, [true, true]), (edge, [true, false])] {
+        let variables = environment(&pod["containers"][0], "pod").context("names and values")?;
+        ensure!(["ALL", "OWN"].map(|name| variables.contains_key(name)) == expected);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn backup_job_leaves_postgresql_out() -> Result<()> {
+    for (values, expected) in [
+        ("", "control events"),
+        ("config.events.store=sqlite:/var/lib/tidewater/gifts.db", "control events"),
+        ("config.events.store=postgres://db/live", "control"),
+        (r"secretRefs.events\.store.name=db,secretRefs.events\.store.key=uri", "control"),
+    ] {
+        let objects = objects(values).await?;
+        let job = &find(&objects, "CronJob", "live-backup")?["spec"]["jobTemplate"]["spec"];
+        let variables = environment(&job["template"]["spec"]["containers"][0], "pod");
+        ensure!(variables.context("names and values")?["BACKUPS"] == expected, "{values}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn unsafe_or_incomplete_values_are_refused() -> Result<()> {
+    for (values, remedy) in [
+        ("api.enabled=true,api.service.type=LoadBalancer", "api.tlsSecret"),
+        ("ingress.enabled=true", "ingress.host"),
+        (r"secretRefs.auth\.secret.name=a,secretRefs.auth\.secret.key=b", "auth.token_secret"),
+    ] {
+        let rendered = helm(&["template", "live"], values).await;
+        ensure!(rendered.is_err_and(|error| error.to_string().contains(remedy)), "{values}");
+    }
     Ok(())
 }
 
 #[tokio::test]
 async fn only_pods_with_a_persistent_spool_record() -> Result<()> {
     let objects = objects(&format!("{RECORDING},{}", CREDENTIALS[0])).await?;
-    let find = |kind: &str, name: &str| {
-        let is_it = |it: &&Value| it["kind"] == kind && it["metadata"]["name"] == name;
-        objects.iter().find(is_it).with_context(|| format!("{kind} {name}"))
-    };
-    let file = |name: &str| anyhow::Ok(find("ConfigMap", "live")?["data"][name].to_string());
-    ensure!(file("edge.toml")?.contains("recorder = false"));
-    ensure!(file("recorder.toml")?.contains("recorder = true"));
-    let recorders = &find("StatefulSet", "live-recorder")?["spec"];
+    let files = &find(&objects, "ConfigMap", "live-config")?["data"];
+    ensure!(files["edge.toml"].to_string().contains("recorder = false"));
+    ensure!(files["recorder.toml"].to_string().contains("recorder = true"));
+    let recorders = &find(&objects, "StatefulSet", "live-recorder")?["spec"];
     let pod = &recorders["template"]["spec"];
     ensure!(pod["containers"][0]["args"][2] == "/etc/tidewater/recorder.toml");
     ensure!(recorders["volumeClaimTemplates"][0]["metadata"]["name"] == "data");
     ensure!(!pod["volumes"].to_string().contains(r#""data""#), "{}", pod["volumes"]);
-    // The job reads the same configuration, which is invalid without credentials.
-    ensure!(find("CronJob", "live-backup")?.to_string().contains("S3__SECRET_KEY"));
     Ok(())
 }
 
 async fn objects(values: &str) -> Result<Vec<Value>> {
-    let rendered = helm(&["template", "live"], values).await?;
-    Ok(serde_json::from_str(&python(TO_JSON, &rendered).await?)?)
+    parse(&helm(&["template", "live"], values).await?).await
+}
+
+async fn parse(rendered: &str) -> Result<Vec<Value>> {
+    Ok(serde_json::from_str(&python(TO_JSON, rendered).await?)?)
+}
+
+fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> Result<&'a Value> {
+    let is_it = |it: &&Value| it["kind"] == kind && it["metadata"]["name"] == name;
+    objects.iter().find(is_it).with_context(|| format!("{kind} {name}"))
+}
+
+/// Names of the files in the volume `secrets` of a pod.
+fn secret_files(pod: &Value) -> Vec<&str> {
+    let volumes = pod["volumes"].as_array().into_iter().flatten();
+    let volumes = volumes.filter(|volume| volume["name"] == "secrets");
+    let sources = volumes.filter_map(|volume| volume["projected"]["sources"].as_array()).flatten();
+    sources.filter_map(|source| source["secret"]["items"][0]["path"].as_str()).collect()
 }
 
 async fn check_workloads(objects: &[Value], count: usize) -> Result<()> {
@@ -151,7 +268,8 @@ async fn check_workloads(objects: &[Value], count: usize) -> Result<()> {
     ensure!(workloads.len() == count, "{} workloads", workloads.len());
     for workload in workloads {
         let pod = format!("{}-0", workload["metadata"]["name"].as_str().context("a name")?);
-        let container = &workload["spec"]["template"]["spec"]["containers"][0];
+        let spec = &workload["spec"]["template"]["spec"];
+        let container = &spec["containers"][0];
         let path = container["args"][2].as_str().context("run --config FILE")?;
         let name = path.rsplit('/').next().unwrap_or_default();
         let text = config[name].as_str().with_context(|| format!("{name} in the ConfigMap"))?;
@@ -161,13 +279,22 @@ async fn check_workloads(objects: &[Value], count: usize) -> Result<()> {
         let here = |text: &str| {
             let folder = format!("{certs}/");
             let text = text.replace("/certs/", &folder).replace("/ca/", &folder);
-            text.replace("/store/token", &format!("{certs}/ca.pem"))
+            text.replace("/secrets/", &folder)
+                .replace("/words/", &folder)
+                .replace("/api/tls.crt", &format!("{certs}/{pod}.pem"))
+                .replace("/api/tls.key", &format!("{certs}/{pod}.key"))
+                .replace("/store/token", &format!("{certs}/ca.pem"))
         };
         for arguments in [&["init", "--dir", &certs][..], &["node", "--dir", &certs, &pod]] {
             let made =
                 Command::new(process::binary()).arg("certs").args(arguments).output().await?;
             ensure!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
         }
+        for key in secret_files(spec) {
+            let secret = if key == "events.store" { "postgres://u@localhost/d" } else { FILLED_IN };
+            fs::write(Path::new(&certs).join(key), secret)?;
+        }
+        fs::write(Path::new(&certs).join("words.txt"), "word\n")?;
         let file = dir.path().join(name);
         fs::write(&file, here(text))?;
         let variables = environment(container, &pod).context("names and values")?;
