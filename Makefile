@@ -103,6 +103,11 @@ test: setup check ## every check and every test; first installs what setup-list 
 autobahn: setup ## Autobahn's cases against the WebSocket code (AUTOBAHN_CASES="1.* 7.*" for some)
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(transport) & test(autobahn)'
 
+.PHONY: kubernetes
+kubernetes: ## the chart and the commands of docs/kubernetes.md against a real kube-apiserver (root; 5 minutes)
+	$(CARGO) build --locked -p tidewater
+	@scripts/kubernetes.sh
+
 .PHONY: schemathesis
 schemathesis: setup ## the API against its own OpenAPI document, a minute
 	$(CARGO) build --locked -p tidewater
