@@ -142,7 +142,9 @@ class Test:
         assert request(url, None, "PUT", {})[0] == 401
         status, text = request(url, admin, "PUT", {"user": "viewer"})
         assert status == 200, text
-        assert self.play(json.loads(text)["play"]["flv"] + "&q=144p") == 144
+        rendition = json.loads(text)["play"]["flv"] + "&q=144p"
+        # It has the source's frames until ffmpeg delivers.
+        self.until("the rendition has its own size", lambda: self.play(rendition) == 144, 40)
         volumes = self.work / "volumes"
         self.until("a segment is stored", lambda: list(volumes.glob("archive/**/*.m4s")))
         assert (volumes / "data-live-recorder-0/spool").is_dir()
