@@ -104,7 +104,7 @@ autobahn: setup ## Autobahn's cases against the WebSocket code (AUTOBAHN_CASES="
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(transport) & test(autobahn)'
 
 .PHONY: kubernetes
-kubernetes: ## the chart and the commands of docs/kubernetes.md against a real kube-apiserver (root; 5 minutes)
+kubernetes: ## the chart and the commands of docs/kubernetes.md against a real kube-apiserver (root; minutes)
 	$(CARGO) build --locked -p tidewater
 	@scripts/kubernetes.sh
 

@@ -146,7 +146,7 @@ class Test:
         # It has the source's frames until ffmpeg delivers.
         self.until("the rendition has its own size", lambda: self.play(rendition) == 144, 40)
         volumes = self.work / "volumes"
-        self.until("a segment is stored", lambda: list(volumes.glob("archive/**/*.m4s")))
+        self.until("a segment is stored", lambda: list(volumes.glob("archive/**/*.pack")))
         assert (volumes / "data-live-recorder-0/spool").is_dir()
 
     def secrets_stay_out_of_config_maps_and_transcoders(self):

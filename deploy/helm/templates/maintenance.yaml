@@ -5,7 +5,7 @@
 {{- $origin := dict "root" $ "component" "origin" "id" $id }}
 {{- $hasBackups := and $.Values.backup.enabled (eq $id (include "tidewater.ledgerNode" $)) }}
 {{- $metadata := include "tidewater.podMetadata" $origin | fromYaml }}
-{{- /* The StatefulSet and the Services must not select this pod. */}}
+{{- /* Only the headless Service may select this pod. */}}
 {{- $_ := set $metadata.labels "app.kubernetes.io/component" "maintenance" }}
 ---
 # Has the volume and the configuration of a stopped origin, for `cluster restore` and its like.
@@ -16,6 +16,9 @@ metadata:
   {{- toYaml $metadata | nindent 2 }}
 spec:
   {{- include "tidewater.podBasics" $origin | nindent 2 }}
+  # The commands resolve the name of the origin, which has no address while it is stopped.
+  hostname: {{ $id }}
+  subdomain: {{ $name }}-nodes
   automountServiceAccountToken: false
   terminationGracePeriodSeconds: 1
   containers:
