@@ -60,3 +60,6 @@ inhibit_rules:
   - source_matchers: ['alertname = TidewaterPublicCertificateExpiresNow']
     target_matchers: ['alertname = TidewaterPublicCertificateExpires']
     equal: [cluster, instance, key]
+  - source_matchers: ['alertname = TidewaterCaExpiresNow']
+    target_matchers: ['alertname = TidewaterCaExpires']
+    equal: [cluster]

@@ -296,13 +296,31 @@ groups:
           summary: "A link from {{ $labels.instance }} to region {{ $labels.region }} cannot carry its rooms."
           action: "Viewers of the least-watched rooms get no media there. `tidewater cluster links` names the link."
 
+      - alert: TidewaterAddressChanged
+        expr: tidewater_cluster_fault{subject="address"} == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateraddresschanged
+          summary: "The name of {{ $labels.instance }} no longer resolves to the address that it advertises."
+          action: "Correct the DNS record, or restart the node if its address has changed."
+
+      - alert: TidewaterCertificateNotRenewed
+        expr: tidewater_cluster_fault{subject="certificate"} == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercertificatenotrenewed
+          summary: "{{ $labels.instance }} cannot renew its cluster certificate, or that certificate or the CA expires soon."
+          action: "Run tidewater cluster status: it names the cause and the remedy."
+
       - alert: TidewaterCertificateExpires
         expr: tidewater_wire_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercertificateexpires
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "tidewater certs node --replace; the node takes the new files up by itself."
+          action: "Run tidewater cluster status: it names why the certificate was not renewed."
 
       - alert: TidewaterCertificateExpiresNow
         expr: tidewater_wire_certificate_expiry_timestamp_seconds - time() < 2 * 86400
@@ -312,18 +330,45 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           action: "Without a new one the node cannot join others once its links end."
 
+      - alert: TidewaterCaExpires
+        expr: min by (cluster) (tidewater_wire_ca_expiry_timestamp_seconds) - time() < 180 * 86400
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercaexpires
+          summary: "The cluster's CA expires in {{ $value | humanizeDuration }}."
+          action: "Replace the CA, then the certificates of all nodes."
+
+      - alert: TidewaterCaExpiresNow
+        expr: min by (cluster) (tidewater_wire_ca_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercaexpiresnow
+          summary: "The cluster's CA expires in {{ $value | humanizeDuration }}."
+          action: "Replace it now: after that, no node can connect to another."
+
+      - alert: TidewaterAcmeFailing
+        expr: tidewater_cluster_fault{subject="acme"} == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateracmefailing
+          summary: "{{ $labels.instance }} cannot obtain or renew its public certificate."
+          action: "Run tidewater doctor on the node; check the DNS records and that port 80 is open."
+
       - alert: TidewaterPublicCertificateExpires
-        # Issuers that renew by themselves do it earlier: at a week left, renewal has failed.
+        # ACME renews with a third of the lifetime left, so a week means failure unless certificates last under 21 days.
         expr: >-
           label_replace(tidewater_edge_certificate_expiry_timestamp_seconds, "key", "http.tls", "", "")
             - time() < 7 * 86400
           or label_replace(tidewater_api_certificate_expiry_timestamp_seconds, "key", "api.tls", "", "")
             - time() < 7 * 86400
+          or label_replace(tidewater_rtmp_certificate_expiry_timestamp_seconds, "key", "rtmp.tls", "", "")
+            - time() < 7 * 86400
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterpubliccertificateexpires
           summary: "The certificate of {{ $labels.key }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Renew it under the same file names; the node takes it up by itself."
+          action: "Repair its renewal; tidewater doctor names the cause. The node reloads a new certificate automatically."
 
       - alert: TidewaterPublicCertificateExpiresNow
         expr: >-
@@ -331,11 +376,13 @@ groups:
             - time() < 86400
           or label_replace(tidewater_api_certificate_expiry_timestamp_seconds, "key", "api.tls", "", "")
             - time() < 86400
+          or label_replace(tidewater_rtmp_certificate_expiry_timestamp_seconds, "key", "rtmp.tls", "", "")
+            - time() < 86400
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterpubliccertificateexpiresnow
           summary: "The certificate of {{ $labels.key }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Players and callers refuse the node without a new one. Renew it under the same file names."
+          action: "Repair its renewal now: players, encoders and API clients reject an expired certificate."
 
   - name: tidewater-application
     rules:
