@@ -4,6 +4,8 @@ import { dashboard } from './layout';
 const CLUSTER = 'cluster=~"$cluster"';
 const RATE = '[$__rate_interval]';
 
+const timeLeft = (expiry: string): string => `${expiry}{${CLUSTER}} - time()`;
+
 export const control = dashboard('control', 'Control plane', [
   {
     title: 'Raft',
@@ -72,7 +74,7 @@ export const control = dashboard('control', 'Control plane', [
     ],
   },
   {
-    title: 'Links and certificates',
+    title: 'Links',
     graphs: [
       {
         title: 'Failed dials',
@@ -80,14 +82,35 @@ export const control = dashboard('control', 'Control plane', [
         queries: { '{{instance}} {{reason}}': `rate(tidewater_wire_dials_failed_total{${CLUSTER}}${RATE})` },
       },
       {
-        title: 'Certificates end in',
-        unit: 's',
-        queries: { '{{instance}}': `tidewater_wire_certificate_expiry_timestamp_seconds{${CLUSTER}} - time()` },
-      },
-      {
         title: 'Messages between voters dropped',
         unit: 'ops',
         queries: { '{{instance}}': `rate(tidewater_raft_messages_dropped_total{${CLUSTER}}${RATE})` },
+      },
+    ],
+  },
+  {
+    title: 'Certificates',
+    graphs: [
+      {
+        title: 'Node certificates expire in',
+        unit: 's',
+        queries: { '{{instance}}': timeLeft('tidewater_wire_certificate_expiry_timestamp_seconds') },
+      },
+      {
+        title: 'CA expires in',
+        help: 'The CA is not renewed automatically.',
+        unit: 's',
+        queries: { '{{cluster}}': `min by (cluster) (${timeLeft('tidewater_wire_ca_expiry_timestamp_seconds')})` },
+      },
+      {
+        title: 'Public certificates expire in',
+        help: 'ACME renews a certificate when a third of its lifetime is left. Empty without TLS listeners.',
+        unit: 's',
+        queries: {
+          '{{instance}} HTTPS': timeLeft('tidewater_edge_certificate_expiry_timestamp_seconds'),
+          '{{instance}} RTMPS': timeLeft('tidewater_rtmp_certificate_expiry_timestamp_seconds'),
+          '{{instance}} API': timeLeft('tidewater_api_certificate_expiry_timestamp_seconds'),
+        },
       },
     ],
   },

@@ -94,11 +94,26 @@ export const fleet = dashboard('fleet', 'Fleet', [
         unit: 'bps',
         queries: { '{{instance}} → {{region}}': '8 * rate(tidewater_link_sent_bytes_total{cluster=~"$cluster"}[$__rate_interval])' },
       },
+      {
+        title: 'Starved and rerouted rooms, by edge',
+        help: 'A starved room gets no media at that edge. A rerouted one arrives through another edge.',
+        unit: 'short',
+        queries: {
+          '{{instance}} starved': 'tidewater_edge_starved_rooms{cluster=~"$cluster"}',
+          '{{instance}} rerouted': 'tidewater_edge_detours{cluster=~"$cluster"}',
+        },
+      },
     ],
   },
   {
     title: 'Nodes',
     graphs: [
+      {
+        title: 'Nodes with a fault',
+        help: 'tidewater cluster status names the cause and the remedy.',
+        unit: 'short',
+        queries: { '{{subject}}': 'sum by (subject) (tidewater_cluster_fault{cluster=~"$cluster"})' },
+      },
       {
         title: 'Nodes by version',
         help: 'Two versions for long: an upgrade was not finished.',

@@ -1,5 +1,5 @@
 //! The dashboards of `deploy/grafana`: each query is asked of a Prometheus that scrapes a cluster with viewers, members
-//! and gifts, by the configuration in `deploy/prometheus`.
+//! and gifts, TLS, recording, transcoding and export, by the configuration in `deploy/prometheus`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::fixtures::places::{Place, lay_out};
 /// The admin token, which Prometheus shows.
 const TOKEN: &str = "a-token-of-at-least-32-characters";
 
-const DASHBOARDS: [&str; 5] = ["fleet", "origin", "edge", "rooms", "control"];
+const DASHBOARDS: [&str; 6] = ["fleet", "origin", "edge", "rooms", "control", "processing"];
 
 fn deploy(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
@@ -45,7 +45,8 @@ fn queries(name: &str) -> Result<Vec<(String, String)>> {
 }
 
 /// Prometheus by the configuration of the compose file, with other targets and less time between scrapes.
-async fn prometheus(dir: &Path, origin: &Place, edge: &Place) -> Result<(Child, SocketAddr)> {
+async fn prometheus(dir: &Path, origin: &Place, rest: [&Place; 3]) -> Result<(Child, SocketAddr)> {
+    let rest = rest.map(|place| format!("\"{}\"", place.at(8081))).join(", ");
     let mut config = fs::read_to_string(deploy("prometheus/prometheus.yml"))?;
     let token = dir.join("token");
     fs::write(&token, TOKEN)?;
@@ -53,7 +54,7 @@ async fn prometheus(dir: &Path, origin: &Place, edge: &Place) -> Result<(Child, 
     for (from, to) in [
         ("scrape_interval: 5s", "scrape_interval: 1s".to_owned()),
         ("\"o1:8081\", \"o2:8081\", \"o3:8081\"", format!("\"{}\"", origin.at(8081))),
-        ("\"e1:8081\", \"e2:8081\"", format!("\"{}\"", edge.at(8081))),
+        ("\"e1:8081\", \"e2:8081\"", rest),
         ("/run/secrets/admin_token", token.display().to_string()),
         ("- alerts.yml", format!("- {}", deploy("prometheus/alerts.yml").display())),
         ("\"alertmanager:9093\"", String::new()),
@@ -102,18 +103,34 @@ async fn load(origin: &Place, edge: &Place, ann: &mut Member, round: u32) -> Res
     Ok(())
 }
 
+/// Turns on the features that have metrics only when they are configured.
+fn configure(dir: &Path, [o1, e1, e2, t1]: [&Place; 4]) -> Result<()> {
+    let store = dir.join("recordings");
+    fs::create_dir(&store)?;
+    let record = format!("[record]\nstore = \"file:{}\"\nmin_free = \"1MiB\"\n", store.display());
+    for place in [o1, e1, e2, t1] {
+        place.set("admin", &format!("token = \"{TOKEN}\""))?;
+    }
+    for place in [o1, e1, e2] {
+        place.append(&record)?;
+    }
+    // Only the expiry matters, so the nodes' own certificates will do.
+    let tls = |id: &str| format!("tls.cert = \"certs/{id}.pem\"\ntls.key = \"certs/{id}.key\"");
+    e2.set("http", &tls("e2"))?;
+    o1.set("rtmp", &tls("o1"))?;
+    o1.append(&format!("[api]\nlisten = \"{}\"\n{}\n", o1.at(8443), tls("o1")))?;
+    // A back-end that does not answer: its questions are counted all the same.
+    o1.append(
+        "[hooks]\nurl = \"http://127.0.0.1:9/\"\nallow_private = true\non_failure = \"allow\"\n\
+         [room]\nopen_gifts = true\n[export]\nparquet.enabled = true\n",
+    )
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dashboard_queries_return_data() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;
-    for place in [&o1, &e1] {
-        place.set("admin", &format!("token = \"{TOKEN}\""))?;
-    }
-    let mut config = fs::read_to_string(&o1.config)?;
-    // A back-end that does not answer: its questions are counted all the same.
-    config += "[hooks]\nurl = \"http://127.0.0.1:9/\"\nallow_private = true\non_failure = \"allow\"\n\
-               [room]\nopen_gifts = true\n";
-    fs::write(&o1.config, config)?;
+    let [o1, e1, e2, t1] = lay_out(dir.path(), ["o1", "e1", "e2", "t1"]).await?;
+    configure(dir.path(), [&o1, &e1, &e2, &t1])?;
     // The edge is first, so that its first dials fail and are counted.
     let edge = Tidewater::start(["run", "--config", &e1.config.to_string_lossy()])?;
     eventually("a failed dial", async || {
@@ -122,9 +139,10 @@ async fn dashboard_queries_return_data() -> Result<()> {
     })
     .await?;
     let origin = o1.start().await?;
+    let (tls_edge, transcoder) = tokio::try_join!(e2.start(), t1.start())?;
     let mut publisher = Publisher::connect(o1.at(1935), "live", "a").await?;
     let pushing = tokio::spawn(async move { publisher.send(Duration::from_secs(300)).await });
-    let (_prometheus, address) = prometheus(dir.path(), &o1, &e1).await?;
+    let (_prometheus, address) = prometheus(dir.path(), &o1, [&e1, &e2, &t1]).await?;
     for (what, file) in [("cluster", "control.backup"), ("events", "events.backup")] {
         let file = dir.path().join(file);
         let arguments =
@@ -154,6 +172,8 @@ async fn dashboard_queries_return_data() -> Result<()> {
     }
     ensure!(missing.is_empty(), "without data: {missing:#?}");
     pushing.abort();
+    transcoder.kill().await?;
+    tls_edge.kill().await?;
     edge.kill().await?;
     origin.kill().await
 }
