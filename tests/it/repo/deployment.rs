@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     path::{Path, PathBuf},
+    process::Output,
     time::{Duration, SystemTime},
 };
 
@@ -71,6 +72,21 @@ fn alerts_keep_the_cluster_label() -> Result<()> {
 }
 
 #[test]
+fn every_expiry_has_an_alert_and_a_panel() -> Result<()> {
+    let page = read("docs/metrics.md")?;
+    let mut expiries = metrics(&page);
+    expiries.retain(|name| name.ends_with("_expiry_timestamp_seconds"));
+    ensure!(expiries.len() >= 4, "only {expiries:?} were found");
+    for file in ["deploy/prometheus/alerts.yml", "deploy/grafana/control.json"] {
+        let text = read(file)?;
+        let used = metrics(&text);
+        let missing: Vec<_> = expiries.difference(&used).collect();
+        ensure!(missing.is_empty(), "{file} lacks {missing:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn dashboards_use_existing_metrics() -> Result<()> {
     let page = read("docs/metrics.md")?;
     let listed = metrics(&page);
@@ -80,6 +96,7 @@ fn dashboards_use_existing_metrics() -> Result<()> {
         "deploy/grafana/edge.json",
         "deploy/grafana/rooms.json",
         "deploy/grafana/control.json",
+        "deploy/grafana/processing.json",
         "deploy/prometheus/alerts.yml",
     ] {
         let text = read(file)?;
@@ -138,6 +155,37 @@ async fn room_list_shows_lag_of_live_rooms() -> Result<()> {
     origin.kill().await
 }
 
+/// Runs `deploy/tidewater-backup`, which keeps backups for four days.
+async fn back_up(config: &Path, folder: &Path) -> Result<Output> {
+    let binary = process::binary();
+    let binaries = binary.parent().context("the binary is in a folder")?;
+    let path = format!("{}:/usr/bin:/bin", binaries.display());
+    let mut command = Command::new(root().join("deploy/tidewater-backup"));
+    command.arg(config).arg(folder).env("PATH", path).env("KEEP_DAYS", "4");
+    Ok(command.output().await?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_script_takes_the_ledger_only_on_its_node() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, o2] = lay_out(dir.path(), ["o1", "o2"]).await?;
+    let (first, second) = tokio::try_join!(o1.start(), o2.start())?;
+    for (place, files) in [(&o1, 2), (&o2, 1)] {
+        eventually("the ledger's place is known", async || {
+            let ledger = place.json(&["cluster", "ledger", "status"]).await.ok()?;
+            (ledger["node"] == "o1").then_some(())
+        })
+        .await?;
+        let backups = dir.path().join(format!("backups-{}", place.id));
+        fs::create_dir(&backups)?;
+        let done = back_up(&place.config, &backups).await?;
+        ensure!(done.status.success(), "{}: {}", place.id, String::from_utf8_lossy(&done.stderr));
+        ensure!(fs::read_dir(&backups)?.count() == files, "{} lacks {files} backups", place.id);
+    }
+    first.kill().await?;
+    second.kill().await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_script_keeps_recent_backups() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -153,18 +201,10 @@ async fn backup_script_keeps_recent_backups() -> Result<()> {
     days_old("events-old.db", 4)?;
     days_old("control-recent.backup", 2)?;
     days_old("notes.txt", 400)?;
-    let binary = process::binary();
-    let binaries = binary.parent().context("the binary is in a folder")?;
-    let path = format!("{}:/usr/bin:/bin", binaries.display());
-    let back_up = async |config: &Path| {
-        let mut command = Command::new(root().join("deploy/tidewater-backup"));
-        command.arg(config).arg(&backups).env("PATH", &path).env("KEEP_DAYS", "4");
-        command.output().await
-    };
-    let failed = back_up(&dir.path().join("missing.toml")).await?;
+    let failed = back_up(&dir.path().join("missing.toml"), &backups).await?;
     ensure!(!failed.status.success());
     ensure!(backups.join("control-old.backup").exists(), "a failed backup deletes nothing");
-    let done = back_up(&o1.config).await?;
+    let done = back_up(&o1.config, &backups).await?;
     ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let names = fs::read_dir(&backups)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
     let names: Vec<_> = names.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
