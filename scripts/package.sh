@@ -3,9 +3,10 @@
 #
 #   scripts/package.sh FOLDER BINARY
 #
-# The packages land in FOLDER, the binary without its symbols. For tests of a development build LEVEL=0
+# The packages land in FOLDER, the binary without its symbols. For tests of a development build LEVEL=1
 # packs quickly and MAX_MB raises the limit of the binary's size.
 set -euo pipefail
+umask 022
 cd "$(dirname "$0")/.."
 
 folder=$1 binary=$2
@@ -16,7 +17,7 @@ mkdir -p "$folder"
 
 # Installs everything below PREFIX for programs that will be in BIN.
 stage() {
-  local prefix=$1 bin=$2 unit shell
+  local prefix=$1 bin=$2 doc=$1/share/doc/tidewater unit shell
   install -D -m 755 -t "$prefix/bin" "$work/tidewater" deploy/tidewater-backup
   for unit in deploy/systemd/*@.*; do
     install -D -m 644 -t "$prefix/lib/systemd/system" "$unit"
@@ -26,6 +27,7 @@ stage() {
 
   install -d "$prefix/share/man/man1"
   "$work/tidewater" manual "$prefix/share/man/man1"
+  install -m 644 deploy/tidewater-backup.1 "$prefix/share/man/man1"
   gzip -9n "$prefix"/share/man/man1/*.1
   while read -r shell file; do
     install -D -m 644 /dev/stdin "$prefix/share/$file" < <("$work/tidewater" completion "$shell")
@@ -35,9 +37,17 @@ stage() {
 	fish fish/vendor_completions.d/tidewater.fish
 	END
 
-  install -D -m 644 -t "$prefix/share/doc/tidewater" docs/*.md CHANGELOG.md
-  install -D -m 644 -t "$prefix/share/doc/tidewater/examples" deploy/config/*.toml deploy/nginx/tidewater.conf deploy/caddy/Caddyfile
-  cat LICENSE deploy/NOTICE web/dist/assets/licenses.txt >"$prefix/share/doc/tidewater/copyright"
+  # Not in share/doc, which minimal systems leave out.
+  install -D -m 644 -t "$prefix/share/tidewater/prometheus" deploy/prometheus/{alerts,prometheus}.yml
+  install -D -m 644 -t "$prefix/share/tidewater/alertmanager" deploy/alertmanager/alertmanager.yml
+  install -D -m 644 -t "$prefix/share/tidewater/grafana" deploy/grafana/*.json
+
+  install -D -m 644 -t "$doc" docs/*.md CHANGELOG.md deploy/NOTICE
+  install -m 644 deploy/README.md "$doc/deploy.md"
+  # All pages are in one folder here.
+  sed -i -E 's#\]\((\.\./)?deploy/README\.md#](deploy.md#g; s#\]\((\.\./)?docs/#](#g' "$doc"/*.md
+  install -D -m 644 -t "$doc/examples" deploy/config/*.toml deploy/nginx/tidewater.conf deploy/caddy/Caddyfile
+  install -m 644 web/dist/assets/licenses.txt "$doc/web-licenses.txt"
 }
 
 strip -o "$work/tidewater" "$binary"
@@ -49,12 +59,24 @@ fi
 
 archive=$folder/tidewater-$version-$(uname -m)-linux.tar.gz
 stage "$work/tidewater-$version" /usr/local/bin
+cat LICENSE deploy/NOTICE >"$work/tidewater-$version/share/doc/tidewater/copyright"
 tar --create --use-compress-program "gzip -n${LEVEL:-9}" --file "$archive" --owner=0 --group=0 -C "$work" "tidewater-$version"
 
 root=$work/deb
 stage "$root/usr" /usr/bin
 install -D -m 644 -t "$root/etc/tidewater" deploy/config/solo.toml
-install -D -m 755 -t "$root/DEBIAN" deploy/debian/postinst deploy/debian/prerm
+cat deploy/debian/copyright deploy/NOTICE >"$root/usr/share/doc/tidewater/copyright"
+maintainer='The Tidewater authors <tidewater@example.org>'
+changed=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
+gzip -9n >"$root/usr/share/doc/tidewater/changelog.gz" <<END
+tidewater ($version) stable; urgency=medium
+
+  * See CHANGELOG.md in this folder for the changes and the upgrade steps.
+
+ -- $maintainer  $(date --utc --rfc-email --date "@$changed")
+END
+install -D -m 755 -t "$root/DEBIAN" deploy/debian/{postinst,prerm,postrm}
+(cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
 echo /etc/tidewater/solo.toml >"$root/DEBIAN/conffiles"
 # dpkg-shlibdeps wants a source package around the binary.
 mkdir "$work/debian"
@@ -65,7 +87,7 @@ cat >"$root/DEBIAN/control" <<END
 Package: tidewater
 Version: $version
 Architecture: $architecture
-Maintainer: The Tidewater authors <tidewater@example.org>
+Maintainer: $maintainer
 Installed-Size: $(du -sk --exclude=DEBIAN "$root" | cut -f1)
 Depends: $libraries, adduser, ca-certificates
 Suggests: ffmpeg

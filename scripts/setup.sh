@@ -22,7 +22,7 @@ commands=(
   cc:build-essential ffmpeg:ffmpeg ffprobe:ffmpeg gst-launch-1.0:gstreamer1.0-tools promtool:prometheus
   amtool:prometheus-alertmanager systemd-analyze:systemd chromium:chromium caddy:caddy curl:curl jq:jq openssl:openssl
   ip:iproute2 psql:postgresql python3:python3 pip3:python3-pip dpkg-shlibdeps:dpkg-dev mmdebstrap:mmdebstrap
-  faketime:faketime shellcheck:shellcheck strace:strace
+  faketime:faketime shellcheck:shellcheck strace:strace pebble:pebble lintian:lintian systemd-nspawn:systemd-container
 )
 # Packages that put no command into a user's PATH: servers, libraries and GStreamer elements.
 packages=(

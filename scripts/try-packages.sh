@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs each package of a folder in a Debian system that has nothing else, runs `tidewater dev --demo` there, and
-# waits for the player page and a picture. Needs root, or sudo.
+# waits for the player page and a picture. The .deb must also pass lintian. Needs root, or sudo.
 #
 #   scripts/try-packages.sh FOLDER
 set -euo pipefail
@@ -65,8 +65,13 @@ for package in "$folder"/*.deb "$folder"/*.tar.gz; do
   SECONDS=0
   case $package in
     *.deb)
-      "${inside[@]}" dpkg --install "/tmp/${package##*/}" >/dev/null
+      lintian --allow-root --fail-on error,warning "$package"
+      first=$("${inside[@]}" dpkg --install "/tmp/${package##*/}")
+      upgrade=$("${inside[@]}" dpkg --install "/tmp/${package##*/}")
+      [[ $first == *'tidewater init'* && $upgrade != *'tidewater init'* ]] ||
+        { echo "the first installation, and only that, must name the next step" >&2 && exit 1; }
       "${inside[@]}" id tidewater >/dev/null
+      (cd "$root/usr/share" && ls tidewater/{prometheus/alerts.yml,grafana/fleet.json} doc/tidewater/deploy.md >/dev/null)
       ;;
     *) tar --extract --file "$package" --directory "$root/usr/local" --strip-components=1 ;;
   esac
