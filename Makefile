@@ -66,6 +66,12 @@ package-dev: ## the same with the development build
 	@LEVEL=1 MAX_MB=500 scripts/package.sh target/package-dev "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
 	@scripts/try-packages.sh target/package-dev
 
+.PHONY: systemd
+systemd: setup ## follow docs/production.md with the .deb on Debian containers that boot systemd (root; 3 minutes)
+	$(CARGO) build --locked -p tidewater
+	@LEVEL=1 MAX_MB=500 scripts/package.sh target/package-systemd "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
+	@scripts/try-systemd.sh target/package-systemd
+
 .PHONY: check
 check: check-web lint ## formatting, lints, types, licences, web tests, Prometheus files
 	$(CARGO) fmt --all --check
