@@ -102,7 +102,7 @@ power_off() { kill -KILL "${init[$1]}" && unset "init[$1]"; }
 # inside N COMMAND: runs a shell command as root on a machine.
 inside() {
   nsenter --target "${init[$1]}" --all env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8 \
-    bash -o pipefail -ec "cd; $2" </dev/null
+    REQUESTS_CA_BUNDLE=/etc/ssl/acme.pem bash -o pipefail -ec "cd; $2" </dev/null
 }
 
 # on N COMMAND: the same, in the transcript. Its output is also in $work/output.

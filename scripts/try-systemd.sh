@@ -145,13 +145,13 @@ manual() {
   watch "http://$name:8080/live/me.m3u8"
 
   heading "HTTPS with certbot"
-  follow 4 'certbot certonly' "--server $acme/dir --no-verify-ssl --agree-tos --register-unsafely-without-email --quiet"
+  follow 4 'certbot certonly' "--server $acme/dir --agree-tos --register-unsafely-without-email --quiet"
   sed -n '/^    \[http\]/,/^$/s/^    //p' $page >"$work/m4/root/http.toml"
   on 4 "sed -i -e '/^\\[http\\]/,/^\$/d' $file; cat http.toml | tee -a $file; systemctl restart tidewater@solo"
   on 4 'tidewater key create live/tls'
   push "rtmp://$name/live/tls$(grep -oE '\?token=[^ ]+' "$work/output" | head -1)"
   watch "https://$name/live/tls.m3u8"
-  on 4 'certbot renew --force-renewal --no-verify-ssl --no-random-sleep-on-renew --quiet'
+  on 4 'certbot renew --force-renewal --no-random-sleep-on-renew --quiet'
   eventually 30 inside 4 'journalctl --unit tidewater@solo | grep "certificate reloaded"'
   cat "$work/attempt"
 
