@@ -12,7 +12,7 @@ mod edge_role;
 mod handover;
 mod hooks;
 pub mod ledger;
-mod membership;
+pub(crate) mod membership;
 mod origin_role;
 mod players;
 mod readiness;
@@ -185,7 +185,7 @@ pub struct Node {
     /// The configuration in force.
     settings: watch::Receiver<Arc<Config>>,
     stores: Stores,
-    /// Issue and renew certificates, and check the node's own address.
+    /// Issue and renew certificates, request a vote, and check the node's own address.
     upkeep: Vec<AbortOnDropHandle<()>>,
     /// Tells the control plane how busy the node is.
     load: AbortOnDropHandle<()>,
@@ -262,6 +262,7 @@ impl Node {
         services.push(Arc::clone(&issuer) as _);
         endpoint.serve(services)?;
         let mut upkeep = certificates::start(&plan, config, bound, (issuer, links), &metrics)?;
+        upkeep.extend(membership::request_vote(&plan, address, control.as_ref(), &client));
         upkeep.extend(address::watch_own(&plan, address, &client));
         let load = report_load(config, roles, transcoder, &endpoint, &client, admission);
         let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);

@@ -20,7 +20,10 @@ use base::private_file;
 use wire::{NodeId, identity::enrol::SettingValue};
 
 use self::account::Account;
-use crate::config::{Config, Problems, Sources, draft::Draft};
+use crate::{
+    assemble::membership::WANTS_VOTE,
+    config::{Config, Problems, Sources, draft::Draft},
+};
 
 const SYSTEM_CONFIG: &str = "/etc/tidewater/node.toml";
 const SYSTEM_DATA: &str = "/var/lib/tidewater/node";
@@ -125,8 +128,9 @@ impl Layout {
         Ok(())
     }
 
-    /// Writes the node's files, the configuration last: with it the node exists.
-    fn write(&self, mut draft: Draft, keys: &Keys<'_>) -> anyhow::Result<()> {
+    /// Writes the node's files, the configuration last: with it the node exists. A node that `wants_vote` adds itself to
+    /// the voters of an existing cluster.
+    fn write(&self, mut draft: Draft, keys: &Keys<'_>, wants_vote: bool) -> anyhow::Result<()> {
         let Keys { ca, ca_key, cert, key } = *keys;
         let pems = [("ca", Some(ca)), ("ca_key", ca_key), ("cert", Some(cert)), ("key", Some(key))];
         for (name, pem) in pems.into_iter().filter_map(|(name, pem)| Some((name, pem?))) {
@@ -140,6 +144,9 @@ impl Layout {
         let rendered = draft.render(Path::new(FILES));
         for (path, content) in rendered.files {
             self.write_file(&self.folder().join(path), &content)?;
+        }
+        if wants_vote {
+            fs::write(data.join(WANTS_VOTE), "")?;
         }
         if let Some(Account { uid, gid }) = self.account {
             chown(&data, Some(uid), Some(gid))?;

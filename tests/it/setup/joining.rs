@@ -89,6 +89,21 @@ async fn each_role_gets_only_its_secrets() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn control_node_that_has_not_started_blocks_nothing() -> Result<()> {
+    let site = Site::new()?;
+    let (mut n1, mut n2, mut n3) =
+        (site.machine("n1", "")?, site.machine("n2", "")?, site.machine("n3", "")?);
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    for node in [&n2, &n3] {
+        node.run(&format!("tidewater join {}", n1.token("--roles control").await?)).await?;
+        n1.run("tidewater key create live/a --ttl 1h && tidewater token revoke --user u1").await?;
+    }
+    tokio::try_join!(n2.start(), n3.start())?;
+    n1.voters(3).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_yields_no_more_than_its_roles() -> Result<()> {
     let site = Site::new()?;
     let (mut n1, e2, e3) =

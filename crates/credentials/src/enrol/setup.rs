@@ -83,7 +83,7 @@ async fn admit(
     );
     // The caller is not authenticated yet, so the cause stays in the log.
     let shared = crate::blocking(move || config::sharing::for_roles(&sources, roles)).await;
-    let mut shared = shared.map_err(|error| {
+    let shared = shared.map_err(|error| {
         tracing::warn!(error = format!("{error:#}"), "cannot share the configuration");
         anyhow!("its configuration cannot be read; see its log")
     })?;
@@ -94,11 +94,6 @@ async fn admit(
     let (node, address) =
         (&certificate.node, advertise.unwrap_or(SocketAddr::new(from.ip(), port)));
     let is_control = roles.has(Roles::CONTROL);
-    if is_control && let Err(error) = client.add_member(node, address).await {
-        shared.notes.push(format!(
-            "{node} is no voter yet ({error}); run: tidewater cluster add {node} {address}"
-        ));
-    }
     let others = status.members.into_iter().filter(|member| member.node != *node);
     // A node that is being replaced is a member twice.
     let control: std::collections::BTreeMap<_, _> =

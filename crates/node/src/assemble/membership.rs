@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use cluster::{
     Client, ClientConfig, Control, ControlConfig, Founding, Memory, facts::Facts as ClusterFacts,
 };
+use tokio_util::task::AbortOnDropHandle;
 use wire::{Endpoint, Links, NodeId, control::NodeSpec, control::NodeState};
 
 use super::Plan;
@@ -18,6 +19,11 @@ use crate::{
 /// Time for which a node with an empty disk waits for members of an existing cluster before it founds one. They redial
 /// a lost control node more often.
 const FOUNDING_WAIT: Duration = Duration::from_millis(2500);
+
+/// The file in the data folder by which `join` asks a control node to become a voter.
+pub(crate) const WANTS_VOTE: &str = "wants-vote";
+/// Pause before a request to become a voter is repeated.
+const VOTE_RETRY: Duration = Duration::from_secs(1);
 
 /// Takes part in the control plane: with a control role of its own, or as a client.
 pub(super) fn join(
@@ -57,6 +63,31 @@ pub(super) fn join(
         client.remember(memory, remembered);
     }
     Ok((control, client))
+}
+
+/// Has the node added to the voters if `join` asked for that. It first registers, because a member of unknown version
+/// blocks all changes of keys, tokens and revocations.
+pub(super) fn request_vote(
+    plan: &Plan,
+    address: SocketAddr,
+    control: Option<&Control>,
+    client: &Client,
+) -> Option<AbortOnDropHandle<()>> {
+    let marker = Some(plan.data.join(WANTS_VOTE)).filter(|marker| marker.exists())?;
+    let (mut health, client) = (control?.health(), client.clone());
+    Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        let _ = client.registration().wait_for(|registration| registration.is_registered).await;
+        let _ = health.wait_for(|health| health.is_empty || health.member.is_some()).await;
+        while health.borrow().is_empty
+            && let Err(error) = client.add_member(client.node(), address).await
+        {
+            tracing::warn!(%error, "not added to the voters; retrying");
+            tokio::time::sleep(VOTE_RETRY).await;
+        }
+        if let Err(error) = tokio::fs::remove_file(&marker).await {
+            tracing::warn!(%error, file = %marker.display(), "file not removed");
+        }
+    })))
 }
 
 /// Adds the conditions and warnings that follow from the cluster's facts.

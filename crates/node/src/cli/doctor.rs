@@ -41,7 +41,7 @@ pub(super) fn execute(args: &Args, sources: Sources) -> anyhow::Result<()> {
     if args.ask.json {
         println!("{}", json!({ "errors": errors, "warnings": warnings, "findings": findings }));
     } else {
-        findings.iter().for_each(print);
+        grouped(&findings).iter().for_each(print);
         println!("\nerrors: {errors}, warnings: {warnings}");
     }
     ensure!(errors == 0, "the cluster has failed a check");
@@ -120,6 +120,21 @@ fn test_stream(
     let _ = client.delete(&format!("/api/v1/keys/{}", key.id));
     let _ = client.act(&format!("{path}/push/stop"), &json!({}));
     Ok(findings)
+}
+
+/// One finding for all nodes that have the same.
+fn grouped(findings: &[Finding]) -> Vec<Finding> {
+    let mut groups: Vec<Finding> = Vec::new();
+    for finding in findings {
+        let same = groups
+            .iter_mut()
+            .find(|group| (&group.message, &group.remedy) == (&finding.message, &finding.remedy));
+        match (same.and_then(|group| group.node.as_mut()), &finding.node) {
+            (Some(nodes), Some(node)) => *nodes += &format!(", {node}"),
+            _ => groups.push(finding.clone()),
+        }
+    }
+    groups
 }
 
 fn print(finding: &Finding) {

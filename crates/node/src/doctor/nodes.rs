@@ -38,6 +38,7 @@ pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<
         let all = conditions(cluster, node).into_iter().chain(certificates).chain(limits(node));
         findings.extend(all.map(|finding| finding.at(&node.node)));
     }
+    findings.dedup();
     findings.extend(secrets(&checkup.nodes));
     findings.extend(backups(cluster, &checkup.nodes, now_s));
     findings
@@ -84,9 +85,11 @@ fn certificate(certificate: &CertificateExpiry, now_s: u64) -> Option<Finding> {
     };
     let margin_s = if key == "cluster.ca" { CA_WARN_BEFORE.as_secs() } else { WARN_BEFORE_S };
     match expires_unix_s.saturating_sub(now_s) {
-        0 => Some(
-            Check::Certificates.error(format!("{key} has expired or was never issued"), remedy),
+        // A failed order is an error of its own.
+        0 if *automatic && key != "cluster.cert" => Some(
+            Check::Certificates.warning("it has no valid certificate for acme.domains yet", remedy),
         ),
+        0 => Some(Check::Certificates.error(format!("{key} has expired"), remedy)),
         left_s if left_s < margin_s && !automatic => Some(
             Check::Certificates
                 .warning(format!("{key} expires within {} days", left_s.div_ceil(DAY_S)), remedy),
@@ -148,7 +151,7 @@ fn backups(cluster: &Cluster, nodes: &[NodeCheckup], now_s: u64) -> Vec<Finding>
         Some(("control plane", control)),
         holder.map(|node| ("ledger", node.ledger_backup_unix_s)),
     ];
-    let remedy = "enable tidewater-backup@node.timer or set backup.interval; see \"Backup\" in docs/operations.md";
+    let remedy = "set backup.interval, or with systemd enable tidewater-backup@node.timer; see \"Backup\" in docs/operations.md";
     let finding =
         |(what, time): (&str, Option<u64>)| match time.map(|time| now_s.saturating_sub(time)) {
             None => Check::Backups
@@ -173,7 +176,8 @@ mod tests {
     #[test]
     fn expiry_is_judged_by_who_renews() {
         for (key, days, automatic, expected) in [
-            ("http.tls.cert", 0, true, Some(Status::Error)),
+            ("http.tls.cert", 0, false, Some(Status::Error)),
+            ("http.tls.cert", 0, true, Some(Status::Warning)),
             ("http.tls.cert", 3, true, None),
             ("http.tls.cert", 13, false, Some(Status::Warning)),
             ("http.tls.cert", 14, false, None),

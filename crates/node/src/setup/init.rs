@@ -40,6 +40,7 @@ pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
     layout.write(
         draft,
         &Keys { ca, ca_key: Some(&ca_key), cert: issued.cert_pem(), key: issued.key_pem() },
+        false,
     )?;
     // Nothing has used these files yet, and with them a corrected command would be ignored.
     layout.load().map(drop).inspect_err(|_| {

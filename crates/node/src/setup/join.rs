@@ -66,6 +66,7 @@ pub(crate) fn create(
     layout.write(
         draft,
         &Keys { ca: &setup.ca, ca_key: setup.ca_key.as_deref(), cert: &setup.cert, key: &key },
+        given.has(Role::Control),
     )?;
     Ok(setup.notes)
 }
