@@ -229,7 +229,9 @@ impl Segmenter {
         let has_skips = self.filler.is_some() && codec == Some(NalCodec::Avc);
         let skips = has_skips.then(|| SkipFrames::after(&payload)).flatten();
         self.video_state.skips = skips.map(|skips| (Box::new(skips), until));
-        let until = self.skip_after(video).unwrap_or(until);
+        // The key frame lasts two intervals. Browsers bridge gaps of twice the longest frame, and mpegts.js leaves
+        // one of more than two intervals where the configuration changes.
+        let until = self.skip_after(video).and_then(|next| self.skip_after(next)).unwrap_or(until);
         if !std::mem::replace(&mut self.video_state.held, true) {
             self.video_state.since = video;
         }
