@@ -49,6 +49,8 @@ pub struct Job {
     key_pts: u64,
     /// The payload of that frame.
     key: Bytes,
+    /// The frames that the home would put behind it, as long as they match.
+    skips: Option<avc::SkipFrames>,
     frames: u64,
     pending: Pending,
     /// Decode time of the last picture of the output.
@@ -93,6 +95,7 @@ impl Job {
             start: None,
             key_pts: 0,
             key: Bytes::new(),
+            skips: None,
             frames: 0,
             pending: Pending::default(),
             returned_dts: None,
@@ -155,6 +158,7 @@ impl Job {
     async fn send(&mut self, frame: Frame) -> Result<(), Error> {
         let pts = frame.dts.saturating_add_signed(frame.cts.into());
         if frame.key {
+            self.skips = avc::SkipFrames::after(&frame.payload);
             // A picture that the home holds: decoders of HEVC drop such repeats, which would look like a hang.
             if std::mem::replace(&mut self.key, frame.payload.clone()).as_ptr()
                 == frame.payload.as_ptr()
@@ -163,6 +167,11 @@ impl Job {
             }
             self.start.get_or_insert(frame.dts);
             self.key_pts = pts;
+        } else if self.skips.as_mut().and_then(Iterator::next).as_ref() == Some(&frame.payload) {
+            // Without their held key frame, they would disturb the decoder's order of pictures.
+            return Ok(());
+        } else {
+            self.skips = None;
         }
         // Leading pictures of an open GOP would return before their key frame, and take its place.
         let Some(start) = self.start.filter(|_| pts >= self.key_pts) else { return Ok(()) };
