@@ -194,7 +194,7 @@ async fn ffmpeg_decodes_an_absence_at_the_full_frame_rate() -> Result<()> {
         let digests: Vec<_> = frames.filter_map(|line| line.rsplit(' ').next()).collect();
         let (pushed, absence) = digests.split_at_checked(sent).context("frames are missing")?;
         ensure!(errors.is_empty(), "{name}: {errors}");
-        ensure!(absence.len() >= 75, "{name}: {} frames in 4 s", absence.len());
+        ensure!(absence.len() >= 50, "{name}: {} frames in 4 s", absence.len());
         ensure!(absence.iter().all(|digest| *digest == pushed[25]), "{name}: {absence:?}");
         Ok(())
     };

@@ -226,11 +226,12 @@ impl Segmenter {
         let segment_ms = self.settings.segment_ms.clamp(*SHOWN_MS.start(), *SHOWN_MS.end());
         let shown = (u64::from(segment_ms) * 90).min(self.listing.longest());
         let until = if video + shown > start { video + shown } else { start + shown };
-        let has_skips = self.filler.is_some() && codec == Some(NalCodec::Avc);
+        // mpegts.js leaves a gap where the configuration changes, and browsers bridge only gaps of twice the longest
+        // frame. So the first showing is one frame, and for later viewers each key frame lasts two intervals.
+        let has_skips =
+            self.filler.is_some() && self.video_state.held && codec == Some(NalCodec::Avc);
         let skips = has_skips.then(|| SkipFrames::after(&payload)).flatten();
         self.video_state.skips = skips.map(|skips| (Box::new(skips), until));
-        // The key frame lasts two intervals. Browsers bridge gaps of twice the longest frame, and mpegts.js leaves
-        // one of more than two intervals where the configuration changes.
         let until = self.skip_after(video).and_then(|next| self.skip_after(next)).unwrap_or(until);
         if !std::mem::replace(&mut self.video_state.held, true) {
             self.video_state.since = video;
