@@ -15,7 +15,7 @@ use crate::fixtures::crowd::{home, keep_pushing, settle_at};
 use crate::fixtures::places::{Place, lay_out};
 
 /// Three seconds as ffmpeg sends them by default: parameter sets only in the sequence header.
-async fn clip(folder: &Path, size: &str) -> Result<Clip> {
+pub(super) async fn clip(folder: &Path, size: &str) -> Result<Clip> {
     let path = folder.join(format!("{size}.flv"));
     let options = format!(
         "-v error -f lavfi -i testsrc=s={size}:r=25 -f lavfi -i sine=r=48000 -t 3 -pix_fmt yuv420p -c:v libx264 -g 25 -c:a aac"

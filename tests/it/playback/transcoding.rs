@@ -360,3 +360,30 @@ async fn confined_ffmpeg_opens_no_socket() -> Result<()> {
     ensure!(errors.contains("Operation not permitted"), "{errors}");
     Ok(())
 }
+
+/// The same ffmpeg runs before and after the absence, whose frames must not disturb its order of B-frames.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rendition_resumes_when_the_publisher_returns() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;
+    let edge = ready.http[0];
+    super::changes::clip(data.path(), "480x270").await?;
+    let segments = async || {
+        Some(http::get(edge, "/live/c/180p.m3u8").await.ok()?.text().matches("#EXTINF").count())
+    };
+    for is_first in [true, false] {
+        let clip = Clip::read(&data.path().join("480x270.flv"), 3_000)?;
+        let mut publisher = Publisher::connect(ready.rtmp, "live", "c").await?.with_clip(clip);
+        tokio::select! {
+            sent = publisher.send(2 * PATIENCE) => anyhow::bail!("the push has ended: {sent:?}"),
+            followed = follows_source(edge, 320, 180) => followed?,
+        }
+        publisher.finish().await?;
+        if is_first {
+            let before = segments().await.context("no playlist")?;
+            eventually("an absence", async || segments().await.filter(|now| *now >= before + 6))
+                .await?;
+        }
+    }
+    node.kill().await
+}
