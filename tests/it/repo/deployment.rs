@@ -168,8 +168,8 @@ async fn back_up(config: &Path, folder: &Path) -> Result<Output> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_script_takes_the_ledger_only_on_its_node() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let [o1, o2] = lay_out(dir.path(), ["o1", "o2"]).await?;
-    let (first, second) = tokio::try_join!(o1.start(), o2.start())?;
+    let [o1, o2, o3] = lay_out(dir.path(), ["o1", "o2", "o3"]).await?;
+    let (first, second, _third) = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
     for (place, files) in [(&o1, 2), (&o2, 1)] {
         eventually("the ledger's place is known", async || {
             let ledger = place.json(&["cluster", "ledger", "status"]).await.ok()?;

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use transport::{http_client::HttpClient, http_url::HttpUrl, outbound::Outbound};
 use wire::RoomId;
 
-use super::{Check, Finding};
+use super::{Check, Finding, Status};
 use crate::{
     admin::view::{Checkup, Cluster},
     demo::{self, Target, TestCard},
@@ -53,21 +53,34 @@ impl Test {
     /// Runs the test.
     pub(crate) async fn run(&self, cluster: &Cluster, checkup: &Checkup) -> Vec<Finding> {
         let server = self.push_url.split(&format!("/{}", self.room)).next().unwrap_or_default();
+        let mut is_accepted = false;
         let pushed = async {
             let (stop, target) = (CancellationToken::new(), self.target(server).await?);
-            demo::push(&TestCard::built_in(), &target, &stop, &mut false).await
+            demo::push(&TestCard::built_in(), &target, &stop, &mut is_accepted).await
         };
         let places = stream::iter(self.places(cluster, checkup)).map(|place| self.check(place));
-        tokio::select! {
-            mut findings = places.buffered(MAX_EDGES).collect::<Vec<_>>() => {
-                findings.insert(0, Check::Stream.ok(format!("pushed to {server}")));
-                findings
+        let played = async {
+            // Playback that fails at once must not hide a push that fails.
+            let findings = places.buffered(MAX_EDGES).collect::<Vec<_>>().await;
+            if findings.iter().all(|finding| finding.status != Status::Ok) {
+                sleep(CONNECT_TIMEOUT).await;
             }
-            Err(error) = pushed => {
-                let remedy = "check public.host, DNS and the firewall; an on_publish webhook must allow doctor/test";
-                vec![Check::Stream.error(format!("cannot push to {server}: {error:#}"), remedy)]
+            findings
+        };
+        let result = tokio::select! {
+            findings = played => Ok(findings),
+            Err(error) = pushed => Err(format!("{error:#}")),
+        };
+        let why = match result {
+            Ok(findings) if is_accepted => {
+                return [vec![Check::Stream.ok(format!("pushed to {server}"))], findings].concat();
             }
-        }
+            Ok(_) => "no response".to_owned(),
+            Err(why) => why,
+        };
+        let remedy =
+            "check public.host, DNS and the firewall; an on_publish webhook must allow doctor/test";
+        vec![Check::Stream.error(format!("cannot push to {server}: {why}"), remedy)]
     }
 
     /// Connects to `server` as a publisher would, and returns the address that responded.
