@@ -169,15 +169,24 @@ pub fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            // One line an error: problems of a configuration are several errors.
-            for line in format!("{error:#}").lines() {
-                telemetry::stderr::print(&format!("error: {}", table::printable(line)));
-            }
+            telemetry::stderr::print_last(&report(&error));
             ExitCode::from(FAILURE)
         }
     };
     telemetry::stderr::flush();
     code
+}
+
+/// The error with its causes. Each line, such as each problem of a configuration, is an error of its own.
+fn report(error: &anyhow::Error) -> String {
+    let mut text = error.to_string();
+    for cause in error.chain().skip(1).map(ToString::to_string) {
+        // Many messages already end with their cause.
+        if !text.ends_with(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text.lines().map(|line| ["error: ", &table::printable(line), "\n"].concat()).collect()
 }
 
 /// `println!` panics when the reader of a pipe has left, as `head` does. A running node replaces this hook.

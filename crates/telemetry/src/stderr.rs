@@ -39,6 +39,8 @@ struct Lines {
     dropped: u64,
     /// The start of the write in progress.
     writing_since: Option<Instant>,
+    /// Whether the last words of the process have been queued.
+    is_closed: bool,
 }
 
 /// Takes one whole line with each write, as `tracing_subscriber` makes them.
@@ -47,7 +49,7 @@ pub(crate) struct Writer;
 impl Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         match QUEUE.get() {
-            Some(queue) => queue.push(line.to_vec()),
+            Some(queue) => queue.push(line.to_vec(), false),
             None => io::stderr().write_all(line)?,
         }
         Ok(line.len())
@@ -67,10 +69,14 @@ pub(crate) fn start() -> io::Result<()> {
     Ok(())
 }
 
-/// Prints a line behind the waiting log lines. Blocks only in a process that does not log.
-pub fn print(line: &str) {
-    // There is no other place to report the failure.
-    let _ = Writer.write_all(format!("{line}\n").as_bytes());
+/// Prints `text` behind the waiting log lines, and discards later ones: supervisors and scripts take the last line for
+/// the reason of an exit, and threads may still log. Blocks only in a process that does not log.
+pub fn print_last(text: &str) {
+    match QUEUE.get() {
+        Some(queue) => queue.push(text.into(), true),
+        // There is no other place to report the failure.
+        None => drop(io::stderr().write_all(text.as_bytes())),
+    }
 }
 
 /// Waits briefly until the lines are written. Call it before the process exits.
@@ -91,8 +97,12 @@ pub(crate) fn flush_panic() {
 }
 
 impl Queue {
-    fn push(&self, line: Vec<u8>) {
+    fn push(&self, line: Vec<u8>, is_last: bool) {
         let mut lines = self.lines.lock();
+        if lines.is_closed {
+            return;
+        }
+        lines.is_closed = is_last;
         while lines.bytes + line.len() > MAX_BYTES
             && let Some(oldest) = lines.waiting.pop_front()
         {
@@ -147,8 +157,15 @@ mod tests {
     #[test]
     fn a_full_queue_keeps_the_newest_lines() {
         let queue = Queue::default();
-        (0..10).for_each(|number| queue.push(vec![number; MAX_BYTES / 4]));
+        (0..10).for_each(|number| queue.push(vec![number; MAX_BYTES / 4], false));
         let taken = [(); 4].map(|()| queue.next()).map(|(line, dropped)| (line[0], dropped));
         assert_eq!((taken, DROPPED.get()), ([(6, 0), (7, 0), (8, 0), (9, 6)], 6));
+    }
+
+    #[test]
+    fn nothing_follows_the_last_line() {
+        let queue = Queue::default();
+        (0..3).for_each(|number| queue.push(vec![number], number == 1));
+        assert_eq!(queue.lines.lock().waiting, [[0], [1]]);
     }
 }

@@ -21,6 +21,7 @@ async fn fails(place: &Place, words: &[&str]) -> Result<()> {
     ensure!(code == Some(1), "{words:?}: exit {code:?}: {err}");
     ensure!(last.starts_with("error: "), "{err}");
     ensure!(words.iter().all(|word| last.contains(word)), "{words:?} not in: {last}");
+    ensure!(last.matches("os error").count() <= 1, "the cause is repeated: {last}");
     Ok(())
 }
 
