@@ -121,6 +121,24 @@ impl Config {
         self.places[key] != Place::Default
     }
 
+    /// Checks that this configuration may follow `last` in a running node.
+    ///
+    /// # Errors
+    /// Secrets whose file has become empty, as it is while a program writes it. Only a backup key is retired that way.
+    pub fn check_follows(&self, last: &Self) -> Result<(), Problems> {
+        let is_emptied = |(key, place): &(&&str, &Place)| {
+            matches!(place, Place::File { path, .. } if self.secret_files.contains(path))
+                && self.places[**key] != **place
+                && !key.contains("backup")
+        };
+        let problem = |(key, place): (&&str, &Place)| Problem {
+            place: place.clone(),
+            what: format!("the file is empty; to unset {key}, remove {key}_file"),
+        };
+        let problems: Vec<_> = last.places.iter().filter(is_emptied).map(problem).collect();
+        if problems.is_empty() { Ok(()) } else { Err(Problems(problems)) }
+    }
+
     /// Keys of secrets that were given as arguments, which every user of the machine can read.
     pub fn secrets_in_arguments(&self) -> impl Iterator<Item = &'static str> {
         let secrets = self.entries().into_iter().filter(|entry| entry.is_secret);

@@ -3,7 +3,7 @@
 //! In: the configuration and the operator's signals. Out: a node that serves until it is told to
 //! stop, or the reason why it could not. The order of the steps is the order they stand in.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::IpAddr, path::PathBuf, slice, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
 use base::file_version::FileVersion;
@@ -30,6 +30,8 @@ use crate::{
 
 /// Longest time for which systemd waits for readiness: a node may need others that have not started yet.
 const READY_WAIT: Duration = Duration::from_secs(10);
+/// Subject of the fault of a configuration that could not be reloaded.
+pub(crate) const RELOAD_FAULT: &str = "reload";
 /// Interval at which the files of secrets are checked for changes.
 const SECRETS_POLL: Duration = Duration::from_secs(1);
 
@@ -60,7 +62,7 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
     let failure = tokio::select! {
         () = signals.stop.cancelled() => None,
         failure = started.node.failed() => Some(failure),
-        () = reload_on_signal(&signals, &sources, &started.live, &logs) => None,
+        () = reload_on_signal(&signals, &sources, &started.live, &logs, slice::from_ref(&started.node)) => None,
         () = notify_ready(&started.facts) => None,
     };
     let _ = sd_notify::notify(false, &[NotifyState::Stopping]);
@@ -176,60 +178,72 @@ async fn changed(files: &[PathBuf], seen: &mut Option<FileVersion>) {
     }
 }
 
-/// Reads the configuration again at each SIGHUP and each change of a secret's file, and takes over what can be. Never
-/// returns.
+/// Reads the configuration again at each SIGHUP and each change of a secret's file, and applies what can be. `nodes`
+/// report a failure until a reload succeeds. Never returns.
 pub(crate) async fn reload_on_signal(
     signals: &Signals,
     sources: &Sources,
     live: &watch::Sender<Arc<Config>>,
     logs: &Logs,
+    nodes: &[Node],
 ) {
     let mut reloads = signals.reloads.clone();
-    let (mut secret_files, mut seen) = (live.borrow().secret_files.clone(), None);
+    let (mut last, mut seen) = (Config::clone(&live.borrow()), None);
     loop {
         tokio::select! {
             Ok(()) = reloads.changed() => {}
-            () = changed(&secret_files, &mut seen) => {}
+            () = changed(&last.secret_files, &mut seen) => {}
         }
         let owned = sources.clone();
         // A file on a hung mount must not keep the node from stopping. A panic has been logged.
         let Ok(loaded) = tokio::task::spawn_blocking(move || Config::load(&owned)).await else {
             continue;
         };
-        match loaded {
+        let fault = match loaded.and_then(|new| new.check_follows(&last).map(|()| new)) {
             Err(problems) => {
-                for problem in problems.0 {
+                for problem in &problems.0 {
                     tracing::warn!(%problem, "configuration not reloaded");
                 }
+                problems.0.first().map(|problem| {
+                    format!(
+                        "the last reload failed: {problem}; correct it and reload the node, \
+                         which runs with its earlier configuration"
+                    )
+                })
             }
             Ok(mut new) => {
-                let old = Arc::clone(&live.borrow());
                 if sources.dev {
                     // May be a temporary folder, made at the start.
-                    new.node.data.clone_from(&old.node.data);
+                    new.node.data.clone_from(&last.node.data);
                 }
-                if new.secret_files != secret_files {
-                    (secret_files, seen) = (new.secret_files.clone(), None);
-                }
-                let changes = new.changes_from(&old);
-                for change in &changes {
-                    if change.applied {
-                        tracing::info!(key = change.key, "configuration key applied");
-                    } else {
-                        tracing::warn!(
-                            key = change.key,
-                            "configuration key changed; restart to apply"
-                        );
-                    }
-                }
-                if changes.is_empty() {
-                    tracing::info!("configuration reloaded without changes");
+                if new.secret_files != last.secret_files {
+                    seen = None;
                 }
                 logs.set_filter(&new.log.filter);
-                live.send_replace(Arc::new(old.reloaded(&new)));
+                apply(&new, live);
+                last = new;
+                None
             }
+        };
+        nodes.iter().for_each(|node| node.client().report_fault(RELOAD_FAULT, fault.as_deref()));
+    }
+}
+
+/// Puts the reloadable keys of `new` into effect, and logs each change.
+fn apply(new: &Config, live: &watch::Sender<Arc<Config>>) {
+    let old = Arc::clone(&live.borrow());
+    let changes = new.changes_from(&old);
+    for change in &changes {
+        if change.applied {
+            tracing::info!(key = change.key, "configuration key applied");
+        } else {
+            tracing::warn!(key = change.key, "configuration key changed; restart to apply");
         }
     }
+    if changes.is_empty() {
+        tracing::info!("configuration reloaded without changes");
+    }
+    live.send_replace(Arc::new(old.reloaded(new)));
 }
 
 /// Warns of secrets in arguments, which other users of the machine can read.

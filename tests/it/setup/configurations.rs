@@ -3,10 +3,11 @@
 use std::ffi::OsStr;
 use std::fs;
 
-use anyhow::{Result, ensure};
-use testkit::http;
+use anyhow::{Context, Result, ensure};
 use testkit::process::Tidewater;
+use testkit::{eventually, http};
 
+use super::machine::{Site, now_s};
 use crate::fixtures::places::lay_out;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,4 +106,34 @@ async fn systemd_is_notified_once_commands_work() -> Result<()> {
         "{key}"
     );
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn emptied_secret_is_kept_and_reported() -> Result<()> {
+    let site = Site::new()?;
+    let mut n1 = site.machine("n1", "")?;
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    let (old, new) = (n1.secret("admin.token").context("no token")?, "n".repeat(32));
+    let file = n1.dir.join("node/admin.token");
+    // The watcher has seen the files once it has applied a change.
+    eventually("a first change", async || {
+        fs::write(n1.dir.join("node/admin.backup_token"), format!("{:b>32}", now_s())).ok()?;
+        n1.log().has(&["configuration key applied"]).then_some(())
+    })
+    .await?;
+    fs::write(&file, "")?;
+    n1.log().says(&["configuration not reloaded", "admin.token"]).await?;
+    ensure!((n1.admin_status(&old).await, n1.admin_status(&new).await) == (Some(200), Some(401)));
+    let doctor = format!("TIDEWATER_ADMIN__TOKEN={old} tidewater doctor --no-stream");
+    let is_reported = async |doctor: &str| {
+        Some(n1.attempt(doctor).await.ok()?.1.contains("n1: the last reload failed"))
+    };
+    eventually("the fault", async || is_reported(&doctor).await?.then_some(())).await?;
+
+    fs::write(&file, &new)?;
+    eventually("the new token", async || (n1.admin_status(&new).await? == 200).then_some(()))
+        .await?;
+    let is_resolved = async || (!is_reported("tidewater doctor --no-stream").await?).then_some(());
+    eventually("the end of the fault", is_resolved).await
 }

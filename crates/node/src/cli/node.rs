@@ -47,7 +47,7 @@ pub(super) fn dev(args: DevArgs, sources: Sources) -> anyhow::Result<()> {
         let failure = tokio::select! {
             () = signals.stop.cancelled() => None,
             failure = dev.failed() => Some(failure),
-            () = run::reload_on_signal(&signals, &sources, &live, &logs) => None,
+            () = run::reload_on_signal(&signals, &sources, &live, &logs, dev.nodes()) => None,
         };
         signals.stop.cancel();
         let grace = live.borrow().node.shutdown_grace;

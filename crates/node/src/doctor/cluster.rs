@@ -117,7 +117,9 @@ fn of_node(node: &Node) -> Vec<Finding> {
             "certificate" => {
                 (Check::Certificates, "see \"Node certificates\" in docs/production.md")
             }
-            "address" | "config" => (Check::Settings, "see \"Cluster state\" in docs/runbook.md"),
+            "address" | "config" | crate::run::RELOAD_FAULT => {
+                (Check::Settings, "see \"Cluster state\" in docs/runbook.md")
+            }
             subject if subject == ledger::backups::NAME => {
                 (Check::Backups, "see \"Backups\" in docs/cluster-state.md")
             }
