@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use wire::control::{FACTS_SINCE, FactSheet};
 use wire::{ClusterId, NodeId};
 
-pub use self::agreement::{MAX_VALUE_BYTES, Setting, bounded};
+pub use self::agreement::{MAX_VALUE_BYTES, Setting, bounded, is_stopped};
 
 /// Prefix of the settings that are facts.
 const PREFIX: &str = "fact.";

@@ -17,7 +17,7 @@ use wire::control::{
 
 use super::link::{Recipient, Target};
 use super::{Client, Shared};
-use crate::facts::{self, Facts, Source};
+use crate::facts::{self, Facts, Source, agreement::STOPPED};
 use crate::state::LINEAGE;
 use crate::{Error, Memory};
 
@@ -32,6 +32,8 @@ const READ_EVERY: Duration = Duration::from_secs(5);
 const FRESH_FOR: Duration = Duration::from_secs(10);
 /// Pause after the memory could not be written.
 const SAVE_RETRY: Duration = Duration::from_secs(30);
+/// Time for the last report of a node that stops: a round trip on a long link.
+const STOP_TIMEOUT: Duration = Duration::from_millis(400);
 /// Longest description of a fault, in bytes.
 const MAX_FAULT_BYTES: usize = 800;
 
@@ -237,7 +239,7 @@ impl Client {
         swapped
     }
 
-    /// The reports of the running nodes.
+    /// The reports of the running nodes, and of those that [stopped in order](facts::is_stopped).
     ///
     /// # Errors
     /// As [`Self::refresh_facts`].
@@ -254,6 +256,22 @@ impl Client {
         self.shared.facts.report.send_modify(|report| {
             (report.version, report.settings) = (version.to_owned(), settings);
         });
+    }
+
+    /// Notifies the leader that this node stops in order, so that it does not look like a failure. Best effort.
+    pub async fn report_stop(&self) {
+        let report = &self.shared.facts.report;
+        report.send_modify(|report| report.faults = vec![(STOPPED.to_owned(), String::new())]);
+        let (last, leader) = (report.borrow().clone(), self.shared.link.target(Recipient::Leader));
+        let delivered = async {
+            if is_supported(&self.shared, &leader).await.unwrap_or(false) {
+                exchange(&self.shared, &leader, Some(last)).await;
+            }
+        };
+        let sees_leader = self.shared.registration.borrow().sees_leader;
+        if sees_leader {
+            let _ = tokio::time::timeout(STOP_TIMEOUT, delivered).await;
+        }
     }
 
     /// Reports a fault of this node, or its end, and logs the change.

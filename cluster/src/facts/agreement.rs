@@ -74,6 +74,15 @@ pub fn bounded(value: String) -> String {
     }
 }
 
+/// Subject of the entry that ends the faults of a node that stops in order.
+pub(crate) const STOPPED: &str = "stopped";
+
+/// Whether this is the last report of a node that stopped in order.
+#[must_use]
+pub fn is_stopped(report: &NodeReport) -> bool {
+    report.faults.iter().any(|(subject, _)| subject == STOPPED)
+}
+
 /// The reports that a leader has received.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
@@ -96,11 +105,13 @@ impl Reports {
         Some(self.differing(report))
     }
 
-    /// The reports of the nodes that are not down.
+    /// The reports of the nodes that are not down, and of those that stopped in order.
     pub(crate) fn groups(&self, state: &State) -> Vec<ReportGroup> {
         let mut groups: BTreeMap<&NodeReport, Vec<NodeId>> = BTreeMap::new();
-        for row in state.nodes().filter(|row| row.state != NodeState::Down) {
-            if let Some(report) = self.of(row) {
+        for row in state.nodes() {
+            if let Some(report) = self.of(row)
+                && (row.state != NodeState::Down || is_stopped(report))
+            {
                 groups.entry(report).or_default().push(row.spec.id.clone());
             }
         }
@@ -110,7 +121,9 @@ impl Reports {
             report: report.clone(),
         };
         let mut groups: Vec<_> = groups.into_iter().map(group).collect();
-        groups.sort_by_key(|group| group.differences.is_empty() && group.report.faults.is_empty());
+        groups.sort_by_key(|ReportGroup { report, differences, .. }| {
+            (is_stopped(report), differences.is_empty() && report.faults.is_empty())
+        });
         groups.truncate(MAX_GROUPS);
         groups
     }

@@ -129,6 +129,9 @@ pub struct Node {
     pub log: u16,
     /// Highest supported format version of playlists and segments.
     pub render: u16,
+    /// Whether it was shut down in order. Absent if not, or if the leader has changed since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
     /// Reasons why it receives no new work: `cpu`, `memory`, `files` or `starved`. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,

@@ -474,7 +474,7 @@ impl Node {
         }
         // Other nodes may still ask: their gifts are refused, and asked again when it is back.
         self.stores.stop().await;
-        tokio::join!(self.ledger.stop(), self.traces.finish());
+        tokio::join!(self.ledger.stop(), self.traces.finish(), self.client.report_stop());
         drop((self.upkeep, self.load, self.client));
         if let Some(control) = self.control {
             control.stop().await;

@@ -137,3 +137,31 @@ async fn emptied_secret_is_kept_and_reported() -> Result<()> {
     let is_resolved = async || (!is_reported("tidewater doctor --no-stream").await?).then_some(());
     eventually("the end of the fault", is_resolved).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_lost_and_isolated_edges_differ() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1, e2, e3] = &lay_out(dir.path(), ["o1", "e1", "e2", "e3"]).await?;
+    let (origin, stopped, lost, _last) =
+        (o1.start().await?, e1.start().await?, e2.start().await?, e3.start().await?);
+    stopped.terminate().await?;
+    lost.kill().await?;
+    let states = async |expected: [&str; 2]| {
+        let (_, status, _) = o1.command(&["cluster", "status"]).await.ok()?;
+        let state =
+            |id| status.lines().find_map(|row| row.strip_prefix(id)?.split_whitespace().next());
+        ([state("e1 ")?, state("e2 ")?] == expected).then_some(())
+    };
+    eventually("the states", || states(["stopped", "down"])).await?;
+    let (_, report, _) = o1.command(&["doctor", "--no-stream"]).await?;
+    ensure!(report.contains("e2: it is down") && !report.contains("e1"), "{report}");
+    e1.start().await?.kill().await?;
+    eventually("the loss of the restarted edge", || states(["down", "down"])).await?;
+
+    origin.kill().await?;
+    eventually("the cause comes first", async || {
+        let (_, report, _) = e3.command(&["doctor"]).await.ok()?;
+        report.lines().next()?.ends_with("e3: it reaches no other node").then_some(())
+    })
+    .await
+}

@@ -53,6 +53,10 @@ fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
     let checkup: Checkup = client.get("/api/v1/cluster/checkup")?;
     let mut findings = cluster::status(&status);
     findings.extend(nodes::findings(&status, &checkup, base::clock::unix_s()));
+    if let Some(isolation) = nodes::isolation(&status, &checkup) {
+        findings.insert(0, isolation);
+        return Ok(findings);
+    }
     findings.extend(stores(client, &status));
     if !args.no_stream {
         findings.extend(test_stream(client, args, &status, &checkup).unwrap_or_else(|error| {

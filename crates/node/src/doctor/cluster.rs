@@ -13,7 +13,7 @@ const QUEUED_US: u32 = 200_000;
 /// Leader, voters, roles, clocks, versions and the ledger.
 pub(crate) fn status(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = quorum(cluster);
-    let is_up = |node: &&Node| node.state == "up";
+    let is_up = |node: &&Node| node.state == "up" && !node.stopped;
     for role in ["origin", "edge"] {
         if !cluster.nodes.iter().filter(is_up).any(|node| node.roles.iter().any(|has| has == role))
         {
@@ -83,14 +83,21 @@ fn quorum(cluster: &Cluster) -> Vec<Finding> {
 
 fn of_node(node: &Node) -> Vec<Finding> {
     let (id, mut findings) = (&node.id, Vec::new());
+    // Edges and transcoders come and go with the load.
+    let is_scaled = node.roles.iter().all(|role| role == "edge" || role == "transcode");
+    let if_gone = format!("if it is gone, run tidewater cluster remove {id}");
+    if node.stopped {
+        let finding = Check::Nodes.error("it is stopped", format!("start it; {if_gone}"));
+        return Vec::from_iter((!is_scaled).then_some(finding));
+    }
     if node.state == "down" {
         let remedy = format!(
-            "start it and check {}/udp; if it is gone, run tidewater cluster remove {id}",
+            "start it, and open UDP between {} and every control node; {if_gone}",
             node.address
         );
-        // Edges come and go with the load.
-        let status = if node.roles == ["edge"] { Status::Warning } else { Status::Error };
-        return vec![Finding { status, ..Check::Nodes.error("it is down", remedy) }];
+        let status = if is_scaled { Status::Warning } else { Status::Error };
+        let finding = Check::Nodes.error("it is down, or cut off from the leader", remedy);
+        return vec![Finding { status, ..finding }];
     }
     if let Some(offset_ms) =
         node.clock_offset_ms.filter(|ms| ms.unsigned_abs() > ::cluster::MAX_CLOCK_OFFSET_MS)
@@ -157,4 +164,42 @@ pub(crate) fn links(links: &Links) -> Vec<Finding> {
     }
     pass(&mut findings, Check::Links.ok(format!("{} links, none lossy or congested", links.total)));
     findings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn verdicts(findings: &[Finding]) -> Vec<(Status, &str)> {
+        findings.iter().map(|finding| (finding.status, finding.message.as_str())).collect()
+    }
+
+    #[test]
+    fn absence_is_judged_by_role_and_cause() {
+        let down = "it is down, or cut off from the leader";
+        for (fields, expected) in [
+            (json!({ "state": "down" }), Some((Status::Warning, down))),
+            (json!({ "state": "down", "roles": ["origin"] }), Some((Status::Error, down))),
+            (json!({ "state": "draining", "stopped": true }), None),
+            (
+                json!({ "stopped": true, "roles": ["control"] }),
+                Some((Status::Error, "it is stopped")),
+            ),
+            (json!({ "clock_offset_ms": 20 }), None),
+            (
+                json!({ "clock_offset_ms": -90_000 }),
+                Some((Status::Warning, "its clock is off by 90 s")),
+            ),
+        ] {
+            let mut node = json!({
+                "id": "n1", "roles": ["edge"], "region": "eu", "state": "up", "address": "10.0.0.1:7400",
+                "rooms": 0, "log": 3, "render": 4,
+            });
+            node.as_object_mut().unwrap().extend(fields.as_object().cloned().unwrap());
+            let findings = of_node(&serde_json::from_value::<Node>(node).unwrap());
+            assert_eq!(verdicts(&findings), Vec::from_iter(expected), "{fields}");
+        }
+    }
 }

@@ -17,10 +17,22 @@ const MIN_FREE_BYTES: u64 = 1 << 30;
 const MIN_UDP_BUFFER_BYTES: u64 = 2 << 20;
 const READ_THE_LOG: &str = "read the node's log, and see docs/runbook.md";
 
+/// The finding of a queried node that reaches no other one, which explains most others.
+pub(crate) fn isolation(cluster: &Cluster, checkup: &Checkup) -> Option<Finding> {
+    let ([own], [_, ..]) = (&checkup.nodes[..], &checkup.missing[..]) else { return None };
+    let remedy = "check its network, and that UDP passes on the port of cluster.listen; \
+                  then run tidewater doctor on another node";
+    (cluster.source.as_deref() != Some("leader"))
+        .then(|| Check::Nodes.error("it reaches no other node", remedy).at(&own.node))
+}
+
 /// All findings at `now_s`, without the faults that `cluster` already shows.
 pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for missing in &checkup.missing {
+    let is_stopped = |id: &str| cluster.nodes.iter().any(|row| row.id == id && row.stopped);
+    let is_isolated = isolation(cluster, checkup).is_some();
+    let missing = if is_isolated { &[] } else { &checkup.missing[..] };
+    for missing in missing.iter().filter(|missing| !is_stopped(&missing.node)) {
         let finding = match missing.reason {
             MissingReason::Down => continue,
             MissingReason::OlderRelease => {
@@ -40,7 +52,9 @@ pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<
     }
     findings.dedup();
     findings.extend(secrets(&checkup.nodes));
-    findings.extend(backups(cluster, &checkup.nodes, now_s));
+    if !is_isolated {
+        findings.extend(backups(cluster, &checkup.nodes, now_s));
+    }
     findings
 }
 

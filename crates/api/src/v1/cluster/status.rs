@@ -64,6 +64,10 @@ fn show_reports(cluster: &mut view::Cluster, groups: &[ReportGroup]) {
         let Some(ReportGroup { report, differences, .. }) = of_node.get(node.id.as_str()) else {
             continue;
         };
+        node.stopped = cluster::facts::is_stopped(report);
+        if node.stopped {
+            continue;
+        }
         let faults = report.faults.iter().cloned();
         node.version = Some(report.version.clone());
         node.differences.clone_from(differences);
@@ -196,6 +200,7 @@ pub(super) fn node_view(node: &NodeStatus) -> view::Node {
         egress_bps: node.load.map(|load| load.egress_bps),
         log: spec.versions.log,
         render: spec.versions.render,
+        stopped: false,
         conditions: Vec::new(),
         answers: None,
         clock_offset_ms: None,

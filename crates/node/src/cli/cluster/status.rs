@@ -84,6 +84,7 @@ fn text(cluster: &Cluster) -> String {
 /// Without a leader the table holds old states: only what answers now is known to be up.
 fn state<'a>(cluster: &Cluster, node: &'a Node) -> &'a str {
     match (is_led(cluster), node.answers, node.state.as_str()) {
+        (true, ..) if node.stopped => "stopped",
         (true, ..) => &node.state,
         (false, Some(true), "draining") => "draining",
         (false, Some(true), _) => "up",
