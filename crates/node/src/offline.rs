@@ -83,12 +83,10 @@ fn member(config: &Config) -> anyhow::Result<(NodeId, SocketAddr)> {
     ensure!(config.has(Role::Control), "node.roles: {id} has no control role");
     let cluster = &config.cluster;
     let own = cluster.control.iter().find(|listed| listed.id == id).map(|own| &*own.address);
-    let address = match cluster.advertise.as_ref().map(|address| address.as_str()).or(own) {
-        Some(text) => text
-            .to_socket_addrs()
-            .with_context(|| format!("cannot resolve {text}"))?
-            .next()
-            .with_context(|| format!("{text} has no address"))?,
+    let name = cluster.advertise.as_ref().map(|address| address.as_str()).or(own);
+    // The name of a stopped pod does not resolve. The node registers its address when it starts.
+    let address = match name.and_then(|name| name.to_socket_addrs().ok()?.next()) {
+        Some(address) => address,
         None if !cluster.listen.ip().is_unspecified() => *cluster.listen,
         // Alone, as it would start: no other node needs to reach it.
         None => SocketAddr::from(([127, 0, 0, 1], cluster.listen.port())),

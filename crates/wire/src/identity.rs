@@ -510,7 +510,8 @@ fn read_pem(path: &Path) -> Result<Vec<u8>, IdentityError> {
 fn describe(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the certificate has expired; create a new one with tidewater certs node --replace"
+            "the certificate has expired; create a new one with tidewater certs node --replace, \
+             or set the node up again with tidewater join --replace"
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "the certificate is not valid yet; is this machine's clock right?"

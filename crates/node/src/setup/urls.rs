@@ -6,7 +6,7 @@ use auth::{Audience, Capability, Claims, Role};
 use serde::Serialize;
 use wire::RoomId;
 
-use crate::config::Config;
+use crate::config::{self, Config};
 
 const ROOM: &str = "live/main";
 const LIFETIME_DAYS: u64 = 30;
@@ -20,6 +20,9 @@ pub(crate) struct Urls {
     expires_unix_s: u64,
     console_url: String,
     admin_token_file: Option<PathBuf>,
+    /// Roles that the URLs need and this node lacks.
+    #[serde(skip)]
+    missing_roles: Vec<&'static str>,
 }
 
 impl Urls {
@@ -65,6 +68,11 @@ impl Urls {
                 .iter()
                 .find(|file| file.ends_with("admin.token"))
                 .cloned(),
+            missing_roles: [config::Role::Origin, config::Role::Edge]
+                .into_iter()
+                .filter(|role| !config.has(*role))
+                .map(config::Role::name)
+                .collect(),
         }))
     }
 }
@@ -78,6 +86,10 @@ impl fmt::Display for Urls {
         )?;
         if let Some(file) = &self.admin_token_file {
             writeln!(f, "         sign in with the token in {}", file.display())?;
+        }
+        for role in &self.missing_roles {
+            let urls = if *role == "edge" { "watch and HLS URLs" } else { "push URL" };
+            writeln!(f, "\nThis node is no {role}. Add one, and use its address in the {urls}.")?;
         }
         writeln!(
             f,
