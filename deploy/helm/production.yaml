@@ -4,7 +4,7 @@
 image: { repository: registry.example.org/tidewater }
 imagePullSecrets: [{ name: registry }]
 
-secrets: { store: tidewater-store }
+secrets: { store: tidewater-store, files: true }
 secretRefs:
   auth.token_secret: { name: tidewater-auth, key: token_secret }
   hooks.secret: { name: tidewater-auth, key: hooks_secret }

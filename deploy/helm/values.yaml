@@ -18,6 +18,8 @@ secrets:
   ca: tidewater-ca
   # Optional. Keys `access_key` and `secret_key`: the credentials of the bucket in config.record.store.
   store: ""
+  # Whether nodes read secrets from files, so that they rotate without a restart. Needs an image from 0.2.0 on.
+  files: false
 
 # Secret keys of the configuration that existing Secrets hold. These override `config`.
 #   auth.token_secret: { name: tidewater-auth, key: token_secret }

@@ -153,10 +153,18 @@ the integer, and its strings and lists are valid TOML.
 {{- end }}
 {{- end -}}
 
-{{/* Variables that name the files of secrets. Takes the "files" of tidewater.settings. */}}
+{{/*
+Variables with the secrets, or with secrets.files the names of their files, which images up to 0.1.0 refuse. Takes
+"root", and the "files" of tidewater.settings.
+*/}}
 {{- define "tidewater.secretEnv" -}}
-{{- range $key, $_ := . }}
-- { name: TIDEWATER_{{ $key | replace "." "__" | upper }}_FILE, value: /secrets/{{ $key }} }
+{{- range $key, $ref := .files }}
+{{- $name := printf "TIDEWATER_%s" ($key | replace "." "__" | upper) }}
+{{- if $.root.Values.secrets.files }}
+- { name: {{ $name }}_FILE, value: /secrets/{{ $key }} }
+{{- else }}
+- { name: {{ $name }}, valueFrom: { secretKeyRef: { name: {{ quote $ref.name }}, key: {{ quote $ref.key }} } } }
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -90,7 +90,8 @@ env:
     {{- end }}
   - { name: TIDEWATER_CLUSTER__CERT, value: /certs/$(TIDEWATER_NODE__ID).pem }
   - { name: TIDEWATER_CLUSTER__KEY, value: /certs/$(TIDEWATER_NODE__ID).key }
-  {{- include "tidewater.secretEnv" (include "tidewater.settings" . | fromJson).files | trim | nindent 2 }}
+  {{- $files := (include "tidewater.settings" . | fromJson).files }}
+  {{- include "tidewater.secretEnv" (dict "root" .root "files" $files) | trim | nindent 2 }}
   {{- if and $usesStore $values.secrets.store }}
   # Variables, so that the two halves change together.
   - name: TIDEWATER_RECORD__S3__ACCESS_KEY

@@ -42,7 +42,7 @@ spec:
               env:
                 - { name: KEEP_DAYS, value: {{ .Values.backup.keepDays | quote }} }
                 - { name: BACKUPS, value: control{{ if $hasLedger }} events{{ end }} }
-                {{- include "tidewater.secretEnv" $files | trim | nindent 16 }}
+                {{- include "tidewater.secretEnv" (dict "root" . "files" $files) | trim | nindent 16 }}
                 {{- with $options.extraEnv }}{{ toYaml . | nindent 16 }}{{ end }}
               {{- with $options.extraEnvFrom }}
               envFrom: {{- toYaml . | nindent 16 }}

@@ -140,6 +140,29 @@ async fn configuration_in_chart_is_valid() -> Result<()> {
 }
 
 #[tokio::test]
+async fn released_values_need_only_released_keys() -> Result<()> {
+    let surface = fs::read_to_string(root().join("tests/released/6562e98.surface.txt"))?;
+    let released: BTreeSet<_> =
+        surface.lines().filter_map(|line| line.strip_prefix("config ")).collect();
+    let objects = objects("config.auth.token_secret=secret").await?;
+    let files = find(&objects, "ConfigMap", "live-config")?["data"].as_object().context("files")?;
+    let lines = files.values().filter_map(Value::as_str).flat_map(str::lines);
+    let mut keys: Vec<_> =
+        lines.filter_map(|line| Some(line.split_once(" = ")?.0.to_owned())).collect();
+    let text = Value::from(objects).to_string();
+    let variables =
+        text.split(r#""name":"TIDEWATER_"#).skip(1).filter_map(|rest| rest.split('"').next());
+    keys.extend(variables.map(|name| name.to_lowercase().replace("__", ".")));
+    ensure!(
+        ["node.data", "auth.token_secret"].iter().all(|key| keys.iter().any(|it| it == key)),
+        "{keys:?}"
+    );
+    keys.retain(|key| !released.contains(key.as_str()));
+    ensure!(keys.is_empty(), "the released image refuses {keys:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn numbers_of_a_values_file_stay_integers() -> Result<()> {
     let rendered = render("config: { http: { max_connections: 2000000 } }").await?;
     ensure!(rendered.contains("http.max_connections = 2000000\n"), "{rendered}");
