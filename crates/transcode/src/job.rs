@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use wire::transcode::{self as message, MAX_FRAME_BYTES, PREROLL_SINCE, Preroll, Reply};
 use wire::{Peer, Receiver, Sender, StreamKind};
 
+use crate::input::Input;
 use crate::pending::Pending;
 use crate::{Error, Start};
 
@@ -45,12 +46,7 @@ pub struct Job {
     receiver: Receiver,
     /// Decode time of the first frame, which is 0 for ffmpeg.
     start: Option<u64>,
-    /// Presentation time of the last key frame.
-    key_pts: u64,
-    /// The payload of that frame.
-    key: Bytes,
-    /// The frames that the home would put behind it, as long as they match.
-    skips: Option<avc::SkipFrames>,
+    input: Input,
     frames: u64,
     pending: Pending,
     /// Decode time of the last picture of the output.
@@ -93,9 +89,7 @@ impl Job {
             sender,
             receiver,
             start: None,
-            key_pts: 0,
-            key: Bytes::new(),
-            skips: None,
+            input: Input::default(),
             frames: 0,
             pending: Pending::default(),
             returned_dts: None,
@@ -156,25 +150,11 @@ impl Job {
     }
 
     async fn send(&mut self, frame: Frame) -> Result<(), Error> {
-        let pts = frame.dts.saturating_add_signed(frame.cts.into());
-        if frame.key {
-            self.skips = avc::SkipFrames::after(&frame.payload);
-            // A picture that the home holds: decoders of HEVC drop such repeats, which would look like a hang.
-            if std::mem::replace(&mut self.key, frame.payload.clone()).as_ptr()
-                == frame.payload.as_ptr()
-            {
-                return Ok(());
-            }
-            self.start.get_or_insert(frame.dts);
-            self.key_pts = pts;
-        } else if self.skips.as_mut().and_then(Iterator::next).as_ref() == Some(&frame.payload) {
-            // Without their held key frame, they would disturb the decoder's order of pictures.
+        if !self.input.takes(&frame) {
             return Ok(());
-        } else {
-            self.skips = None;
         }
-        // Leading pictures of an open GOP would return before their key frame, and take its place.
-        let Some(start) = self.start.filter(|_| pts >= self.key_pts) else { return Ok(()) };
+        let start = *self.start.get_or_insert(frame.dts);
+        let pts = frame.dts.saturating_add_signed(frame.cts.into());
         let codec = self.config.tracks.first().and_then(|track| NalCodec::of(track.codec));
         let cues = codec.map(|codec| codec.cues(&frame.payload)).unwrap_or_default();
         self.pending.sent(Instant::now(), frame.dts, pts, cues);

@@ -12,6 +12,7 @@
 mod audio;
 mod error;
 mod ffmpeg;
+mod input;
 mod job;
 mod ladder;
 mod pending;

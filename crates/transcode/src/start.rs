@@ -6,11 +6,13 @@ use media::feed::{Cursor, Feed};
 use media::track::{Track, TrackId};
 use tokio::time::timeout;
 
+use crate::input::Input;
+
 /// Time for the source's frames to arrive from the donors of a new home.
 const BYTES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Frames that are decoded at most to reach the start: 10 s at 30 fps.
-const MAX_PREROLL_FRAMES: u32 = 300;
+const MAX_PREROLL_FRAMES: usize = 300;
 
 /// Ticks by which the start may be off the time of its frame.
 const TOLERANCE_TICKS: u64 = 450;
@@ -20,7 +22,7 @@ const TOLERANCE_TICKS: u64 = 450;
 pub struct Start {
     /// The place of the key frame.
     pub cursor: Cursor,
-    /// Frames from there on that are not encoded.
+    /// Frames from there on that are decoded, but not encoded.
     pub preroll_frames: u32,
 }
 
@@ -48,7 +50,8 @@ impl Start {
     /// # Errors
     /// [`Incomplete`].
     pub fn find(feed: &Feed, source: &Track, dts: u64) -> Result<Option<Self>, Incomplete> {
-        let mut preroll_frames = 0;
+        // The frames before the start, latest first.
+        let mut preroll = Vec::new();
         for segment in feed.announced().segments().iter().rev() {
             let msn = segment.open.msn;
             let frames = feed.segment_frames(msn, 0).ok_or(Incomplete)?.frames;
@@ -62,15 +65,16 @@ impl Start {
                 if frame.track != TrackId::Video || frame.dts > dts + TOLERANCE_TICKS {
                     continue;
                 }
-                preroll_frames += u32::from(frame.dts + TOLERANCE_TICKS < dts);
-                if preroll_frames > MAX_PREROLL_FRAMES {
+                preroll.extend((frame.dts + TOLERANCE_TICKS < dts).then(|| frame.clone()));
+                if preroll.len() > MAX_PREROLL_FRAMES {
                     return Ok(None);
                 }
                 if frame.key {
-                    return Ok(Some(Self {
-                        cursor: Cursor::at(msn, index as u32),
-                        preroll_frames,
-                    }));
+                    let mut input = Input::default();
+                    let sent = preroll.iter().rev().filter(|frame| input.takes(frame));
+                    let (cursor, preroll_frames) =
+                        (Cursor::at(msn, index as u32), sent.count() as u32);
+                    return Ok(Some(Self { cursor, preroll_frames }));
                 }
             }
         }
