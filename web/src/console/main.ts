@@ -11,7 +11,7 @@ import { LinkTable } from './links';
 import { RecordingList } from './recordings/list';
 import { SortedColumns } from './sort';
 import { Table, type Cell, type Row } from './tables';
-import { bitrate, count, duration, health, notes, picture, rate, seconds } from './words';
+import { bitrate, count, duration, health, notes, picture, rate, seconds, stateOf } from './words';
 
 const REFRESH_MS = 3_000;
 /** Rows drawn; the filter finds the others. */
@@ -106,17 +106,17 @@ function nodeRow(node: Node, { leader, members }: Cluster): Row {
   const cpu = node.cpu_permille;
   return {
     id: node.id,
-    state: node.state,
+    state: stateOf(node),
     cells: [
       node.id,
-      state(node.state, node.state),
+      state(stateOf(node), stateOf(node)),
       node.region,
       roles.join(', '),
       count(node.rooms),
       count(node.viewers),
       cpu === null ? '–' : { key: `cpu ${cpu}`, make: () => load(cpu) },
       rate(node.egress_bps),
-      { key: `act ${node.state}`, make: () => drainButton(node) },
+      { key: `act ${stateOf(node)}`, make: () => drainButton(node) },
     ],
   };
 }
@@ -129,7 +129,7 @@ function load(permille: number): HTMLElement {
 }
 
 function drainButton(node: Node): HTMLElement {
-  if (node.state === 'down') return make('span');
+  if (node.state === 'down' || node.stopped) return make('span');
   const isDraining = node.state === 'draining';
   const button = make('button', 'quiet small', isDraining ? 'Take back' : 'Drain…');
   button.type = 'button';

@@ -17,6 +17,8 @@ test('the worst is said first', () => {
   const say = (leader: string | null, ...nodes: Node[]): string => health({ leader, nodes }).text;
   expect(say('o1', node('o1', 'up'), node('o2', 'down'), node('o3', 'draining'))).toBe('Down: o2');
   expect(say('o1', node('o1', 'up'), node('o3', 'draining'))).toBe('Draining: o3');
+  const stopped = (role: string): Node => ({ ...node('n2', 'down'), roles: [role], stopped: true });
+  expect([say('o1', node('o1', 'up'), stopped('edge')), say('o1', stopped('control'))]).toEqual(['The node is up', 'Down: n2']);
   expect(say(null, node('o1', 'up'))).toContain('No leader');
   expect(say('o1', node('o1', 'up'), node('o2', 'up'))).toBe('All 2 nodes are up');
 });

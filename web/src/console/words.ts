@@ -1,5 +1,5 @@
 /** Figures as people read them. Pure. */
-import type { Cluster, Links, Room, Target } from './api';
+import type { Cluster, Links, Node, Room, Target } from './api';
 
 const DASH = '–';
 
@@ -104,12 +104,18 @@ export function forwarding({ state, reason, bytes, since_unix_ms: since }: Targe
   }
 }
 
+/** A node's state. One that was shut down in order is `stopped`, unless the cluster depends on it. */
+export function stateOf({ state, stopped, roles }: Node): string {
+  return stopped && roles.every((role) => role === 'edge' || role === 'transcode') ? 'stopped' : state;
+}
+
 /** How the cluster is, in one sentence, the worst first. */
 export function health({ leader, nodes }: Pick<Cluster, 'leader' | 'nodes'>): { text: string; good: boolean } {
-  const named = (state: string): string[] => nodes.filter((node) => node.state === state).map((node) => node.id);
+  const named = (state: string): string[] => nodes.filter((node) => stateOf(node) === state).map((node) => node.id);
   const [down, draining] = [named('down'), named('draining')];
   if (leader === null) return { text: 'No leader: rooms go on, nothing can be changed', good: false };
   if (down.length > 0) return { text: `Down: ${list(down)}`, good: false };
   if (draining.length > 0) return { text: `Draining: ${list(draining)}`, good: true };
-  return { text: nodes.length === 1 ? 'The node is up' : `All ${nodes.length} nodes are up`, good: true };
+  const up = named('up').length;
+  return { text: up === 1 ? 'The node is up' : `All ${up} nodes are up`, good: true };
 }

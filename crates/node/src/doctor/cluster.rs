@@ -177,6 +177,24 @@ mod tests {
     }
 
     #[test]
+    fn worst_symptom_of_a_link_is_reported() {
+        for (suspended, queue_us, loss_ppm, status, expected) in [
+            (0, 199_999, 49_999, Status::Ok, "1 links, none lossy or congested"),
+            (0, 0, 70_000, Status::Warning, "the link to e1 loses 7 % of its packets"),
+            (0, 300_000, 70_000, Status::Warning, "the link to e1 queues for 300 ms"),
+            (2, 300_000, 70_000, Status::Error, "the link to e1 cannot carry 2 rooms"),
+        ] {
+            let link = json!({
+                "from": "o1", "from_region": "eu", "to": "e1", "to_region": "us", "rtt_us": 0, "min_rtt_us": 0,
+                "send_bps": 0, "sent_bytes": 0, "lost_bytes": 0, "rooms": 2, "skipped_ms": 0,
+                "queue_delay_us": queue_us, "loss_ppm": loss_ppm, "suspended_rooms": suspended,
+            });
+            let all = serde_json::from_value(json!({ "links": [link], "total": 1, "missing": [] }));
+            assert_eq!(verdicts(&links(&all.unwrap())), [(status, expected)]);
+        }
+    }
+
+    #[test]
     fn absence_is_judged_by_role_and_cause() {
         let down = "it is down, or cut off from the leader";
         for (fields, expected) in [

@@ -25,7 +25,8 @@ pub(super) fn routes() -> Routes {
 #[utoipa::path(get, path = "/cluster/config", security(("bearer" = [Read])),
     responses((status = 200, body = view::ClusterConfig)))]
 async fn cluster_config(State(state): State<AdminState>) -> ApiResult<Json<view::ClusterConfig>> {
-    let groups = control(state.client.reports()).await?;
+    let mut groups = control(state.client.reports()).await?;
+    groups.retain(|group| !cluster::facts::is_stopped(&group.report));
     let facts = control(state.client.refresh_facts()).await?;
     let settings = KEYS.iter().map(|key| setting_view(key, &facts, &groups));
     let mut settings = settings.collect::<ApiResult<Vec<_>>>()?;
