@@ -34,6 +34,8 @@ pub const CA_WARN_BEFORE: Duration = DAY.saturating_mul(180);
 const MIN_LIFETIME: Duration = DAY.saturating_mul(2);
 /// Pauses between checks: short after the start, when the cluster may not be reachable yet.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
+/// Longest pause during a fault, so that an operator soon sees the effect of a remedy.
+const FAULT_PAUSE: Duration = Duration::from_secs(5);
 
 /// Keeps the certificate in `files` valid. Never returns.
 pub async fn run(nodes: Arc<ControlNodes>, files: IdentityFiles, ca_expiry: IntGauge) {
@@ -48,7 +50,8 @@ pub async fn run(nodes: Arc<ControlNodes>, files: IdentityFiles, ca_expiry: IntG
             Err(error) => Some(format!("new connections to other nodes will fail: {error:#}")),
         };
         nodes.client.report_fault(NAME, fault.as_deref());
-        tokio::time::sleep(pauses.next_pause()).await;
+        let pause = pauses.next_pause();
+        tokio::time::sleep(if fault.is_some() { pause.min(FAULT_PAUSE) } else { pause }).await;
     }
 }
 

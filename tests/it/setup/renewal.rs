@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use testkit::process::{Tidewater, binary};
 use testkit::{PATIENCE, eventually, http, tool};
 
-use super::machine::now_s;
+use super::machine::{Site, now_s};
 use crate::fixtures::places::{Place, lay_out};
 
 const LIFETIME_S: i64 = 2 * 365 * 86_400;
@@ -83,4 +83,50 @@ async fn expiry_without_a_signer_is_reported() -> Result<()> {
         (code == Some(1) && report.contains(&format!("e1: {words}"))).then_some(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expiring_ca_is_reported_and_replaced_without_a_restart() -> Result<()> {
+    let site = Site::new()?;
+    let (mut n1, mut e2, mut e3) =
+        (site.machine("n1", "")?, site.machine("e2", "")?, site.machine("e3", "")?);
+    n1.run("tidewater init").await?;
+    n1.run(
+        "faketime -f -3550d tidewater certs init --dir old; tidewater certs node --dir old n1; cd /etc/tidewater/node
+         cp ../../old/ca.pem cluster.ca; cp ../../old/ca.key cluster.ca_key
+         cp ../../old/n1.pem cluster.cert; cp ../../old/n1.key cluster.key",
+    )
+    .await?;
+    n1.start().await?;
+    e2.join(&n1, "edge").await?;
+    e2.has_error("certificates n1: the cluster's CA expires within").await?;
+
+    n1.run("tidewater certs init --dir new").await?;
+    for step in [
+        "cat new/ca.pem >> NODE/cluster.ca",
+        "tidewater certs node --dir new ID; cp new/ID.pem NODE/cluster.cert; cp new/ID.key NODE/cluster.key",
+        "cp new/ca.pem NODE/cluster.ca; [ ! -e NODE/cluster.ca_key ] || cp new/ca.key NODE/cluster.ca_key",
+    ] {
+        for node in [&n1, &e2] {
+            let reloads = || {
+                node.log()
+                    .lines()
+                    .iter()
+                    .filter(|line| line.contains("certificates reloaded"))
+                    .count()
+            };
+            let before = reloads();
+            node.run(&step.replace("ID", node.id).replace("NODE", "/etc/tidewater/node")).await?;
+            eventually(step, async || (reloads() > before).then_some(())).await?;
+        }
+    }
+    // New connections, to a node that has never seen the old CA.
+    e3.join(&n1, "edge").await?;
+    for node in [&n1, &e2] {
+        let errors = async || node.findings("", "error").await;
+        let is_clean =
+            eventually("no error", async || errors().await.ok()?.is_empty().then_some(())).await;
+        ensure!(is_clean.is_ok(), "{:?}", errors().await);
+    }
+    Ok(())
 }
