@@ -68,3 +68,55 @@ pub fn rfc6381(track: &Track) -> Result<String, Error> {
         }
     }
 }
+
+/// The `VIDEO-RANGE` of an HDR track (RFC 8216bis, 4.4.6.2), by its transfer characteristics (ISO/IEC 23091-2).
+#[must_use]
+pub fn hdr_range(track: &Track) -> Option<&'static str> {
+    let transfer = match track.codec {
+        Codec::Avc => avc::transfer(&track.config),
+        Codec::Hevc => hevc::transfer(&track.config),
+        Codec::Av1 => av1::transfer(&track.config),
+        Codec::Vp9 => vp9::transfer(&track.config),
+        _ => None,
+    };
+    match transfer? {
+        16 => Some("PQ"),
+        18 => Some("HLG"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::track::{Params, TrackId};
+
+    #[test]
+    fn range_is_read_from_each_codec() {
+        // A record that lists one SPS.
+        let hevc = |sps: &str| format!("{}01a10001{:04x}{sps}", "00".repeat(22), sps.len() / 2);
+        let x265 = "42010101600000030090000003000003001ea010206165959a49";
+        for (codec, record, expected) in [
+            (Codec::Hevc, hevc(&format!("{x265}32bc05a84880482000000300200000030141")), Some("PQ")),
+            // With scaling lists and an explicit aspect ratio.
+            (
+                Codec::Hevc,
+                hevc(&format!("{x265}395ffe000e000ad424482410000003001000000300a080")),
+                Some("HLG"),
+            ),
+            (Codec::Hevc, hevc(&format!("{x265}32")), None),
+            (Codec::Av1, "81000c000a0d0000000337fbe6d7c884880482".to_owned(), Some("PQ")),
+            (Codec::Vp9, "01000000000a820912090000".to_owned(), Some("HLG")),
+            (Codec::Vp9, "01000000000a820101010000".to_owned(), None),
+        ] {
+            let track = Track {
+                id: TrackId::Video,
+                codec,
+                timescale: 90_000,
+                config: nal::samples::bytes(&record).into(),
+                params: Params::Video { width: 128, height: 96 },
+            };
+            assert_eq!(hdr_range(&track), expected, "{record}");
+        }
+    }
+}

@@ -114,8 +114,18 @@ pub fn multivariant(manifest: &Manifest, name: &str, query: Option<&str>) -> Res
     let has_audio_only =
         !query.is_some_and(|query| query.split('&').any(|it| it == query::NO_AUDIO_ONLY));
     let query = query::to_playlist(query.unwrap_or_default());
+    let renditions = manifest.renditions().listed().map(|rendition| &rendition.track);
+    let has_hdr =
+        config.tracks.iter().chain(renditions).any(|track| codec::hdr_range(track).is_some());
     let mut variant = |list: &str, tracks: &[&Track], rate: BitRate, frame_rate: Option<u32>| {
         write_variant(&mut out, tracks, rate, frame_rate)?;
+        // Apple requires the attribute on all variants, unless all are SDR.
+        if let Some(video) = tracks.iter().find(|track| has_hdr && track.id == TrackId::Video) {
+            put(
+                &mut out,
+                format_args!(",VIDEO-RANGE={}", codec::hdr_range(video).unwrap_or("SDR")),
+            );
+        }
         if manifest.has_captions() {
             if tracks.iter().any(|track| track.id == TrackId::Video) {
                 out.push_str(",CLOSED-CAPTIONS=\"cc\"");

@@ -72,3 +72,27 @@ async fn ffprobe_decodes_av1_with_opus() -> Result<()> {
 async fn ffprobe_decodes_vp9_with_opus() -> Result<()> {
     plays_with_opus("vp9", "vp9", "vp09").await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hdr_from_ffmpeg_is_declared() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = Tidewater::dev(data.path(), &[]).await?;
+    for (name, transfer, expected) in [
+        ("hlg", "arib-std-b67", Some("HLG")),
+        ("pq", "smpte2084", Some("PQ")),
+        ("sdr", "bt709", None),
+    ] {
+        let options = format!(
+            "-v error -f lavfi -i testsrc=s=128x96:r=10:d=5,format=yuv420p,\
+             setparams=color_primaries=bt2020:colorspace=bt2020nc:color_trc={transfer} \
+             -c:v libx264 -g 10 -f flv rtmp://{}/live/{name}",
+            ready.rtmp
+        );
+        tool::run("ffmpeg", &Vec::from_iter(options.split(' ')), PATIENCE).await?;
+        let master = http::get(ready.http[0], &format!("/live/{name}.m3u8")).await?.text();
+        let range =
+            master.split_once("VIDEO-RANGE=").and_then(|(_, rest)| rest.split([',', '\n']).next());
+        ensure!(master.contains("RESOLUTION") && range == expected, "{name}: {master}");
+    }
+    node.kill().await
+}

@@ -159,6 +159,12 @@ fn track(header: &[u8]) -> Result<Track, Error> {
     })
 }
 
+/// The transfer characteristics of a track's record.
+pub(super) fn transfer(record: &[u8]) -> Option<u8> {
+    let header = first_obu(record.get(RECORD_HEADER_BYTES..)?).ok()?;
+    Some(Sequence::parse(header.payload).ok()?.transfer())
+}
+
 /// The RFC 6381 name of a configuration record (AV1-ISOBMFF, 5), for example `av01.0.04M.08`.
 ///
 /// # Errors

@@ -7,7 +7,7 @@ pub mod avc;
 mod cue;
 pub mod hevc;
 #[cfg(test)]
-mod samples;
+pub(super) mod samples;
 mod sei;
 mod unit;
 

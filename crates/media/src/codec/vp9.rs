@@ -114,6 +114,11 @@ fn track(key: &KeyFrame, record: Option<&[u8]>) -> Track {
     }
 }
 
+/// The transfer characteristics of a track's record.
+pub(super) fn transfer(record: &[u8]) -> Option<u8> {
+    record.get(8).copied()
+}
+
 /// The RFC 6381 name of a configuration record (VP-ISOBMFF), for example `vp09.00.11.08`.
 ///
 /// # Errors

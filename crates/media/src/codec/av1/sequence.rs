@@ -29,9 +29,14 @@ struct Colour {
     monochrome: bool,
     subsampling: [bool; 2],
     sample_position: u8,
+    transfer: u8,
 }
 
 impl Sequence {
+    pub(super) fn transfer(&self) -> u8 {
+        self.colour.transfer
+    }
+
     pub(super) fn parse(payload: &[u8]) -> Result<Self, Error> {
         let mut r = BitReader::new(payload, SEQUENCE);
         let mut sequence = Self { profile: r.bits(3)? as u8, ..Self::default() };
@@ -151,7 +156,8 @@ impl Colour {
                 *value = r.bits(8)?;
             }
         }
-        let mut colour = Self { high_depth, twelve_bit, monochrome, ..Self::default() };
+        let transfer = description[1] as u8;
+        let mut colour = Self { high_depth, twelve_bit, monochrome, transfer, ..Self::default() };
         if monochrome {
             colour.subsampling = [true, true];
             return Ok(colour);

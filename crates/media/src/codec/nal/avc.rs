@@ -69,6 +69,12 @@ pub(super) fn in_band(
     Ok(Record::in_band(payload, known)?.map(|record| config(&record)))
 }
 
+/// The transfer characteristics that a record declares.
+pub(crate) fn transfer(record: &[u8]) -> Option<u8> {
+    let vui = sps::fields(parameter_sets(record).ok()?.first()?).ok()?.vui_parameters?;
+    Some(vui.video_signal_type?.colour_description?.transfer_characteristics)
+}
+
 /// The parameter sets of a record, in the order in which a decoder needs them.
 pub(super) fn parameter_sets(record: &[u8]) -> Result<Vec<&[u8]>, Error> {
     Record::split(record).map(Record::into_sets)

@@ -5,6 +5,7 @@
 //! `sps`, access units in [`super`]. Slices are never decoded.
 
 mod sps;
+mod vui;
 
 use std::fmt::Write as _;
 
@@ -202,6 +203,11 @@ pub fn parse(record: &[u8]) -> Result<DecoderConfig, Error> {
         return Err(Error::invalid(RECORD, "NAL unit lengths of 3 bytes"));
     }
     Sets::listed(record)?.config(length_size)
+}
+
+/// The transfer characteristics that a record declares.
+pub(crate) fn transfer(record: &[u8]) -> Option<u8> {
+    sps::parse(Sets::listed(record).ok()?.sps.first()?).ok()?.transfer
 }
 
 /// The parameter sets of a record, in the order in which a decoder needs them.

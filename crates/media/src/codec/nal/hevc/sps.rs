@@ -1,6 +1,6 @@
 //! The few fields of an H.265 sequence parameter set that records and players need (ISO/IEC 23008-2, 7.3.2.2).
 //!
-//! In: an SPS NAL unit. Out: [`Picture`]. Nothing behind the bit depths is read.
+//! In: an SPS NAL unit. Out: [`Picture`]. Errors behind the bit depths refuse nothing.
 
 use h264_reader::rbsp::decode_nal;
 
@@ -26,6 +26,8 @@ pub(super) struct Picture {
     pub(super) chroma: u8,
     pub(super) luma_depth: u8,
     pub(super) chroma_depth: u8,
+    /// `transfer_characteristics`, if declared.
+    pub(super) transfer: Option<u8>,
 }
 
 /// Reads the SPS in `nal`, its header of two bytes included.
@@ -65,6 +67,7 @@ pub(super) fn parse(nal: &[u8]) -> Result<Picture, Error> {
         chroma: chroma as u8,
         luma_depth: luma as u8 + 8,
         chroma_depth: chroma_extra as u8 + 8,
+        transfer: super::vui::transfer(&mut r, sub_layers).ok().flatten(),
     })
 }
 
