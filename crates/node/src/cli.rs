@@ -18,6 +18,8 @@ mod node;
 mod pull;
 mod recording;
 mod records;
+#[cfg(test)]
+mod reference;
 mod room;
 mod setup;
 mod shell;

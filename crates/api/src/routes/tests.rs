@@ -1,6 +1,6 @@
 //! The access rules, and the conventions of the OpenAPI document.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use auth::AdminScope::{Keys, Moderate, Rooms};
 
@@ -24,16 +24,43 @@ fn is_sentence(text: &Value) -> bool {
     text.as_str().is_some_and(|text| text.ends_with('.'))
 }
 
-#[test]
-fn committed_document_is_up_to_date() {
-    let document = format!("{:#}\n", document());
-    if std::env::var_os("TIDEWATER_BLESS").is_some() {
-        std::fs::write(COMMITTED, &document).unwrap();
+/// The page that lists the operations of `document`, by tag.
+fn operations_page(document: &Value) -> String {
+    let mut sections: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        for (method, operation) in methods.as_object().unwrap() {
+            let scope = operation["security"][0]["bearer"][0].as_str().unwrap_or("none");
+            let summary = operation["summary"].as_str().unwrap().replace('\n', " ");
+            let row = format!("| `{} {path}` | {scope} | {summary} |\n", method.to_uppercase());
+            sections.entry(operation["tags"][0].as_str().unwrap()).or_default().push(row);
+        }
     }
-    assert!(
-        std::fs::read_to_string(COMMITTED).unwrap() == document,
-        "docs/openapi.json is out of date; run this test with TIDEWATER_BLESS=1"
-    );
+    let head = "# API operations\n\n\
+        <!-- Generated from openapi.json; TIDEWATER_BLESS=1 make quick updates it. -->\n\n\
+        [openapi.json](openapi.json) has the parameters and fields of each operation, and [HTTP API](api.md) the conventions.\n";
+    let section = |(tag, rows): (&str, Vec<String>)| {
+        format!(
+            "\n## {tag}\n\n| operation | scope | description |\n|---|---|---|\n{}",
+            rows.concat()
+        )
+    };
+    std::iter::once(head.to_owned()).chain(sections.into_iter().map(section)).collect()
+}
+
+#[test]
+fn committed_documents_are_up_to_date() {
+    let page = COMMITTED.replace("openapi.json", "api-operations.md");
+    for (file, text) in
+        [(COMMITTED, format!("{:#}\n", document())), (&page, operations_page(&document()))]
+    {
+        if std::env::var_os("TIDEWATER_BLESS").is_some() {
+            std::fs::write(file, &text).unwrap();
+        }
+        assert!(
+            std::fs::read_to_string(file).unwrap() == text,
+            "{file} is out of date; run this test with TIDEWATER_BLESS=1"
+        );
+    }
 }
 
 #[test]
