@@ -31,43 +31,43 @@ use servers::Software;
 /// The options of `bench backbone`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BackboneArgs {
-    /// The server's binary
+    /// Server binary
     #[arg(long, value_name = "FILE", default_value = "target/release/tidewater")]
     server: PathBuf,
-    /// Only rows whose name contains one of these words, as in corner,cut-3s
+    /// Run only the rows whose name contains one of these words, such as corner,cut-3s
     #[arg(long, value_name = "PATTERN", default_value = "")]
     rows: String,
     /// List the rows instead of running them
     #[arg(long)]
     list: bool,
-    /// Runs of each row, with seeds 1 to N; the table has their median
+    /// Number of runs per row, with seeds 1 to N; the table shows the median
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u64).range(1..=99))]
     seeds: u64,
-    /// Seconds to measure; twice that in rows with bursts or a Cubic flow
+    /// Measurement duration in seconds; doubled in rows with bursts or a Cubic flow
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u64).range(1..=600))]
     secs: u64,
     /// Do not run nginx-rtmp; targets relative to it get no result
     #[arg(long)]
     no_peer: bool,
-    /// Bit rate of every room instead of the row's; bottlenecks scale with it
+    /// Override the bitrate of every room; bottlenecks scale with it
     #[arg(long, value_name = "KBITS", value_parser = value_parser!(u64).range(300..=50_000))]
     bitrate: Option<u64>,
-    /// Rooms that the servers' core carries; the overload rows double them
+    /// Number of rooms that the servers' core can sustain; the overload rows use twice as many
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = value_parser!(u32).range(2..=2000))]
     carried_rooms: u32,
-    /// LL-HLS viewers that the servers' core carries; overload-viewers doubles them
+    /// Number of LL-HLS viewers that the servers' core can sustain; overload-viewers uses twice as many
     #[arg(long, value_name = "N", default_value_t = 3000, value_parser = value_parser!(u32).range(2..=25_000))]
     carried_viewers: u32,
-    /// The core of both servers, or several, as in 0-3
+    /// CPU core or cores for both servers, such as 0-3
     #[arg(long, value_name = "CORES", default_value = "0")]
     server_core: Cores,
-    /// The core of the link and the load generator
+    /// CPU core for the link emulator and the load generator
     #[arg(long, value_name = "CORE", default_value_t = 1)]
     core: usize,
-    /// Folder into which scripts/compare.sh unpacks nginx
+    /// Directory into which scripts/compare.sh unpacks nginx
     #[arg(long, value_name = "FOLDER", default_value = "target/compare")]
     installed: PathBuf,
-    /// Keep the servers' logs in this folder
+    /// Keep the servers' logs in this directory
     #[arg(long, value_name = "FOLDER")]
     logs: Option<PathBuf>,
 }

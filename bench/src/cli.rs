@@ -20,7 +20,7 @@ use crate::scenario::{Options, Scenario};
 use crate::team::{self, MAX_PROCESSES, Team};
 use crate::{html, limits};
 
-/// Loads a live streaming server and says what it delivers, how late, and at what cost.
+/// Load generator for live streaming servers: measures throughput, latency and resource usage.
 #[derive(Debug, Parser)]
 #[command(name = "bench", arg_required_else_help = true)]
 struct Cli {
@@ -30,81 +30,81 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Publish and watch
+    /// Run a load test with publishers, viewers and chat members
     Run(Box<RunArgs>),
-    /// Take a share of a run that waits for helpers (`run --helpers`), on this machine or another
+    /// Generate part of the load of a run that is waiting for helpers (`run --helpers`), on any machine
     Join {
         /// Address of the waiting run
         leader: SocketAddr,
     },
-    /// Make the named measurements of a cluster and write the table of results
+    /// Run the named benchmarks against a cluster and write the results table
     Measure(MeasureArgs),
-    /// Measure an origin and an edge across emulated long, lossy and narrow links (needs root)
+    /// Benchmark an origin and an edge over emulated high-latency, lossy and low-bandwidth links (requires root)
     Backbone(BackboneArgs),
-    /// Be the bare send loop that servers are held against; watch it with `run --flv`
+    /// Run the baseline media server, a minimal send loop for comparison; load it with `run --flv`
     Baseline(BaselineArgs),
-    /// Be the bare repeater of messages that rooms are held against; join it with
-    /// `run --members N --form plain`
+    /// Run the baseline chat server, a minimal message repeater for comparison; load it with `run --members N --form
+    /// plain`
     Repeater(RepeaterArgs),
 }
 
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// Read the options from a file first
+    /// Read options from this file; command-line options override them
     #[arg(long, value_name = "FILE")]
     preset: Option<PathBuf>,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
     output: Output,
-    /// Share the load among so many processes, started here
+    /// Number of local processes that generate the load
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PROCESSES)))]
     processes: u32,
-    /// And so many more, which `bench join` brings, also from other machines with the same clock
+    /// Number of additional processes to wait for, started with `bench join`; other machines need synchronized clocks
     #[arg(long, value_name = "N", default_value_t = 0)]
     helpers: u32,
-    /// Address for helpers of this run. They are told its options, tokens too
+    /// Address to listen on for helpers, which receive all options of the run, including tokens
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     meet: SocketAddr,
 }
 
 #[derive(Debug, Args)]
 struct BaselineArgs {
-    /// Address to listen on; it is printed
+    /// Address to listen on; printed at startup
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     listen: SocketAddr,
-    /// Milliseconds between two sends to a viewer
+    /// Interval between sends to a viewer, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 33)]
     interval: u64,
-    /// To each viewer, kbit/s
+    /// Bitrate per viewer, in kbit/s
     #[arg(long, value_name = "KBITS", default_value_t = 2000)]
     bitrate: u64,
 }
 
 #[derive(Debug, Args)]
 struct RepeaterArgs {
-    /// Address to listen on; it is printed
+    /// Address to listen on; printed at startup
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     listen: SocketAddr,
-    /// Way to repeat messages
+    /// Implementation to use
     #[arg(long, value_enum, default_value = "loop")]
     by: Repeater,
 }
 
 #[derive(Debug, Clone, Args)]
 struct Output {
-    /// Print a JSON line for each protocol; with `full` one a second before, all figures, and a summary
+    /// Print one JSON line per protocol; `full` adds a line per second during the run, all statistics and a summary
     #[arg(long, value_enum, value_name = "HOW", num_args = 0..=1, require_equals = true, default_missing_value = "short")]
     json: Option<Json>,
-    /// Write a page with tables and plots
+    /// Write an HTML report with tables and plots
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Run on this core alone; of several processes each next one on the next core
+    /// Pin the process to this CPU core; additional processes use the following cores
     #[arg(long, value_name = "CORE")]
     core: Option<usize>,
 }
 
-/// Amount of output for machines.
+/// Level of detail of the JSON output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Json {
     Short,

@@ -38,36 +38,36 @@ const PLAIN_BYTES: usize = 200;
 /// The options of `bench measure`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MeasureArgs {
-    /// Which; all of them by default
+    /// Benchmarks to run; by default, all
     names: Vec<String>,
-    /// The server's binary
+    /// Server binary
     #[arg(long, value_name = "FILE", default_value = "target/release/tidewater")]
     server: PathBuf,
-    /// Another build of the server: both run in turn, and the table has the ratio of their figures
+    /// Second server binary to compare with; the two run alternately, and the table shows the ratio of their results
     #[arg(long, value_name = "FILE", conflicts_with_all = ["out", "peers"])]
     against: Option<PathBuf>,
-    /// Other cores for the server, compared in the same way
+    /// Second set of CPU cores for the server, compared in the same way as --against
     #[arg(long, value_name = "CORES", conflicts_with_all = ["out", "peers"])]
     against_core: Option<Cores>,
-    /// Runs of each, of which the median counts
+    /// Number of runs per benchmark; the median is reported
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     runs: u32,
-    /// The core of the server, or several, as in 0-3
+    /// CPU core or cores for the server, such as 0-3
     #[arg(long, value_name = "CORES", default_value = "0")]
     server_core: Cores,
-    /// The core of the load generator
+    /// CPU core for the load generator
     #[arg(long, value_name = "CORE", default_value_t = 1)]
     core: usize,
-    /// Replace the rows of what was measured in this file
+    /// Update the rows of the measured benchmarks in this results file
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Only what is held against servers of other makes
+    /// Run only the comparisons with third-party servers
     #[arg(long)]
     peers: bool,
-    /// Folder into which scripts/compare.sh installs packages from npm
+    /// Directory into which scripts/compare.sh installs npm packages
     #[arg(long, value_name = "FOLDER", default_value = "target/compare")]
     installed: PathBuf,
-    /// Say what can be measured
+    /// List the available benchmarks
     #[arg(long)]
     list: bool,
 }

@@ -50,137 +50,137 @@ impl Protocol {
     }
 }
 
-/// The options of `bench run`; each overrides what the preset says.
+/// The options of `bench run`; each overrides the preset.
 #[derive(Debug, Clone, Default, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Options {
-    /// Address for viewers: http(s)://HOST:PORT, or with /APP/NAME to watch one room. Repeat for more edges
+    /// Playback URL: http(s)://HOST:PORT, optionally with /APP/NAME to play one room; repeat for more edges
     #[arg(long, value_name = "URL")]
     pub target: Vec<String>,
-    /// Certificates to trust for https, PEM; by default those of the system
+    /// CA certificates to trust for HTTPS, in PEM format; by default, the system's
     #[arg(long, value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// Use HTTP/2 for HLS and HTTP-FLV, one connection for each viewer
+    /// Use HTTP/2 for HLS and HTTP-FLV, with one connection per viewer
     #[arg(long)]
     pub http2: bool,
-    /// Address for publishers: rtmp://HOST[:PORT]
+    /// Publish URL: rtmp://HOST[:PORT]
     #[arg(long, value_name = "URL")]
     pub rtmp: Option<String>,
-    /// The room; with several publishers, the stem of their names
+    /// Room name; with several publishers, the prefix of the room names
     #[arg(long, value_name = "APP/NAME")]
     pub room: Option<String>,
-    /// HTTP-FLV viewers
+    /// Number of HTTP-FLV viewers
     #[arg(long, value_name = "N")]
     pub flv: Option<u32>,
-    /// WS-FLV viewers
+    /// Number of WebSocket-FLV viewers
     #[arg(long, value_name = "N")]
     pub wsflv: Option<u32>,
-    /// HLS viewers
+    /// Number of HLS viewers
     #[arg(long, value_name = "N")]
     pub hls: Option<u32>,
-    /// LL-HLS viewers
+    /// Number of LL-HLS viewers
     #[arg(long, value_name = "N")]
     pub llhls: Option<u32>,
-    /// RTMP play viewers, at --play
+    /// Number of RTMP viewers; they connect to --play
     #[arg(long, value_name = "N")]
     pub rtmpplay: Option<u32>,
-    /// Address for RTMP viewers: rtmp://HOST[:PORT]; by default that for publishers
+    /// RTMP playback URL: rtmp://HOST[:PORT]; by default, the publish URL
     #[arg(long, value_name = "URL")]
     pub play: Option<String>,
-    /// Room members
+    /// Number of chat members
     #[arg(long, value_name = "N")]
     pub members: Option<u32>,
-    /// Rooms that members and viewers are spread over when there are no publishers
+    /// Number of rooms to distribute members and viewers over when there are no publishers
     #[arg(long, value_name = "N")]
     pub rooms: Option<u32>,
-    /// Encoding of members' messages
+    /// Encoding of chat messages
     #[arg(long, value_enum)]
     pub form: Option<Form>,
-    /// Path of the members' WebSocket on servers of other makes
+    /// Path of the chat WebSocket, for third-party servers
     #[arg(long, value_name = "PATH")]
     pub ws_path: Option<String>,
-    /// Messages a second in each room
+    /// Chat messages per second in each room
     #[arg(long, value_name = "N")]
     pub chat_rate: Option<f64>,
-    /// Instead of a rate: messages of a room on their way at a time; the next follows when one has arrived
+    /// Instead of a fixed rate, keep this many messages in flight per room; each delivery triggers the next message
     #[arg(long, value_name = "N")]
     pub chat_window: Option<u32>,
-    /// Bytes of a message's text
+    /// Size of a message's text, in bytes
     #[arg(long, value_name = "N")]
     pub chat_bytes: Option<usize>,
-    /// Frames of likes a second in each room, of ten likes each
+    /// Like frames per second in each room; each frame carries ten likes
     #[arg(long, value_name = "N")]
     pub like_rate: Option<f64>,
-    /// Gifts a second in each room
+    /// Gifts per second in each room
     #[arg(long, value_name = "N")]
     pub gift_rate: Option<f64>,
-    /// Each member loses its connection every so many seconds, and resumes
+    /// Disconnect and resume each member at this interval, in seconds
     #[arg(long, value_name = "S")]
     pub resume_every: Option<f64>,
-    /// So many seconds into the measurement all members lose their connection at once
+    /// Disconnect all members at once, this many seconds into the measurement
     #[arg(long, value_name = "S")]
     pub storm_after: Option<f64>,
-    /// And come back within so many, each at a moment of its own
+    /// Spread the reconnects after --storm-after over this many seconds
     #[arg(long, value_name = "S")]
     pub storm_spread: Option<f64>,
-    /// Publishers; 0 watches a room with a publisher of its own
+    /// Number of publishers; use 0 to play a room that already has a publisher
     #[arg(long, value_name = "N")]
     pub publishers: Option<u32>,
-    /// Seconds to measure, after all viewers came and the warm-up is over
+    /// Measurement duration in seconds, after the ramp-up and the warm-up
     #[arg(long, value_name = "S")]
     pub secs: Option<f64>,
-    /// Seconds between the last viewer's arrival and measuring
+    /// Warm-up time between the last viewer's arrival and the measurement, in seconds
     #[arg(long, value_name = "S")]
     pub warmup: Option<f64>,
-    /// Seconds in which viewers arrive; by default one for each thousand
+    /// Ramp-up time during which viewers connect, in seconds; by default, one second per thousand viewers
     #[arg(long, value_name = "S")]
     pub ramp: Option<f64>,
-    /// Arrival of viewers
+    /// Distribution of viewer arrivals during the ramp-up
     #[arg(long, value_enum)]
     pub arrivals: Option<Arrivals>,
-    /// Choice of rooms by viewers
+    /// Distribution of viewers over rooms
     #[arg(long, value_enum)]
     pub popularity: Option<Popularity>,
-    /// Requests for parts by LL-HLS viewers
+    /// How LL-HLS viewers request parts
     #[arg(long, value_enum)]
     pub parts: Option<Parts>,
-    /// Every so manieth viewer is parsed and timed
+    /// Parse the stream and measure latency for every Nth viewer
     #[arg(long, value_name = "N")]
     pub timed_every: Option<u32>,
-    /// Video and audio of a publisher, kbit/s
+    /// Combined video and audio bitrate of each publisher, in kbit/s
     #[arg(long, value_name = "KBITS")]
     pub bitrate: Option<u64>,
-    /// Frames from key frame to key frame (pictures then no longer decode cleanly)
+    /// Keyframe interval in frames; if set, the video no longer decodes cleanly
     #[arg(long, value_name = "FRAMES")]
     pub gop: Option<usize>,
-    /// Publishers send frames up to so many milliseconds late
+    /// Delay published frames by up to this many milliseconds
     #[arg(long, value_name = "MS")]
     pub jitter: Option<u64>,
-    /// Publishers drop their connection every so many seconds
+    /// Disconnect publishers at this interval, in seconds
     #[arg(long, value_name = "S")]
     pub flap_every: Option<f64>,
-    /// And come back after so many
+    /// Time before a publisher reconnects after --flap-every, in seconds
     #[arg(long, value_name = "S")]
     pub flap_gap: Option<f64>,
-    /// Query of the stream key, for example token=…
+    /// Query string to append to the stream key, such as token=…
     #[arg(long, value_name = "QUERY")]
     pub publish_query: Option<String>,
-    /// Query of every viewer request
+    /// Query string to append to every viewer request
     #[arg(long, value_name = "QUERY")]
     pub view_query: Option<String>,
-    /// The FLV to push instead of the test card
+    /// FLV file to publish instead of the built-in test stream
     #[arg(long, value_name = "FILE")]
     pub card: Option<PathBuf>,
-    /// Path of FLV on servers of other makes, with {app} and {name}
+    /// Path of the FLV stream on third-party servers, with {app} and {name} placeholders
     #[arg(long, value_name = "PATH")]
     pub flv_path: Option<String>,
-    /// Path of the first HLS playlist on servers of other makes, with {app} and {name}
+    /// Path of the first HLS playlist on third-party servers, with {app} and {name} placeholders
     #[arg(long, value_name = "PATH")]
     pub hls_path: Option<String>,
-    /// Do not hold playlists against the rules of LL-HLS: for servers of other makes
+    /// Do not validate playlists against the LL-HLS rules; for third-party servers
     #[arg(long)]
     pub lenient: bool,
-    /// A process of the server, for its CPU and memory; repeat for more
+    /// ID of a server process whose CPU and memory usage to measure; may be repeated
     #[arg(long, value_name = "PID")]
     pub pid: Vec<u32>,
 }

@@ -30,12 +30,12 @@ const BROADCAST_DEPTH: usize = 1024;
 /// The longest message repeated.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-/// Ways to repeat messages.
+/// Implementations of the baseline chat server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Repeater {
-    /// One thread, one write for each member.
+    /// One thread, with one write per member.
     Loop,
-    /// A task for each member, tokio-websockets, a broadcast channel.
+    /// One task per member, with tokio-websockets and a broadcast channel.
     Tokio,
 }
 

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Arrivals {
-    /// Evenly.
+    /// Uniform arrivals.
     #[default]
     Even,
-    /// Nine of ten within the middle tenth.
+    /// 90% of viewers arrive in the middle tenth of the ramp-up.
     Spike,
-    /// As over a day: slowly, then many, then slowly.
+    /// A daily pattern: slow at first, then a peak, then slow again.
     Diurnal,
 }
 
@@ -34,14 +34,14 @@ impl Arrivals {
     }
 }
 
-/// Choice of rooms by viewers.
+/// Distribution of viewers over rooms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Popularity {
-    /// All rooms alike.
+    /// All rooms are equally popular.
     #[default]
     Even,
-    /// Room n in proportion to 1/n.
+    /// The popularity of room n is proportional to 1/n.
     Zipf,
 }
 
@@ -67,16 +67,16 @@ impl Popularity {
     }
 }
 
-/// Requests for parts by LL-HLS viewers.
+/// How LL-HLS viewers request parts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Parts {
-    /// Ask for the hinted part while the playlist is held, on a second connection.
+    /// Request the hinted part on a second connection while the playlist request blocks.
     #[default]
     Hint,
-    /// Ask for a part once the playlist lists it, on the same connection.
+    /// Request a part on the same connection once the playlist lists it.
     Listed,
-    /// Timed viewers ask for the hinted part, the rest for playlists alone.
+    /// Timed viewers request the hinted part; the others request only playlists.
     None,
 }
 

@@ -37,7 +37,7 @@ pub enum Form {
     Json,
     /// `tidewater.v1.pb`.
     Pb,
-    /// Bare messages without a hello, which a server repeats to all: for servers of other makes.
+    /// Plain messages without a hello, which the server repeats to all members; for third-party servers.
     Plain,
 }
 

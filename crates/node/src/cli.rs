@@ -42,11 +42,11 @@ pub const USAGE: u8 = 2;
 
 static VERSION: LazyLock<String> = LazyLock::new(|| Versions::of_this_build().to_string());
 
-/// Live relay cluster: RTMP in, HLS, LL-HLS, HTTP-FLV and WebSocket-FLV out.
+/// Live streaming relay cluster: RTMP ingest; HLS, LL-HLS, HTTP-FLV, WebSocket-FLV and RTMP playback.
 #[derive(Debug, Parser)]
 #[command(name = "tidewater", version = VERSION.as_str(), arg_required_else_help = true)]
 struct Cli {
-    /// Set a configuration key, over file and environment; may be repeated
+    /// Set a configuration key, overriding the file and the environment; may be repeated
     #[arg(long, global = true, value_name = "SECTION.KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
     #[command(subcommand)]
@@ -55,37 +55,37 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole cluster in one process, on loopback and open to all local clients
+    /// Run a development cluster in one process, on loopback and open to all local clients
     Dev(DevArgs),
     /// Set up this machine as the first node of a cluster, and start it
     Init(setup::InitArgs),
     /// Add this machine to a cluster, and start it
     Join(setup::JoinArgs),
-    /// Check the cluster, and play a test stream from each edge; exits with 1 if there is an error
+    /// Check the cluster and play a test stream from each edge; exit with status 1 on any error
     Doctor(doctor::Args),
-    /// Run one node
+    /// Run a node
     Run(RunArgs),
-    /// Say what is wrong with a configuration file, or "ok"
+    /// Validate a configuration file, and print its errors or "ok"
     CheckConfig {
-        /// The file
+        /// Configuration file
         file: PathBuf,
-        /// Do not read the certificates and other files that it names, as on a machine without them
+        /// Do not read the certificates and other files that the configuration refers to
         #[arg(long)]
         no_files: bool,
     },
-    /// Look at the cluster and change its members
+    /// Manage the cluster: nodes, settings, upgrades and backups
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Look at rooms and end streams
+    /// Manage rooms, their streams and their chat
     #[command(subcommand)]
     Room(room::Command),
-    /// List, hold and erase recordings
+    /// Manage recordings: list, export, hold and delete
     #[command(subcommand)]
     Recording(recording::Command),
-    /// The child process of a node that decodes thumbnails
+    /// Decode thumbnails (internal child process of a node)
     #[command(name = ::recording::thumbnail::COMMAND, hide = true)]
     DecodeThumbnails,
-    /// The child process of a node that becomes ffmpeg
+    /// Run ffmpeg in a sandbox (internal child process of a node)
     #[command(name = ::transcode::sandbox::COMMAND, hide = true)]
     RunConfined {
         #[arg(long)]
@@ -94,16 +94,16 @@ enum Command {
         program: String,
         args: Vec<std::ffi::OsString>,
     },
-    /// Make and revoke publish keys
+    /// Create, rotate and revoke publish keys
     #[command(subcommand)]
     Key(key::Command),
-    /// Export gifts and events, and add gifts up
+    /// Export, summarize and back up gifts and events
     #[command(subcommand)]
     Events(events::Command),
-    /// Sign tokens for publishers, viewers and members
+    /// Create and revoke tokens for publishers, viewers, members and API clients
     #[command(subcommand)]
     Token(token::Command),
-    /// Make the cluster's CA and the certificates of its nodes
+    /// Create the cluster's CA and node certificates
     #[command(subcommand)]
     Certs(certs::Command),
     #[command(flatten)]
@@ -112,43 +112,43 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct DevArgs {
-    /// Push a test card (clock and tone) to live/demo
+    /// Publish a test stream (clock and tone) to live/demo
     #[arg(long)]
     demo: bool,
-    /// Keep data here; without it, a temporary folder is used and removed
+    /// Data directory; by default, a temporary directory that is removed on exit
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Number of edges to run; the first takes http.listen, the rest free ports
+    /// Number of edges to run; the first listens on http.listen, the others on free ports
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     edges: u16,
-    /// Print one line of JSON once ready: where everything listens
+    /// When ready, print the listen addresses as one line of JSON
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// The configuration file
+    /// Configuration file
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Roles of this node, instead of node.roles
+    /// Roles of this node; overrides node.roles
     #[arg(long, value_name = "ROLE,…")]
     roles: Option<String>,
 }
 
-/// The node that a command asks.
+/// Options for connecting to a node's API.
 #[derive(Debug, Args)]
 struct Ask {
-    /// Configuration file to take admin.listen and the token from [default: /etc/tidewater/node.toml, if it exists]
+    /// Configuration file with admin.listen and the admin token [default: /etc/tidewater/node.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// HTTP or HTTPS URL of the API, instead of admin.listen [env: TIDEWATER_API_URL]
+    /// HTTP or HTTPS URL of the API; overrides admin.listen [env: TIDEWATER_API_URL]
     #[arg(long, value_name = "URL")]
     api_url: Option<String>,
-    /// CA certificates for an https URL instead of the system's [env: TIDEWATER_API_CA]
+    /// CA certificates to trust for an HTTPS URL, instead of the system's [env: TIDEWATER_API_CA]
     #[arg(long, value_name = "FILE")]
     api_ca: Option<PathBuf>,
-    /// Answer in JSON
+    /// Print the output as JSON
     #[arg(long)]
     json: bool,
 }

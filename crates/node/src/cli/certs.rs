@@ -25,36 +25,36 @@ pub(super) const TOKEN_VARIABLE: &str = "TIDEWATER_JOIN_TOKEN";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Make the cluster's CA: ca.pem for every node, ca.key to be kept away
+    /// Create the cluster's CA: ca.pem, which every node needs, and ca.key, which must be kept secret
     Init {
-        /// Folder to write to
+        /// Output directory
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
     },
-    /// Issue the certificate of a node: ID.pem and ID.key
+    /// Issue a node certificate: ID.pem and ID.key
     Node {
-        /// Folder with ca.pem and ca.key, and to write to
+        /// Directory that contains ca.pem and ca.key; also the output directory
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
-        /// The node's id, as in node.id
+        /// Node ID, as in node.id
         #[arg(value_parser = NodeId::new)]
         id: NodeId,
-        /// Further name or address in the certificate; may be repeated
+        /// Additional host name or IP address for the certificate; may be repeated
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
-        /// Replace files that are there: how a certificate is renewed
+        /// Overwrite existing files, to renew a certificate
         #[arg(long)]
         replace: bool,
-        /// Get it from a node with cluster.ca_key instead of from ca.key here
+        /// Request the certificate from a node that has cluster.ca_key, instead of signing it with a local ca.key
         #[arg(long, value_name = "HOST:PORT")]
         join: Option<String>,
-        /// Output of cluster token; else TIDEWATER_JOIN_TOKEN of the environment
+        /// Join token from `cluster token`; defaults to the environment variable TIDEWATER_JOIN_TOKEN
         #[arg(long, value_name = "TOKEN", requires = "join")]
         token: Option<String>,
-        /// In a pod of Kubernetes: file with the token of its service account, in place of a join token
+        /// File with the service account token of a Kubernetes pod, used instead of a join token
         #[arg(long, value_name = "FILE", requires_all = ["join", "ca"], conflicts_with = "token")]
         pod_token: Option<PathBuf>,
-        /// CA certificate of the cluster, with --pod-token
+        /// CA certificate of the cluster; required with --pod-token
         #[arg(long, value_name = "FILE")]
         ca: Option<PathBuf>,
     },

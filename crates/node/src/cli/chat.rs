@@ -16,34 +16,34 @@ use crate::config::Sources;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Send an application event to the members of a room, or to one
+    /// Send an application event to all members of a room, or to one user
     Event {
         #[command(flatten)]
         target: Target,
-        /// Kind of the event, as in poll
+        /// Event kind, such as poll
         kind: String,
-        /// Its data, up to 2 KiB
+        /// Event data, up to 2 KiB
         #[arg(value_name = "JSON", value_parser = json_value)]
         data: Option<Value>,
-        /// The only user that receives it
+        /// Send the event only to this user
         #[arg(long, value_name = "USER")]
         to: Option<String>,
-        /// Time for which new members receive it too, as in 90s
+        /// Also deliver the event to members who join within this time, such as 90s
         #[arg(long, value_name = "TIME", value_parser = lifetime)]
         ttl: Option<Duration>,
-        /// Its priority: 0 is never left out, 3 is sampled as chat is
+        /// Priority lane, from 0 (never dropped) to 3 (sampled like chat messages)
         #[arg(long, default_value_t = 0)]
         lane: u32,
     },
-    /// Set a key of a room's state
+    /// Set a key in a room's state
     Set {
         #[command(flatten)]
         target: Target,
-        /// The key, as in title; pin for the pinned text
+        /// Key, such as title; pin holds the pinned text
         key: String,
-        /// Its value; an empty one removes it
+        /// Value; an empty value removes the key
         value: String,
-        /// Time after which it is removed, as in 10m
+        /// Remove the key after this time, such as 10m
         #[arg(long, value_name = "TIME", value_parser = lifetime)]
         ttl: Option<Duration>,
     },
@@ -51,28 +51,28 @@ pub(super) enum Command {
     History {
         #[command(flatten)]
         target: Target,
-        /// The page before this place, as the last page named it
+        /// Pagination cursor, as printed with the previous page; shows older items
         #[arg(long, value_name = "PLACE")]
         before: Option<String>,
-        /// Items on the page, up to 500
+        /// Number of items per page, up to 500
         #[arg(long, default_value_t = 50)]
         limit: u16,
     },
     /// List a room's named counters, or show, create or remove one
     Counter(Counter),
-    /// Add to a named counter
+    /// Add an amount to a named counter
     Count {
         #[command(flatten)]
         target: Target,
-        /// The counter
+        /// Counter name
         name: String,
-        /// The amount
+        /// Amount to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         amount: i64,
-        /// The option, of a counter that has options
+        /// Option to count, if the counter has options
         #[arg(long)]
         option: Option<String>,
-        /// The user that it is counted for
+        /// User to attribute the amount to
         #[arg(long, value_name = "ID")]
         user: Option<String>,
     },
@@ -80,7 +80,7 @@ pub(super) enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct Target {
-    /// The room, as app/name
+    /// Room name, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
     #[command(flatten)]
@@ -91,18 +91,18 @@ pub(super) struct Target {
 pub(super) struct Counter {
     #[command(flatten)]
     target: Target,
-    /// The counter; without it, all are listed
+    /// Counter name; if omitted, list all counters
     name: Option<String>,
-    /// Create it or replace all its rules, as in {"open_to":"members","once":true,"max":100}
+    /// Create the counter or replace all its rules, such as {"open_to":"members","once":true,"max":100}
     #[arg(value_name = "JSON", value_parser = json_value, group = "action")]
     rules: Option<Value>,
-    /// Change only these rules, as in {"open_to":"api"}
+    /// Update only the given rules, such as {"open_to":"api"}
     #[arg(long, value_name = "JSON", value_parser = json_value, requires = "name", group = "action")]
     update: Option<Value>,
-    /// Write its entries, one JSON object a line
+    /// Print the counter's entries, one JSON object per line
     #[arg(long, requires = "name", group = "action")]
     entries: bool,
-    /// Remove it
+    /// Remove the counter
     #[arg(long, requires = "name", group = "action")]
     remove: bool,
 }

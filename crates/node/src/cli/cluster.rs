@@ -37,70 +37,70 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Show round trip, loss, rate and queue delay of the links between nodes, the worst first
+    /// Show the round-trip time, loss, rate and queueing delay of the links between nodes, worst first
     Links {
-        /// Only the links from and to this node
+        /// Show only the links from and to this node
         #[arg(long, value_name = "ID", value_parser = NodeId::new)]
         node: Option<NodeId>,
-        /// Most links to show, up to 500
+        /// Maximum number of links to show, up to 500
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: u16,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Admit a control node; it catches up and votes by itself
+    /// Add a control node; it becomes a voter automatically once it has caught up
     Add {
-        /// Its id
+        /// Node ID
         #[arg(value_parser = NodeId::new)]
         node: NodeId,
-        /// host:port of its QUIC endpoint
+        /// Address of the node's QUIC endpoint, as host:port
         address: String,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Remove a node for good; it must have no rooms
+    /// Remove a node permanently; it must have no rooms
     Remove {
-        /// Its id
+        /// Node ID
         #[arg(value_parser = NodeId::new)]
         node: NodeId,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Hand leadership to another control node, and wait until it leads
+    /// Transfer leadership to another control node, and wait for the transfer to complete
     TransferLeader {
-        /// The next leader; without it, the member that is furthest
+        /// ID of the new leader; by default, the voter with the most up-to-date log
         #[arg(value_parser = NodeId::new)]
         node: Option<NodeId>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Move all rooms off a node and send its viewers elsewhere; wait until the rooms are gone, and list the
-    /// publishers that are still connected
+    /// Move all rooms off a node and redirect its viewers; wait until the rooms have moved, then list the publishers
+    /// that are still connected
     Drain {
-        /// Its id
+        /// Node ID
         #[arg(value_parser = NodeId::new)]
         node: NodeId,
-        /// End the drain: the node takes rooms and viewers again, as it does after a restart
+        /// Cancel the drain, so that the node accepts rooms and viewers again; a restart also cancels it
         #[arg(long)]
         undo: bool,
-        /// Do not wait
+        /// Do not wait for the rooms to move
         #[arg(long, conflicts_with = "undo")]
         no_wait: bool,
-        /// Time to wait for the last room
+        /// Maximum time to wait for the rooms to move
         #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
         timeout: Duration,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Create a single-use token for a new node, and print the command that uses it
+    /// Create a single-use join token for a new node, and print the command that uses it
     Token {
-        /// Roles that the node may take with tidewater join [default: edge]
+        /// Roles that the node may request with tidewater join [default: edge]
         #[arg(long, value_name = "ROLE,…", value_delimiter = ',', value_parser = role)]
         roles: Vec<view::NodeRole>,
-        /// The only node it is for, new or not; without it, any that the cluster does not know
+        /// Restrict the token to this node, new or existing; by default, it is valid for any new node
         #[arg(long, value_name = "ID", value_parser = NodeId::new)]
         node: Option<NodeId>,
-        /// Lifetime, at most a week
+        /// Token lifetime, at most one week
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
         ttl: Duration,
         #[command(flatten)]
@@ -115,41 +115,41 @@ pub(super) enum Command {
     /// Manage the identity of the recording store
     #[command(subcommand)]
     Recordings(Recordings),
-    /// Show and finish the upgrade to this release
+    /// Show the status of the upgrade to this release, or finish it
     #[command(subcommand)]
     Upgrade(upgrade::Command),
-    /// Write a backup of placement, settings and keys to a file
+    /// Back up placement, settings and keys to a file
     Backup {
-        /// The file; it must not exist
+        /// Output file; must not exist
         file: PathBuf,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Found a cluster from a backup, on a stopped control node without a control.redb
+    /// Restore a cluster from a backup; run on a stopped control node that has no control.redb
     Restore {
-        /// The backup
+        /// Backup file
         file: PathBuf,
         #[command(flatten)]
         node: disaster::Stopped,
     },
-    /// Found a cluster from the data of the last control node, when a majority is lost for good
+    /// Recover a cluster from the last surviving control node, after the permanent loss of a majority of voters
     Recover {
-        /// Says that no other voter will ever come back
+        /// Confirm that no other voter will ever return
         #[arg(long, required = true)]
         sole_survivor: bool,
         #[command(flatten)]
         node: disaster::Stopped,
     },
-    /// Found an empty cluster in place of one that is lost without a backup, on a stopped control node without a
+    /// Create an empty cluster to replace one that was lost without a backup; run on a stopped control node that has no
     /// control.redb. Publish keys, revocations and bans are lost
     Reset {
-        /// The lost cluster, as /readyz names it; by default the one that this node remembers
+        /// ID of the lost cluster, as reported by /readyz; by default, the ID stored on this node
         #[arg(long, value_name = "ID")]
         id: Option<ClusterId>,
         #[command(flatten)]
         node: disaster::Stopped,
     },
-    /// Make a stopped node forget its cluster, so that it can join another
+    /// Clear a stopped node's cluster membership, so that it can join another cluster
     Forget {
         #[command(flatten)]
         node: disaster::Stopped,
@@ -158,8 +158,8 @@ pub(super) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Recordings {
-    /// Make this node's record.store the cluster's, even if it is empty or older. Nodes with another store stop
-    /// using theirs
+    /// Accept this node's record.store as the cluster's recording store, even if it is empty or older. Nodes with a
+    /// different store stop using theirs
     Accept {
         #[command(flatten)]
         ask: Ask,

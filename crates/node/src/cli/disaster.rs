@@ -20,13 +20,13 @@ use crate::{
     offline,
 };
 
-/// The node, while it is stopped.
+/// Options of the commands that run on a stopped node.
 #[derive(Debug, Args)]
 pub(super) struct Stopped {
-    /// The node's configuration file
+    /// Configuration file of the node
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Answer in JSON
+    /// Print the output as JSON
     #[arg(long)]
     json: bool,
 }

@@ -22,13 +22,13 @@ use crate::{
 pub(super) enum Command {
     /// Write gifts and events to standard output, oldest first
     Export {
-        /// From when on: 2026-11-22T18:00:00Z, 2026-11-22, or 24h (ago)
+        /// Start of the period: 2026-11-22T18:00:00Z, 2026-11-22, or 24h (ago)
         #[arg(long, value_name = "WHEN")]
         since: String,
-        /// Until when; by default, now
+        /// End of the period; by default, now
         #[arg(long, value_name = "WHEN")]
         until: Option<String>,
-        /// Of this room alone
+        /// Export only this room
         #[arg(long, value_name = "APP/NAME", value_parser = RoomId::parse)]
         room: Option<RoomId>,
         /// Output format
@@ -39,10 +39,10 @@ pub(super) enum Command {
     },
     /// Write the watch time of each user in a room to standard output
     Attendance {
-        /// The room
+        /// Room name
         #[arg(value_name = "APP/NAME", value_parser = RoomId::parse)]
         room: RoomId,
-        /// Count sessions that ended from this time on: 2026-11-22T18:00:00Z, 2026-11-22, or 24h (ago)
+        /// Count sessions that ended at or after this time: 2026-11-22T18:00:00Z, 2026-11-22, or 24h (ago)
         #[arg(long, value_name = "WHEN")]
         since: String,
         /// Count sessions that ended before this time; by default, now
@@ -54,43 +54,43 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Add up the gifts in the ledger, and how broadcasts were watched
+    /// Show gift totals from the ledger, and viewing statistics of broadcasts
     Totals {
-        /// From when on; by default, from the beginning
+        /// Start of the period; by default, the oldest data
         #[arg(long, value_name = "WHEN")]
         since: Option<String>,
-        /// Until when; by default, now
+        /// End of the period; by default, now
         #[arg(long, value_name = "WHEN")]
         until: Option<String>,
-        /// Of this room alone
+        /// Include only this room
         #[arg(long, value_name = "APP/NAME", value_parser = RoomId::parse)]
         room: Option<RoomId>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Show the gift that used an order of a shop
+    /// Show the gift that was paid for with a shop order
     Order {
-        /// The shop's id of the order
+        /// Order ID assigned by the shop
         id: String,
         #[command(flatten)]
         ask: Ask,
     },
     /// Erase a user from the event store, open rooms, exports and replays; cannot be undone
     Erase {
-        /// The user's id
+        /// User ID
         user: String,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Copy the SQLite store of this machine to a new file, also while it is written
+    /// Back up the local SQLite event store to a new file; safe while the node is running
     Backup {
-        /// The new file
+        /// Output file; must not exist
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Configuration file of the node, which says where the store is
+        /// Configuration file of the node, used to locate the store
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// The store; by default, that of the configuration
+        /// Store to back up; by default, the one in the configuration
         #[arg(long, value_name = "FILE")]
         store: Option<PathBuf>,
     },
@@ -98,7 +98,7 @@ pub(super) enum Command {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Jsonl,
     /// Comma-separated values that are safe to open in a spreadsheet.
     Csv,

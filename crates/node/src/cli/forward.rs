@@ -16,25 +16,25 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(super) struct Forward {
-    /// The room, as app/name
+    /// Room name, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
-    /// Name of the target, as in youtube; without it, all targets are listed
+    /// Target name, such as youtube; if omitted, list all targets
     #[arg(value_name = "TARGET")]
     id: Option<String>,
-    /// Server to push to, as in rtmps://a.rtmps.youtube.com/live2; without it, the target is shown
+    /// URL of the server, such as rtmps://a.rtmps.youtube.com/live2; if omitted, show the target
     #[arg(requires = "id")]
     url: Option<String>,
-    /// Stream key, where the URL does not end with it; better in the environment, where other users do not see it
+    /// Stream key, if the URL does not include it; prefer the environment variable, which other users cannot see
     #[arg(long, env = "TIDEWATER_STREAM_KEY", hide_env_values = true)]
     key: Option<String>,
-    /// Push this rendition in place of the stream itself, as in 720p
+    /// Restream this rendition, such as 720p, instead of the original stream
     #[arg(long, requires = "url")]
     rendition: Option<String>,
-    /// Send H.265 as codec 12, for servers without Enhanced RTMP
+    /// Send H.265 with codec ID 12, for servers without Enhanced RTMP
     #[arg(long, requires = "url")]
     hevc_as_codec_12: bool,
-    /// Push there no more
+    /// Remove the restream target
     #[arg(long, requires = "id", conflicts_with = "url")]
     remove: bool,
     #[command(flatten)]

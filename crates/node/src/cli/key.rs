@@ -13,29 +13,29 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Make a publish key for a room; its secret is shown this once
+    /// Create a publish key for a room; its secret is shown only once
     Create {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
-        /// For one push only
+        /// Create a single-use key, valid for one push
         #[arg(long)]
         once: bool,
-        /// Lifetime, as in 90s, 10m, 24h; for good unless said
+        /// Key lifetime, such as 90s, 10m or 24h; by default, the key does not expire
         #[arg(long, value_name = "TIME", value_parser = super::token::lifetime)]
         ttl: Option<Duration>,
-        /// A network it may be used from, as 203.0.113.0/24; may be repeated
+        /// Allow the key only from this network, such as 203.0.113.0/24; may be repeated
         #[arg(long, value_name = "NETWORK")]
         allow: Vec<String>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Make a key in place of another, on the same terms
+    /// Replace a publish key with a new one that has the same restrictions
     Rotate {
-        /// The id of the other, as list shows it
+        /// ID of the key to replace, as shown by `key list`
         #[arg(value_parser = key_id)]
         id: KeyId,
-        /// Time for which the old one still opens, as in 10m; not at all unless said
+        /// Time for which the old key remains valid, such as 10m; by default, it becomes invalid immediately
         #[arg(long, value_name = "TIME", value_parser = super::token::lifetime)]
         overlap: Option<Duration>,
         #[command(flatten)]
@@ -43,7 +43,7 @@ pub(super) enum Command {
     },
     /// List publish keys, without their secrets
     List {
-        /// Only those of this room
+        /// List only the keys of this room
         #[arg(value_parser = RoomId::parse)]
         room: Option<RoomId>,
         #[command(flatten)]
@@ -51,7 +51,7 @@ pub(super) enum Command {
     },
     /// Revoke a publish key
     Revoke {
-        /// Its id, as list shows it
+        /// Key ID, as shown by `key list`
         #[arg(value_parser = key_id)]
         id: KeyId,
         #[command(flatten)]

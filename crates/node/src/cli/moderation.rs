@@ -26,7 +26,7 @@ pub(super) enum Command {
     Pardon {
         #[command(flatten)]
         subject: Subject,
-        /// Lift only this kind
+        /// Lift only this kind of sanction
         #[arg(long, value_name = "KIND", value_parser = ["ban", "mute"])]
         only: Option<String>,
     },
@@ -34,18 +34,18 @@ pub(super) enum Command {
     Sanctions {
         #[command(flatten)]
         target: Target,
-        /// Only those of this user
+        /// List only the sanctions of this user
         user: Option<String>,
     },
     /// Replace the chat restrictions of a room
     Mode {
         #[command(flatten)]
         target: Target,
-        /// The restrictions, as in {"slow_s":5,"links":true}; {} lifts all
+        /// Restrictions, such as {"slow_s":5,"links":true}; {} removes all restrictions
         #[arg(value_name = "JSON", value_parser = json_value)]
         mode: Value,
     },
-    /// Show the chat restrictions and keys of a room
+    /// Show the chat restrictions and state keys of a room
     State(Target),
 }
 
@@ -53,10 +53,10 @@ pub(super) enum Command {
 pub(super) struct Subject {
     #[command(flatten)]
     target: Target,
-    /// The user's ID
+    /// User ID
     #[arg(required_unless_present = "address", conflicts_with = "address")]
     user: Option<String>,
-    /// An IP address instead of a user
+    /// IP address, instead of a user ID
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
 }
@@ -65,7 +65,7 @@ pub(super) struct Subject {
 pub(super) struct Impose {
     #[command(flatten)]
     subject: Subject,
-    /// Duration, as in 10m; until a pardon by default
+    /// Duration, such as 10m; by default, until lifted with `room pardon`
     #[arg(long = "for", value_name = "TIME", value_parser = lifetime)]
     duration: Option<Duration>,
 }

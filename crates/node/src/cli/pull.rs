@@ -11,15 +11,15 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(super) struct Pull {
-    /// The room, as app/name
+    /// Room name, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
-    /// Stream to pull, as in https://old.example.org/live/c.flv; without it, the source is shown
+    /// URL of the stream to pull, such as https://old.example.org/live/c.flv; if omitted, show the source
     url: Option<String>,
-    /// Pull all the time, not only while the room has viewers
+    /// Pull continuously, not only while the room has viewers
     #[arg(long, requires = "url")]
     always: bool,
-    /// Pull it no more
+    /// Remove the pull source
     #[arg(long, conflicts_with = "url")]
     remove: bool,
     #[command(flatten)]

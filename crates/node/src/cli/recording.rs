@@ -28,18 +28,18 @@ const VISIBILITIES: [&str; 3] = ["public", "private", "inherit"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// List recordings, the newest of a room first
+    /// List recordings, newest first within each room
     List(List),
-    /// Show one recording
+    /// Show a recording
     Show(One),
     /// Set the title or the visibility of a recording
     Set {
         #[command(flatten)]
         one: One,
-        /// The title; empty for none
+        /// New title; an empty value removes the title
         #[arg(long, required_unless_present = "visibility")]
         title: Option<String>,
-        /// Who may watch it; inherit follows its room
+        /// Visibility of the recording; inherit uses the room's setting
         #[arg(long, value_parser = VISIBILITIES)]
         visibility: Option<String>,
         #[command(flatten)]
@@ -55,28 +55,28 @@ pub(super) enum Command {
         #[command(flatten)]
         why: Why,
     },
-    /// Erase a recording and its clips for good
+    /// Delete a recording and its clips permanently
     Delete {
         #[command(flatten)]
         one: One,
         #[command(flatten)]
         why: Why,
     },
-    /// Write a recording to a folder: MP4, chat and checksums
+    /// Export a recording to a directory: MP4, chat and checksums
     Export(export::Export),
-    /// Show or change whether a room is recorded, who may watch its recordings, and for how long they are kept
+    /// Show or change a room's recording settings: whether it is recorded, visibility and retention
     Settings(Settings),
-    /// List holds, deletions and changes of settings, the newest first
+    /// Show the audit log of holds, deletions and settings changes, newest first
     Audit {
-        /// The room, as app/name; without one, the cluster-wide settings
+        /// Room name, as app/name; if omitted, show changes to the cluster-wide settings
         #[arg(value_parser = RoomId::parse)]
         room: Option<RoomId>,
-        /// Only entries of this recording
+        /// Show only the entries of this broadcast
         broadcast: Option<u64>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Rebuild the catalog from the store, and wait for it
+    /// Rebuild the catalog from the recording store, and wait for completion
     Reindex {
         /// Also compare the index of each recording with a listing of its objects
         #[arg(long)]
@@ -88,22 +88,22 @@ pub(super) enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// Only those of this room, as app/name
+    /// List only the recordings of this room, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: Option<RoomId>,
-    /// Only those that end after this time, as in 2026-03-01 or 7d
+    /// List only recordings that end after this time, such as 2026-03-01 or 7d (ago)
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<u64>,
-    /// Only those that start before this time
+    /// List only recordings that start before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<u64>,
-    /// Only those whose title contains this text
+    /// List only recordings whose title contains this text
     #[arg(long)]
     title: Option<String>,
-    /// Only those under legal hold
+    /// List only recordings under legal hold
     #[arg(long)]
     hold: bool,
-    /// Only those that have lost media
+    /// List only recordings with missing media
     #[arg(long)]
     incomplete: bool,
     #[command(flatten)]
@@ -112,10 +112,10 @@ pub(super) struct List {
 
 #[derive(Debug, Args)]
 pub(super) struct One {
-    /// The room, as app/name
+    /// Room name, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
-    /// Number of the broadcast, as `list` shows it
+    /// Broadcast ID, as shown by `recording list`
     broadcast: u64,
     #[command(flatten)]
     ask: Ask,
@@ -123,26 +123,26 @@ pub(super) struct One {
 
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// The reason, for the audit trail
+    /// Reason to record in the audit log
     #[arg(long)]
     reason: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Settings {
-    /// The room, as app/name
+    /// Room name, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
-    /// Record the room or not
+    /// Enable or disable recording of the room
     #[arg(long)]
     enabled: Option<bool>,
-    /// Time for which its recordings are kept, as in 90d; 0s is for ever
+    /// Retention period of the room's recordings, such as 90d; 0s keeps them indefinitely
     #[arg(long, value_parser = types::duration)]
     retention: Option<Duration>,
-    /// Who may watch its recordings; inherit follows its app
+    /// Visibility of the room's recordings; inherit uses the app's setting
     #[arg(long, value_parser = VISIBILITIES)]
     visibility: Option<String>,
-    /// Return to the configured switch and retention
+    /// Reset --enabled and --retention to the configured defaults
     #[arg(long, conflicts_with_all = ["enabled", "retention"])]
     reset: bool,
     #[command(flatten)]

@@ -9,10 +9,10 @@ use crate::{admin::view, config::Sources};
 
 #[derive(Debug, Args)]
 pub(super) struct Records {
-    /// The room, as app/name; without it, all rooms with records are listed, the largest first
+    /// Room name, as app/name; if omitted, list all rooms that have records, largest first
     #[arg(value_parser = RoomId::parse)]
     room: Option<RoomId>,
-    /// Remove a record that cannot be read
+    /// Remove an unreadable record
     #[arg(long, requires = "room", num_args = 2, value_names = ["KIND", "ID"])]
     remove: Vec<String>,
     #[command(flatten)]

@@ -24,49 +24,49 @@ const PUSH_TTL_S: u64 = 86_400;
 pub(super) enum Command {
     /// List the active rooms
     List {
-        /// Order of the rooms: by name, or those with the most of something first
+        /// Sort key; name sorts in ascending order, the others in descending order
         #[arg(long, value_enum, default_value_t = Order::Name)]
         sort: Order,
         #[command(flatten)]
         ask: Ask,
     },
-    /// End a room's stream at once
+    /// End a room's stream immediately
     Kick {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Say where to push, watch and talk, with what lets the publisher and a user in
+    /// Print a room's publish, playback and chat URLs, with credentials for the publisher and a user
     Open {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
-        /// The user to let in; a guest without
+        /// User to issue the credentials for; by default, a guest
         #[arg(long, value_name = "ID")]
         user: Option<String>,
-        /// The name to show
+        /// Display name of the user
         #[arg(long)]
         name: Option<String>,
-        /// Give the room its home now
+        /// Assign the room to an origin immediately
         #[arg(long)]
         now: bool,
         #[command(flatten)]
         ask: Ask,
     },
-    /// End a room's stream at once and reject further pushes to it
+    /// End a room's stream immediately and block publishing to it
     Forbid {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
-        /// For how long, as in 90s, 10m, 24h; for good unless said
+        /// Duration of the block, such as 90s, 10m or 24h; by default, indefinite
         #[arg(long = "for", value_name = "TIME", value_parser = super::token::lifetime)]
         time: Option<Duration>,
-        /// Why, as the publisher is told
+        /// Reason to report to the publisher
         #[arg(long, default_value = "")]
         reason: String,
-        /// Close chat, gifts and history too
+        /// Also close the room's chat, gifts and history
         #[arg(long)]
         close_chat: bool,
         #[command(flatten)]
@@ -74,41 +74,41 @@ pub(super) enum Command {
     },
     /// Allow publishing to a room again, and reopen its chat
     Resume {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
         #[command(flatten)]
         ask: Ask,
     },
-    /// List the rooms that reject pushes
+    /// List the rooms in which publishing is blocked
     Forbidden {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Make a room or an app public or private, or list these rules
+    /// Make a room or an app public or private, or list the visibility rules
     Visibility(visibility::Visibility),
-    /// Push a room's stream to other servers, over RTMP or RTMPS, or list them
+    /// Restream a room to other servers over RTMP or RTMPS, or list its restream targets
     Forward(forward::Forward),
     /// Pull a room's stream from another server, over HTTP-FLV or RTMP, or show its source
     Pull(pull::Pull),
-    /// Switch transcoding of a room on or off, or show its renditions
+    /// Enable or disable transcoding of a room, or show its renditions
     Transcode(transcode::Transcode),
-    /// List the bans, keys, switches, targets and sources that are stored for rooms, and the space that they take
+    /// List the stored records of rooms (bans, keys, settings, restream targets, pull sources) and their size
     Records(records::Records),
-    /// Move a room to another origin; its viewers go on
+    /// Move a room to another origin; its viewers stay connected
     Place {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
-        /// The origin; without it, the best other one
+        /// Destination origin; by default, the most suitable other origin
         #[arg(value_parser = NodeId::new)]
         node: Option<NodeId>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Show one room
+    /// Show the details of a room
     Show {
-        /// The room, as app/name
+        /// Room name, as app/name
         #[arg(value_parser = RoomId::parse)]
         room: RoomId,
         #[command(flatten)]

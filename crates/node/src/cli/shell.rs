@@ -8,14 +8,14 @@ use clap_complete::Shell;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Print the completion of a shell, to be read by it
+    /// Generate shell completions
     Completion {
-        /// The shell
+        /// Shell to generate completions for
         shell: Shell,
     },
-    /// Write a manual page for each command
+    /// Generate a manual page for each command
     Manual {
-        /// Folder to write to
+        /// Output directory
         dir: PathBuf,
     },
 }

@@ -19,23 +19,23 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Sign a token with auth.token_secret, for publishing, watching or talking
+    /// Create a token for publishing, playback or chat, signed with auth.token_secret
     Create {
-        /// The room: app/name, or app/* for all rooms of an app
+        /// Room name, as app/name, or app/* for all rooms of an app
         room: String,
-        /// Role of the holder
+        /// Role of the token's holder
         #[arg(long, value_enum, default_value_t = Role::Guest)]
         role: Role,
-        /// The user that holds it
+        /// User ID of the token's holder
         #[arg(long, value_name = "ID")]
         user: Option<String>,
-        /// The name to show
+        /// Display name of the user
         #[arg(long)]
         name: Option<String>,
-        /// The profile to show with each message, up to 512 bytes
+        /// User profile to attach to each message, up to 512 bytes
         #[arg(long, value_name = "JSON", value_parser = super::chat::json_value)]
         profile: Option<serde_json::Value>,
-        /// Lifetime, as in 90s, 10m, 24h
+        /// Token lifetime, such as 90s, 10m or 24h
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
         ttl: Duration,
         #[command(flatten)]
@@ -43,29 +43,29 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Sign a token for a caller of the API, with some scopes
+    /// Create a scoped token for an API client
     Admin {
-        /// The holder's name, for the audit
+        /// Name of the client, for the audit log
         name: String,
-        /// Scopes: read, rooms, keys, moderate, cluster; may be repeated
+        /// Scope to grant: read, rooms, keys, moderate or cluster; may be repeated
         #[arg(long = "scope", required = true)]
         scopes: Vec<String>,
-        /// Lifetime, as in 24h, 30d
+        /// Token lifetime, such as 24h or 30d
         #[arg(long, value_name = "TIME", default_value = "30d", value_parser = lifetime)]
         ttl: Duration,
         #[command(flatten)]
         ask: Ask,
     },
-    /// List the tokens of callers of the API
+    /// List the scoped tokens of API clients
     List {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Revoke tokens: the sessions they opened end, and they are rejected from then on
+    /// Revoke tokens and end the sessions that use them
     Revoke {
         #[command(flatten)]
         which: Which,
-        /// Why
+        /// Reason for the revocation
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
@@ -78,44 +78,44 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// List what is revoked
+    /// List revocations
     Revoked {
         #[command(flatten)]
         ask: Ask,
     },
 }
 
-/// Rights and limits of a token.
+/// Permissions and limits of a token.
 #[derive(Debug, Args)]
 pub(super) struct Terms {
-    /// Rights in place of the role's: watch (or live, replay, download), archive, chat, gift, moderate, publish
+    /// Permissions that replace the role's: watch (or live, replay, download), archive, chat, gift, moderate, publish
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     caps: Option<Vec<String>>,
     /// Maximum number of the user's concurrent playback sessions
     #[arg(long, value_name = "N")]
     max_sessions: Option<std::num::NonZeroU16>,
-    /// End running playback when the token expires
+    /// End active playback sessions when the token expires
     #[arg(long)]
     end_at_expiry: bool,
-    /// The user follows the host, for followers-only chat
+    /// Mark the user as a follower of the host, for followers-only chat
     #[arg(long)]
     follows: bool,
-    /// The user's level, for chat with a minimum level
+    /// Level of the user, for chat that requires a minimum level
     #[arg(long, value_name = "N")]
     level: Option<u32>,
 }
 
-/// The tokens: one by its id, a user's, or all of a room.
+/// Selects tokens by ID, user or room.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct Which {
-    /// The id of one token, its jti
+    /// Select one token by its ID (the jti claim)
     #[arg(long, value_name = "ID", conflicts_with_all = ["user", "room"])]
     id: Option<String>,
-    /// The tokens of a user
+    /// Select the tokens of this user
     #[arg(long, value_name = "ID")]
     user: Option<String>,
-    /// Those for these rooms: app/name, or app/*
+    /// Select the tokens for this room (app/name) or app (app/*)
     #[arg(long, value_name = "ROOM")]
     room: Option<String>,
 }

@@ -11,10 +11,10 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(super) struct Transcode {
-    /// The room, as app/name
+    /// Room name, as app/name
     #[arg(value_parser = RoomId::parse)]
     room: RoomId,
-    /// The new setting; without it, the present one is shown
+    /// Transcoding mode; if omitted, show the current mode
     #[arg(ignore_case = true)]
     mode: Option<Mode>,
     #[command(flatten)]
@@ -23,11 +23,11 @@ pub(super) struct Transcode {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Mode {
-    /// Whenever the room is live
+    /// Transcode whenever the room is live
     On,
-    /// Never
+    /// Never transcode
     Off,
-    /// From transcode.viewers viewers on
+    /// Transcode once the room has at least transcode.viewers viewers
     Auto,
 }
 

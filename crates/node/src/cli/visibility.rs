@@ -9,10 +9,10 @@ const PATH: &str = "/api/v1/visibility";
 
 #[derive(Debug, Args)]
 pub(super) struct Visibility {
-    /// The room as app/name, or app/* for all rooms of an app; without it, list the rules
+    /// Room name, as app/name, or app/* for all rooms of an app; if omitted, list the rules
     #[arg(requires = "rule")]
     room: Option<String>,
-    /// The new rule
+    /// Visibility to set
     #[arg(value_enum)]
     rule: Option<Rule>,
     #[command(flatten)]
@@ -21,11 +21,11 @@ pub(super) struct Visibility {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Rule {
-    /// Admit guests
+    /// Allow guests
     Public,
     /// Require a token or a signed URL
     Private,
-    /// Remove the rule: that of the app applies, or else auth.allow_guests
+    /// Remove the rule; the app's rule applies, or else auth.allow_guests
     Default,
 }
 

@@ -28,14 +28,14 @@ pub(super) const REMOVED: &str = "Gifts, counters and history are unavailable no
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
-    /// Show the ledger's id, its place and a running task
+    /// Show the ledger's ID and location, and any running task
     Status {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Move a SQLite ledger to another node; gifts are refused while it is copied
+    /// Move a SQLite ledger to another node; gifts are rejected during the copy
     Move {
-        /// The destination; the ledger's own node cancels a running task
+        /// Destination node; specify the ledger's current node to cancel a running task
         #[arg(value_parser = NodeId::new)]
         node: NodeId,
         #[command(flatten)]
@@ -43,29 +43,30 @@ pub(in crate::cli) enum Command {
     },
     /// Restore a SQLite ledger from a backup
     Restore {
-        /// The backup, as a path on the node
+        /// Path of the backup file on the node
         #[arg(required_unless_present = "from_store")]
         file: Option<PathBuf>,
         /// Use the newest scheduled backup in record.store
         #[arg(long, conflicts_with = "file")]
         from_store: bool,
-        /// Restore the backup even if it lacks acknowledged gifts; their orders can then pay again
+        /// Restore the backup even if it lacks acknowledged gifts; their orders can then be spent again
         #[arg(long)]
         accept_loss: bool,
-        /// The node that keeps the ledger afterwards; by default its present node if that is up, else this one
+        /// Node to restore the ledger on; by default, the ledger's current node if it is up, otherwise this node
         #[arg(long, value_name = "ID", value_parser = NodeId::new)]
         node: Option<NodeId>,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Copy a SQLite ledger into the PostgreSQL database that events.store names on all control nodes
+    /// Migrate a SQLite ledger to the PostgreSQL database set in events.store on all control nodes
     Migrate {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Give up a lost ledger and go on with a node's events.store as it is; lost orders can pay again
+    /// Abandon a lost ledger and continue with the current contents of a node's events.store; lost orders can be spent
+    /// again
     AcceptLoss {
-        /// That node; by default the ledger's node if that is up, else this one
+        /// Node whose store to use; by default, the ledger's current node if it is up, otherwise this node
         #[arg(long, value_name = "ID", value_parser = NodeId::new)]
         node: Option<NodeId>,
         #[command(flatten)]
@@ -75,7 +76,7 @@ pub(in crate::cli) enum Command {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Wait {
-    /// Time to wait for the task; it goes on afterwards
+    /// Maximum time to wait for the task, which continues after a timeout
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]

@@ -18,16 +18,16 @@ const PATH: &str = "/api/v1/cluster/config";
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
-    /// Show the cluster's values
+    /// Show the cluster-wide settings
     Get {
         /// Print only the value of this key
         key: Option<String>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Set values for all nodes; they override the files until all files are changed alike
+    /// Change settings on all nodes; a value overrides the configuration files until they are all changed to agree
     Set {
-        /// KEY=VALUE, as in record.retention=90d, or KEY and VALUE
+        /// Settings as KEY=VALUE, such as record.retention=90d, or one KEY followed by its VALUE
         #[arg(value_name = "KEY=VALUE", required = true)]
         values: Vec<String>,
         #[command(flatten)]
@@ -35,7 +35,7 @@ pub(in crate::cli) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Show the nodes whose files have other values than the cluster
+    /// Show the nodes whose configuration files differ from the cluster-wide settings
     Diff {
         #[command(flatten)]
         ask: Ask,

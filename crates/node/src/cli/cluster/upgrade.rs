@@ -7,12 +7,12 @@ use crate::{admin::view::Upgrade, cli::client::Client, config::Sources};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
-    /// Show whether the upgrade is finished, and which nodes and features wait
+    /// Show whether the upgrade is finished, and which nodes and features are pending
     Status {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Finish the upgrade: enable the features that wait, and refuse older releases from now on
+    /// Finish the upgrade: enable the pending features, and reject nodes of older releases from now on
     Finish {
         #[command(flatten)]
         ask: Ask,

@@ -38,16 +38,16 @@ const PROGRESS_EVERY: [Duration; 2] = [Duration::from_millis(200), Duration::fro
 pub(in crate::cli) struct Export {
     #[command(flatten)]
     one: One,
-    /// The folder to create; by default APP-NAME-BROADCAST
+    /// Output directory to create; by default, APP-NAME-BROADCAST
     #[arg(long, short, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Start at this time, as in 2026-03-01T20:00:00Z
+    /// Start at this time, such as 2026-03-01T20:00:00Z
     #[arg(long, value_name = "TIME", value_parser = super::time)]
     from: Option<u64>,
     /// End at this time
     #[arg(long, value_name = "TIME", value_parser = super::time)]
     to: Option<u64>,
-    /// Read record.store of the configuration instead of asking a node
+    /// Read directly from the configured record.store instead of using a node's API
     #[arg(long)]
     offline: bool,
 }

@@ -9,10 +9,10 @@ use crate::{admin::view::ExpiringRecordings, cli::client::Client};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Preview {
-    /// Show the recordings that the new retention would delete, and change nothing
+    /// Show the recordings that the new retention period would delete, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before a retention that deletes recordings
+    /// Do not prompt for confirmation if the new retention period deletes recordings
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
 }
