@@ -48,62 +48,78 @@ impl Metrics {
         Ok(Self {
             is_leader: registry.gauge(
                 "tidewater_raft_is_leader",
-                "1 while this node leads the control plane, else 0.",
+                "1 while this node is the control plane leader, otherwise 0.",
             )?,
             term: registry.gauge("tidewater_raft_term", "Current Raft term.")?,
             voters: registry.gauge("tidewater_raft_voters", "Control nodes that vote.")?,
             voters_reachable: registry.gauge(
                 "tidewater_raft_voters_reachable",
-                "Voters that answer this leader, itself included; 0 where this node does not lead.",
+                "Voters reachable from this leader, including itself; 0 on other nodes.",
             )?,
-            committed: registry.gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
-            applied: registry.gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
+            committed: registry
+                .gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
+            applied: registry
+                .gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
             apply_lag: registry.gauge(
                 "tidewater_raft_apply_lag_entries",
                 "Entries committed but not applied on this node.",
             )?,
-            entries: registry.gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
+            entries: registry
+                .gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
             watchers: registry.gauge(
                 "tidewater_control_watchers",
                 "Nodes that watch placement at this control node.",
             )?,
-            empty: registry.gauge("tidewater_control_empty", "1 while its store is in no cluster.")?,
+            empty: registry.gauge(
+                "tidewater_control_empty",
+                "1 while the control store belongs to no cluster.",
+            )?,
             room_state_bytes: registry.gauge(
                 "tidewater_control_room_state_bytes",
                 "Size of the records of all rooms; 0 without the control role.",
             )?,
             room_state_limit_bytes: registry.gauge(
                 "tidewater_control_room_state_limit_bytes",
-                "Size at which new room records are refused; 0 without the control role.",
+                "Size at which new room records are rejected; 0 without the control role.",
             )?,
             full_rooms: registry.gauge(
                 "tidewater_control_full_rooms",
-                "Rooms whose records take 90% or more of a room's limit.",
+                "Rooms whose records use 90% or more of the per-room limit.",
             )?,
-            proposals: registry.counter(
-                "tidewater_raft_proposals_total",
-                "Commands proposed by this node.",
-            )?,
-            snapshots: registry.counter("tidewater_raft_snapshots_total", "Snapshots taken by this node.")?,
+            proposals: registry
+                .counter("tidewater_raft_proposals_total", "Commands proposed by this node.")?,
+            snapshots: registry
+                .counter("tidewater_raft_snapshots_total", "Snapshots taken by this node.")?,
             restarts: registry.counter(
                 "tidewater_raft_restarts_total",
-                "Times the control plane of this node stopped on a fault and started again.",
+                "Restarts of this node's control plane after a fault.",
             )?,
             messages_dropped: registry.counter(
                 "tidewater_raft_messages_dropped_total",
                 "Messages to other voters dropped because a queue was full or a link was down.",
             )?,
-sync_seconds: registry.histogram("tidewater_raft_sync_seconds", "Time of one durable write to the control store, fsync included.", &SYNC_BUCKETS)?,
-requests_refused: registry.counters("tidewater_control_refused_total", "Requests this control node refused, by reason.", &["reason"])?,
+            sync_seconds: registry.histogram(
+                "tidewater_raft_sync_seconds",
+                "Duration of a durable write to the control store, including fsync.",
+                &SYNC_BUCKETS,
+            )?,
+            requests_refused: registry.counters(
+                "tidewater_control_refused_total",
+                "Requests rejected by this control node, by reason.",
+                &["reason"],
+            )?,
             attempts_failed: registry.counter(
                 "tidewater_control_attempts_failed_total",
-                "Attempts of this node to ask a control node that failed and were tried again.",
+                "Control plane requests from this node that failed and were retried.",
             )?,
             leader_seen: registry.gauge(
                 "tidewater_control_leader_reachable",
-                "1 while the leader of the control plane answers this node's heartbeats, else 0.",
+                "1 while the control plane leader responds to this node's heartbeats, otherwise 0.",
             )?,
-clock_offset: registry.add(Gauge::new("tidewater_node_clock_offset_seconds", "Time by which this node's clock is ahead of the other nodes' clocks, negative if behind.")?)?,
+            clock_offset: registry.add(Gauge::new(
+                "tidewater_node_clock_offset_seconds",
+                "Offset of this node's clock from the other nodes' clocks; positive if ahead.",
+            )?)?,
         })
     }
 

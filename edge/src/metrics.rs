@@ -65,7 +65,7 @@ const WAKE_BUCKETS: &[f64] =
 fn errors(registry: &Registry) -> Result<[[IntCounter; 2]; 7], prometheus::Error> {
     let errors = registry.counters(
         "tidewater_edge_http_errors_total",
-        "Answers with a 5xx status. 500 is a fault; 503 means temporarily unavailable, with Retry-After.", &["kind", "status"])?;
+        "Responses with a 5xx status. 500 is an internal error; 503 is temporary and has Retry-After.", &["kind", "status"])?;
     let of_kind = |kind: RequestKind| {
         ["500", "503"].map(|status| errors.with_label_values(&[kind.label(), status]))
     };
@@ -91,23 +91,23 @@ impl Metrics {
         )?;
         let responses = HistogramOpts::new(
             "tidewater_edge_response_seconds",
-            "From request to response of HLS resources, held requests included.",
+            "Response time for HLS resources, including blocking requests.",
         );
         let responses = responses.buckets(RESPONSE_BUCKETS.to_vec());
         let responses = registry.add(HistogramVec::new(responses, &["resource"])?)?;
         let closed = registry.counters(
             "tidewater_edge_flv_closed_total",
-            "FLV responses that ended, by reason.",
+            "Ended FLV and RTMP playback sessions, by reason.",
             &["reason"],
         )?;
         let wake_seconds = registry.histogram(
             "tidewater_edge_wake_seconds",
-            "From the publication of a part to the answer of a held playlist request.",
+            "Time from publishing a part to responding to a blocking playlist request.",
             WAKE_BUCKETS,
         )?;
         let media_lag_seconds = Gauge::new(
             "tidewater_edge_media_lag_seconds",
-            "Age of the newest part of the live room that lags most, by its program date-time.",
+            "Age of the newest part, by its program date-time, for the live room with the highest lag.",
         )?;
         let metrics = Self {
             protocols: std::array::from_fn(|_| OnceLock::new()),
@@ -123,23 +123,23 @@ impl Metrics {
             media_lag_seconds: registry.add(media_lag_seconds)?,
             flv_skips: registry.counter(
                 "tidewater_edge_flv_skips_total",
-                "FLV viewers moved on to a later key frame because they lagged.",
+                "Times a slow FLV or RTMP viewer was skipped to a later keyframe.",
             )?,
             flv_jumps: registry.counter(
                 "tidewater_edge_flv_jumps_total",
-                "Jumps of a room's FLV over a segment whose bytes did not come.",
+                "Times a room's FLV stream skipped a missing segment.",
             )?,
             connections: registry
-                .gauge("tidewater_edge_connections", "Viewer connections open now.")?,
+                .gauge("tidewater_edge_connections", "Open viewer connections.")?,
             panics: registry.counter(
                 "tidewater_edge_panics_total",
-                "Viewer connections lost to a panic: always a bug.",
+                "Viewer connections lost to a panic; each is a bug.",
             )?,
             rooms: registry
                 .gauge("tidewater_edge_rooms", "Rooms this edge keeps open for its viewers.")?,
             renderings: registry.counter(
                 "tidewater_edge_renderings_total",
-                "Playlists rendered; one rendering serves all who wait for it.",
+                "Playlists rendered; one rendering serves all waiting requests.",
             )?,
         };
         Ok(metrics.with_known_protocols())

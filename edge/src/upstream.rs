@@ -172,7 +172,7 @@ impl Upstreams {
                 next_subscription: AtomicU64::new(1),
                 relayed: IntCounter::new(
                     "tidewater_edge_relayed_bytes_total",
-                    "Bytes of media passed on to other edges of the region",
+                    "Bytes of media relayed to other edges of the region",
                 )
                 .expect("a valid metric"),
                 next_subscriber: Arc::default(),

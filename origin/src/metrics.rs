@@ -43,7 +43,7 @@ impl Metrics {
             )?,
             skipped_messages: registry.counter(
                 "tidewater_origin_skipped_messages_total",
-                "RTMP messages passed over because they mean nothing here or came too late.",
+                "RTMP messages skipped as irrelevant or late.",
             )?,
             refused,
             role: "origin",

@@ -30,14 +30,26 @@ impl Metrics {
         let counter =
             |name, help| registry.add(CounterVec::new(options(name, help), &["protocol"])?);
         Ok(Self {
-            startup: histogram("tidewater_qoe_startup_seconds", "Start-up times of players")?,
-            stalls: histogram("tidewater_qoe_stall_seconds", "Stalls of players")?,
-            latency: histogram("tidewater_qoe_latency_seconds", "Latencies of players")?,
-            played: counter("tidewater_qoe_played_seconds_total", "Time that players have played")?,
-            errors: counter("tidewater_qoe_errors_total", "Fatal errors of players")?,
+            startup: histogram(
+                "tidewater_qoe_startup_seconds",
+                "Time to first frame, as reported by players",
+            )?,
+            stalls: histogram(
+                "tidewater_qoe_stall_seconds",
+                "Duration of playback stalls, as reported by players",
+            )?,
+            latency: histogram(
+                "tidewater_qoe_latency_seconds",
+                "Playback latency, as reported by players",
+            )?,
+            played: counter(
+                "tidewater_qoe_played_seconds_total",
+                "Playback time, as reported by players",
+            )?,
+            errors: counter("tidewater_qoe_errors_total", "Fatal errors reported by players")?,
             untracked: registry.counter(
                 "tidewater_audience_untracked_polls_total",
-                "Playlist requests beyond the limit of HLS sessions",
+                "Playlist requests not tracked because the HLS session limit was reached",
             )?,
         })
     }

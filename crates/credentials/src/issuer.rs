@@ -58,16 +58,16 @@ impl Metrics {
     fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let looks = registry.counters(
             "tidewater_issuer_looks_total",
-            "Looks at the keys of the issuer of tokens, by outcome",
+            "Fetches of the token issuer's keys (JWKS), by outcome",
             &["outcome"],
         )?;
         let had_s = registry.add(Gauge::new(
             "tidewater_issuer_keys_timestamp_seconds",
-            "When the keys of the issuer of tokens were last had, as Unix time",
+            "Unix time of the last successful fetch of the token issuer's keys",
         )?)?;
         let up = registry.gauge(
             "tidewater_issuer_up",
-            "1 if the last look at the keys of the issuer of tokens succeeded, else 0",
+            "1 if the last fetch of the token issuer's keys succeeded, otherwise 0",
         )?;
         for outcome in ["had", "failed"] {
             looks.with_label_values(&[outcome]).inc_by(0);

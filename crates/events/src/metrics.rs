@@ -45,7 +45,7 @@ impl Metrics {
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let dropped = registry.counters(
             "tidewater_events_dropped_total",
-            "Events given up, by reason; never gifts",
+            "Events dropped, by reason; gifts are never dropped",
             &["reason"],
         )?;
         // An alert sees an increase only where there was a value before.
@@ -56,7 +56,7 @@ impl Metrics {
             registry: registry.clone(),
             gifts: registry.counters(
                 "tidewater_events_gifts_total",
-                "Gifts the ledger on this node answered, by how",
+                "Gifts processed by the ledger on this node, by outcome",
                 &["outcome"],
             )?,
             stored: registry.counters(
@@ -67,34 +67,34 @@ impl Metrics {
             dropped,
             outbox_bytes: registry.gauge(
                 "tidewater_events_outbox_bytes",
-                "Size of the moderation and audit events that wait on this node's disk",
+                "Size of the moderation and audit events queued on this node's disk",
             )?,
             outbox_overflow: registry.counter(
                 "tidewater_events_outbox_overflow_total",
-                "Moderation and audit events that the outbox could not take, and that may be lost",
+                "Moderation and audit events that the outbox could not accept, and that may be lost",
             )?,
             commit_seconds: registry.histogram(
                 "tidewater_events_commit_seconds",
-                "From taking a batch to its commit",
+                "Time from the start of a batch to its commit",
                 &[0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5],
             )?,
             batch: registry.histogram(
                 "tidewater_events_batch_asks",
-                "Asks answered by one transaction of the ledger",
+                "Ledger requests per transaction",
                 &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0],
             )?,
-            queue: registry.gauge("tidewater_events_queue", "Asks waiting for the writer")?,
+            queue: registry.gauge("tidewater_events_queue", "Ledger requests waiting for the writer")?,
             up: IntGauge::new(
                 "tidewater_events_store_up",
-                "Whether the event store on this node was written or opened at the last try",
+                "1 if the last attempt to open or write the event store on this node succeeded",
             )?,
             failures: registry.counter(
                 "tidewater_events_failures_total",
-                "Transactions and queries of the event store that failed",
+                "Failed event store transactions and queries",
             )?,
             attempts_failed: registry.counter(
                 "tidewater_events_attempts_failed_total",
-                "Asks to the ledger that were not answered and had to be put again",
+                "Ledger requests that received no response and were retried",
             )?,
         })
     }
@@ -108,7 +108,7 @@ impl Metrics {
     ) -> Result<(), prometheus::Error> {
         let gauge = IntGauge::new(
             "tidewater_events_backup_timestamp_seconds",
-            "Unix time at which the last backup of the event store on this node began, 0 for none",
+            "Unix time at which the last backup of this node's event store started; 0 if none",
         )?;
         // They may not have been shown.
         let _ = self.registry.unregister(Box::new(self.up.clone()));

@@ -73,12 +73,12 @@ impl Exporter {
         let labels = ["sink", "task"];
         let records = registry.counters(
             "tidewater_export_records_total",
-            "Records written, users erased",
+            "Records written and users erased, by sink and task",
             &labels,
         )?;
         let failing = registry.gauges(
             "tidewater_export_failing",
-            "Whether the last attempt has failed",
+            "1 if the last export attempt failed",
             &labels,
         )?;
         Ok(Self { log: Log { store, node }, records, failing, jobs: JoinSet::new() })

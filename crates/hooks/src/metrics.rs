@@ -22,17 +22,17 @@ impl Metrics {
         let metrics = Self {
             decisions: registry.counters(
                 "tidewater_hooks_decisions_total",
-                "Questions to the application's back-end, by event and outcome",
+                "Webhook authorization requests, by event and outcome",
                 &["event", "outcome"],
             )?,
             deliveries: registry.counters(
                 "tidewater_hooks_deliveries_total",
-                "Attempts to tell the application's back-end something, by event and outcome",
+                "Webhook notification attempts, by event and outcome",
                 &["event", "outcome"],
             )?,
             dropped: registry.counters(
                 "tidewater_hooks_dropped_total",
-                "Events the application's back-end was never told",
+                "Webhook notifications dropped without delivery, by reason",
                 &["reason"],
             )?,
         };

@@ -36,9 +36,9 @@ struct Disk {
 
 impl Disk {
     fn new(data: PathBuf, stores: Vec<(&'static str, PathBuf)>) -> Result<Self, prometheus::Error> {
-        let free = "Bytes that this process may still write to the disk of node.data";
+        let free = "Bytes available to this process on the disk of node.data";
         let size = "Size of the disk of node.data in bytes";
-        let store = "Size of a store of this node in bytes: control or events";
+        let store = "Size of a store on this node in bytes: control or events";
         Ok(Self {
             data,
             stores,

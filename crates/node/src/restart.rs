@@ -19,7 +19,7 @@ const MARK: &str = "stopped";
 pub(crate) fn note_start(data: &Path, registry: &Registry) -> anyhow::Result<()> {
     let gauge = registry.gauge(
         "tidewater_node_planned_start",
-        "1 if the process before this one stopped in order, 0 after a crash and at the first start",
+        "1 if the previous process shut down cleanly; 0 after a crash and on the first start",
     )?;
     let was_planned = std::fs::remove_file(data.join(MARK)).is_ok();
     gauge.set(i64::from(was_planned));

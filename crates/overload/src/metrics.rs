@@ -18,15 +18,15 @@ impl Metrics {
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let active = Opts::new(
             "tidewater_overload_active",
-            "1 while this node refuses new work for lack of the resource",
+            "1 while this node rejects new work for lack of the resource",
         );
         let usage = Opts::new(
             "tidewater_overload_usage_ratio",
-            "Share of the resource in use; for memory, with the growth that young rooms have left",
+            "Utilization of the resource; memory includes the expected growth of new rooms",
         );
         let refused = Opts::new(
             "tidewater_overload_refused_total",
-            "Pushes, rooms and viewers refused or redirected for lack of a resource",
+            "Pushes, rooms and viewers rejected or redirected for lack of a resource",
         );
         let shed = Opts::new(
             "tidewater_overload_shed_total",
@@ -37,7 +37,7 @@ impl Metrics {
             usage: registry.add(GaugeVec::new(usage, &["resource"])?)?,
             delay: registry.add(Gauge::new(
                 "tidewater_overload_delay_seconds",
-                "Mean time for which ready work waited in the last second; 0 below half of the CPU",
+                "Mean scheduling delay in the last second; 0 below 50% CPU usage",
             )?)?,
             refused: registry.add(IntCounterVec::new(refused, &["resource", "work"])?)?,
             shed: registry.add(IntCounterVec::new(shed, &["resource", "work"])?)?,

@@ -43,7 +43,7 @@ impl Coverage {
     ) -> prometheus::Result<Self> {
         let unrecorded = registry.gauge(
             "tidewater_record_unrecorded_rooms",
-            "Live rooms at home on this node that should be recorded, and whose media does not reach the store",
+            "Live rooms on this origin that should be recorded, but whose media is not reaching the store",
         )?;
         Ok(Self { library, client, unrecorded })
     }

@@ -29,10 +29,10 @@ impl Metrics {
                 "Segments that this node failed to record",
             )?,
             spool_bytes: registry
-                .gauge("tidewater_record_spool_bytes", "Bytes that wait for the store")?,
+                .gauge("tidewater_record_spool_bytes", "Bytes in the spool waiting for upload")?,
             spool_free_bytes: registry.gauge(
                 "tidewater_record_spool_free_bytes",
-                "Bytes that the spool can still take, by its limit and its disk",
+                "Remaining spool capacity in bytes, given its size limit and free disk space",
             )?,
             uploaded_bytes: registry.counter(
                 "tidewater_record_uploaded_bytes_total",
@@ -40,7 +40,7 @@ impl Metrics {
             )?,
             upload_errors: registry.counter(
                 "tidewater_record_upload_errors_total",
-                "Uploads that failed and will be tried again",
+                "Failed uploads, which are retried",
             )?,
             stored_bytes: registry.gauge(
                 "tidewater_record_stored_bytes",

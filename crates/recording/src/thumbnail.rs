@@ -59,7 +59,7 @@ impl Thumbnails {
     pub fn new(interval: Duration, registry: &Registry) -> prometheus::Result<Arc<Self>> {
         let made = registry.counters(
             "tidewater_thumbnails_total",
-            "Key frames given to the decoder, by outcome",
+            "Keyframes submitted to the thumbnail decoder, by outcome",
             &["outcome"],
         )?;
         Ok(Arc::new(Self {

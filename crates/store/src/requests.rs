@@ -69,7 +69,7 @@ impl Default for Requests {
     fn default() -> Self {
         let options = Opts::new(
             "tidewater_record_store_requests_total",
-            "Requests to the bucket, or operations on the folder, of record.store",
+            "Requests to the bucket or directory of record.store, by operation",
         );
         let metric = IntCounterVec::new(options, &["operation"]).expect("the names are valid");
         Self { counters: LABELS.map(|label| metric.with_label_values(&[label])), metric }

@@ -109,7 +109,7 @@ impl Metrics {
         process.add(stderr::DROPPED.clone())?;
         let build = process.gauges(
             "tidewater_build_info",
-            "Always 1; the labels say which build this is and which formats it speaks",
+            "Always 1; the labels give the version and the supported formats",
             &["version", "wire", "log", "render"],
         )?;
         let Versions { version, wire, log, render } = versions;
@@ -118,7 +118,7 @@ impl Metrics {
             .set(1);
         let backup = process.gauge(
             "tidewater_control_backup_timestamp_seconds",
-            "Unix time of the last control plane backup that this process answered with, 0 for none",
+            "Unix time of the last control plane backup served by this process; 0 if none",
         )?;
         Ok(Self { process, nodes: Arc::default(), backup })
     }
@@ -131,7 +131,7 @@ impl Metrics {
         let registry = Registry::new();
         let refused = registry.counters(
             "tidewater_refused_total",
-            "Connections and requests refused, by the role that refused and why",
+            "Rejected connections and requests, by role and reason",
             &["role", "reason"],
         )?;
         self.nodes.lock().push(registry.clone());

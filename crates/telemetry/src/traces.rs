@@ -49,7 +49,7 @@ impl Exporter {
         let Some(collector) = Collector::of(config) else { return Ok(Self::default()) };
         let spans = registry.counters(
             "tidewater_traces_spans_total",
-            "Sampled spans, by their outcome",
+            "Sampled spans, by outcome",
             &["outcome"],
         )?;
         let [exported, failed, queue_full] =

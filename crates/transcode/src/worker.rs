@@ -48,13 +48,17 @@ impl Worker {
     /// # Errors
     /// If a metric is registered already.
     pub fn new(ffmpeg: Ffmpeg, max_jobs: u32, registry: &Registry) -> prometheus::Result<Self> {
-        let jobs =
-            registry.gauge("tidewater_transcode_jobs", "Renditions that this node makes.")?;
-        let limit = registry
-            .gauge("tidewater_transcode_max_jobs", "Renditions that this node may make.")?;
+        let jobs = registry
+            .gauge("tidewater_transcode_jobs", "Renditions that this node is transcoding.")?;
+        let limit = registry.gauge(
+            "tidewater_transcode_max_jobs",
+            "Maximum number of renditions that this node transcodes concurrently.",
+        )?;
         limit.set(max_jobs.into());
-        let audio_jobs = registry
-            .gauge("tidewater_transcode_audio_jobs", "Audio tracks that this node converts.")?;
+        let audio_jobs = registry.gauge(
+            "tidewater_transcode_audio_jobs",
+            "Audio tracks that this node is converting.",
+        )?;
         let slots = Semaphore::new(max_jobs as usize);
         let audio_slots = Semaphore::new(max_jobs as usize * AUDIO_JOBS_PER_JOB);
         Ok(Self { ffmpeg, slots, audio_slots, pids: Mutex::default(), jobs, audio_jobs })

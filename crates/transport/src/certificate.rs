@@ -100,7 +100,7 @@ impl Certificate {
             let expires = certificate.upgrade()?.current.load().expires?;
             Some(expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64())
         };
-        let help = "When the certificate of the listener expires, in seconds since 1970.";
+        let help = "Expiry of the listener's certificate, in Unix time.";
         let gauge = PullingGauge::new(name, help, Box::new(move || seconds().unwrap_or(f64::NAN)))?;
         registry.register(Box::new(gauge))
     }

@@ -49,7 +49,7 @@ impl Converters {
         links: Links,
         registry: &Registry,
     ) -> prometheus::Result<Arc<Self>> {
-        let help = "Attempts to convert the audio of a push to this node that failed or broke.";
+        let help = "Failed or interrupted audio conversions for this node's publishers.";
         let failures = registry.counter("tidewater_transcode_audio_failures_total", help)?;
         Ok(Arc::new(Self { settings, client, links, failures }))
     }

@@ -69,7 +69,7 @@ impl Puller {
         let received = registry
             .counter("tidewater_pull_received_bytes_total", "Bytes pulled from other servers.")?;
         let failures =
-            registry.counter("tidewater_pull_failures_total", "Pulls that failed or broke.")?;
+            registry.counter("tidewater_pull_failures_total", "Failed or interrupted pulls.")?;
         Ok(Self { client, outbound, linger, converters, received, failures })
     }
 

@@ -25,39 +25,40 @@ impl Metrics {
     /// If a name is registered already.
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         Ok(Self {
-            rooms: registry.gauge("tidewater_origin_rooms", "Rooms this node is the home of.")?,
+            rooms: registry.gauge("tidewater_origin_rooms", "Rooms whose home is this node.")?,
             subscriptions: registry.gauge(
                 "tidewater_origin_subscriptions",
-                "Subscriptions of edges to rooms on this node.",
+                "Edge subscriptions to rooms on this node.",
             )?,
-            sent: registry.counter("tidewater_origin_sent_bytes_total", "Bytes of media sent to edges.")?,
+            sent: registry
+                .counter("tidewater_origin_sent_bytes_total", "Bytes of media sent to edges.")?,
             ignored: registry.counter(
                 "tidewater_origin_ignored_messages_total",
-                "Media messages of publishers that were of no use, for instance broken frames.",
+                "Unusable media messages from publishers, such as corrupt frames.",
             )?,
             replaced: registry.counter(
                 "tidewater_origin_replaced_publishers_total",
-                "Publishers replaced by another push to the same room: silent, or with an older key.",
+                "Publishers replaced by a new one because they were idle or had an older key.",
             )?,
             taken_over: registry.counter(
                 "tidewater_origin_takeovers_total",
-                "Rooms that went on here with the stream of an earlier home.",
+                "Streams taken over from a previous home.",
             )?,
             gone_on: registry.counter(
                 "tidewater_origin_resumed_pushes_total",
-                "Pushes that went on at another home without a discontinuity.",
+                "Streams resumed at another home without a discontinuity.",
             )?,
             fenced: registry.counter(
                 "tidewater_origin_fenced_rooms_total",
-                "Rooms given up here because placement had named another home.",
+                "Rooms released because placement assigned another home.",
             )?,
             silent_frames: registry.counter(
                 "tidewater_origin_silent_frames_total",
-                "Silent audio frames inserted where publishers sent no sound.",
+                "Silent audio frames inserted for missing audio.",
             )?,
             held_pictures: registry.counter(
                 "tidewater_origin_held_pictures_total",
-                "Times that a last key frame was repeated where publishers sent no picture.",
+                "Times the last keyframe was repeated for missing video.",
             )?,
         })
     }

@@ -75,7 +75,7 @@ impl Transcoding {
         links: Links,
         registry: &Registry,
     ) -> prometheus::Result<Self> {
-        let help = "Attempts to make a rendition of a room at home here that failed or broke.";
+        let help = "Failed or interrupted rendition jobs of rooms whose home is this node.";
         let failures = registry.counter("tidewater_transcode_failures_total", help)?;
         Ok(Self { settings, client, links, failures })
     }

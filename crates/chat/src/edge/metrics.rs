@@ -142,22 +142,22 @@ impl Metrics {
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let ended = registry.counters(
             "tidewater_room_closed_total",
-            "Connections of members that ended, by reason.",
+            "Closed member connections, by reason.",
             &["reason"],
         )?;
         let resumes = registry.counters(
             "tidewater_room_resumes_total",
-            "Members that came in: new, with all they missed, or after too long.",
+            "Member joins, by outcome: fresh, recovered, or lost (gap too long to resume).",
             &["outcome"],
         )?;
         let shed = registry.counters(
             "tidewater_room_shed_items_total",
-            "Items that this edge's members were not shown, only told of.",
+            "Items dropped by this edge and reported to members only as a count.",
             &["lane"],
         )?;
         let refused = registry.counters(
             "tidewater_room_refused_total",
-            "Messages and gifts refused by this edge, by the protocol's code.",
+            "Messages and gifts rejected by this edge, by error code.",
             &["code"],
         )?;
         Code::ALL.iter().for_each(|code| drop(refused.with_label_values(&[code.label()])));
@@ -166,7 +166,7 @@ impl Metrics {
             rooms: registry.gauge("tidewater_room_hubs", "Rooms whose members this edge serves.")?,
             load_level: registry.gauge(
                 "tidewater_room_pressure",
-                "What rooms give up for want of CPU or memory: 0 nothing, 1 some messages, 2 newcomers.",
+                "Chat load shedding for CPU or memory: 0 none, 1 drops messages, 2 also rejects new members.",
             )?,
             ended: CloseReason::ALL.map(|ended_by| ended.with_label_values(&[ended_by.label()])),
             resumes: ["fresh", "recovered", "lost"].map(|o| resumes.with_label_values(&[o])),
@@ -174,30 +174,30 @@ impl Metrics {
             shed: Lane::ALL.map(|lane| shed.with_label_values(&[lane.label()])),
             merged: registry.counter(
                 "tidewater_room_merged_items_total",
-                "Messages shown as part of an equal one.",
+                "Messages merged with an identical message.",
             )?,
             accepted: registry.counter(
                 "tidewater_room_accepted_total",
-                "Messages and gifts of members passed on to their room's home.",
+                "Messages and gifts from members forwarded to the room's home.",
             )?,
             frames: registry.counter("tidewater_room_frames_total", "Batches sent to members.")?,
             lean_frames: registry.counter(
                 "tidewater_room_lean_frames_total",
-                "Batches sent without chat to members that were behind.",
+                "Batches sent without chat messages to slow members.",
             )?,
             sent_bytes: registry.counter("tidewater_room_sent_bytes_total", "Bytes sent to members.")?,
             tick_lag_seconds: registry.histogram(
                 "tidewater_room_tick_lag_seconds",
-                "How late ticks were, against when they were due.", LAG_BUCKETS)?,
+                "Delay of ticks behind their schedule.", LAG_BUCKETS)?,
             fanout_seconds: registry.histogram(
                 "tidewater_room_fanout_seconds",
-                "From a tick to the last of one task's members having been given it.", LAG_BUCKETS)?,
+                "Time from a tick until one task has written it to all its members.", LAG_BUCKETS)?,
             answer_seconds: registry.histogram(
                 "tidewater_room_answer_seconds",
-                "From something a member of this edge says to its home's answer, behind the item itself.", LAG_BUCKETS)?,
+                "Time from a member's message on this edge to the home's response, which follows the item.", LAG_BUCKETS)?,
             delivery_seconds: registry.histogram(
                 "tidewater_room_delivery_seconds",
-                "From a message of a member of this edge, through its home, to the tick that shows it here.", LAG_BUCKETS)?,
+                "Time from a member's message on this edge, through the home, to the tick that delivers it here.", LAG_BUCKETS)?,
         })
     }
 

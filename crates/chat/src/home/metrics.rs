@@ -22,12 +22,12 @@ impl Metrics {
     pub(crate) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let placed = registry.counters(
             "tidewater_room_placed_items_total",
-            "Items given their place in a room's order by this home.",
+            "Items assigned a position in a room's message order by this home.",
             &["lane"],
         )?;
         let refused = registry.counters(
             "tidewater_room_home_refused_total",
-            "Messages and gifts this home refused, by the protocol's code.",
+            "Messages and gifts rejected by this home, by error code.",
             &["code"],
         )?;
         Code::ALL.iter().for_each(|code| drop(refused.with_label_values(&[code.label()])));
@@ -36,21 +36,20 @@ impl Metrics {
             refused,
             local: registry.counter(
                 "tidewater_room_local_messages_total",
-                "Messages over a room's rate, shown on their sender's edge alone.",
+                "Messages over a room's rate limit, delivered only on the sender's edge.",
             )?,
             held: registry.counter(
                 "tidewater_room_held_messages_total",
-                "Messages shown to moderators first: by the application's word, or as the room is set.",
+                "Messages held for moderators, by the review webhook or a room setting.",
             )?,
             lagged: registry.counter(
                 "tidewater_room_lagging_edges_total",
-                "Edges let go because they did not take a room's messages.",
+                "Edges disconnected for falling behind a room's messages.",
             )?,
-            rooms: registry.gauge("tidewater_room_sequencers", "Rooms whose messages this node orders.")?,
-            filter_phrases: registry.gauge(
-                "tidewater_room_filter_phrases",
-                "Phrases of the word filter in use.",
-            )?,
+            rooms: registry
+                .gauge("tidewater_room_sequencers", "Rooms whose messages this node orders.")?,
+            filter_phrases: registry
+                .gauge("tidewater_room_filter_phrases", "Phrases in the active word filter.")?,
         })
     }
 

@@ -39,7 +39,7 @@ pub(super) fn start(
         tasks.push(enrol::serve(signer, bound, nodes.client.clone())?);
     }
     if let Some(files) = plan.files.clone() {
-        let help = "When the cluster's CA expires, in seconds since 1970";
+        let help = "Expiry of the cluster's CA certificate, in Unix time";
         let expiry = metrics.registry.gauge("tidewater_wire_ca_expiry_timestamp_seconds", help)?;
         renewal::show_ca_expiry(&plan.identity, &expiry);
         tasks.push(spawn(renewal::run(Arc::clone(nodes), files, expiry)));

@@ -75,7 +75,7 @@ pub(super) fn start(
 fn show_limit(config: &Config, metrics: &NodeMetrics) -> anyhow::Result<()> {
     let gauge = metrics.registry.gauge(
         "tidewater_edge_connections_limit",
-        "Viewer connections that this edge takes at once: http.max_connections",
+        "Maximum number of concurrent viewer connections (http.max_connections)",
     )?;
     gauge.set(i64::from(*config.http.max_connections));
     Ok(())
@@ -99,12 +99,12 @@ fn count_upstreams(upstreams: &Arc<Upstreams>, metrics: &NodeMetrics) -> anyhow:
     )?;
     register(
         "tidewater_edge_detours",
-        "Rooms and renditions that come through another edge because the path to their home is cut or too slow",
+        "Rooms and renditions received through another edge because the path to their home is down or slow",
         |upstreams| upstreams.detours() as f64,
     )?;
     register(
         "tidewater_edge_relays",
-        "Subscriptions of other edges that receive a room through this one, as the hub of their region",
+        "Subscriptions of other edges to this edge as their regional relay",
         |upstreams| upstreams.relayed() as f64,
     )?;
     Ok(metrics.registry.register(Box::new(upstreams.relayed_bytes()))?)

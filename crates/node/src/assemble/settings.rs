@@ -54,16 +54,16 @@ impl Gauges {
         Ok(Self {
             differences: registry.gauge(
                 "tidewater_cluster_config_differences",
-                "Cluster-wide settings for which the configuration of this node has another value",
+                "Cluster-wide settings that differ from this node's configuration",
             )?,
             faults: registry.gauges(
                 "tidewater_cluster_fault",
-                "Whether this node has a fault that cluster status describes, by subject",
+                "1 while this node has a fault, by subject; see tidewater cluster status",
                 &["subject"],
             )?,
             upgraded: registry.gauge(
                 "tidewater_cluster_upgrade_finished",
-                "Whether the cluster has finished its upgrade to the release of this node",
+                "1 once the cluster has finished its upgrade to this node's release",
             )?,
         })
     }

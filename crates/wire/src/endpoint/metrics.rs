@@ -36,26 +36,26 @@ impl Metrics {
             connections: IntGaugeVec::new(
                 Opts::new(
                     "tidewater_wire_connections",
-                    "Connections to other nodes that are up, by who dialled.",
+                    "Open connections to other nodes, by direction.",
                 ),
                 &["direction"],
             )
             .expect("a valid metric"),
             connections_refused: counters(
                 "tidewater_wire_connections_refused_total",
-                "Connections of other nodes refused here, by reason.",
+                "Rejected connections from other nodes, by reason.",
             ),
             dials_failed: counters(
                 "tidewater_wire_dials_failed_total",
-                "Attempts to reach another node that failed, by reason.",
+                "Failed connection attempts to other nodes, by reason.",
             ),
             retries: counter(
                 "tidewater_wire_address_checks_total",
-                "Connection attempts that had to prove their address first, because many came at once.",
+                "Incoming connection attempts that required address validation (QUIC Retry) under load.",
             ),
             streams_refused: counters(
                 "tidewater_wire_streams_refused_total",
-                "Streams of other nodes refused here, by reason.",
+                "Rejected streams from other nodes, by reason.",
             ),
             services_failed: counter(
                 "tidewater_wire_services_failed_total",
@@ -65,7 +65,7 @@ impl Metrics {
             certificate_expiry: GaugeVec::new(
                 Opts::new(
                     "tidewater_wire_certificate_expiry_timestamp_seconds",
-                    "When the node's certificate expires, in seconds since 1970.",
+                    "Expiry of the node's certificate, in Unix time.",
                 ),
                 &[],
             )

@@ -23,20 +23,18 @@ impl Metrics {
         Ok(Self {
             live: registry.gauge(
                 "tidewater_forward_live_targets",
-                "Servers that take the stream of a room from this node.",
+                "Restream targets that are receiving a stream from this node.",
             )?,
-            sent: registry.counter(
-                "tidewater_forward_sent_bytes_total",
-                "Bytes sent to the targets of rooms.",
-            )?,
+            sent: registry
+                .counter("tidewater_forward_sent_bytes_total", "Bytes sent to restream targets.")?,
             failures: registry.counters(
                 "tidewater_forward_failures_total",
-                "Connections to the targets of rooms that failed or broke, by reason.",
+                "Failed or interrupted connections to restream targets, by reason.",
                 &["reason"],
             )?,
             jumps: registry.counter(
                 "tidewater_forward_jumps_total",
-                "Times that a target was too slow and missed part of a stream.",
+                "Times media was skipped for a slow restream target.",
             )?,
         })
     }

@@ -28,7 +28,10 @@ pub(crate) struct LinkMetrics {
 impl LinkMetrics {
     pub(super) fn new() -> Self {
         let counters = [
-            ("tidewater_link_sent_bytes_total", "Bytes sent to other nodes, with retransmissions."),
+            (
+                "tidewater_link_sent_bytes_total",
+                "Bytes sent to other nodes, including retransmissions.",
+            ),
             ("tidewater_link_lost_bytes_total", "Bytes sent to other nodes and declared lost."),
             (
                 "tidewater_link_skipped_media_seconds_total",
