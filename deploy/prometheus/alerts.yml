@@ -12,10 +12,10 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaternodedown
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} is not responding."
           action: >-
-            Look at the process and its log. Rooms it was home of go on elsewhere; viewers of an
-            edge go on at another one.
+            Check the process and its log. Its rooms fail over to other origins; viewers of an edge reconnect to
+            another edge.
 
       - alert: TidewaterRestarting
         # Starts after a stop in order are planned; six in ten minutes are a supervisor that stops it.
@@ -28,8 +28,8 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrestarting
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in ten minutes."
           action: >-
-            The last lines of its log before each start say why. If each says "stopped", look at what stops it:
-            a liveness probe, a supervisor.
+            Check the last log lines before each restart for the cause. If they all report "stopped", check what is
+            stopping the process, such as a liveness probe or a supervisor.
 
       - alert: TidewaterFilesRunningOut
         expr: process_open_fds{job="tidewater"} / process_max_fds{job="tidewater"} > 0.8
@@ -37,8 +37,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterfilesrunningout
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open files."
-          action: "Each viewer and publisher is a socket: raise LimitNOFILE or add an edge."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its open file limit."
+          action: "Each viewer and publisher uses a socket. Raise LimitNOFILE or add an edge."
 
       - alert: TidewaterOverloaded
         expr: >-
@@ -47,7 +47,7 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateroverloaded
-          summary: "{{ $labels.instance }} refuses or drops work for lack of {{ $labels.resource }}."
+          summary: "{{ $labels.instance }} is rejecting or shedding work for lack of {{ $labels.resource }}."
           action: "Add a node, or raise this node's limit."
 
       - alert: TidewaterDiskFilling
@@ -59,8 +59,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterdiskfilling
-          summary: "{{ $value | humanizePercentage }} of the disk of node.data on {{ $labels.instance }} is free."
-          action: "Make space or enlarge the disk: a full one stops gifts, events and the control store."
+          summary: "The node.data disk on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space."
+          action: "Free up space or enlarge the disk. A full disk stops gifts, events and the control store."
 
       - alert: TidewaterDiskFull
         expr: tidewater_disk_free_bytes / tidewater_disk_size_bytes < 0.05
@@ -68,8 +68,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterdiskfull
-          summary: "Only {{ $value | humanizePercentage }} of the disk of node.data on {{ $labels.instance }} is free."
-          action: "Make space now: a full disk stops gifts, events and the control store."
+          summary: "The node.data disk on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free space."
+          action: "Free up space immediately. A full disk stops gifts, events and the control store."
 
       - alert: TidewaterClockOff
         expr: abs(tidewater_node_clock_offset_seconds) > 3
@@ -78,7 +78,9 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterclockoff
           summary: "The clock of {{ $labels.instance }} differs from the other nodes' by {{ $value | humanizeDuration }}."
-          action: "See that its time is synchronised (timedatectl): without a majority of right clocks, tokens and keys end at the wrong time."
+          action: >-
+            Check time synchronization (timedatectl). Unless a majority of clocks are correct, tokens and keys expire
+            at the wrong time.
 
       - alert: TidewaterMixedVersions
         expr: count by (cluster) (count by (cluster, version) (tidewater_build_info)) > 1
@@ -86,8 +88,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatermixedversions
-          summary: "Nodes have run {{ $value }} different versions for a day."
-          action: "Finish the upgrade: what is new is used once all nodes have it."
+          summary: "Nodes have been running {{ $value }} different versions for a day."
+          action: "Finish the upgrade. New features are unavailable until all nodes run the new release."
 
       - alert: TidewaterStoreRefused
         expr: tidewater_cluster_fault{subject=~"ledger|recordings"} == 1
@@ -95,8 +97,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterstorerefused
-          summary: "{{ $labels.instance }} cannot use its store for the {{ $labels.subject }}."
-          action: "Run tidewater cluster status: it names the cause and the remedy."
+          summary: "{{ $labels.instance }} cannot use its {{ $labels.subject }} store."
+          action: "Run `tidewater cluster status` for the cause and the remedy."
 
       - alert: TidewaterConfigDiffers
         expr: tidewater_cluster_config_differences > 0 or tidewater_cluster_fault{subject="config"} == 1
@@ -105,7 +107,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterconfigdiffers
           summary: "The configuration of {{ $labels.instance }} differs from the cluster-wide settings."
-          action: "Run tidewater cluster config diff, then correct the file or set the value."
+          action: "Run `tidewater cluster config diff`, then correct the file or set the cluster-wide value."
 
       - alert: TidewaterBackupFailing
         expr: tidewater_cluster_fault{subject="backup"} == 1
@@ -113,8 +115,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterbackupfailing
-          summary: "Scheduled backups of {{ $labels.instance }} fail."
-          action: "Run tidewater cluster status: it names the cause."
+          summary: "Scheduled backups on {{ $labels.instance }} are failing."
+          action: "Run `tidewater cluster status` for the cause."
 
       - alert: TidewaterBug
         expr: >-
@@ -123,8 +125,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterbug
-          summary: "A task of {{ $labels.instance }} has panicked. The node goes on."
-          action: "Report the error line of its log."
+          summary: "A task on {{ $labels.instance }} panicked. The node is still running."
+          action: "Report a bug, and include the error from the node's log."
 
   - name: tidewater-control
     rules:
@@ -139,8 +141,8 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaternoleader
           summary: "The control plane has no leader."
           action: >-
-            Running rooms play on, new ones cannot start. See that more than half of the control
-            nodes are up and reach each other on the cluster's UDP port.
+            Running streams continue, but new rooms cannot start. Check that a majority of the control nodes are up
+            and can reach each other on the cluster's UDP port.
 
       - alert: TidewaterQuorumAtRisk
         # Of three voters one is missing, of five two. Clusters of one or two voters are built that way.
@@ -152,8 +154,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterquorumatrisk
-          summary: "{{ $value }} control nodes are left: the loss of one more costs the majority."
-          action: "Bring the missing voter back: `tidewater cluster status` names it."
+          summary: "Only {{ $value }} voters are reachable; one more failure loses the quorum."
+          action: "Restore the missing voter; `tidewater cluster status` identifies it."
 
       - alert: TidewaterLeaderUnreachable
         expr: tidewater_control_leader_reachable == 0
@@ -161,17 +163,18 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterleaderunreachable
-          summary: "{{ $labels.instance }} does not reach the leader of the control plane."
-          action: "If others do, look at this node's network and at its dial errors."
+          summary: "{{ $labels.instance }} cannot reach the control plane leader."
+          action: "If other nodes can reach the leader, check this node's network and its connection errors."
 
       - alert: TidewaterControlFault
         expr: increase(tidewater_raft_restarts_total[10m]) > 0
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercontrolfault
-          summary: "The control plane of {{ $labels.instance }} stopped on a fault and started again."
+          summary: "The control plane on {{ $labels.instance }} restarted after a fault."
           action: >-
-            Its log names the fault: most often a disk that is full or fails. The other control nodes go on.
+            Check the node's log for the fault, usually a full or failing disk. The other control nodes continue to
+            run.
 
       - alert: TidewaterControlEmpty
         expr: tidewater_control_empty == 1
@@ -181,8 +184,8 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercontrolempty
           summary: "The control store of {{ $labels.instance }} is empty; the node does not vote."
           action: >-
-            A new node, or a disk that was lost: `tidewater cluster add ID HOST:PORT` takes it in. Until then one
-            more failure may cost the majority.
+            The node is new or has lost its disk. Add it with `tidewater cluster add ID HOST:PORT`. Until then, one
+            more failure may lose the quorum.
 
       - alert: TidewaterRoomStateFull
         expr: >-
@@ -192,8 +195,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterroomstatefull
-          summary: "Room state is at 90% of a limit or more. At the limit, new bans and settings are not stored."
-          action: "Run tidewater room records, and remove keys, bans or targets that are no longer needed."
+          summary: "Room state has reached 90% of a size limit. At the limit, new bans and settings are not stored."
+          action: "Run `tidewater room records`, and remove keys, bans or restream targets that are no longer needed."
 
       - alert: TidewaterControlStoreLarge
         # A snapshot of the state may have 512 MiB; most clusters need a few.
@@ -202,8 +205,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercontrolstorelarge
-          summary: "The control store of {{ $labels.instance }} has {{ $value | humanize1024 }}B."
-          action: "Look for an application that creates keys, settings or revocations without end."
+          summary: "The control store on {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B."
+          action: "Check for an application that creates an unbounded number of keys, settings or revocations."
 
       - alert: TidewaterControlBackupOld
         # A restart forgets the time, and any node may have been asked. A cluster younger than two days has time.
@@ -213,16 +216,16 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercontrolbackupold
-          summary: "The control plane has had no backup for more than two days."
-          action: "Look at the job that runs `tidewater cluster backup`."
+          summary: "The control plane has not been backed up for more than two days."
+          action: "Check the job that runs `tidewater cluster backup`."
 
       - alert: TidewaterElections
         expr: changes(tidewater_raft_term[10m]) > 3
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterelections
-          summary: "More than three elections in ten minutes, as {{ $labels.instance }} saw it."
-          action: "Control nodes are too slow or badly connected: look at disk, CPU and loss."
+          summary: "{{ $labels.instance }} has seen more than three leader elections in ten minutes."
+          action: "Control nodes are too slow or poorly connected. Check disk latency, CPU usage and packet loss."
 
       - alert: TidewaterSlowControlDisk
         expr: >-
@@ -232,8 +235,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterslowcontroldisk
-          summary: "The slowest writes of {{ $labels.instance }} to its control store take {{ $value | humanizeDuration }}."
-          action: "Placement waits for this disk. Give node.data a faster one."
+          summary: "The p99 write latency of the control store on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          action: "Room placement waits for this disk. Move node.data to a faster disk."
 
   - name: tidewater-media
     rules:
@@ -245,8 +248,8 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatermedialag
           summary: "A live room on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           action: >-
-            On one edge: its network or CPU. On all: the room's home, or its publisher; find the
-            room with `tidewater room list --sort lag`.
+            If one edge is affected, check its network and CPU. If all are, check the room's home and its publisher.
+            Find the room with `tidewater room list --sort lag`.
 
       - alert: TidewaterPublishersLost
         expr: >-
@@ -257,8 +260,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterpublisherslost
-          summary: "More than half of the publishers have gone within two minutes."
-          action: "Look at the RTMP port from outside, then at what the origins refuse and why."
+          summary: "The number of publishers has dropped by more than half within two minutes."
+          action: "Check that the RTMP port is reachable from outside, then check the origins' rejection reasons."
 
       - alert: TidewaterRefusing
         # Not unknown_room: that is the end of every popular stream.
@@ -267,8 +270,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrefusing
-          summary: "{{ $labels.role }} refuses {{ $value | humanize }} callers a second: {{ $labels.reason }}."
-          action: "A limit that is too low, a key that has expired, or an attack: the reason tells."
+          summary: "{{ $labels.role }} is rejecting {{ $value | humanize }} requests per second: {{ $labels.reason }}."
+          action: "Check the reason label. Typical causes are a limit that is too low, an expired key or an attack."
 
   - name: tidewater-links
     rules:
@@ -280,8 +283,8 @@ groups:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterdialsfail
           summary: "{{ $labels.instance }} cannot reach other nodes: {{ $labels.reason }}."
           action: >-
-            timeout: the UDP port is blocked, or the node is gone. tls: certificates do not fit.
-            wrong_cluster, incompatible: a node that does not belong here.
+            Check the reason label. timeout: the UDP port is blocked or the peer is down. tls: the certificates do not
+            match. wrong_cluster, incompatible: the peer belongs to another cluster or runs an incompatible version.
 
       - alert: TidewaterLinkSaturated
         # Skipped media also counts suspensions that begin and end between two scrapes. 0.1 is one room suspended for
@@ -293,8 +296,10 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterlinksaturated
-          summary: "A link from {{ $labels.instance }} to region {{ $labels.region }} cannot carry its rooms."
-          action: "Viewers of the least-watched rooms get no media there. `tidewater cluster links` names the link."
+          summary: "A link from {{ $labels.instance }} to region {{ $labels.region }} is saturated."
+          action: >-
+            Viewers of the least-watched rooms receive no media in that region. Run `tidewater cluster links` to
+            identify the link.
 
       - alert: TidewaterAddressChanged
         expr: tidewater_cluster_fault{subject="address"} == 1
@@ -302,7 +307,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateraddresschanged
-          summary: "The name of {{ $labels.instance }} no longer resolves to the address that it advertises."
+          summary: "The host name of {{ $labels.instance }} no longer resolves to its advertised address."
           action: "Correct the DNS record, or restart the node if its address has changed."
 
       - alert: TidewaterCertificateNotRenewed
@@ -312,7 +317,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercertificatenotrenewed
           summary: "{{ $labels.instance }} cannot renew its cluster certificate, or that certificate or the CA expires soon."
-          action: "Run tidewater cluster status: it names the cause and the remedy."
+          action: "Run `tidewater cluster status` for the cause and the remedy."
 
       - alert: TidewaterCertificateExpires
         expr: tidewater_wire_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -320,7 +325,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercertificateexpires
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Run tidewater cluster status: it names why the certificate was not renewed."
+          action: "Run `tidewater cluster status` to see why the certificate was not renewed."
 
       - alert: TidewaterCertificateExpiresNow
         expr: tidewater_wire_certificate_expiry_timestamp_seconds - time() < 2 * 86400
@@ -328,7 +333,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercertificateexpiresnow
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Without a new one the node cannot join others once its links end."
+          action: "Renew the certificate immediately. After it expires, the node cannot reconnect to other nodes."
 
       - alert: TidewaterCaExpires
         expr: min by (cluster) (tidewater_wire_ca_expiry_timestamp_seconds) - time() < 180 * 86400
@@ -344,7 +349,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatercaexpiresnow
           summary: "The cluster's CA expires in {{ $value | humanizeDuration }}."
-          action: "Replace it now: after that, no node can connect to another."
+          action: "Replace the CA immediately. After it expires, nodes cannot connect to each other."
 
       - alert: TidewaterAcmeFailing
         expr: tidewater_cluster_fault{subject="acme"} == 1
@@ -353,7 +358,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateracmefailing
           summary: "{{ $labels.instance }} cannot obtain or renew its public certificate."
-          action: "Run tidewater doctor on the node; check the DNS records and that port 80 is open."
+          action: "Run `tidewater doctor` on the node; check the DNS records and that port 80 is open."
 
       - alert: TidewaterPublicCertificateExpires
         # ACME renews with a third of the lifetime left, so a week means failure unless certificates last under 21 days.
@@ -368,7 +373,9 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterpubliccertificateexpires
           summary: "The certificate of {{ $labels.key }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Repair its renewal; tidewater doctor names the cause. The node reloads a new certificate automatically."
+          action: >-
+            Fix certificate renewal; `tidewater doctor` reports the cause. The node reloads a new certificate
+            automatically.
 
       - alert: TidewaterPublicCertificateExpiresNow
         expr: >-
@@ -382,7 +389,8 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterpubliccertificateexpiresnow
           summary: "The certificate of {{ $labels.key }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          action: "Repair its renewal now: players, encoders and API clients reject an expired certificate."
+          action: >-
+            Fix certificate renewal immediately. Players, encoders and API clients reject an expired certificate.
 
   - name: tidewater-application
     rules:
@@ -394,16 +402,17 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterwebhooksfailing
-          summary: "The application's back-end does not answer {{ $labels.event }}."
-          action: "Look at the back-end. With on_publish pushes are refused, unless hooks.on_failure allows them."
+          summary: "{{ $labels.event }} webhook requests to the application's back-end are failing."
+          action: >-
+            Check the back-end. While on_publish fails, publishers are rejected unless hooks.on_failure allows them.
 
       - alert: TidewaterNoticesDropped
         expr: sum by (cluster, instance, reason) (increase(tidewater_hooks_dropped_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaternoticesdropped
-          summary: "{{ $labels.instance }} has given up notices to the application's back-end: {{ $labels.reason }}."
-          action: "Look at the answers of the back-end, then compare its rooms with `tidewater room list`."
+          summary: "{{ $labels.instance }} has dropped webhook notifications: {{ $labels.reason }}."
+          action: "Check the back-end's responses, then compare its list of rooms with `tidewater room list`."
 
       - alert: TidewaterIssuerKeysOld
         expr: tidewater_issuer_up == 0
@@ -411,8 +420,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterissuerkeysold
-          summary: "{{ $labels.instance }} has not been able to read the keys of the issuer of tokens for an hour."
-          action: "The former keys hold, and tokens with new ones are refused: look at auth.jwks or auth.jwks_url."
+          summary: "{{ $labels.instance }} has been unable to fetch the token issuer's keys (JWKS) for an hour."
+          action: >-
+            Check auth.jwks or auth.jwks_url. The previous keys remain valid, but tokens signed with new keys are
+            rejected.
 
   - name: tidewater-events
     rules:
@@ -425,18 +436,19 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatergiftsunavailable
-          summary: "The event store {{ with $labels.instance }}on {{ . }} {{ end }}cannot be written; gifts are refused."
+          summary: "The event store {{ with $labels.instance }}on {{ . }} {{ end }}is not writable; gifts are rejected."
           action: >-
-            Without an instance the node that keeps the store is down. Else its log says why, once: a full disk, a
-            locked file, a database that is away. It comes back by itself when the cause is gone.
+            If the alert has no instance label, the node that hosts the store is down. Otherwise the node logs the
+            cause once, such as a full disk, a locked file or an unavailable database. The store recovers
+            automatically when the cause is resolved.
 
       - alert: TidewaterEventsDropped
         expr: sum by (cluster, instance, reason) (increase(tidewater_events_dropped_total[15m])) > 0
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatereventsdropped
-          summary: "{{ $labels.instance }} has given up events: {{ $labels.reason }}. Gifts are not among them."
-          action: "Look at the event store: it is away, or too slow."
+          summary: "{{ $labels.instance }} has dropped events: {{ $labels.reason }}. Gifts are never dropped."
+          action: "Check whether the event store is unavailable or too slow."
 
       - alert: TidewaterOutboxStuck
         # A busy node rarely has an empty outbox, but it keeps a small one.
@@ -446,7 +458,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateroutboxstuck
-          summary: "Moderation and audit events pile up on {{ $labels.instance }}, or do not fit into its outbox."
+          summary: "The outbox of moderation and audit events on {{ $labels.instance }} is backed up or has overflowed."
           action: "Restore the event store, and check the disk of node.data."
 
       - alert: TidewaterLedgerBackupOld
@@ -456,8 +468,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterledgerbackupold
-          summary: "The gifts on {{ $labels.instance }} have had no backup for more than two days."
-          action: "Look at the job that runs `tidewater events backup` on this machine."
+          summary: "The ledger on {{ $labels.instance }} has not been backed up for more than two days."
+          action: "Check the job that runs `tidewater events backup` on this machine."
 
   - name: tidewater-edge-errors
     rules:
@@ -469,8 +481,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateredgefull
-          summary: "{{ $labels.instance }} is full: new viewers or members wait or are refused."
-          action: "Add an edge, or send viewers to others."
+          summary: "{{ $labels.instance }} is at capacity: new viewers or members are queued or rejected."
+          action: "Add an edge, or direct viewers to other edges."
 
       - alert: TidewaterEdgeBusy
         expr: >-
@@ -480,7 +492,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateredgebusy
-          summary: "{{ $labels.instance }} is close to its limit of connections, CPU or memory."
+          summary: "{{ $labels.instance }} is close to its connection, CPU or memory limit."
           action: "Add an edge before the next popular stream."
 
       - alert: TidewaterEdgeErrors
@@ -490,17 +502,16 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateredgeerrors
-          summary: "{{ $labels.instance }} fails {{ $value | humanize }} requests a second: {{ $labels.kind }}."
-          action: >-
-            Players stall at these requests. The error lines of its log name the room and the reason.
+          summary: "{{ $labels.instance }} is failing {{ $value | humanize }} requests per second: {{ $labels.kind }}."
+          action: "These failures stall players. Check the errors in the node's log for the room and the cause."
 
       - alert: TidewaterEdgeError
         expr: sum by (cluster, instance, kind) (increase(tidewater_edge_http_errors_total{status="500"}[10m])) > 0
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewateredgeerror
-          summary: "{{ $labels.instance }} has answered requests with 500: {{ $labels.kind }}."
-          action: "Report the error line of its log: no stream should cause this."
+          summary: "{{ $labels.instance }} has responded with HTTP 500: {{ $labels.kind }}."
+          action: "Report a bug, and include the error from the node's log. No stream should cause this response."
 
       - alert: TidewaterMediaMissing
         expr: >-
@@ -509,7 +520,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatermediamissing
-          summary: "{{ $labels.instance }} lacks media that its playlists name: {{ $value | humanize }} requests a second."
+          summary: "{{ $labels.instance }} is missing media that its playlists list: {{ $value | humanize }} requests per second."
           action: "Check packet loss between this edge and the rooms' homes, and the homes' CPU."
 
   - name: tidewater-transcoding
@@ -520,8 +531,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatertranscodingfailing
-          summary: "Rooms at home on {{ $labels.instance }} lack renditions."
-          action: "Add transcoders, or correct the cause that the log names."
+          summary: "Transcoding is failing for rooms whose home is {{ $labels.instance }}."
+          action: "Add transcoders, or fix the cause reported in the log."
 
   - name: tidewater-recording
     rules:
@@ -532,7 +543,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordingstorefailing
           summary: "{{ $labels.instance }} cannot write recordings to the store."
-          action: "Restore the store, its keys or its space before the spool is full."
+          action: "Check the store's availability, credentials and free space before the spool fills up."
 
       - alert: TidewaterExportFailing
         expr: tidewater_export_failing == 1
@@ -541,7 +552,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterexportfailing
           summary: "{{ $labels.instance }} cannot {{ $labels.task }} events in {{ $labels.sink }}."
-          action: "Correct the cause that its log names; the export catches up."
+          action: "Fix the cause reported in the node's log. The export then catches up automatically."
 
       - alert: TidewaterRecordingSpaceLow
         expr: predict_linear(tidewater_record_spool_free_bytes[10m], 1800) < 1e6
@@ -549,8 +560,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordingspacelow
-          summary: "{{ $labels.instance }} has no space for recordings within half an hour."
-          action: "Restore the store, free the disk of node.data, or raise record.spool."
+          summary: "{{ $labels.instance }} is predicted to run out of spool space for recordings within 30 minutes."
+          action: "Restore access to the store, free up space on the node.data disk, or raise record.spool."
 
       - alert: TidewaterRecordingLost
         expr: increase(tidewater_record_lost_segments_total[10m]) > 0
@@ -558,7 +569,7 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordinglost
           summary: "{{ $labels.instance }} has failed to record segments."
-          action: "Make room for the spool, or repair the link to the rooms' homes."
+          action: "Free up space for the spool, or repair the link to the rooms' homes."
 
       - alert: TidewaterRoomNotRecorded
         expr: tidewater_record_unrecorded_rooms > 0
@@ -566,8 +577,8 @@ groups:
         labels: { severity: page }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterroomnotrecorded
-          summary: "{{ $labels.instance }} has live rooms that should be recorded and are not."
-          action: "Start an edge with record.recorder, or restore its access to the store."
+          summary: "{{ $labels.instance }} has live rooms that should be recorded but are not."
+          action: "Start an edge with record.recorder enabled, or restore its access to the store."
 
       - alert: TidewaterRecordingSweepFailed
         expr: increase(tidewater_record_sweep_errors_total[1h]) > 0
@@ -575,4 +586,4 @@ groups:
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterrecordingsweepfailed
           summary: "{{ $labels.instance }} has failed to delete expired recordings or to archive chat."
-          action: "Correct the cause that its log names; the next sweep catches up."
+          action: "Fix the cause reported in the node's log. The next sweep catches up."
