@@ -12,7 +12,7 @@ export const control = dashboard('control', 'Control plane', [
     graphs: [
       {
         title: 'Leader and voters',
-        help: 'One leader. Voters that answer it must be more than half of all.',
+        help: 'There should be exactly one leader, and a majority of the voters must be reachable from it.',
         unit: 'short',
         queries: {
           leaders: `sum by (cluster) (tidewater_raft_is_leader{${CLUSTER}})`,
@@ -26,23 +26,23 @@ export const control = dashboard('control', 'Control plane', [
         queries: { '{{instance}}': `changes(tidewater_raft_term{${CLUSTER}}[10m])` },
       },
       {
-        title: 'Nodes that reach the leader',
+        title: 'Leader reachability',
         unit: 'short',
         queries: { '{{instance}}': `tidewater_control_leader_reachable{${CLUSTER}}` },
       },
       {
-        title: 'Writes to the control store, 99th percentile',
-        help: 'fsync included; new rooms wait for it. Over 100 ms the disk is too slow.',
+        title: 'Control store write latency, p99',
+        help: 'Includes fsync. New rooms wait for these writes. Above 100 ms, the disk is too slow.',
         unit: 's',
         queries: { '{{instance}}': `histogram_quantile(0.99, sum by (instance, le) (rate(tidewater_raft_sync_seconds_bucket{${CLUSTER}}${RATE})))` },
       },
       {
-        title: 'Commands',
+        title: 'Raft proposals',
         unit: 'ops',
         queries: { '{{instance}}': `rate(tidewater_raft_proposals_total{${CLUSTER}}${RATE})` },
       },
       {
-        title: 'Entries not applied yet',
+        title: 'Unapplied log entries',
         unit: 'short',
         queries: { '{{instance}}': `tidewater_raft_apply_lag_entries{${CLUSTER}}` },
       },
@@ -52,13 +52,13 @@ export const control = dashboard('control', 'Control plane', [
     title: 'Stores and backups',
     graphs: [
       {
-        title: 'Size of the stores',
+        title: 'Store size',
         unit: 'bytes',
         queries: { '{{instance}} {{store}}': `tidewater_disk_store_bytes{${CLUSTER}}` },
       },
       {
         title: 'Age of the last backup',
-        help: 'Nothing is shown before the first one. A restart of the nodes forgets it until the next.',
+        help: 'Empty before the first backup, and after a restart of the nodes until the next backup.',
         unit: 's',
         queries: {
           'control plane': `time() - max by (cluster) (tidewater_control_backup_timestamp_seconds{${CLUSTER}} > 0)`,
@@ -66,8 +66,8 @@ export const control = dashboard('control', 'Control plane', [
         },
       },
       {
-        title: 'Clocks',
-        help: 'Difference to the median of the other nodes. Over 3 s tokens and keys end at the wrong time.',
+        title: 'Clock offset',
+        help: 'Offset from the median of the other nodes. Above 3 s, tokens and keys expire at the wrong time.',
         unit: 's',
         queries: { '{{instance}}': `abs(tidewater_node_clock_offset_seconds{${CLUSTER}})` },
       },
@@ -77,12 +77,12 @@ export const control = dashboard('control', 'Control plane', [
     title: 'Links',
     graphs: [
       {
-        title: 'Failed dials',
+        title: 'Failed connection attempts',
         unit: 'ops',
         queries: { '{{instance}} {{reason}}': `rate(tidewater_wire_dials_failed_total{${CLUSTER}}${RATE})` },
       },
       {
-        title: 'Messages between voters dropped',
+        title: 'Dropped Raft messages',
         unit: 'ops',
         queries: { '{{instance}}': `rate(tidewater_raft_messages_dropped_total{${CLUSTER}}${RATE})` },
       },

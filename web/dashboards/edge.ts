@@ -23,8 +23,8 @@ export const edge = dashboard('edge', 'Edge', [
         queries: { '{{instance}} {{protocol}}': `8 * rate(tidewater_edge_sent_bytes_total{${NODES}}${RATE})` },
       },
       {
-        title: 'Fullness',
-        help: 'Share of http.max_connections; and what rooms give up for want of CPU or memory: 50 % some messages, 100 % new members too.',
+        title: 'Capacity usage',
+        help: 'Connections as a share of http.max_connections, and chat load shedding for CPU or memory: 50 % drops messages, 100 % also rejects new members.',
         unit: 'percentunit',
         queries: {
           '{{instance}} connections': `tidewater_edge_connections{${NODES}} / tidewater_edge_connections_limit{${NODES}}`,
@@ -36,9 +36,9 @@ export const edge = dashboard('edge', 'Edge', [
   {
     title: 'Reported by players',
     graphs: [
-      { title: 'Start-up time, p95', unit: 's', queries: { [PLAYERS]: p95('startup') } },
+      { title: 'Startup time, p95', unit: 's', queries: { [PLAYERS]: p95('startup') } },
       {
-        title: 'Time in stalls',
+        title: 'Stall ratio',
         unit: 'percentunit',
         queries: { [PLAYERS]: `${qoe('stall_seconds_sum')} / (${qoe('stall_seconds_sum')} + ${qoe('played_seconds_total')})` },
       },
@@ -54,14 +54,14 @@ export const edge = dashboard('edge', 'Edge', [
         queries: { '{{instance}}': `tidewater_edge_media_lag_seconds{${NODES}}` },
       },
       {
-        title: 'Held playlists, 99th percentile',
-        help: 'From the publication of a part to the answers that waited for it. Rises before viewers notice that an edge is full.',
+        title: 'Blocking playlist response delay, p99',
+        help: 'Time from publishing a part to responding to the requests that were waiting for it. Rises before viewers notice that an edge is at capacity.',
         unit: 's',
         queries: { '{{instance}}': `histogram_quantile(0.99, sum by (instance, le) (rate(tidewater_edge_wake_seconds_bucket{${NODES}}${RATE})))` },
       },
       {
-        title: 'Responses, median',
-        help: 'Held requests included: a playlist of Low-Latency HLS takes as long as a part.',
+        title: 'Response time, median',
+        help: 'Includes blocking requests: a Low-Latency HLS playlist request takes about one part duration.',
         unit: 's',
         queries: { '{{resource}}': `histogram_quantile(0.5, sum by (resource, le) (rate(tidewater_edge_response_seconds_bucket{${NODES}}${RATE})))` },
       },
@@ -71,8 +71,8 @@ export const edge = dashboard('edge', 'Edge', [
     title: 'Stalls and errors',
     graphs: [
       {
-        title: 'FLV viewers behind',
-        help: 'Skips are of single viewers that are too slow. Jumps are of a whole room: media did not come from its home.',
+        title: 'FLV skips and jumps',
+        help: 'A skip affects one slow viewer. A jump affects a whole room: media did not arrive from its home.',
         unit: 'ops',
         queries: {
           '{{instance}} skips': `rate(tidewater_edge_flv_skips_total{${NODES}}${RATE})`,
@@ -85,14 +85,14 @@ export const edge = dashboard('edge', 'Edge', [
         queries: { '{{instance}} {{status}} {{kind}}': `rate(tidewater_edge_http_errors_total{${NODES}}${RATE})` },
       },
       {
-        title: 'Refused viewers',
+        title: 'Rejected viewers',
         unit: 'reqps',
         queries: { '{{instance}} {{reason}}': `sum by (instance, reason) (rate(tidewater_refused_total{role="edge", ${NODES}}${RATE}))` },
       },
     ],
   },
   {
-    title: 'Streams from the homes',
+    title: 'Upstream subscriptions',
     graphs: [
       {
         title: 'Rooms received',
@@ -100,13 +100,13 @@ export const edge = dashboard('edge', 'Edge', [
         queries: { '{{instance}}': `tidewater_edge_upstreams{${NODES}}` },
       },
       {
-        title: 'Passed on as regional relay',
+        title: 'Regional relay traffic',
         unit: 'bps',
         queries: { '{{instance}}': `8 * rate(tidewater_edge_relayed_bytes_total{${NODES}}${RATE})` },
       },
       {
         title: 'Playlists rendered',
-        help: 'One rendering serves all requests that wait for it.',
+        help: 'One rendering serves all waiting requests.',
         unit: 'ops',
         queries: { '{{instance}}': `rate(tidewater_edge_renderings_total{${NODES}}${RATE})` },
       },

@@ -37,52 +37,52 @@ export const fleet = dashboard('fleet', 'Fleet', [
     graphs: [
       {
         title: 'Media lag',
-        help: 'Age of the newest media of the room that lags most. One edge: its network or CPU. All edges: a home or a publisher; tidewater room list --sort lag names the room.',
+        help: 'Age of the newest media in the room with the highest lag. If one edge is affected, check its network and CPU; if all are, check the home and the publisher. Find the room with tidewater room list --sort lag.',
         unit: 's',
         queries: { '{{instance}}': 'tidewater_edge_media_lag_seconds{cluster=~"$cluster"}' },
       },
       {
         title: 'HTTP errors',
-        help: '500 is a fault. 503 comes from busy and draining edges, and from streams that stall.',
+        help: '500 is an internal error. 503 indicates a busy or draining edge, or a stalled stream.',
         unit: 'reqps',
         queries: { '{{status}} {{kind}}': 'sum by (kind, status) (rate(tidewater_edge_http_errors_total{cluster=~"$cluster"}[$__rate_interval]))' },
       },
       {
-        title: 'Refused',
+        title: 'Rejected connections and requests',
         unit: 'reqps',
         queries: { '{{role}}: {{reason}}': 'sum by (role, reason) (rate(tidewater_refused_total{cluster=~"$cluster"}[$__rate_interval]))' },
       },
     ],
   },
   {
-    title: 'Links, by sender and region of the receiver',
+    title: 'Links, by sender and destination region',
     graphs: [
       {
         title: 'Suspended rooms',
-        help: 'Rooms that a link does not send for lack of capacity. tidewater cluster links names the link.',
+        help: 'Rooms suspended on a link for lack of capacity. Identify the link with tidewater cluster links.',
         unit: 'short',
         queries: { '{{instance}} → {{region}}': 'tidewater_link_suspended_rooms{cluster=~"$cluster"}' },
       },
       {
         title: 'Skipped media',
-        help: 'Seconds of media not sent per second: 1 is one room suspended all the time.',
+        help: 'Seconds of media skipped per second. A value of 1 equals one continuously suspended room.',
         unit: 'short',
         queries: { '{{instance}} → {{region}}': 'rate(tidewater_link_skipped_media_seconds_total{cluster=~"$cluster"}[$__rate_interval])' },
       },
       {
         title: 'Queue delay',
-        help: 'Of the worst link. It rises before rooms are suspended.',
+        help: 'Measured on the worst link. Rises before rooms are suspended.',
         unit: 's',
         queries: { '{{instance}} → {{region}}': 'tidewater_link_queue_delay_seconds{cluster=~"$cluster"}' },
       },
       {
-        title: 'Round trip',
-        help: 'Of the worst link.',
+        title: 'Round-trip time',
+        help: 'Measured on the worst link.',
         unit: 's',
         queries: { '{{instance}} → {{region}}': 'tidewater_link_rtt_seconds{cluster=~"$cluster"}' },
       },
       {
-        title: 'Loss',
+        title: 'Packet loss',
         unit: 'percentunit',
         queries: {
           '{{instance}} → {{region}}':
@@ -90,13 +90,13 @@ export const fleet = dashboard('fleet', 'Fleet', [
         },
       },
       {
-        title: 'Rate',
+        title: 'Throughput',
         unit: 'bps',
         queries: { '{{instance}} → {{region}}': '8 * rate(tidewater_link_sent_bytes_total{cluster=~"$cluster"}[$__rate_interval])' },
       },
       {
         title: 'Starved and rerouted rooms, by edge',
-        help: 'A starved room gets no media at that edge. A rerouted one arrives through another edge.',
+        help: 'A starved room receives no media at that edge. A rerouted room arrives through another edge.',
         unit: 'short',
         queries: {
           '{{instance}} starved': 'tidewater_edge_starved_rooms{cluster=~"$cluster"}',
@@ -110,13 +110,13 @@ export const fleet = dashboard('fleet', 'Fleet', [
     graphs: [
       {
         title: 'Nodes with a fault',
-        help: 'tidewater cluster status names the cause and the remedy.',
+        help: 'Run tidewater cluster status for the cause and the remedy.',
         unit: 'short',
         queries: { '{{subject}}': 'sum by (subject) (tidewater_cluster_fault{cluster=~"$cluster"})' },
       },
       {
         title: 'Nodes by version',
-        help: 'Two versions for long: an upgrade was not finished.',
+        help: 'Two versions over a long period indicate an unfinished upgrade.',
         unit: 'short',
         queries: { '{{version}}': 'count by (version) (tidewater_build_info{cluster=~"$cluster"})' },
       },
@@ -133,7 +133,7 @@ export const fleet = dashboard('fleet', 'Fleet', [
       },
       {
         title: 'Open files',
-        help: 'Of those that the process may open. At 100 % it accepts no connection.',
+        help: 'Share of the open file limit. At 100 %, the process cannot accept connections.',
         unit: 'percentunit',
         queries: { '{{instance}}': 'process_open_fds{cluster=~"$cluster"} / process_max_fds{cluster=~"$cluster"}' },
       },

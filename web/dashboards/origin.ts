@@ -9,7 +9,7 @@ export const origin = dashboard('origin', 'Origin', [
     graphs: [
       {
         title: 'Publishers and RTMP connections',
-        help: 'Connections without a publisher are refused pushes, or encoders that do not come to publish.',
+        help: 'Connections without a publisher are rejected publish attempts, or clients that connect without publishing.',
         unit: 'short',
         queries: {
           '{{instance}} publishers': `tidewater_origin_publishers{${NODES}}`,
@@ -22,22 +22,22 @@ export const origin = dashboard('origin', 'Origin', [
         queries: { '{{instance}}': `8 * rate(tidewater_origin_received_bytes_total{${NODES}}[$__rate_interval])` },
       },
       {
-        title: 'Refused pushes',
+        title: 'Rejected publish attempts',
         unit: 'reqps',
         queries: { '{{instance}} {{reason}}': `sum by (instance, reason) (rate(tidewater_refused_total{role="origin", ${NODES}}[$__rate_interval]))` },
       },
       {
-        title: 'Filled in for publishers',
-        help: 'Silence where a publisher sends no sound, a held picture where it sends none.',
+        title: 'Inserted filler frames',
+        help: 'Silent frames replace missing audio; a repeated keyframe replaces missing video.',
         unit: 'ops',
         queries: {
           '{{instance}} silent frames': `rate(tidewater_origin_silent_frames_total{${NODES}}[$__rate_interval])`,
-          '{{instance}} held pictures': `rate(tidewater_origin_held_pictures_total{${NODES}}[$__rate_interval])`,
+          '{{instance}} repeated keyframes': `rate(tidewater_origin_held_pictures_total{${NODES}}[$__rate_interval])`,
         },
       },
       {
-        title: 'Messages without use',
-        help: 'Broken frames and unknown messages of encoders.',
+        title: 'Discarded messages',
+        help: 'Corrupt frames and unknown messages from encoders.',
         unit: 'ops',
         queries: {
           '{{instance}} media': `rate(tidewater_origin_ignored_messages_total{${NODES}}[$__rate_interval])`,
@@ -46,14 +46,14 @@ export const origin = dashboard('origin', 'Origin', [
       },
       {
         title: 'Webhooks',
-        help: 'Questions to the application by their outcome. While they fail, pushes are refused.',
+        help: 'Authorization requests to the back-end, by outcome. While they fail, publishers are rejected unless hooks.on_failure allows them.',
         unit: 'reqps',
         queries: { '{{event}} {{outcome}}': `sum by (event, outcome) (rate(tidewater_hooks_decisions_total{${NODES}}[$__rate_interval]))` },
       },
     ],
   },
   {
-    title: 'Rooms and their homes',
+    title: 'Room placement',
     graphs: [
       {
         title: 'Rooms',
@@ -61,7 +61,7 @@ export const origin = dashboard('origin', 'Origin', [
         queries: { '{{instance}}': `tidewater_origin_rooms{${NODES}}` },
       },
       {
-        title: 'Subscriptions of edges',
+        title: 'Edge subscriptions',
         unit: 'short',
         queries: { '{{instance}}': `tidewater_origin_subscriptions{${NODES}}` },
       },
@@ -71,8 +71,8 @@ export const origin = dashboard('origin', 'Origin', [
         queries: { '{{instance}}': `8 * rate(tidewater_origin_sent_bytes_total{${NODES}}[$__rate_interval])` },
       },
       {
-        title: 'Rooms taken over',
-        help: 'After the death of a home, a drain, or a move by command.',
+        title: 'Room takeovers',
+        help: 'Caused by the failure of a home, a drain or a manual move.',
         unit: 'short',
         queries: {
           '{{instance}} taken over': `increase(tidewater_origin_takeovers_total{${NODES}}[$__rate_interval])`,
@@ -80,8 +80,8 @@ export const origin = dashboard('origin', 'Origin', [
         },
       },
       {
-        title: 'Rooms and publishers given up',
-        help: 'Placement had named another home; or a newer push took the room.',
+        title: 'Fenced rooms and replaced publishers',
+        help: 'A room is fenced when placement assigns another home. A publisher is replaced when a newer one takes over the room.',
         unit: 'short',
         queries: {
           '{{instance}} fenced rooms': `increase(tidewater_origin_fenced_rooms_total{${NODES}}[$__rate_interval])`,

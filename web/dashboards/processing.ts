@@ -35,7 +35,7 @@ export const processing = dashboard('processing', 'Recording, transcoding, expor
         },
       },
       {
-        title: 'Waiting in the spool',
+        title: 'Spool backlog',
         help: 'Grows while the store is unavailable or too slow.',
         unit: 'bytes',
         queries: { '{{instance}}': now('tidewater_record_spool_bytes') },
@@ -47,7 +47,7 @@ export const processing = dashboard('processing', 'Recording, transcoding, expor
         queries: { '{{instance}}': now('tidewater_record_spool_free_bytes') },
       },
       {
-        title: 'Size of the store',
+        title: 'Store size',
         help: 'As of the last sweep.',
         unit: 'bytes',
         queries: { '{{cluster}}': `max by (cluster) (${now('tidewater_record_stored_bytes')})` },
@@ -72,7 +72,7 @@ export const processing = dashboard('processing', 'Recording, transcoding, expor
       },
       {
         title: 'Rendition slots in use',
-        help: 'Of transcode.jobs. When all transcoders are at 100 %, new rooms get no renditions.',
+        help: 'Share of transcode.jobs. When all transcoders are at 100 %, new rooms get no renditions.',
         unit: 'percentunit',
         queries: { '{{instance}}': `${now('tidewater_transcode_jobs')} / ${now('tidewater_transcode_max_jobs')}` },
       },
@@ -104,7 +104,7 @@ export const processing = dashboard('processing', 'Recording, transcoding, expor
       },
       {
         title: 'Events waiting in outboxes',
-        help: 'Moderation and audit events that have not reached the event store, and so no export.',
+        help: 'Moderation and audit events that have not reached the event store, and therefore cannot be exported yet.',
         unit: 'bytes',
         queries: { '{{instance}}': now('tidewater_events_outbox_bytes') },
       },

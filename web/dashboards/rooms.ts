@@ -17,14 +17,14 @@ export const rooms = dashboard('rooms', 'Rooms', [
         queries: { '{{instance}}': `tidewater_room_members{${CLUSTER}}` },
       },
       {
-        title: 'Items placed in order',
-        help: 'Messages, likes, gifts and notices by their priority.',
+        title: 'Sequenced items',
+        help: 'Messages, likes, gifts and notices, by priority lane.',
         unit: 'ops',
         queries: { '{{lane}}': `sum by (lane) (rate(tidewater_room_placed_items_total{${CLUSTER}}${RATE}))` },
       },
       {
-        title: 'From message to screen',
-        help: 'From what a member says, through the home, to the moment that the edge shows it.',
+        title: 'Message delivery latency',
+        help: 'Time from a member sending a message, through the home, until the edge delivers it.',
         unit: 's',
         queries: { median: quantile('tidewater_room_delivery_seconds', 0.5), '99th percentile': quantile('tidewater_room_delivery_seconds', 0.99) },
       },
@@ -34,8 +34,8 @@ export const rooms = dashboard('rooms', 'Rooms', [
         queries: { '{{instance}}': `8 * rate(tidewater_room_sent_bytes_total{${CLUSTER}}${RATE})` },
       },
       {
-        title: 'Not shown',
-        help: 'Of a crowded room members see a sample. Merged messages say the same as another one.',
+        title: 'Dropped and merged messages',
+        help: 'In a busy room, members receive a sample of the messages. Identical messages are merged.',
         unit: 'ops',
         queries: {
           '{{lane}}': `sum by (lane) (rate(tidewater_room_shed_items_total{${CLUSTER}}${RATE}))`,
@@ -43,7 +43,7 @@ export const rooms = dashboard('rooms', 'Rooms', [
         },
       },
       {
-        title: 'Refused messages',
+        title: 'Rejected messages',
         unit: 'ops',
         queries: {
           'edge: {{code}}': `sum by (code) (rate(tidewater_room_refused_total{${CLUSTER}}${RATE}))`,
@@ -56,19 +56,19 @@ export const rooms = dashboard('rooms', 'Rooms', [
     title: 'Connections',
     graphs: [
       {
-        title: 'Members that joined',
-        help: 'Recovered: back with all that was missed. Lost: away for too long.',
+        title: 'Member joins',
+        help: 'Recovered: resumed with all missed messages. Lost: disconnected too long to resume.',
         unit: 'ops',
         queries: { '{{outcome}}': `sum by (outcome) (rate(tidewater_room_resumes_total{${CLUSTER}}${RATE}))` },
       },
       {
-        title: 'Members that left',
+        title: 'Member disconnects',
         unit: 'ops',
         queries: { '{{reason}}': `sum by (reason) (rate(tidewater_room_closed_total{${CLUSTER}}${RATE}))` },
       },
       {
-        title: 'Ticks, 99th percentile',
-        help: 'How late members are sent a batch, and how long an edge takes to send it to all.',
+        title: 'Tick lag and fan-out time, p99',
+        help: 'Delay of batches behind their schedule, and the time an edge takes to send a batch to all members.',
         unit: 's',
         queries: { late: quantile('tidewater_room_tick_lag_seconds', 0.99), 'fan-out': quantile('tidewater_room_fanout_seconds', 0.99) },
       },
@@ -79,7 +79,7 @@ export const rooms = dashboard('rooms', 'Rooms', [
     graphs: [
       {
         title: 'Event store',
-        help: '1 while it can be written; without it gifts are refused.',
+        help: '1 while the store is writable. Otherwise, gifts are rejected.',
         unit: 'short',
         queries: { '{{instance}} up': `tidewater_events_store_up{${CLUSTER}}`, '{{instance}} queue': `tidewater_events_queue{${CLUSTER}}` },
       },
@@ -93,7 +93,7 @@ export const rooms = dashboard('rooms', 'Rooms', [
         },
       },
       {
-        title: 'Commits, 99th percentile',
+        title: 'Commit latency, p99',
         unit: 's',
         queries: { all: quantile('tidewater_events_commit_seconds', 0.99) },
       },
