@@ -33,32 +33,32 @@ const DAY: u64 = 24 * HOUR;
 sections! {
     /// Identity and roles of this node.
     node: Node {
-        /// Name of this node: a DNS label, the same as in its certificate.
+        /// ID of this node: a DNS label that matches the name in its certificate.
         id: Option<NodeId> = "",
-        /// Region of this node: a name for nodes that are near each other.
+        /// Region of this node: a label shared by nodes that are close to each other.
         region: Region = "default",
-        /// Folder for data that must survive a restart.
+        /// Directory for persistent data.
         data: PathBuf = "data",
         /// Roles: `control`, `origin`, `edge`, `transcode`.
         roles: List<Role> = "control, origin, edge",
-        /// Time that a stop waits for connections and streams to end.
+        /// Maximum time to wait for connections and streams to end during shutdown.
         shutdown_grace: DurationMs<0, HOUR> = "10s" [reload],
-        /// Refuses new pushes, rooms and viewers while this node is short of CPU, memory or file descriptors, and sheds
-        /// what it cannot carry. See [overload](operations.md#overload).
+        /// Rejects new publishers, rooms and viewers while this node is short of CPU, memory or file descriptors, and
+        /// sheds excess load. See [overload](operations.md#overload).
         overload_protection: bool = "true",
     }
 
-    /// Addresses and certificates with which nodes find and trust each other. All nodes have the same `control`; every
-    /// node has a certificate of the same CA, whose first DNS name is its `node.id`.
+    /// Addresses and certificates that nodes use to discover and authenticate each other. All nodes must have the same
+    /// `control`. Each node has a certificate from the same CA, whose first DNS name is its `node.id`.
     ///
     /// Unless `cluster.managed` is set, `cluster.control` lists 1, 3 or 5 nodes: exactly those with the role `control`.
     cluster: Cluster {
         /// UDP address of the QUIC endpoint.
         listen: Listen = "0.0.0.0:7400",
-        /// Address at which other nodes reach this one. Default: its own entry in `cluster.control`, else the address
-        /// that its connections come from.
+        /// Address at which other nodes reach this node. Default: its entry in `cluster.control`, otherwise the source
+        /// address of its connections.
         advertise: Option<HostPort> = "",
-        /// Control nodes, each as `id@host:port`; the same list on all nodes. Default: this node alone.
+        /// Control nodes, each as `id@host:port`; must be the same on all nodes. Default: only this node.
         control: List<ControlNode> = "",
         /// CA certificate of the cluster.
         ca: Option<PathBuf> = "",
@@ -66,129 +66,134 @@ sections! {
         cert: Option<PathBuf> = "",
         /// Private key of this node.
         key: Option<PathBuf> = "",
-        /// Private key of the CA, on control nodes that sign certificates for new nodes and renew those of the others.
-        /// They listen on the TCP port of `cluster.listen` too.
+        /// Private key of the CA, for control nodes that issue and renew node certificates. These nodes also listen on
+        /// the TCP port of `cluster.listen`.
         ca_key: Option<PathBuf> = "",
-        /// Set by `init` and `join`. `cluster.control` need not be complete, and a node with `cluster.ca_key` gives
-        /// [nodes that join](production.md#add-nodes) the settings and secrets of their roles.
+        /// Set by `init` and `join`. Allows an incomplete `cluster.control`, and lets a node with `cluster.ca_key`
+        /// provide [joining nodes](production.md#add-nodes) with the settings and secrets for their roles.
         managed: bool = "false",
-        /// Service account of Kubernetes whose pods get certificates as edges, as `namespace/name`; on nodes with
+        /// Kubernetes service account whose pods are issued edge certificates, as `namespace/name`. Used by nodes with
         /// `cluster.ca_key`. See [Kubernetes](kubernetes.md).
         kubernetes_account as "kubernetes.account": Option<String> = "",
-        /// URL of the API of Kubernetes, which confirms tokens of these pods.
+        /// URL of the Kubernetes API server, which validates the tokens of these pods.
         kubernetes_api as "kubernetes.api": Option<Url> = "https://kubernetes.default.svc",
-        /// Folder with this node's credentials for that API: `token` and `ca.crt`.
+        /// Directory with this node's credentials for the Kubernetes API: `token` and `ca.crt`.
         kubernetes_credentials as "kubernetes.credentials": PathBuf = "/var/run/secrets/kubernetes.io/serviceaccount",
-        /// Number of edges in a region from which a room is sent to the region once, and from there to its edges; 0
-        /// sends it from the home to each edge. The value of the control nodes counts.
+        /// Minimum number of edges in a region that must receive a room before one becomes their regional relay. With
+        /// 0, the home always sends to each edge directly. The value on the control nodes applies.
         hub_edges: Number<0, 10_000> = "4",
     }
 
-    /// Listener for publishers, and for players that speak RTMP. Used by origins; by edges if `rtmp.play` is set.
+    /// RTMP listener for publishers and players. Used by origins, and by edges if `rtmp.play` is set.
     ///
-    /// `rtmp.tls.cert` and `rtmp.tls.key` are set together.
+    /// `rtmp.tls.cert` and `rtmp.tls.key` must be set together.
     rtmp: Rtmp {
-        /// Address for publishers. With `rtmp.tls.cert` it takes `rtmps://` as well as `rtmp://`.
+        /// Listen address for publishers. With `rtmp.tls.cert`, it accepts both `rtmp://` and `rtmps://`.
         listen: Listen = "0.0.0.0:1935",
-        /// Address for `rtmps://` alone, as in `0.0.0.0:443`, which encoders take when the URL has no port.
+        /// Listen address for `rtmps://` only, such as `0.0.0.0:443`. Encoders use port 443 if the URL has no port.
         tls_listen as "tls.listen": OptionalListen = "off",
-        /// Certificate chain for RTMPS; read again when it changes.
+        /// Certificate chain for RTMPS; reloaded when the file changes.
         tls_cert as "tls.cert": Option<PathBuf> = "",
         /// Private key of `rtmp.tls.cert`.
         tls_key as "tls.key": Option<PathBuf> = "",
-        /// Lets viewers watch `rtmp://HOST/{app}/{name}`. On a node that is an edge alone, `rtmp.listen` is for players
-        /// only.
+        /// Enables RTMP playback at `rtmp://HOST/{app}/{name}`. On an edge-only node, `rtmp.listen` accepts only
+        /// players.
         play: bool = "false",
-        /// Address that publishers are told to push to. Default: `public.host`, with the port of `rtmp.listen`.
+        /// Address advertised to publishers. Default: `public.host` with the port of `rtmp.listen`.
         advertise: Option<HostPort> = "",
-        /// Maximum of RTMP connections; further ones wait.
+        /// Maximum number of RTMP connections; additional connections wait.
         max_connections: Number<1, 1_000_000> = "4096",
-        /// Maximum of RTMP connections from one address; further ones may not publish. 0 is no limit.
+        /// Maximum number of RTMP connections per IP address; additional connections cannot publish. 0 disables the
+        /// limit.
         max_connections_per_address: Number<0, 1_000_000> = "256",
-        /// Networks of load balancers that [send the publisher's address in a PROXY header](players.md#balancers), as
-        /// in `10.0.0.0/24`.
+        /// Networks of load balancers that [send the publisher's address in a PROXY header](players.md#balancers), such
+        /// as `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
     }
 
-    /// Listener for viewers. Used by edges.
+    /// HTTP listener for viewers. Used by edges.
     ///
-    /// `http.tls.cert` and `http.tls.key` are set together.
+    /// `http.tls.cert` and `http.tls.key` must be set together.
     http: Http {
-        /// Address for viewers.
+        /// Listen address for viewers.
         listen: Listen = "0.0.0.0:8080",
-        /// Certificate chain; with it, `http.listen` speaks TLS.
+        /// Certificate chain; enables TLS on `http.listen`.
         tls_cert as "tls.cert": Option<PathBuf> = "",
         /// Private key of `http.tls.cert`.
         tls_key as "tls.key": Option<PathBuf> = "",
-        /// Base URL at which viewers reach this edge, as in `https://e1.example.org`.
+        /// Base URL at which viewers reach this edge, such as `https://e1.example.org`.
         advertise: Option<Url> = "",
-        /// Maximum of viewer connections; further ones wait.
+        /// Maximum number of viewer connections; additional connections wait.
         max_connections: Number<1, 10_000_000> = "100000",
-        /// Maximum of viewer connections from one address, except loopback; further ones are answered 429.
+        /// Maximum number of viewer connections per IP address, except loopback; additional connections receive status
+        /// 429.
         max_connections_per_address: Number<1, 10_000_000> = "8192",
-        /// Origins whose pages may connect to rooms, as in `https://example.org`. Default: all.
+        /// Web origins whose pages may connect to rooms, such as `https://example.org`. Default: all.
         origins: List<String> = "",
-        /// Networks of proxies and CDNs in front of the edges, as in `203.0.113.0/24`. Address and URL of a request are
-        /// taken from their `X-Forwarded-…` headers ([which](players.md#proxies)), and they have no limit of
-        /// connections.
+        /// Networks of proxies and CDNs in front of the edges, such as `203.0.113.0/24`. The client address and request
+        /// URL are taken from their [`X-Forwarded-…` headers](players.md#proxies), and the per-address connection limit
+        /// does not apply to them.
         trusted_proxies: List<Network> = "",
-        /// Networks of load balancers that [send the viewer's address in a PROXY header](players.md#balancers), as in
+        /// Networks of load balancers that [send the viewer's address in a PROXY header](players.md#balancers), such as
         /// `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
-        /// Time that a connection stays open between two requests; at most 60s while over three quarters of
-        /// `http.max_connections` are open. Load balancers reuse idle connections for a time of their own (600s at
-        /// Google, 60s at AWS) and answer 502 when an edge closes first, so keep this above theirs.
+        /// Idle timeout of keep-alive connections; capped at 60s while more than 75% of `http.max_connections` are
+        /// open. Keep it above your load balancer's idle timeout (600s on Google Cloud, 60s on AWS), or the load
+        /// balancer returns 502 when the edge closes a connection first.
         keep_alive: DurationMs<{ 5 * SECOND }, DAY> = "620s",
-        /// Longest time that an FLV chunk collects frames, on a full node. Lower values mean less delay and more CPU.
+        /// Maximum time for which frames are batched into one FLV chunk on a fully loaded node. Lower values reduce
+        /// latency and increase CPU usage.
         flv_max_flush: DurationMs<20, 2_000> = "350ms",
-        /// Time that a stopping node still takes viewers while its `/readyz` answers 503; at most half of
-        /// `node.shutdown_grace`.
+        /// Time for which a node that is shutting down still accepts viewers while `/readyz` returns 503; at most half
+        /// of `node.shutdown_grace`.
         drain_delay: DurationMs<0, MINUTE> = "5s",
     }
 
-    /// Addresses that an application hands out.
+    /// Public addresses for the URLs that an application gives to its users.
     public: Public {
-        /// Name or address in publish and playback URLs, unless `rtmp.advertise` or `public.http` overrides it. Default:
-        /// the first of `acme.domains`, else the host of the API call.
+        /// Host name or IP address in publish and playback URLs, unless `rtmp.advertise` or `public.http` overrides it.
+        /// Default: the first of `acme.domains`, otherwise the host of the API request.
         host: Option<Host> = "",
-        /// Base URL of the edges, as in `https://live.example.org`: a load balancer, a CDN or one edge. Default:
-        /// `public.host` with the port of `http.listen`, else `http.advertise`, else the host of the API call.
+        /// Base URL of the edges, such as `https://live.example.org`: a load balancer, a CDN or a single edge. Default:
+        /// `public.host` with the port of `http.listen`, then `http.advertise`, then the host of the API request.
         http: Option<Url> = "" [reload],
     }
 
-    /// [Automatic certificates](production.md#https-certificates) for HTTPS and RTMPS. With `acme.domains`, the sections
-    /// `http`, `rtmp` and `api` use them unless they have a `tls.cert`. Control nodes order them.
+    /// [Automatic certificates](production.md#https-certificates) for HTTPS and RTMPS. If `acme.domains` is set, the
+    /// `http`, `rtmp` and `api` listeners use them unless they have their own `tls.cert`. Control nodes order the
+    /// certificates.
     acme: Acme {
-        /// Names in the certificate. Setting them accepts the CA's terms of service.
+        /// Domain names in the certificate. Setting this key accepts the CA's terms of service.
         domains: List<Domain> = "",
-        /// URL of the CA's directory; the same on all nodes.
+        /// URL of the CA's ACME directory; must be the same on all nodes.
         directory: Option<Url> = "https://acme-v02.api.letsencrypt.org/directory",
-        /// Contact address for the account at the CA.
+        /// Contact email address for the ACME account.
         email: Option<String> = "",
-        /// CA certificates for the connection to the directory. Default: those of the system.
+        /// CA certificates for verifying the ACME server. Default: the system trust store.
         ca: Option<PathBuf> = "",
-        /// Address for the CA's HTTP challenges, on origins and edges. Other requests are redirected to HTTPS.
+        /// Listen address for HTTP-01 challenges, on origins and edges. Other requests are redirected to HTTPS.
         listen: OptionalListen = "[::]:80",
     }
 
-    /// Metrics, health and the API, for operators. Callers on the same machine need no token unless `require_token` is
-    /// set; callers elsewhere always do. `/healthz` and `/readyz` need none.
+    /// Listener for metrics, health checks and the API, for operators. Local clients need no token unless
+    /// `require_token` is set; remote clients always do. `/healthz` and `/readyz` never require a token.
     admin: Admin {
-        /// Address of metrics, health, API and console.
+        /// Listen address for metrics, health checks, the API and the console.
         listen: HostPort = "127.0.0.1:8081",
-        /// Requires the token of loopback callers too.
+        /// Also requires the token from loopback clients.
         require_token: bool = "false" [reload],
-        /// Bearer token of the admin API; better set in the environment, as `TIDEWATER_ADMIN__TOKEN`.
+        /// Bearer token of the admin API. Prefer the environment variable `TIDEWATER_ADMIN__TOKEN`.
         token: Option<Secret> = "" [reload],
         /// Second token that is accepted during a [rotation](production.md#rotate-a-secret).
         backup_token: Option<Secret> = "" [reload],
     }
 
-    /// The API alone, for application back-ends. It always requires the admin token, and TLS except on loopback.
+    /// API-only listener for application back-ends. It always requires the admin token, and requires TLS except on
+    /// loopback.
     ///
-    /// `api.tls.cert` and `api.tls.key` are set together.
+    /// `api.tls.cert` and `api.tls.key` must be set together.
     api: Api {
-        /// Address of the API.
+        /// Listen address for the API.
         listen: OptionalListen = "off",
         /// Certificate chain of `api.listen`; required except on loopback.
         tls_cert as "tls.cert": Option<PathBuf> = "",
@@ -196,136 +201,142 @@ sections! {
         tls_key as "tls.key": Option<PathBuf> = "",
     }
 
-    /// Segmentation of streams. The home of a room decides, so these matter on origins; give all origins the same.
+    /// Segmentation of streams. A room's home applies these settings, so they take effect on origins; use the same
+    /// values on all origins.
     ///
     /// `hls.part` ≤ `hls.segment` ≤ `hls.max_target_duration`, and `hls.target_duration` ≤ `hls.max_target_duration`.
     hls: Hls {
-        /// Duration of a part.
+        /// Duration of a Low-Latency HLS part.
         part: DurationMs<50, 2_000> = "200ms",
-        /// Minimum duration of a segment; it ends at the next key frame.
+        /// Minimum duration of a segment; it ends at the next keyframe.
         segment: DurationMs<500, { 10 * SECOND }> = "1s",
-        /// Minimum of EXT-X-TARGETDURATION.
+        /// Minimum value of EXT-X-TARGETDURATION.
         target_duration: DurationMs<SECOND, MINUTE> = "2s",
-        /// Maximum of EXT-X-TARGETDURATION. Longer groups of pictures are cut without a key frame.
+        /// Maximum value of EXT-X-TARGETDURATION. Longer groups of pictures (GOPs) are split between keyframes.
         max_target_duration: DurationMs<SECOND, MINUTE> = "12s",
         /// Minimum number of segments in a playlist.
         window: Number<3, 100> = "8",
-        /// Minimum duration of a playlist: a player can be away for as long and go on where it was. Longer playlists
-        /// take more of `room.cache`.
+        /// Minimum duration of a playlist: a player can resume at its position after an interruption of this length.
+        /// Longer playlists use more of `room.cache`.
         window_time: DurationMs<0, { 10 * MINUTE }> = "30s",
     }
 
-    /// Choice of edges for viewers. `/route/{app}/{name}?region=eu` on every edge answers with the best edges for a
-    /// viewer, as JSON: those with capacity left first, then the nearest, then, among equally near ones, in an order of
-    /// the room's own, so that its viewers gather on few edges and spread as they grow. Without `region` the edge takes
-    /// its own. Only edges with `http.advertise` are offered, and none that drains. An address may ask 20 times at once
-    /// and 5 times a second.
+    /// Edge selection for viewers. On every edge, `/route/{app}/{name}?region=eu` returns the best edges for a viewer
+    /// as JSON. Edges with spare capacity come first, then the nearest. Equally near edges are ranked in a
+    /// room-specific order, so that a room's viewers concentrate on few edges and spread out as the audience grows.
+    /// `region` defaults to the edge's own region. Edges that are draining or have no `http.advertise` are excluded.
+    /// Each IP address is limited to 5 requests per second, with a burst of 20.
     route: Route {
-        /// Distances between regions, as in `eu/us=80`, in both directions and in any unit, such as the round trip in
-        /// ms. Pairs that are not listed are the farthest.
+        /// Distances between regions, such as `eu/us=80`. They are symmetric and may use any unit, such as round-trip
+        /// time in milliseconds. Unlisted pairs count as the farthest.
         distances: List<Distance> = "",
-        /// Redirects viewers that open a stream on an edge that is not among the best three for their room to the best
-        /// one, with 302 and `via=` in the query.
+        /// Redirects a viewer to the best edge for the room if the requested edge is not among the best three. The
+        /// redirect uses status 302 and adds `via=` to the query.
         redirect: bool = "false",
-        /// Moves HLS players from an edge that fails or drains to the `http.advertise` of another, by
-        /// [content steering](players.md#content-steering). Set it alike on all edges.
+        /// Uses [content steering](players.md#content-steering) to move HLS players from a failed or draining edge to
+        /// the `http.advertise` URL of another. Use the same value on all edges.
         steering: bool = "false",
     }
 
     /// Streams, chat and gifts of rooms.
     room: Room {
-        /// Time that a room waits for its publisher to return.
+        /// Time that a room waits for its publisher to reconnect.
         publish_grace: DurationMs<0, HOUR> = "60s",
-        /// FLV file with a [picture to show](publishing.md#a-slate) during that time. Default: the last picture.
+        /// FLV file with a [slate](publishing.md#a-slate) to show while the room waits for its publisher. Default: the
+        /// last frame.
         slate: Option<PathBuf> = "",
-        /// Maximum of media kept of one room, at its home and on each edge.
+        /// Maximum size of the media cache per room, on its home and on each edge.
         cache: ByteSize<{ 1 << 20 }> = "64MiB",
-        /// Longest time that messages of a room are collected into one frame. By default 50 ms in small rooms and 400
-        /// ms in large ones; lower values mean less delay and more CPU.
+        /// Maximum time for which a room's messages are batched into one frame. By default, batches cover 50 ms in
+        /// small rooms and 400 ms in large ones. Lower values reduce latency and increase CPU usage.
         max_tick: DurationMs<5, 2_000> = "1s",
-        /// Maximum of messages a second shown to each member; 0 decides by the size of the room, from 200 in small
-        /// rooms to 18 in the largest.
+        /// Maximum number of chat messages per second delivered to each member. With 0, it depends on the room's size:
+        /// from 200 in small rooms to 18 in the largest.
         chat_per_second: Number<0, 1_000> = "0",
-        /// Maximum of application events a second in one room, in the lanes above chat.
+        /// Maximum number of application events per second per room, in the lanes with a higher priority than chat.
         app_events_per_second: Number<1, 400> = "50",
-        /// Ways to write an emote, for the mode that allows nothing else; `*` stands for its name.
+        /// Emote patterns for emote-only mode; `*` matches the emote's name.
         emotes: List<EmotePattern> = r#"[":*:", "[*]"]"#,
         /// Accepts gifts without a shop order.
         open_gifts: bool = "false",
-        /// Maximum of guests in rooms from one address, except loopback; 0 is no limit.
+        /// Maximum number of guests in rooms per IP address, except loopback. 0 disables the limit.
         max_guests_per_address: Number<0, 1_000_000> = "200",
-        /// File of words that are filtered from chat, one a line; `=` before a word matches it only as a whole. UTF-8,
-        /// or UTF-16 with a byte order mark. Read again when it changes; an origin with an invalid file is not ready.
+        /// File of words to filter from chat, one per line; prefix a word with `=` to match whole words only. The
+        /// encoding is UTF-8, or UTF-16 with a byte order mark. Reloaded when it changes; an origin with an invalid
+        /// file is not ready.
         filter: Option<PathBuf> = "",
-        /// Key of 32 bytes or more that shops sign their orders with; better set in the environment, as
+        /// Key that shops sign their orders with; at least 32 bytes. Prefer the environment variable
         /// `TIDEWATER_ROOM__SHOP_KEY`. See [events.md](events.md).
         shop_key: Option<Secret> = "" [reload],
         /// Second key whose orders are accepted during a [rotation](production.md#rotate-a-secret).
         backup_shop_key: Option<Secret> = "" [reload],
     }
 
-    /// Authentication of publishers, viewers and members. While anything here is open, `run` warns at its start and in
-    /// `/readyz`. [Access](access.md) describes tokens and signed URLs.
+    /// Authentication of publishers, viewers and members. If any of these settings allows unauthenticated access, `run`
+    /// warns at startup and in `/readyz`. [Access](access.md) describes tokens and signed URLs.
     auth: Auth {
-        /// Condition for pushing: a publish key, or none.
+        /// Whether publishing requires a credential, such as a publish key (`key`), or none (`open`).
         publish: PublishPolicy = "key",
-        /// Lets a push with a newer key or token replace one with an older; the same on all nodes.
+        /// Lets a publisher with a newer key or token replace one with an older credential. Must be the same on all
+        /// nodes.
         take_over: bool = "false",
         /// Lets guests watch, chat and open rooms without a token, unless a [rule](paid-rooms.md#public-and-private-rooms)
         /// of the room or its app overrides it.
         allow_guests: bool = "false",
-        /// Secret of 32 bytes or more that tokens are signed with by HS256; the same on all nodes; better set in the
+        /// Secret for signing tokens with HS256; at least 32 bytes, and the same on all nodes. Prefer setting it in the
         /// environment.
         token_secret: Option<Secret> = "" [reload],
         /// Second secret whose tokens are accepted during a [rotation](production.md#rotate-a-secret).
         backup_token_secret: Option<Secret> = "" [reload],
-        /// File with the JWK set of a token issuer; read again when it changes.
+        /// File with the JSON Web Key Set (JWKS) of a token issuer; reloaded when it changes.
         jwks: Option<PathBuf> = "",
-        /// URL of that set instead, or of the issuer's `/.well-known/openid-configuration`.
+        /// URL of the JWKS, or of the issuer's OIDC discovery document (`/.well-known/openid-configuration`); an
+        /// alternative to `auth.jwks`.
         jwks_url: Option<Url> = "",
-        /// Interval at which it is fetched again; a token with an unknown key triggers a fetch in between.
+        /// Refresh interval of the JWKS. A token with an unknown key also triggers a refresh.
         jwks_refresh: DurationMs<{ 10 * SECOND }, DAY> = "10m",
-        /// CA certificates for the issuer. Default: those of the system.
+        /// CA certificates for verifying the issuer. Default: the system trust store.
         jwks_ca: Option<PathBuf> = "",
         /// Allows an issuer on loopback or in a private network, and without TLS.
         jwks_allow_private: bool = "false",
-        /// Required `iss` of tokens. Default: any.
+        /// Required `iss` claim of tokens. Default: any.
         issuer: Option<String> = "",
-        /// Required `aud` of tokens. Default: any.
+        /// Required `aud` claim of tokens. Default: any.
         audience: Option<String> = "",
-        /// Key that signs push URLs by txSecret and txTime.
+        /// Key for publish URLs signed with txSecret and txTime.
         tx_push_key: Option<Secret> = "",
-        /// Second key for push URLs, while keys are changed.
+        /// Second key for publish URLs, accepted during a rotation.
         tx_push_backup_key: Option<Secret> = "",
-        /// Key that signs play URLs by txSecret and txTime.
+        /// Key for playback URLs signed with txSecret and txTime.
         tx_play_key: Option<Secret> = "",
-        /// Second key for play URLs, while keys are changed.
+        /// Second key for playback URLs, accepted during a rotation.
         tx_play_backup_key: Option<Secret> = "",
-        /// Requires signed URLs to sign `app/name`. Otherwise one URL opens the rooms of that name in all apps.
+        /// Requires URL signatures to cover `app/name`. Otherwise, a signature is valid for the rooms of that name in
+        /// all apps.
         tx_signs_app: bool = "false",
-        /// Time after txTime for which a URL is still accepted.
+        /// Grace period after txTime during which a URL is still accepted.
         tx_grace: DurationMs<0, DAY> = "0s",
     }
 
-    /// Rate limits of each node, in operations a minute, all of which may come at once after a pause; 0 is no limit.
-    /// Addresses are IPv4 addresses or IPv6 /64 networks, except loopback; the defaults leave room for an office or a
-    /// carrier's customers behind one. A client over a limit is told so, and when to try again: see
-    /// [access](access.md#limits).
+    /// Per-node rate limits, in operations per minute. After an idle period, a full minute's allowance may be used in
+    /// one burst. 0 disables a limit. An address is an IPv4 address or an IPv6 /64 network; loopback is exempt. The
+    /// defaults allow for an office or a carrier-grade NAT behind one address. A client that exceeds a limit receives
+    /// an error with a retry time: see [access](access.md#limits).
     ///
-    /// Limits of concurrent use are `rtmp.max_connections_per_address`, `http.max_connections_per_address` and
+    /// The concurrency limits are `rtmp.max_connections_per_address`, `http.max_connections_per_address` and
     /// `room.max_guests_per_address`.
     limits: Limits {
         /// New connections from one address.
         connects_per_address: Number<0, 1_000_000_000> = "6000" [reload],
         /// New connections from all addresses.
         connects_per_node: Number<0, 1_000_000_000> = "600000" [reload],
-        /// Joins of rooms and starts of FLV playback from one address.
+        /// Room joins and FLV playback starts from one address.
         joins_per_address: Number<0, 1_000_000_000> = "3000" [reload],
-        /// Joins and starts by one user, as tokens name users.
+        /// Room joins and FLV playback starts by one user, as identified by the token.
         joins_per_user: Number<0, 1_000_000_000> = "120" [reload],
-        /// Joins and starts in one room.
+        /// Room joins and FLV playback starts in one room.
         joins_per_room: Number<0, 1_000_000_000> = "300000" [reload],
-        /// Joins and starts in all rooms.
+        /// Room joins and FLV playback starts in all rooms.
         joins_per_node: Number<0, 1_000_000_000> = "600000" [reload],
         /// Publish attempts from one address.
         pushes_per_address: Number<0, 1_000_000_000> = "600" [reload],
@@ -335,71 +346,74 @@ sections! {
         pushes_per_room: Number<0, 1_000_000_000> = "120" [reload],
         /// Publish attempts to all rooms.
         pushes_per_node: Number<0, 1_000_000_000> = "6000" [reload],
-        /// Reports of players from one address; a player sends two a minute.
+        /// Player quality (QoE) reports from one address; a player sends two per minute.
         qoe_per_address: Number<0, 1_000_000_000> = "600" [reload],
     }
 
     /// Webhooks to the application's back-end: see [webhooks](webhooks.md). Used by origins, and by edges for
     /// `on_play` and `on_stop`.
     hooks: Hooks {
-        /// URL of the back-end; without it there are no webhooks.
+        /// URL of the back-end. If unset, webhooks are disabled.
         url: Option<Url> = "",
-        /// Secret that signs every request; better set in the environment, as `TIDEWATER_HOOKS__SECRET`.
+        /// Secret for signing requests. Prefer the environment variable `TIDEWATER_HOOKS__SECRET`.
         secret: Option<Secret> = "",
-        /// Second secret that signs requests too, while secrets are changed.
+        /// Second secret that also signs requests during a rotation.
         backup_secret: Option<Secret> = "",
         /// Events to send.
         events: List<HookEvent> = "on_publish, on_unpublish, on_room_start, on_room_end",
-        /// Limits `on_play` to playlists, covers, clips, FLV and RTMP. Refused viewers can then fetch segments and chat.
+        /// Limits `on_play` to playlists, covers, clips, FLV and RTMP. Rejected viewers can then still access segments
+        /// and chat.
         on_play_skips_segments_and_chat: bool = "false",
-        /// Format of requests and answers.
+        /// Format of requests and responses.
         format: HookFormat = "tidewater",
-        /// Time limit for an answer.
+        /// Response timeout.
         timeout: DurationMs<100, { 30 * SECOND }> = "3s",
-        /// Time limit for the review of a message (`on_message_review`).
+        /// Response timeout for message reviews (`on_message_review`).
         review_timeout: DurationMs<10, { 5 * SECOND }> = "200ms",
-        /// Verdict on a message without an answer; held messages wait for a moderator.
+        /// Action when a message review fails or times out; held messages wait for a moderator.
         on_review_failure: ReviewFallback = "hold",
-        /// Decision on other requests without an answer.
+        /// Action when any other authorization request fails or times out.
         on_failure: HookFallback = "deny",
-        /// Allows a back-end on loopback and in private networks.
+        /// Allows a back-end on loopback or in a private network.
         allow_private: bool = "false",
-        /// CA certificates for the back-end. Default: those of the system.
+        /// CA certificates for verifying the back-end. Default: the system trust store.
         ca: Option<PathBuf> = "",
     }
 
-    /// Other servers that streams are pushed to or pulled from: see [restreaming](restreaming.md). Used by origins.
+    /// Connections to restream targets and pull sources: see [restreaming](restreaming.md). Used by origins.
     forward: Forward {
-        /// Allows servers on loopback and in private networks.
+        /// Allows servers on loopback or in a private network.
         allow_private: bool = "false",
-        /// CA certificates for `rtmps:` and `https:` servers. Default: those of the system.
+        /// CA certificates for verifying `rtmps:` and `https:` servers. Default: the system trust store.
         ca: Option<PathBuf> = "",
-        /// Time for which a pull on demand goes on without viewers.
+        /// Time for which an on-demand pull continues without viewers.
         pull_linger: DurationMs<{ 5 * SECOND }, HOUR> = "30s",
     }
 
-    /// Renditions made by ffmpeg: see [transcoding](transcoding.md). Origins use `ladder`, `viewers`, `fallback` and
-    /// `audio`, nodes with the role `transcode` the rest.
+    /// Adaptive bitrate (ABR) renditions encoded with ffmpeg: see [transcoding](transcoding.md). Origins use `ladder`,
+    /// `viewers`, `fallback` and `audio`; nodes with the `transcode` role use the other keys.
     transcode: Transcode {
-        /// Renditions by the shorter side of their picture, with or without a bit rate: `480p`, `480p@900k`.
+        /// ABR ladder. Each rendition is named by the shorter side of its video, with an optional bitrate: `480p`,
+        /// `480p@900k`.
         ladder: List<Rung> = "720p, 480p",
-        /// Viewers from which a room is transcoded; 0 is all rooms. A room's setting by API goes over it.
+        /// Minimum number of viewers for a room to be transcoded; 0 transcodes all rooms. A per-room API setting
+        /// overrides it.
         viewers: Number<0, 100_000_000> = "50",
-        /// Gives a room whose video is not plain H.264 one H.264 rendition from its first viewer on.
+        /// Adds one H.264 rendition to a room whose video is not plain H.264, as soon as it has a viewer.
         fallback: bool = "true",
         /// Audio codecs that are [converted to AAC](transcoding.md#audio): `mp3`, `g711`, `opus`, `ac3`, `eac3`, `flac`.
         audio: List<AudioFormat> = "mp3, g711",
         /// Name or path of ffmpeg 5.1 or later, with x264.
         ffmpeg: String = "ffmpeg",
-        /// Preset of x264; slower ones give a better picture for more CPU.
+        /// x264 preset. Slower presets improve quality and use more CPU.
         preset: String = "veryfast",
-        /// Renditions that this node makes at once; 0 is one for each CPU, and at least two.
+        /// Maximum number of renditions that this node encodes concurrently; 0 means one per CPU, and at least two.
         jobs: Number<0, 4096> = "0",
-        /// Memory of one ffmpeg process.
+        /// Memory limit of each ffmpeg process.
         memory: ByteSize<{ 1 << 20 }> = "1GiB",
     }
 
-    /// The operator's branding of the room list, the watch page and the replay page. Used by edges.
+    /// Branding of the room list, the watch page and the replay page. Used by edges.
     pages: Pages {
         /// Name of the site.
         name: Option<String> = "",
@@ -407,43 +421,46 @@ sections! {
         logo: Option<PathBuf> = "",
     }
 
-    /// Recording, DVR, replays and clips: see [recording](recording.md). Give all nodes the same section, `recorder`
-    /// aside.
+    /// Recording, DVR, video on demand (VOD) and clips: see [recording](recording.md). Use the same values on all
+    /// nodes, except for `recorder`.
     record: Record {
-        /// `off`, `file` (the folder recordings in `node.data`), `file:DIR` or `s3://bucket/prefix`. All nodes must see
-        /// the same store.
+        /// `off`, `file` (the directory `recordings` in `node.data`), `file:DIR` or `s3://bucket/prefix`. All nodes
+        /// must share the same store.
         store: RecordStore = "off",
-        /// Rooms to record; `selected` are those of `record.apps`. A room's setting by API goes over both.
+        /// Rooms to record; `selected` records only the apps in `record.apps`. A per-room API setting overrides both
+        /// modes.
         mode: RecordMode = "all",
-        /// Apps whose rooms are recorded in the mode `selected`.
+        /// Apps whose rooms are recorded in `selected` mode.
         apps: List<App> = "",
-        /// Time for which a recording is kept after its end; `0s` is for ever.
+        /// Retention period of a recording, measured from its end; `0s` keeps recordings indefinitely.
         retention: DurationMs<0, { 36_500 * DAY }> = "30d",
-        /// Retention by app, as in `shop=1096d`.
+        /// Retention period per app, such as `shop=1096d`.
         app_retention: List<AppRetention> = "",
         /// Who may watch recordings: the viewers of their room, or only staff.
         visibility: RecordVisibility = "public",
-        /// Visibility by app, as in `rehearsal=private`.
+        /// Visibility per app, such as `rehearsal=private`.
         app_visibility: List<AppVisibility> = "",
         /// Interval at which expired recordings are deleted.
         sweep_interval: DurationMs<SECOND, { 7 * DAY }> = "6h",
-        /// Time that `dvr.m3u8` reaches back.
+        /// Length of the DVR window in `dvr.m3u8`.
         dvr_window: DurationMs<MINUTE, DAY> = "2h",
-        /// Lets this edge record. Without it, it only serves recordings.
+        /// Enables recording on this edge. If disabled, the edge only serves recordings.
         recorder: bool = "true",
-        /// Maximum of media that waits in `node.data` for the store; over it recording stops.
+        /// Maximum size of the media in `node.data` that is waiting for upload to the store. Recording stops at this
+        /// limit.
         spool: ByteSize<{ 1 << 20 }> = "16GiB",
-        /// Space that recording leaves free on the disks of `node.data` and of a `file` store.
+        /// Minimum free space that recording leaves on the disks of `node.data` and of a `file` store.
         min_free: ByteSize<{ 1 << 20 }> = "1GiB",
-        /// URL of the S3 service without the bucket, as in `https://s3.eu-west-1.amazonaws.com`; required for S3.
+        /// URL of the S3 service without the bucket, such as `https://s3.eu-west-1.amazonaws.com`; required for S3.
         s3_endpoint as "s3.endpoint": Option<Url> = "",
         /// Region of the bucket.
         s3_region as "s3.region": String = "us-east-1",
-        /// Puts the bucket into the path instead of the host name, as self-hosted services often need.
+        /// Uses path-style URLs, with the bucket in the path instead of the host name. Self-hosted services often
+        /// require this.
         s3_path_style as "s3.path_style": bool = "false",
-        /// Id of the access key; required for S3 without web identity.
+        /// Access key ID; required for S3 without web identity.
         s3_access_key as "s3.access_key": Option<String> = "",
-        /// Secret of the access key; better set in the environment, as `TIDEWATER_RECORD__S3__SECRET_KEY`.
+        /// Secret access key. Prefer the environment variable `TIDEWATER_RECORD__S3__SECRET_KEY`.
         s3_secret_key as "s3.secret_key": Option<Secret> = "",
         /// Session token of a temporary access key. It is not renewed.
         s3_session_token as "s3.session_token": Option<Secret> = "",
@@ -452,95 +469,97 @@ sections! {
         s3_web_identity_token_file as "s3.web_identity_token_file": Option<PathBuf> = "",
         /// Role to assume; required for web identity.
         s3_role_arn as "s3.role_arn": Option<String> = "",
-        /// URL of the STS service, as in `https://sts.eu-west-1.amazonaws.com`; required for web identity.
+        /// URL of the STS service, such as `https://sts.eu-west-1.amazonaws.com`; required for web identity.
         s3_sts_endpoint as "s3.sts_endpoint": Option<Url> = "",
-        /// CA certificates for the S3 and STS services. Default: those of the system.
+        /// CA certificates for verifying the S3 and STS services. Default: the system trust store.
         s3_ca as "s3.ca": Option<PathBuf> = "",
     }
 
-    /// Pictures of live streams: see [thumbnails](recording.md#thumbnails). Used by origins.
+    /// Preview images of live streams: see [thumbnails](recording.md#thumbnails). Used by origins.
     thumbnails: Thumbnails {
-        /// Makes pictures for `cover.jpg` and `on_snapshot`.
+        /// Generates thumbnails for `cover.jpg` and `on_snapshot`.
         enabled: bool = "true",
-        /// Time between two pictures of a room.
+        /// Interval between thumbnails of a room.
         interval: DurationMs<SECOND, HOUR> = "10s",
     }
 
-    /// Store of gifts and events: see [events.md](events.md).
+    /// The event store (ledger) for gifts and events: see [events.md](events.md).
     events: Events {
-        /// `sqlite` (events.db in `node.data`), `sqlite:FILE` or `postgres://…`; never shown, since it may have a
-        /// password.
+        /// `sqlite` (events.db in `node.data`), `sqlite:FILE` or `postgres://…`. The value is never displayed, because
+        /// it may contain a password.
         store: EventStore = "sqlite",
-        /// Node that keeps the store. Default: the first of `cluster.control`, with PostgreSQL each of them. A SQLite
-        /// store [moves](cluster-state.md#moving-the-ledger) when all control nodes name another.
+        /// Node that hosts the store. Default: the first node in `cluster.control`, or all of them with PostgreSQL. A
+        /// SQLite store [moves](cluster-state.md#moving-the-ledger) when all control nodes specify another node.
         node: Option<NodeId> = "",
-        /// CA certificate of the PostgreSQL server; with it the connection is encrypted.
+        /// CA certificate for verifying the PostgreSQL server; setting it enables TLS.
         ca: Option<PathBuf> = "",
-        /// Time for which events are kept, except gifts; `0s` is for ever.
+        /// Retention period of events other than gifts; `0s` keeps them indefinitely.
         retention: DurationMs<0, { 3650 * DAY }> = "90d",
     }
 
     /// Scheduled [backups](cluster-state.md#backups) to `record.store`. Used by the control nodes and by the node that
-    /// keeps a SQLite ledger.
+    /// hosts a SQLite ledger.
     backup: Backup {
-        /// Interval between backups of the cluster's state and of a SQLite ledger; `0s` makes none.
+        /// Interval between backups of the cluster's state and of a SQLite ledger; `0s` disables them.
         interval: DurationMs<0, { 30 * DAY }> = "0s",
-        /// Number of backups of each kind that are kept.
+        /// Number of backups of each kind to keep.
         keep: Number<1, 10_000> = "14",
     }
 
-    /// Watch time, location and experience of viewers: see [analytics](analytics.md). Used by edges.
+    /// Watch time, location and quality of experience (QoE) of viewers: see [analytics](analytics.md). Used by edges.
     analytics: Analytics {
-        /// Interval at which an edge stores the sums of its rooms; an edge that is killed loses as much.
+        /// Interval at which an edge stores its per-room totals. An edge that is killed loses up to one interval of
+        /// data.
         interval: DurationMs<SECOND, MINUTE> = "30s",
-        /// Stores a `view` event for each session of a viewer.
+        /// Stores a `view` event for each viewer session.
         views: bool = "true",
-        /// Takes reports of players at `/qoe/{app}/{name}`.
+        /// Accepts player reports at `/qoe/{app}/{name}`.
         qoe: bool = "true",
-        /// MaxMind DB file with countries or cities; read again when it changes. Without it viewers have no location.
+        /// MaxMind DB file with countries or cities; reloaded when it changes. If unset, viewers are not geolocated.
         mmdb: Option<PathBuf> = "",
     }
 
-    /// [Export](events.md#export) of gifts and events. Used by the nodes that keep the event store.
+    /// [Export](events.md#export) of gifts and events. Used by the nodes that host the event store.
     export: Export {
         /// Writes Parquet files to `record.store`.
         parquet as "parquet.enabled": bool = "false",
         /// Interval at which files are written.
         parquet_interval as "parquet.interval": DurationMs<SECOND, DAY> = "1h",
-        /// URL of the HTTP interface of ClickHouse, as in `http://clickhouse:8123`.
+        /// URL of the ClickHouse HTTP interface, such as `http://clickhouse:8123`.
         clickhouse_url as "clickhouse.url": Option<Url> = "",
-        /// `table` or `database.table`; made if it is not there. Another name starts the export from the beginning.
+        /// `table` or `database.table`; the table is created if it does not exist. Changing the name restarts the
+        /// export from the beginning.
         clickhouse_table as "clickhouse.table": String = "tidewater",
-        /// User of ClickHouse.
+        /// ClickHouse user name.
         clickhouse_user as "clickhouse.user": String = "default",
-        /// Its password; better set in the environment, as `TIDEWATER_EXPORT__CLICKHOUSE__PASSWORD`.
+        /// ClickHouse password. Prefer the environment variable `TIDEWATER_EXPORT__CLICKHOUSE__PASSWORD`.
         clickhouse_password as "clickhouse.password": Option<Secret> = "",
-        /// CA certificates for ClickHouse. Default: those of the system.
+        /// CA certificates for verifying ClickHouse. Default: the system trust store.
         clickhouse_ca as "clickhouse.ca": Option<PathBuf> = "",
         /// Interval at which rows are inserted.
         clickhouse_interval as "clickhouse.interval": DurationMs<SECOND, DAY> = "10s",
-        /// Interval at which erased users are removed from exports and replays. A pass reads all Parquet files.
+        /// Interval at which erased users are removed from exports and replays. Each pass reads all Parquet files.
         erasure_interval: DurationMs<SECOND, { 30 * DAY }> = "1d",
     }
 
     /// Export of [traces](traces.md) to an OpenTelemetry collector.
     traces: Traces {
-        /// URL of a receiver of OTLP over HTTP, as in `http://collector:4318`; without it nothing is traced.
+        /// URL of an OTLP/HTTP receiver, such as `http://collector:4318`. If unset, tracing is disabled.
         endpoint: Option<Url> = "",
-        /// Value of the `Authorization` header, as in `Bearer …`; better set in the environment, as
+        /// Value of the `Authorization` header, such as `Bearer …`. Prefer the environment variable
         /// `TIDEWATER_TRACES__AUTHORIZATION`.
         authorization: Option<Secret> = "",
-        /// CA certificates for the receiver. Default: those of the system.
+        /// CA certificates for verifying the receiver. Default: the system trust store.
         ca: Option<PathBuf> = "",
-        /// Share of traces that are exported; nodes with the same value choose the same traces.
+        /// Percentage of traces to export. Nodes with the same value sample the same traces.
         sample_percent: Number<0, 100> = "100",
     }
 
     /// Logging to stderr.
     log: Log {
-        /// Filter, as in `info,origin=debug`.
+        /// Log level filter, such as `info,origin=debug`.
         filter: String = "info" [reload],
-        /// Format of lines; `auto` is `human` on a terminal, else `json`.
+        /// Log format; `auto` selects `human` on a terminal and `json` otherwise.
         format: LogFormat = "auto",
     }
 }
