@@ -65,20 +65,20 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Number of active rooms.
     pub rooms: u64,
-    /// Origin of this status: the `leader`, a `member` while there is no leader, or the `memory` of the responding
+    /// Source of this status: the `leader`, a `member` while there is no leader, or the `memory` of the responding
     /// node. Without a leader, node states are stale and `answers` shows reachability.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// The ledger. Absent until the cluster has recorded one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ledger: Option<Ledger>,
-    /// The store of recordings. Absent until the cluster has recorded one.
+    /// The recording store. Absent until the cluster has registered one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recordings: Option<RecordingStore>,
     /// State of the upgrade. Absent while it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<Upgrade>,
-    /// Faults of the cluster as a whole, with their remedies. Absent if there are none.
+    /// Cluster-wide faults, with their remedies. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -95,8 +95,8 @@ pub struct Member {
     pub address: String,
     /// Raft role: `voter`, `learner` or `joining`.
     pub part: String,
-    /// Content of its control store: this `member`, `empty`, or a `former` membership that prevents it from taking
-    /// part. Absent if the node is unreachable.
+    /// State of the node's control store: `member` (current), `empty`, or `former` (an earlier membership that prevents
+    /// it from participating). Absent if the node is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
 }
@@ -114,7 +114,7 @@ pub struct Node {
     pub state: String,
     /// QUIC endpoint, as `host:port`.
     pub address: String,
-    /// Number of rooms whose home it is.
+    /// Number of rooms whose home is this node.
     pub rooms: u32,
     /// Number of viewers; null unless the leader responded.
     #[schema(required)]
@@ -129,22 +129,22 @@ pub struct Node {
     pub log: u16,
     /// Highest supported format version of playlists and segments.
     pub render: u16,
-    /// Reasons why it receives no new work: `cpu`, `memory`, `files` or `starved`. Absent if there are none.
+    /// Reasons why the node receives no new work: `cpu`, `memory`, `files` or `starved`. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
-    /// Whether the responding node can reach it. Absent if it was not probed.
+    /// Whether this node is reachable from the responding node. Absent if it was not probed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answers: Option<bool>,
-    /// Milliseconds by which its clock is ahead of the other nodes; negative if behind. Absent unless measured.
+    /// Clock offset from the other nodes, in milliseconds; positive if ahead. Absent unless measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_offset_ms: Option<i64>,
     /// Release version. Absent if it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Cluster-wide settings for which its configuration has another value. Absent if there are none.
+    /// Cluster-wide settings that differ from the node's configuration. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<String>,
-    /// Its faults. Absent if there are none.
+    /// Faults of the node. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<NodeFault>,
 }
@@ -189,8 +189,8 @@ pub struct NewJoinToken {
     /// Lifetime, in seconds.
     #[schema(minimum = 1, maximum = 604800)]
     pub ttl_s: u32,
-    /// Roles that the node may take with `tidewater join`, and whose secrets it receives. Needs `cluster.managed` and
-    /// `cluster.ca_key` on the responding node; `edge` by default there.
+    /// Roles that the node may request with `tidewater join`, and whose secrets it receives. Requires `cluster.managed`
+    /// and `cluster.ca_key` on the responding node, in which case the default is `edge`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<NodeRole>,
 }
@@ -217,7 +217,7 @@ impl From<NodeRole> for config::Role {
     }
 }
 
-/// A token with which one new node obtains its certificate.
+/// A single-use token that a new node exchanges for its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedJoinToken {
     /// The token. It is returned only once.
@@ -265,7 +265,7 @@ pub struct NewLeader {
 pub enum RoomState {
     /// The room has a publisher.
     Live,
-    /// The publisher has gone and its grace time runs.
+    /// The publisher has disconnected, and the room is waiting for it to reconnect.
     Grace,
     /// The room has no publisher.
     Idle,

@@ -30,7 +30,7 @@ struct Stats {
     minutes: Vec<StatsMinute>,
     /// Totals of the whole time range.
     totals: StatsTotals,
-    /// Joins by location in the hours that the time range touches; the 500 largest.
+    /// Joins by location, in the hours that overlap the time range; limited to the top 500.
     locations: Vec<Location>,
     /// Value of `after` for the next page; null on the last page.
     #[schema(required)]

@@ -71,7 +71,7 @@ async fn status(
     }
 }
 
-/// Filter of the links.
+/// Filter for the list of links.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -84,7 +84,7 @@ struct LinksQuery {
     limit: Option<u16>,
 }
 
-/// List the links between nodes, the worst first.
+/// List the links between nodes, worst first.
 #[utoipa::path(get, path = "/cluster/links", security(("bearer" = [Read])), params(LinksQuery),
     responses((status = 200, body = view::Links)))]
 async fn links(
@@ -170,7 +170,7 @@ async fn add_member(
     Ok((StatusCode::CREATED, Json(admitted)).into_response())
 }
 
-/// Create a join token, with which one new node obtains its certificate.
+/// Create a single-use join token, which a new node exchanges for its certificate.
 #[utoipa::path(post, path = "/cluster/tokens", security(("bearer" = [Cluster])),
     params(("Idempotency-Key", Header)), request_body = view::NewJoinToken,
     responses((status = 201, body = view::CreatedJoinToken)))]

@@ -39,7 +39,7 @@ type CounterPath = Path<(String, String, String)>;
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct NewCounter {
-    /// The least trusted kind of sender that may add; `api` by default.
+    /// Least privileged kind of sender that may add to the counter; `api` by default.
     #[schema(value_type = format::Adder)]
     open_to: Adder,
     /// Whether each user may add only once.
@@ -47,7 +47,7 @@ struct NewCounter {
     /// Maximum value.
     #[schema(value_type = Option<format::Unsigned>)]
     max: Option<u64>,
-    /// Up to 16 options, of which each addition names one.
+    /// Up to 16 options; each addition selects one.
     #[schema(value_type = Vec<format::Identifier>)]
     options: Vec<String>,
     /// Seconds until the counter is removed; 7 days by default.
@@ -55,11 +55,11 @@ struct NewCounter {
     ttl: Option<u32>,
 }
 
-/// Changes to the rules of a counter. Rules that are not named stay as they are.
+/// Changes to the rules of a counter. Omitted rules are unchanged.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct CounterChanges {
-    /// The least trusted kind of sender that may add; `api` closes the counter.
+    /// Least privileged kind of sender that may add to the counter; `api` closes it.
     #[schema(value_type = Option<format::Adder>)]
     open_to: Option<Adder>,
     /// Maximum value.

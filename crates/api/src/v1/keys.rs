@@ -70,7 +70,7 @@ async fn create(
     Ok(created(&server, &room, key))
 }
 
-/// Replace a publish key with a new one that has the same restrictions.
+/// Replace a publish key with a new one that has the same restrictions, except that it is never single-use.
 #[utoipa::path(post, path = "/keys/{id}/rotate", security(("bearer" = [Keys])),
     params(("id" = format::KeyId, Path), ("Idempotency-Key", Header)), request_body = Option<view::Rotation>,
     responses((status = 201, body = view::CreatedKey)))]

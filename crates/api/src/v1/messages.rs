@@ -56,10 +56,10 @@ pub(super) fn routes() -> Routes {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "t", rename_all = "lowercase", deny_unknown_fields)]
 enum Message {
-    /// A chat message in the name of a user.
+    /// A chat message on behalf of a user.
     #[schema(title = "ChatMessage")]
     Chat {
-        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        /// Client-assigned message ID, which makes retries idempotent. Required without an `Idempotency-Key`.
         #[schema(value_type = Option<format::Id>)]
         c: Option<String>,
         /// The sender.
@@ -74,10 +74,10 @@ enum Message {
         #[schema(value_type = Option<format::Identifier>)]
         re: Option<String>,
     },
-    /// A gift in the name of a user.
+    /// A gift on behalf of a user.
     #[schema(title = "GiftMessage")]
     Gift {
-        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        /// Client-assigned message ID, which makes retries idempotent. Required without an `Idempotency-Key`.
         #[schema(value_type = Option<format::Id>)]
         c: Option<String>,
         /// The sender.
@@ -95,13 +95,13 @@ enum Message {
         /// Price paid for all `n` gifts, in the smallest unit of the shop's currency.
         #[schema(value_type = Option<format::Unsigned>)]
         value: Option<u64>,
-        /// A signed order, as members send it. Its ID and value are used in place of `order` and `value`.
+        /// A signed order, in the format that members send. Its ID and value override `order` and `value`.
         auth: Option<String>,
     },
     /// An application event.
     #[schema(title = "AppMessage")]
     App {
-        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        /// Client-assigned message ID, which makes retries idempotent. Required without an `Idempotency-Key`.
         #[schema(value_type = Option<format::Id>)]
         c: Option<String>,
         /// Read only to be rejected with a helpful error.
@@ -127,10 +127,10 @@ enum Message {
     /// An addition to a counter.
     #[schema(title = "CountMessage")]
     Count {
-        /// The caller's ID of the message, which makes retries safe. Required without an `Idempotency-Key`.
+        /// Client-assigned message ID, which makes retries idempotent. Required without an `Idempotency-Key`.
         #[schema(value_type = Option<format::Id>)]
         c: Option<String>,
-        /// The user who adds.
+        /// The user to attribute the addition to.
         #[schema(value_type = Option<schemas::User>)]
         u: Option<User>,
         /// Counter name.
@@ -150,7 +150,7 @@ enum Message {
 struct MessageResult {
     /// `ok`, or `held` if the message was accepted without a position in the room's order.
     t: &'static str,
-    /// The caller's ID of the message.
+    /// Client-assigned message ID.
     c: String,
     /// The message ID that the room assigned.
     #[serde(skip_serializing_if = "Option::is_none")]

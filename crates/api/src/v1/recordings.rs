@@ -71,18 +71,18 @@ struct ListQuery {
     room: Option<String>,
     #[param(value_type = Option<format::RecordingCursor>)]
     after: Option<String>,
-    /// Only those that end at or after this time.
+    /// Only recordings that end at or after this time.
     #[param(value_type = Option<format::Time>)]
     since: Option<String>,
-    /// Only those that start before this time.
+    /// Only recordings that start before this time.
     #[param(value_type = Option<format::Time>)]
     until: Option<String>,
-    /// Only those whose title contains this text, in any case.
+    /// Only recordings whose title contains this text; case-insensitive.
     #[param(value_type = Option<format::Title>)]
     title: Option<String>,
-    /// Only those under legal hold.
+    /// Only recordings under legal hold.
     hold: Option<bool>,
-    /// Only those that have lost media, including broadcasts of which nothing was recorded.
+    /// Only recordings with lost media, including broadcasts that were lost entirely.
     incomplete: Option<bool>,
 }
 
@@ -151,18 +151,19 @@ async fn update_recording(
     Ok(Json(view::Recording::new(item, &library.policy())))
 }
 
-/// The reason of a change that has no body.
+/// The reason for a change whose request has no body.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct ReasonQuery {
-    /// The reason, for the audit trail.
+    /// Reason to record in the audit trail.
     #[param(value_type = Option<format::Reason>)]
     reason: Option<String>,
 }
 
 /// Delete a recording with its chat and clips.
 ///
-/// It is hidden at once. 202 means that objects are left: the sweeper deletes them, or retries those that are locked.
+/// The recording is hidden immediately. Status 202 means that some objects remain: the sweeper deletes them later, and
+/// retries locked objects.
 #[utoipa::path(delete, path = "/rooms/{app}/{name}/recordings/{broadcast}", security(("bearer" = [Rooms])),
     params(("broadcast" = format::BroadcastId, Path), ReasonQuery),
     responses((status = 204), (status = 202, body = view::PendingErasure)))]

@@ -44,7 +44,7 @@ struct RecordQuery {
     id: Option<String>,
 }
 
-/// List the rooms that have records, active or not, with the space that they take.
+/// List the active and inactive rooms that have records, with their storage usage.
 #[utoipa::path(get, path = "/room-records", security(("bearer" = [Read])),
     params(Page, ("after" = Option<format::RoomName>, Query)), responses((status = 200, body = view::RecordUsage)))]
 async fn usage(
@@ -83,7 +83,7 @@ async fn records(
     Ok(Json(view::RoomRecords { records: records.collect(), limit_bytes }))
 }
 
-/// Delete a record that cannot be read.
+/// Delete an unreadable record.
 #[utoipa::path(delete, path = "/rooms/{app}/{name}/records", security(("bearer" = [Cluster])),
     params(RecordQuery), responses((status = 204)))]
 async fn remove(

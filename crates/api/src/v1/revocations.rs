@@ -50,7 +50,7 @@ struct RevocationQuery {
 
 /// Revoke one token, the tokens of a user, or the tokens of a room.
 ///
-/// Revoking another API token also needs the scope `cluster`.
+/// Revoking another API token also requires the `cluster` scope.
 #[utoipa::path(post, path = "/revocations", security(("bearer" = [Keys])), request_body = view::Revocation,
     responses((status = 201, body = view::Revocation)))]
 async fn revoke(
@@ -93,7 +93,7 @@ async fn revoke(
 
 /// Lift a revocation.
 ///
-/// That of an API token also needs the scope `cluster`.
+/// Lifting the revocation of an API token also requires the `cluster` scope.
 #[utoipa::path(delete, path = "/revocations", security(("bearer" = [Keys])), params(RevocationQuery),
     responses((status = 204)))]
 async fn lift(

@@ -32,16 +32,16 @@ pub(super) fn routes() -> Routes {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct SanctionQuery {
-    /// The `next` value of the previous page.
+    /// Pagination cursor: `next` of the previous page.
     after: Option<String>,
     /// Maximum number of users and addresses.
     #[param(value_type = Option<format::Limit>)]
     limit: Option<u16>,
-    /// Only this user, and the addresses that were banned or muted with it.
+    /// Only this user, and the addresses that were banned or muted together with the user.
     user: Option<String>,
 }
 
-/// List the bans and mutes of a room, active or not.
+/// List the bans and mutes of an active or inactive room.
 #[utoipa::path(get, path = "/rooms/{app}/{name}/sanctions", security(("bearer" = [Read])),
     params(SanctionQuery), responses((status = 200, body = view::Sanctions)))]
 async fn sanctions(
@@ -66,7 +66,7 @@ async fn sanctions(
     Ok(Json(view::Sanctions { sanctions, total: all.len() as u64, next }))
 }
 
-/// Get the chat restrictions and keys of a room, active or not.
+/// Get the chat restrictions and state keys of an active or inactive room.
 #[utoipa::path(get, path = "/rooms/{app}/{name}/state", security(("bearer" = [Read])),
     responses((status = 200, body = view::ChatState)))]
 async fn chat_state(

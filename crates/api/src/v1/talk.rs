@@ -74,7 +74,7 @@ enum Moderation {
         /// IP address.
         #[schema(value_type = Option<String>, format = "ipv4")]
         address: Option<IpAddr>,
-        /// Duration, in seconds; until a pardon by default.
+        /// Duration, in seconds; by default until lifted.
         #[schema(value_type = Option<format::Unsigned>)]
         seconds: Option<u64>,
     },
@@ -87,11 +87,11 @@ enum Moderation {
         /// IP address.
         #[schema(value_type = Option<String>, format = "ipv4")]
         address: Option<IpAddr>,
-        /// Duration, in seconds; until a pardon by default.
+        /// Duration, in seconds; by default until lifted.
         #[schema(value_type = Option<format::Unsigned>)]
         seconds: Option<u64>,
     },
-    /// Lift mutes; bans stay.
+    /// Lift mutes; bans remain in effect.
     #[schema(title = "Unmute")]
     Unmute {
         /// User ID.
@@ -101,7 +101,7 @@ enum Moderation {
         #[schema(value_type = Option<String>, format = "ipv4")]
         address: Option<IpAddr>,
     },
-    /// Lift bans; mutes stay.
+    /// Lift bans; mutes remain in effect.
     #[schema(title = "Unban")]
     Unban {
         /// User ID.
@@ -137,7 +137,7 @@ enum Moderation {
     /// Pin a text.
     #[schema(title = "PinText")]
     Pin {
-        /// The text; an empty one removes the pin.
+        /// Text to pin; an empty string removes the pin.
         text: String,
         /// Seconds until it is removed; no limit by default.
         #[schema(value_type = Option<format::U32>)]
@@ -146,9 +146,9 @@ enum Moderation {
     /// Set a key of the room's persistent state.
     #[schema(title = "SetState")]
     Set {
-        /// The key; not `mode` or `pin`.
+        /// Key name; must not be `mode` or `pin`.
         key: String,
-        /// The value; an empty one removes the key.
+        /// Value; an empty string removes the key.
         value: String,
         /// Seconds until it is removed; no limit by default.
         #[schema(value_type = Option<format::U32>)]

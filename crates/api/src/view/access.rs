@@ -33,7 +33,7 @@ pub struct KeyTerms {
     /// Whether the key is valid for one publishing session only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub once: bool,
-    /// Networks that may use the key, such as `203.0.113.0/24`. By default all may.
+    /// Networks that may use the key, such as `203.0.113.0/24`. By default there is no restriction.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<format::Network>, max_items = 16)]
     pub allow: Vec<String>,
@@ -117,15 +117,15 @@ pub struct NewToken {
     #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
     #[schema(value_type = Value)]
     pub profile: String,
-    /// Rights and limits.
+    /// Permissions and limits.
     #[serde(flatten)]
     pub terms: TokenTerms,
 }
 
-/// Rights and limits of a token, and the holder's standing in chat.
+/// Permissions and limits of a token, and the holder's chat attributes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenTerms {
-    /// Rights, in place of those of the role. `watch` includes `live`, `replay` and `download`.
+    /// Permissions that replace those of the role. `watch` includes `live`, `replay` and `download`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<format::Right>>)]
     pub caps: Option<Vec<String>>,
@@ -133,7 +133,7 @@ pub struct TokenTerms {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u16>, minimum = 1, maximum = 65535)]
     pub max_sessions: Option<std::num::NonZeroU16>,
-    /// Whether running playback ends when the token expires.
+    /// Whether active playback sessions end when the token expires.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub end_at_expiry: bool,
     /// Whether the user follows the host, for followers-only chat.
@@ -145,14 +145,14 @@ pub struct TokenTerms {
     pub level: Option<u32>,
 }
 
-/// Whether a room, or all rooms of an application, admit guests.
+/// Whether a room, or all rooms of an application, allow guests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Visibility {
     /// `app/name`, or `app/*` for all rooms of an application.
     #[schema(value_type = format::RoomOrApp)]
     pub room: String,
-    /// True admits guests; false requires a token or a signed URL.
+    /// True allows guests; false requires a token or a signed URL.
     pub public: bool,
 }
 
@@ -252,7 +252,7 @@ pub struct RoomWanted {
     #[serde(default, skip_serializing_if = "String::is_empty", with = "json_text")]
     #[schema(value_type = Value)]
     pub profile: String,
-    /// Rights and limits of the token.
+    /// Permissions and limits of the token.
     #[serde(flatten)]
     pub terms: TokenTerms,
 }
@@ -274,7 +274,7 @@ pub struct RoomOpened {
     /// `push_url` as OBS settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obs: Option<Obs>,
-    /// URL of the stream health page. It contains a token that may publish.
+    /// URL of the stream health page. It contains a token with permission to publish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_url: Option<String>,
     /// Expiry of the publish URLs, in Unix seconds. Absent if they do not expire.
@@ -343,11 +343,11 @@ pub struct Push {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewForbidden {
-    /// Duration, in seconds. Excludes `until_unix_s`.
+    /// Duration, in seconds. Mutually exclusive with `until_unix_s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<format::Positive>)]
     pub seconds: Option<u64>,
-    /// Expiry, in Unix seconds. Excludes `seconds`.
+    /// Expiry, in Unix seconds. Mutually exclusive with `seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<format::Unsigned>)]
     pub until_unix_s: Option<u64>,
@@ -355,7 +355,7 @@ pub struct NewForbidden {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(value_type = format::Reason)]
     pub reason: String,
-    /// Whether to close chat, gifts and history too. By default a closed chat stays closed, and an open one open.
+    /// Whether to also close chat, gifts and history. By default their state is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub close_chat: Option<bool>,
 }

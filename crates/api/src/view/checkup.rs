@@ -12,11 +12,11 @@ use super::MissingNode;
 pub struct Checkup {
     /// The nodes that responded.
     pub nodes: Vec<NodeCheckup>,
-    /// The nodes that did not.
+    /// The nodes that did not respond.
     pub missing: Vec<MissingNode>,
 }
 
-/// A node's report on itself.
+/// The self-check of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct NodeCheckup {
@@ -24,43 +24,43 @@ pub struct NodeCheckup {
     pub node: String,
     /// Reasons why the node is not ready.
     pub not_ready: Vec<String>,
-    /// The warnings of its `/readyz`, except those about open access.
+    /// Warnings from the node's `/readyz`, except those about open access.
     pub warnings: Vec<String>,
     /// Settings that allow access without credentials.
     pub open_access: Vec<String>,
-    /// Its certificates.
+    /// The node's certificates.
     pub certificates: Vec<CertificateExpiry>,
     /// Fingerprints of shared secrets, by key. They are comparable only within one response.
     pub secrets: BTreeMap<String, String>,
-    /// Limit of open files.
+    /// Maximum number of open files.
     pub file_limit: Option<u64>,
-    /// Sum of its configured connection limits.
+    /// Sum of the configured connection limits.
     pub max_connections: u64,
     /// The kernel's limit for the receive buffer of a UDP socket, in bytes.
     pub udp_buffer_bytes: Option<u64>,
     /// Free space on the disk of `node.data`, in bytes.
     pub disk_free_bytes: Option<u64>,
-    /// Time of the last control plane backup that it served since its start.
+    /// Time of the last control plane backup that the node has served since it started, in Unix seconds.
     pub control_backup_unix_s: Option<u64>,
-    /// Time of the last backup of its ledger.
+    /// Time of the last backup of the node's ledger, in Unix seconds.
     pub ledger_backup_unix_s: Option<u64>,
-    /// Address of its RTMP listener.
+    /// Address of the RTMP listener.
     pub rtmp_listen: Option<String>,
-    /// Address of its listener for viewers.
+    /// Address of the HTTP listener for viewers.
     pub http_listen: Option<String>,
-    /// Whether that listener uses TLS.
+    /// Whether the HTTP listener uses TLS.
     pub http_tls: bool,
-    /// Its `http.advertise`.
+    /// Value of `http.advertise`.
     pub http_advertise: Option<String>,
 }
 
 /// The expiry of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CertificateExpiry {
-    /// Its configuration key, such as `cluster.cert` or `http.tls.cert`.
+    /// Configuration key of the certificate, such as `cluster.cert` or `http.tls.cert`.
     pub key: String,
-    /// Time of expiry.
+    /// Expiry, in Unix seconds.
     pub expires_unix_s: u64,
-    /// Whether the node renews it, and reports a fault if it cannot.
+    /// Whether the node renews the certificate automatically, and reports a fault if renewal fails.
     pub automatic: bool,
 }

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 /// The links between nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Links {
-    /// Links, the worst first, up to the requested limit.
+    /// Links, worst first, up to the requested limit.
     pub links: Vec<Link>,
     /// Number of links before the limit is applied.
     pub total: u64,
@@ -60,12 +60,12 @@ pub struct MissingNode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissingReason {
-    /// The control plane counts it as down, so it was not asked.
+    /// The control plane considers the node down, so it was not queried.
     Down,
-    /// The node that serves the API cannot reach it.
+    /// The node is unreachable from the responding node.
     Unreachable,
-    /// Its release does not measure links.
+    /// The node runs an older release that does not measure links.
     OlderRelease,
-    /// The time limit of the call ended first.
+    /// The request timed out before the node responded.
     TimedOut,
 }

@@ -32,7 +32,7 @@ pub struct Recording {
     pub duration_ms: u64,
     /// Stored size, in bytes.
     pub bytes: u64,
-    /// Number of ranges that were broadcast and are not recorded.
+    /// Number of time ranges of the broadcast that are missing from the recording.
     pub gaps: usize,
     /// Whether it is under legal hold.
     pub hold: bool,
@@ -41,33 +41,34 @@ pub struct Recording {
     /// Path of the MP4 file on any edge.
     #[serde(default)]
     pub mp4: String,
-    /// `recording` until its broadcast is over and has been compared with it; `unreadable` if the store cannot read it.
+    /// `recording` until the broadcast has ended and the recording has been checked against it; `unreadable` if it
+    /// cannot be read from the store.
     #[serde(default)]
     #[schema(value_type = format::RecordingState)]
     pub state: String,
-    /// The ranges without media; in a list, the first 20.
+    /// Time ranges without media; list responses include only the first 20.
     #[serde(default)]
     pub missing: Vec<MissingRange>,
-    /// Its title.
+    /// Title.
     #[schema(required)]
     pub title: Option<String>,
-    /// The visibility in force.
+    /// Effective visibility.
     #[serde(default)]
     #[schema(value_type = format::RecordingVisibility)]
     pub visibility: String,
-    /// The visibility that is set for the recording itself.
+    /// Visibility set on the recording itself.
     #[schema(required, value_type = Option<format::RecordingVisibility>)]
     pub own_visibility: Option<String>,
-    /// Time of its legal hold, in Unix milliseconds.
+    /// Time at which the legal hold was placed, in Unix milliseconds.
     #[schema(required)]
     pub hold_unix_ms: Option<u64>,
-    /// Author of its legal hold.
+    /// Who placed the legal hold.
     #[schema(required)]
     pub hold_by: Option<String>,
-    /// Reason of its legal hold.
+    /// Reason for the legal hold.
     #[schema(required)]
     pub hold_reason: Option<String>,
-    /// Time after which retention deletes it, in Unix milliseconds; null under a hold or without a retention.
+    /// Time after which the recording is deleted, in Unix milliseconds; null under a hold or with unlimited retention.
     #[schema(required)]
     pub expires_unix_ms: Option<u64>,
 }
@@ -123,36 +124,37 @@ pub struct MissingRange {
     pub start_unix_ms: u64,
     /// End, in Unix milliseconds.
     pub end_unix_ms: u64,
-    /// `lost`; `off` if recording was switched off; `absent` if no stream arrived.
+    /// `lost`; `off` if recording was disabled; `absent` if no stream was received.
     pub reason: String,
 }
 
-/// A change of a recording. Absent fields keep their value.
+/// Changes to a recording. Omitted fields are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecordingChange {
-    /// The title; empty for none.
+    /// New title; an empty string removes the title.
     #[schema(value_type = Option<format::Title>)]
     pub title: Option<String>,
-    /// The visibility; `inherit` for that of its room.
+    /// New visibility; `inherit` uses the room's setting.
     #[schema(value_type = Option<format::VisibilityChoice>)]
     pub visibility: Option<String>,
-    /// The reason, for the audit trail.
+    /// Reason to record in the audit trail.
     #[schema(value_type = Option<format::Reason>)]
     pub reason: Option<String>,
 }
 
-/// An erasure whose objects are not all gone yet.
+/// A deletion that has not removed all objects yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PendingErasure {
-    /// Versions that the bucket refuses to delete, as under Object Lock; 0 if the deletion is still running.
+    /// Object versions that the bucket refuses to delete, for example under Object Lock; 0 if deletion is in progress.
     pub locked_versions: u64,
 }
 
 /// A page of a recording's chat.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordingChat {
-    /// Each has `at_ms` and `user`, and `text`, `gift` or `event`. `removed` and `erased` mark what only a hold keeps.
+    /// Items with `at_ms`, `user`, and one of `text`, `gift` or `event`. `removed` and `erased` mark items that are
+    /// retained only by a legal hold.
     #[schema(value_type = Vec<Object>)]
     pub messages: Vec<Value>,
     /// Value of `from` for the next page; null on the last page.
@@ -160,38 +162,38 @@ pub struct RecordingChat {
     pub next: Option<u64>,
 }
 
-/// The recordings that a retention would delete or trim.
+/// The recordings that a retention change would delete or trim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExpiringRecordings {
-    /// Their number.
+    /// Number of affected recordings.
     pub recordings: u64,
-    /// Their whole size, in bytes.
+    /// Total size of the affected recordings, in bytes.
     pub bytes: u64,
 }
 
-/// A page of the archive's audit trail.
+/// A page of the recording audit trail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordingAudit {
-    /// Entries, the newest first.
+    /// Entries, newest first.
     pub entries: Vec<RecordingAuditEntry>,
     /// Value of `after` for the next page; null on the last page.
     #[schema(required)]
     pub next: Option<String>,
 }
 
-/// A change of the archive. It is written before the change is made.
+/// An entry in the recording audit trail. It is written before the change is applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordingAuditEntry {
     /// Time, in Unix milliseconds.
     pub at_unix_ms: u64,
     /// `hold`, `release`, `delete`, `expire`, `trim`, `update` or `settings`.
     pub action: String,
-    /// The recording, unless the entry is about settings.
+    /// Broadcast ID of the recording, unless the entry is about settings.
     #[schema(required)]
     pub broadcast: Option<u64>,
-    /// The caller of the API, or `retention`.
+    /// The API client that made the change, or `retention`.
     pub by: String,
-    /// The reason that was given.
+    /// Reason given for the change.
     #[schema(required)]
     pub reason: Option<String>,
     /// The values that were set, or what was removed.
@@ -199,12 +201,12 @@ pub struct RecordingAuditEntry {
     pub detail: Value,
 }
 
-/// The state of the catalog of recordings.
+/// Status of the recording catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordingCatalog {
-    /// Whether it has all recordings. Until then, lists are read from the store.
+    /// Whether the catalog contains all recordings. Until it does, lists are read from the store.
     pub complete: bool,
-    /// Recordings that a running rebuild has visited.
+    /// Number of recordings that a running rebuild has processed.
     #[schema(required)]
     pub visited: Option<u64>,
 }
@@ -225,13 +227,13 @@ pub struct RecordingSettings {
     pub enabled: bool,
     /// Retention, in seconds; 0 keeps recordings indefinitely.
     pub retention_s: u64,
-    /// The visibility of recordings without their own.
+    /// Default visibility of the room's recordings.
     #[serde(default)]
     #[schema(value_type = format::RecordingVisibility)]
     pub visibility: String,
 }
 
-/// A change of a room's recording settings. Absent fields keep their value.
+/// Changes to a room's recording settings. Omitted fields are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecordingSettings {
@@ -240,11 +242,11 @@ pub struct NewRecordingSettings {
     /// Retention, in seconds; 0 keeps recordings indefinitely.
     #[schema(value_type = Option<format::Unsigned>)]
     pub retention_s: Option<u64>,
-    /// The visibility of recordings without their own; `inherit` for that of the app.
+    /// Default visibility of the room's recordings; `inherit` uses the app's setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<format::VisibilityChoice>)]
     pub visibility: Option<String>,
-    /// The reason, for the audit trail.
+    /// Reason to record in the audit trail.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<format::Reason>)]
     pub reason: Option<String>,

@@ -10,19 +10,19 @@ use utoipa::ToSchema;
 pub struct RecordUsage {
     /// Rooms, ordered by name.
     pub rooms: Vec<RoomUsage>,
-    /// Size at which the cluster refuses new records, in bytes.
+    /// Total size at which the cluster rejects new records, in bytes.
     pub limit_bytes: u64,
     /// Value of `after` for the next page; null on the last page.
     #[schema(required)]
     pub next: Option<String>,
 }
 
-/// The space that the records of a room take.
+/// Storage used by the records of a room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomUsage {
     /// Room, as `app/name`.
     pub room: String,
-    /// Size of its records, in bytes.
+    /// Size of the room's records, in bytes.
     pub bytes: u64,
     /// Number of records by kind: `chat`, `recording`, `source`, `target` or `transcoding`.
     pub counts: BTreeMap<String, u32>,
@@ -33,22 +33,22 @@ pub struct RoomUsage {
 pub struct RoomRecords {
     /// Records, ordered by kind and ID.
     pub records: Vec<RoomRecord>,
-    /// Size at which the room refuses new records, in bytes.
+    /// Total size at which the room rejects new records, in bytes.
     pub limit_bytes: u64,
 }
 
-/// A ban, key, switch, target or source of a room, without its value.
+/// A stored ban, key, setting, restream target or pull source of a room, without its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomRecord {
-    /// `chat`, `recording`, `source`, `target` or `transcoding`; a number for a kind of a later release.
+    /// `chat`, `recording`, `source`, `target` or `transcoding`; a number for a kind introduced by a later release.
     pub kind: String,
-    /// ID, unique in its kind.
+    /// ID, unique within its kind.
     pub id: String,
     /// Size, in bytes.
     pub bytes: u64,
-    /// Time at which the record is dropped, in Unix seconds.
+    /// Expiry, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_unix_s: Option<u64>,
-    /// Whether this node can read its value.
+    /// Whether the responding node can decode the record's value.
     pub readable: bool,
 }

@@ -27,7 +27,7 @@ pub struct Sanction {
     /// IP address; null for a user.
     #[schema(required)]
     pub address: Option<String>,
-    /// Its bans and mutes, which end independently.
+    /// Bans and mutes, which expire independently.
     pub penalties: Vec<Penalty>,
 }
 
@@ -36,13 +36,13 @@ pub struct Sanction {
 pub struct Penalty {
     /// `ban` or `mute`.
     pub kind: String,
-    /// End, in milliseconds since 1970; null if it lasts until a pardon.
+    /// Expiry, in Unix milliseconds; null if it lasts until lifted.
     #[schema(required)]
     pub until_unix_ms: Option<u64>,
-    /// Who imposed it: `mod`, `host` or `api`; null if an older release did.
+    /// Who imposed it: `mod`, `host` or `api`; null if it was stored by an older release.
     #[schema(required)]
     pub by: Option<String>,
-    /// For an address, the user that it was imposed with.
+    /// For an address, the user who was sanctioned together with it.
     #[schema(required)]
     pub with_user: Option<String>,
 }
@@ -60,13 +60,13 @@ pub struct ChatState {
 /// A key of a room's persistent state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChatKey {
-    /// The key.
+    /// Key name.
     pub key: String,
-    /// Its value.
+    /// Value.
     pub value: String,
-    /// Its version, which increases with each change.
+    /// Version, which increases with each change.
     pub version: u64,
-    /// End, in milliseconds since 1970; null if it has none.
+    /// Expiry, in Unix milliseconds; null if the key does not expire.
     #[schema(required)]
     pub until_unix_ms: Option<u64>,
     /// Whether the host or the API set it, so that moderators cannot change it.

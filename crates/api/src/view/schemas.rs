@@ -70,7 +70,7 @@ pub struct Counter {
     pub options: BTreeMap<String, u64>,
     /// Number of additions.
     pub entries: u64,
-    /// The least trusted kind of sender that may add.
+    /// Least privileged kind of sender that may add to the counter.
     #[schema(value_type = format::Adder)]
     pub open_to: String,
     /// Whether each user may add only once.

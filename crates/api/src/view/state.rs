@@ -19,15 +19,15 @@ pub struct ClusterConfig {
 pub struct ClusterSetting {
     /// Configuration key.
     pub key: String,
-    /// The cluster's value; null while the nodes' files have never agreed on one.
+    /// Cluster-wide value; null if the nodes' configuration files have never agreed on one.
     #[schema(required)]
     pub value: Option<String>,
-    /// Origin of the value: the nodes' `files`, or an operator who `set` it. Null without a value.
+    /// Source of the value: the nodes' configuration `files`, or `set` by an operator. Null without a value.
     #[schema(required)]
     pub source: Option<String>,
-    /// Whether the value is in force also on nodes whose files have another.
+    /// Whether the value also applies on nodes whose configuration files differ.
     pub overrides: bool,
-    /// Other values in the files of running nodes.
+    /// Differing values in the configuration files of running nodes.
     pub files: Vec<FileValue>,
 }
 
@@ -46,7 +46,7 @@ pub struct FileValue {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewClusterConfig {
-    /// Values by configuration key, written as for `--set`. Other keys keep their values.
+    /// Values by configuration key, in the syntax of `--set`. Other keys are unchanged.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -57,14 +57,14 @@ pub struct Ledger {
     pub id: String,
     /// `sqlite` or `postgres`.
     pub engine: String,
-    /// The node that keeps a SQLite ledger; null with PostgreSQL.
+    /// The node that hosts a SQLite ledger; null with PostgreSQL.
     #[schema(required)]
     pub node: Option<String>,
-    /// Whether gifts, counters and history depend on that one node.
+    /// Whether gifts, counters and history depend on a single node.
     pub single_point_of_failure: bool,
     /// Increases when a task begins and when it ends.
     pub generation: u64,
-    /// The task under way; null if there is none.
+    /// The running task; null if there is none.
     #[schema(required)]
     pub task: Option<LedgerTask>,
     /// Reason why the last task failed; null if it succeeded.
@@ -77,7 +77,7 @@ pub struct Ledger {
 pub struct LedgerTask {
     /// `move`, `restore`, `migrate` or `accept`.
     pub action: String,
-    /// The node that performs it.
+    /// The node that runs the task.
     pub node: String,
 }
 
@@ -85,7 +85,7 @@ pub struct LedgerTask {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LedgerMove {
-    /// Destination. Naming the ledger's own node cancels a running task.
+    /// Destination node. Specify the ledger's current node to cancel a running task.
     #[schema(value_type = format::NodeId)]
     pub node: String,
 }
@@ -94,7 +94,7 @@ pub struct LedgerMove {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LedgerRestore {
-    /// The node that keeps the ledger afterwards. By default its present node if that is up, else the responding node.
+    /// The node to restore the ledger on. By default its current node if that is up, otherwise the responding node.
     #[schema(value_type = Option<format::NodeId>)]
     pub node: Option<String>,
     /// Absolute path of a backup on that node. By default the newest scheduled backup in `record.store`.
@@ -104,39 +104,40 @@ pub struct LedgerRestore {
     pub accept_loss: bool,
 }
 
-/// A request to go on without the lost ledger.
+/// A request to continue without the lost ledger.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LedgerLoss {
-    /// The node whose `events.store` becomes the ledger. By default as for a restore.
+    /// The node whose `events.store` becomes the ledger. The default is the same as for a restore.
     #[schema(value_type = Option<format::NodeId>)]
     pub node: Option<String>,
 }
 
-/// The store of recordings.
+/// The recording store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordingStore {
     /// Store ID.
     pub id: String,
 }
 
-/// State of the upgrade to the responding node's release.
+/// Status of the upgrade to the responding node's release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Upgrade {
     /// Version of the responding node.
     pub version: String,
-    /// Whether the upgrade is finished. Until then the cluster can go back to the previous release.
+    /// Whether the upgrade is finished. Until then the cluster can be rolled back to the previous release.
     pub finished: bool,
     /// Nodes that must run this release before the upgrade can be finished.
     pub older_nodes: Vec<String>,
-    /// Features that wait for the upgrade to be finished.
+    /// Features that remain disabled until the upgrade is finished.
     pub waiting: Vec<String>,
 }
 
-/// A fault of a node that needs an operator.
+/// A node fault that requires operator action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeFault {
-    /// `ledger`, `recordings`, `recorder`, `store`, `backup` or `config`.
+    /// Affected component: `ledger`, `recordings`, `recorder`, `store`, `backup`, `config`, `certificate`, `acme` or
+    /// `address`.
     pub subject: String,
     /// Description and remedy. The wording may change.
     pub detail: String,

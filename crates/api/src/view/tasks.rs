@@ -20,10 +20,10 @@ pub struct Target {
     pub id: String,
     /// URL without the stream key, which is never returned.
     pub url: String,
-    /// The rendition that is pushed in place of the stream itself, as in `720p`.
+    /// Rendition to restream instead of the original stream, such as `720p`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rendition: Option<String>,
-    /// Whether H.265 is sent as codec 12, and not by Enhanced RTMP.
+    /// Whether H.265 is sent with codec ID 12 instead of Enhanced RTMP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hevc_as_codec_12: bool,
     /// Status.
@@ -40,7 +40,7 @@ pub struct TaskStatus {
     /// Cause of the last failure, until the task is live again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// A possible problem of a live task.
+    /// A potential problem with a live task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// Bytes transferred at the room's current home node.
@@ -76,13 +76,13 @@ impl From<node_api::TaskStatus> for TaskStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskState {
-    /// It has nothing to do.
+    /// The task has no stream to process.
     Idle,
-    /// It is starting.
+    /// The task is starting.
     Connecting,
-    /// Media flows.
+    /// The task is transferring media.
     Live,
-    /// It failed and will be tried again.
+    /// The task failed and will be retried.
     Failed,
 }
 
@@ -110,11 +110,11 @@ pub struct NewTarget {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(pattern = "^[!-~]{1,900}$")]
     pub key: Option<String>,
-    /// The rendition that is pushed in place of the stream itself, as in `720p`.
+    /// Rendition to restream instead of the original stream, such as `720p`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(pattern = "^[1-9][0-9]{1,3}p(?:-[2-8])?$")]
     pub rendition: Option<String>,
-    /// Whether H.265 is sent as codec 12, and not by Enhanced RTMP.
+    /// Whether H.265 is sent with codec ID 12 instead of Enhanced RTMP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hevc_as_codec_12: bool,
 }
@@ -152,7 +152,7 @@ pub struct NewTranscoding {
 pub struct Source {
     /// URL without its last segment and query, which are never returned.
     pub url: String,
-    /// Whether the stream is pulled always or only while it has viewers.
+    /// Whether the stream is pulled continuously or only while the room has viewers.
     #[schema(value_type = format::PullMode)]
     pub mode: PullMode,
     /// Status.
@@ -167,7 +167,7 @@ pub struct NewSource {
     /// HTTP-FLV or RTMP URL of the stream.
     #[schema(pattern = "^(?:rtmp|http)s?://[!-~]{1,2000}$")]
     pub url: String,
-    /// Whether to pull always or, by default, only while the room has viewers.
+    /// Whether to pull continuously or, by default, only while the room has viewers.
     #[schema(value_type = Option<format::PullMode>)]
     pub mode: Option<PullMode>,
 }

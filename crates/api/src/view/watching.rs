@@ -35,7 +35,7 @@ pub struct Video {
     /// Bit rate, in bits per second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bitrate_bps: Option<u64>,
-    /// Longest key-frame interval, in milliseconds.
+    /// Longest keyframe interval, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_interval_ms: Option<u32>,
 }
@@ -121,7 +121,7 @@ pub struct Broadcast {
     pub peak_viewers: u64,
     /// Total watch time, in minutes.
     pub watched_minutes: u64,
-    /// The same in seconds.
+    /// Total watch time, in seconds.
     #[serde(default)]
     #[schema(required)]
     pub watched_s: u64,
@@ -136,7 +136,7 @@ pub struct BroadcastTotals {
     pub peak_viewers: u64,
     /// Total watch time, in minutes.
     pub watched_minutes: u64,
-    /// The same in seconds.
+    /// Total watch time, in seconds.
     #[serde(default)]
     #[schema(required)]
     pub watched_s: u64,

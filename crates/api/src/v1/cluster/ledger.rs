@@ -32,7 +32,7 @@ pub(super) fn routes() -> Routes {
     router!("Cluster": ledger_status, move_ledger, restore_ledger, migrate_ledger, accept_ledger_loss, accept_recordings)
 }
 
-/// Get the ledger's identity, place and running task.
+/// Get the ledger's ID, location and running task.
 #[utoipa::path(get, path = "/cluster/ledger", security(("bearer" = [Read])),
     responses((status = 200, body = view::Ledger)))]
 async fn ledger_status(State(state): State<AdminState>) -> ApiResult<Json<view::Ledger>> {
@@ -40,7 +40,7 @@ async fn ledger_status(State(state): State<AdminState>) -> ApiResult<Json<view::
     Ok(Json(ledger_view(&recorded(&facts)?)))
 }
 
-/// Start moving a SQLite ledger to another node. Gifts are refused as unavailable while it is copied.
+/// Start moving a SQLite ledger to another node. Gifts are rejected as unavailable during the copy.
 #[utoipa::path(post, path = "/cluster/ledger/move", security(("bearer" = [Cluster])),
     request_body = view::LedgerMove, responses((status = 202, body = view::Ledger)))]
 async fn move_ledger(
@@ -81,7 +81,7 @@ async fn restore_ledger(
     .await
 }
 
-/// Start copying a SQLite ledger into the PostgreSQL database that `events.store` names on its node.
+/// Start migrating a SQLite ledger to the PostgreSQL database set in `events.store` on the ledger's node.
 #[utoipa::path(post, path = "/cluster/ledger/migrate", security(("bearer" = [Cluster])),
     responses((status = 202, body = view::Ledger)))]
 async fn migrate_ledger(State(state): State<AdminState>) -> ApiResult<Response> {
@@ -97,7 +97,7 @@ async fn migrate_ledger(State(state): State<AdminState>) -> ApiResult<Response> 
     begin(&state, &facts, &record, Task { node, action: Action::Migrate }).await
 }
 
-/// Give up a lost ledger, and go on with a node's `events.store` as it is. Lost orders can pay again.
+/// Abandon a lost ledger and continue with a node's current `events.store`. Lost orders can be redeemed again.
 #[utoipa::path(post, path = "/cluster/ledger/accept-loss", security(("bearer" = [Cluster])),
     request_body = Option<view::LedgerLoss>, responses((status = 202, body = view::Ledger)))]
 async fn accept_ledger_loss(
@@ -113,7 +113,7 @@ async fn accept_ledger_loss(
     begin(&state, &facts, &record, Task { node, action: Action::Accept }).await
 }
 
-/// Make the responding node's `record.store` the cluster's, as it is. Nodes with another store stop using theirs.
+/// Accept the responding node's `record.store` as the cluster's. Nodes with a different store stop using theirs.
 #[utoipa::path(post, path = "/cluster/recordings/accept", security(("bearer" = [Cluster])),
     responses((status = 200, body = view::RecordingStore)))]
 async fn accept_recordings(

@@ -21,7 +21,7 @@ pub(super) fn routes() -> Routes {
     router!("Cluster": cluster_config, set_cluster_config, confirm_cluster_config)
 }
 
-/// List the cluster-wide settings, and the nodes whose configuration has other values.
+/// List the cluster-wide settings, and the nodes whose configuration differs from them.
 #[utoipa::path(get, path = "/cluster/config", security(("bearer" = [Read])),
     responses((status = 200, body = view::ClusterConfig)))]
 async fn cluster_config(State(state): State<AdminState>) -> ApiResult<Json<view::ClusterConfig>> {

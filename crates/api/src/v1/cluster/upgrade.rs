@@ -28,7 +28,7 @@ pub(super) fn routes() -> Routes {
     router!("Cluster": upgrade_status, finish_upgrade)
 }
 
-/// Get the state of the upgrade to this release.
+/// Get the status of the upgrade to this release.
 #[utoipa::path(get, path = "/cluster/upgrade", security(("bearer" = [Read])),
     responses((status = 200, body = view::Upgrade)))]
 async fn upgrade_status(State(state): State<AdminState>) -> ApiResult<Json<view::Upgrade>> {
@@ -40,7 +40,7 @@ async fn upgrade_status(State(state): State<AdminState>) -> ApiResult<Json<view:
     Ok(Json(upgrade_view(&facts, &status.nodes)))
 }
 
-/// Finish the upgrade. Nodes of older releases are refused afterwards; this cannot be undone.
+/// Finish the upgrade. Nodes of older releases are rejected afterwards; this cannot be undone.
 #[utoipa::path(post, path = "/cluster/upgrade/finish", security(("bearer" = [Cluster])),
     responses((status = 200, body = view::Upgrade)))]
 async fn finish_upgrade(State(state): State<AdminState>) -> ApiResult<Json<view::Upgrade>> {

@@ -27,20 +27,20 @@ pub(super) fn routes() -> Routes {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct AuditQuery {
-    /// The room; without one, the changes of cluster-wide settings are listed.
+    /// Room name. If omitted, changes to the cluster-wide settings are listed.
     #[param(value_type = Option<format::RoomName>)]
     room: Option<String>,
     /// Only entries of this recording.
     #[param(value_type = Option<format::BroadcastId>)]
     broadcast: Option<u64>,
-    /// The `next` of the previous page.
+    /// Pagination cursor: `next` of the previous page.
     after: Option<String>,
     /// Maximum number of items.
     #[param(value_type = Option<format::Limit>)]
     limit: Option<u16>,
 }
 
-/// List holds, deletions and changes of settings, the newest first. They never expire.
+/// List the audit trail of holds, deletions and settings changes, newest first. Entries never expire.
 #[utoipa::path(get, path = "/recordings/audit", security(("bearer" = [Read])), params(AuditQuery),
     responses((status = 200, body = view::RecordingAudit)))]
 async fn recording_audit(
@@ -74,7 +74,7 @@ async fn recording_audit(
     Ok(Json(view::RecordingAudit { entries: found.into_iter().map(entry).collect(), next }))
 }
 
-/// Get the state of the catalog of recordings.
+/// Get the status of the recording catalog.
 #[utoipa::path(get, path = "/recordings/catalog", security(("bearer" = [Read])),
     responses((status = 200, body = view::RecordingCatalog)))]
 async fn recording_catalog(
@@ -83,7 +83,7 @@ async fn recording_catalog(
     catalog_view(library(&state)?).await
 }
 
-/// Rebuild the catalog of recordings from the store. A recorder does it in the background.
+/// Rebuild the recording catalog from the store. The rebuild runs in the background on a recorder.
 #[utoipa::path(post, path = "/recordings/catalog/rebuild", security(("bearer" = [Cluster])),
     request_body = Option<view::NewRecordingCatalog>, responses((status = 200, body = view::RecordingCatalog)))]
 async fn reindex_recordings(

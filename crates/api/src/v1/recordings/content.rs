@@ -32,7 +32,7 @@ pub(super) fn routes() -> Routes {
     router!("Recordings": recording_file, recording_chat, recording_cover, clip)
 }
 
-/// A span of a recording, and one of its files.
+/// Selects a time range of a recording, and one of its files.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -43,7 +43,7 @@ struct FileQuery {
     /// End, in Unix milliseconds.
     #[param(value_type = Option<format::Unsigned>)]
     to: Option<u64>,
-    /// The file, counted from 1. The header `Tidewater-Files` has their number.
+    /// File number, starting at 1. The `Tidewater-Files` response header contains the number of files.
     #[param(value_type = Option<format::Positive>)]
     file: Option<u64>,
 }
@@ -69,17 +69,17 @@ async fn recording_file(
         .map(Body::from_stream))
 }
 
-/// The start of a page of chat.
+/// Pagination of a recording's chat.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct ChatQuery {
-    /// The `next` of the previous page, or a time in Unix milliseconds.
+    /// Pagination cursor (`next` of the previous page), or a time in Unix milliseconds.
     #[param(value_type = Option<format::Unsigned>)]
     from: Option<u64>,
 }
 
-/// List the chat, gifts and application events of a recording, including those that only a legal hold keeps.
+/// List the chat, gifts and application events of a recording, including those retained only by a legal hold.
 #[utoipa::path(get, path = "/rooms/{app}/{name}/recordings/{broadcast}/chat", security(("bearer" = [Rooms])),
     params(("broadcast" = format::BroadcastId, Path), ChatQuery), responses((status = 200, body = view::RecordingChat)))]
 async fn recording_chat(
@@ -97,7 +97,7 @@ async fn recording_chat(
     }))
 }
 
-/// Get the cover of a recording.
+/// Get the cover image of a recording.
 #[utoipa::path(get, path = "/rooms/{app}/{name}/recordings/{broadcast}/cover", security(("bearer" = [Read])),
     params(("broadcast" = format::BroadcastId, Path)), responses((status = 200, content_type = "image/jpeg")))]
 async fn recording_cover(

@@ -76,7 +76,7 @@ async fn set(
     show_settings(State(state), Path((app, name))).await
 }
 
-/// Reset a room's switch and retention to the configured defaults. Its visibility stays.
+/// Reset a room's `enabled` and retention settings to the configured defaults. Its visibility is unchanged.
 #[utoipa::path(delete, path = "/rooms/{app}/{name}/recording", security(("bearer" = [Rooms])),
     responses((status = 204)))]
 async fn reset(
@@ -90,23 +90,23 @@ async fn reset(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A retention to try. What is left out is as it is now.
+/// A retention change to preview. Omitted settings keep their current values.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct PreviewQuery {
-    /// The room whose own retention is tried; without one, the cluster's rules are.
+    /// The room whose retention to preview. If omitted, the cluster-wide rules are previewed.
     #[param(value_type = Option<format::RoomName>)]
     room: Option<String>,
-    /// The room's retention, in seconds; without a room, `record.retention`. For a room, the default is its app's.
+    /// Retention of the room, in seconds; by default that of its app. Without a room, the value of `record.retention`.
     #[param(value_type = Option<format::Unsigned>)]
     retention_s: Option<u64>,
-    /// The value of `record.app_retention`, as in `shop=90d,live=7d`.
+    /// Value of `record.app_retention`, such as `shop=90d,live=7d`.
     #[param(value_type = Option<format::AppRetention>)]
     app_retention: Option<String>,
 }
 
-/// Count the recordings that a retention would delete now, as a whole or in part.
+/// Count the recordings that a retention change would delete or trim now.
 #[utoipa::path(get, path = "/recordings/expiring", security(("bearer" = [Read])), params(PreviewQuery),
     responses((status = 200, body = view::ExpiringRecordings)))]
 async fn preview_retention(
