@@ -88,10 +88,14 @@ enum Command {
     /// Run ffmpeg in a sandbox (internal child process of a node)
     #[command(name = ::transcode::sandbox::COMMAND, hide = true)]
     RunConfined {
+        /// Do not restrict file access with Landlock
         #[arg(long)]
         allow_files: bool,
+        /// Memory limit, in bytes
         memory_bytes: u64,
+        /// Program to run
         program: String,
+        /// Arguments of the program
         args: Vec<std::ffi::OsString>,
     },
     /// Create, rotate and revoke publish keys

@@ -30,12 +30,12 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Replace a publish key with a new one that has the same restrictions
+    /// Replace a publish key with a new one that has the same restrictions, except that it is never single-use
     Rotate {
         /// ID of the key to replace, as shown by `key list`
         #[arg(value_parser = key_id)]
         id: KeyId,
-        /// Time for which the old key remains valid, such as 10m; by default, it becomes invalid immediately
+        /// Time for which the old key remains valid, such as 10m, up to 30d; by default, it is revoked immediately
         #[arg(long, value_name = "TIME", value_parser = super::token::lifetime)]
         overlap: Option<Duration>,
         #[command(flatten)]

@@ -66,7 +66,7 @@ pub(super) enum Command {
     Export(export::Export),
     /// Show or change a room's recording settings: whether it is recorded, visibility and retention
     Settings(Settings),
-    /// Show the audit log of holds, deletions and settings changes, newest first
+    /// Show the audit trail of holds, deletions and settings changes, newest first
     Audit {
         /// Room name, as app/name; if omitted, show changes to the cluster-wide settings
         #[arg(value_parser = RoomId::parse)]
@@ -123,7 +123,7 @@ pub(super) struct One {
 
 #[derive(Debug, Args)]
 pub(super) struct Why {
-    /// Reason to record in the audit log
+    /// Reason to record in the audit trail
     #[arg(long)]
     reason: Option<String>,
 }

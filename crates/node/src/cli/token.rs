@@ -45,7 +45,7 @@ pub(super) enum Command {
     },
     /// Create a scoped token for an API client
     Admin {
-        /// Name of the client, for the audit log
+        /// Name of the client in audit events
         name: String,
         /// Scope to grant: read, rooms, keys, moderate or cluster; may be repeated
         #[arg(long = "scope", required = true)]

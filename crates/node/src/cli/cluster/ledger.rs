@@ -49,7 +49,7 @@ pub(in crate::cli) enum Command {
         /// Use the newest scheduled backup in record.store
         #[arg(long, conflicts_with = "file")]
         from_store: bool,
-        /// Restore the backup even if it lacks acknowledged gifts; their orders can then be spent again
+        /// Restore the backup even if it lacks acknowledged gifts; their orders can then be redeemed again
         #[arg(long)]
         accept_loss: bool,
         /// Node to restore the ledger on; by default, the ledger's current node if it is up, otherwise this node
