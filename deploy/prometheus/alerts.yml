@@ -235,7 +235,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterslowcontroldisk
-          summary: "The p99 write latency of the control store on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          summary: "Control store p99 write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           action: "Room placement waits for this disk. Move node.data to a faster disk."
 
   - name: tidewater-media
@@ -520,7 +520,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           runbook_url: https://example.org/tidewater/docs/runbook.md#tidewatermediamissing
-          summary: "{{ $labels.instance }} is missing media that its playlists list: {{ $value | humanize }} requests per second."
+          summary: "{{ $labels.instance }} is missing media segments or parts: {{ $value | humanize }} requests per second."
           action: "Check packet loss between this edge and the rooms' homes, and the homes' CPU."
 
   - name: tidewater-transcoding

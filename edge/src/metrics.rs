@@ -65,7 +65,9 @@ const WAKE_BUCKETS: &[f64] =
 fn errors(registry: &Registry) -> Result<[[IntCounter; 2]; 7], prometheus::Error> {
     let errors = registry.counters(
         "tidewater_edge_http_errors_total",
-        "Responses with a 5xx status. 500 is an internal error; 503 is temporary and has Retry-After.", &["kind", "status"])?;
+        "Responses with a 5xx status. 500 is an internal error; 503 is temporary and has Retry-After.",
+        &["kind", "status"],
+    )?;
     let of_kind = |kind: RequestKind| {
         ["500", "503"].map(|status| errors.with_label_values(&[kind.label(), status]))
     };

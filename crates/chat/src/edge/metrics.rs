@@ -194,10 +194,14 @@ impl Metrics {
                 "Time from a tick until one task has written it to all its members.", LAG_BUCKETS)?,
             answer_seconds: registry.histogram(
                 "tidewater_room_answer_seconds",
-                "Time from a member's message on this edge to the home's response, which follows the item.", LAG_BUCKETS)?,
+                "Time from a member's message on this edge to the home's response, which follows the item.",
+                LAG_BUCKETS,
+            )?,
             delivery_seconds: registry.histogram(
                 "tidewater_room_delivery_seconds",
-                "Time from a member's message on this edge, through the home, to the tick that delivers it here.", LAG_BUCKETS)?,
+                "Time from a member's message on this edge, through the home, to the tick that delivers it here.",
+                LAG_BUCKETS,
+            )?,
         })
     }
 
