@@ -109,6 +109,15 @@ groups:
           summary: "The configuration of {{ $labels.instance }} differs from the cluster-wide settings."
           action: "Run `tidewater cluster config diff`, then correct the file or set the cluster-wide value."
 
+      - alert: TidewaterReloadFailed
+        expr: tidewater_cluster_fault{subject="reload"} == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterreloadfailed
+          summary: "{{ $labels.instance }} could not reload its configuration."
+          action: "Run `tidewater cluster status` for the cause. Correct it before the node restarts."
+
       - alert: TidewaterBackupFailing
         expr: tidewater_cluster_fault{subject="backup"} == 1
         for: 15m

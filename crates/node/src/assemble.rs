@@ -22,6 +22,8 @@ mod settings;
 mod stores;
 mod transcode_role;
 
+pub(crate) use self::settings::RELOAD_FAULT;
+
 use std::{
     collections::BTreeSet,
     fs::{File, TryLockError},

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::{self, AdminState, open_access_warning},
-    assemble::{Node, Plan, STOP_MARGIN},
+    assemble::{Node, Plan, RELOAD_FAULT, STOP_MARGIN},
     config::{Config, Role, Sources, types::host_port},
     disk,
     facts::Facts,
@@ -30,8 +30,6 @@ use crate::{
 
 /// Longest time for which systemd waits for readiness: a node may need others that have not started yet.
 const READY_WAIT: Duration = Duration::from_secs(10);
-/// Subject of the fault of a configuration that could not be reloaded.
-pub(crate) const RELOAD_FAULT: &str = "reload";
 /// Interval at which the files of secrets are checked for changes.
 const SECRETS_POLL: Duration = Duration::from_secs(1);
 

@@ -136,8 +136,8 @@ pub struct Upgrade {
 /// A node fault that requires operator action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeFault {
-    /// Affected component: `ledger`, `recordings`, `recorder`, `store`, `backup`, `config`, `certificate`, `acme` or
-    /// `address`.
+    /// Affected component: `ledger`, `recordings`, `recorder`, `store`, `backup`, `config`, `certificate`, `acme`,
+    /// `address` or `reload`.
     pub subject: String,
     /// Description and remedy. The wording may change.
     pub detail: String,

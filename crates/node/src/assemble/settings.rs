@@ -13,9 +13,12 @@ use crate::config::Config;
 
 /// Subject of the faults of settings.
 const NAME: &str = "config";
+/// Subject of the fault of a configuration that could not be reloaded.
+pub(crate) const RELOAD_FAULT: &str = "reload";
 /// Subjects of all faults; the labels of their metric.
-const SUBJECTS: [&str; 9] = [
+const SUBJECTS: [&str; 10] = [
     NAME,
+    RELOAD_FAULT,
     super::address::NAME,
     credentials::acme::NAME,
     credentials::renewal::NAME,

@@ -124,7 +124,7 @@ fn of_node(node: &Node) -> Vec<Finding> {
             "certificate" => {
                 (Check::Certificates, "see \"Node certificates\" in docs/production.md")
             }
-            "address" | "config" | crate::run::RELOAD_FAULT => {
+            "address" | "config" | crate::assemble::RELOAD_FAULT => {
                 (Check::Settings, "see \"Cluster state\" in docs/runbook.md")
             }
             subject if subject == ledger::backups::NAME => {
