@@ -12,6 +12,7 @@ tests:
       - { series: 'tidewater_cluster_fault{instance="o1",subject="ledger"}', values: "1x20" }
       - { series: 'tidewater_cluster_fault{instance="o1",subject="recordings"}', values: "0x20" }
       - { series: 'tidewater_cluster_fault{instance="o2",subject="backup"}', values: "1x20" }
+      - { series: 'tidewater_cluster_fault{instance="o3",subject="reload"}', values: "1x20" }
       - { series: 'tidewater_cluster_config_differences{instance="e1"}', values: "2x20" }
       # A rolling change of all files.
       - { series: 'tidewater_cluster_config_differences{instance="e2"}', values: "1x10 0x10" }
@@ -20,8 +21,9 @@ tests:
         eval_time: 2m
         exp_samples:
           - { labels: 'ALERTS{alertname="TidewaterStoreRefused",alertstate="firing",instance="o1",severity="page",subject="ledger"}', value: 1 }
-      - expr: ALERTS{alertname=~"Tidewater(ConfigDiffers|BackupFailing)",alertstate="firing"}
+      - expr: ALERTS{alertname=~"Tidewater(ConfigDiffers|BackupFailing|ReloadFailed)",alertstate="firing"}
         eval_time: 16m
         exp_samples:
           - { labels: 'ALERTS{alertname="TidewaterConfigDiffers",alertstate="firing",instance="e1",severity="ticket"}', value: 1 }
           - { labels: 'ALERTS{alertname="TidewaterBackupFailing",alertstate="firing",instance="o2",severity="ticket",subject="backup"}', value: 1 }
+          - { labels: 'ALERTS{alertname="TidewaterReloadFailed",alertstate="firing",instance="o3",severity="ticket",subject="reload"}', value: 1 }
