@@ -15,14 +15,14 @@ use media::fmp4;
 use media::frame::Frame;
 use media::manifest::{Config, PartNumber, TrackTimes};
 use media::track::{Track, TrackId};
-use tokio::time::{Instant, sleep_until};
-use wire::transcode::{self as message, AUDIO_SINCE, MAX_FRAME_BYTES, Reply};
+use tokio::time::Instant;
+use wire::transcode::{self as message, AUDIO_SINCE};
 use wire::{Peer, Receiver, RoomId, Sender, StreamKind};
 
 use self::clock::Clock;
 pub use self::format::AudioFormat;
 use crate::Error;
-use crate::job::{TIMEOUT, write_input};
+use crate::exchange::{TIMEOUT, accepted, read_output, write_input};
 
 /// Frames that ffmpeg may keep without any output.
 const MAX_BUFFERED_FRAMES: u32 = 25;
@@ -68,9 +68,7 @@ impl AudioJob {
         let (mut sender, mut receiver) = peer.open_bi(StreamKind::ConvertAudio).await?;
         sender.set_timeout(TIMEOUT);
         sender.write_message(&message::AudioJob { room: room.clone(), is_flv, kbps }).await?;
-        if let Reply::Failed(why) = receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await? {
-            return Err(Error::Transcoder(why));
-        }
+        accepted(&mut receiver).await?;
         let config = Config { id: 1, tracks: vec![source] };
         sender.carry_source();
         sender.write_frame(if is_flv { FLV_HEADER.into() } else { fmp4::init(&config)? }).await?;
@@ -132,18 +130,7 @@ impl AudioJob {
                     return Ok((timestamp_ms, payload));
                 }
             }
-            let deadline = self.deadline;
-            tokio::select! {
-                biased;
-                reply = self.receiver.read_message(MAX_FRAME_BYTES) => match reply? {
-                    Some(Reply::Output(bytes)) => self.output.push(&bytes),
-                    Some(Reply::Failed(why)) => return Err(Error::Transcoder(why)),
-                    Some(Reply::Accepted) | None => return Err(wire::Error::StreamClosed.into()),
-                },
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                    return Err(Error::Behind);
-                }
-            }
+            read_output(&mut self.receiver, &mut self.output, self.deadline).await?;
         }
     }
 }

@@ -2,9 +2,6 @@
 //!
 //! Reads the feed as a viewer does, so a transcoder cannot hold up the source. Dropping the job ends its process.
 
-use std::time::Duration;
-
-use bytes::Bytes;
 use media::codec::avc;
 use media::codec::nal::NalCodec;
 use media::feed::{self, Cursor, Feed, Read};
@@ -16,16 +13,14 @@ use media::manifest::{Config, PartNumber, TrackTimes};
 use media::rendition::{Transcoded, timeline_stamp};
 use media::segmenter::Sample;
 use media::track::{Track, TrackId};
-use tokio::time::{Instant, sleep_until};
-use wire::transcode::{self as message, MAX_FRAME_BYTES, PREROLL_SINCE, Preroll, Reply};
+use tokio::time::Instant;
+use wire::transcode::{self as message, PREROLL_SINCE, Preroll};
 use wire::{Peer, Receiver, Sender, StreamKind};
 
+use crate::exchange::{TIMEOUT, accepted, read_output, write_input};
 use crate::input::Input;
 use crate::pending::Pending;
 use crate::{Error, Start};
-
-/// Time for a transcoder to accept a job, and to take more bytes of it.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Frames that are sent before the output is read again.
 const READ_FRAMES: usize = 16;
@@ -75,9 +70,7 @@ impl Job {
             let frames = start.map_or(0, |start| start.preroll_frames);
             sender.write_message(&Preroll { frames }).await?;
         }
-        if let Reply::Failed(why) = receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await? {
-            return Err(Error::Transcoder(why));
-        }
+        accepted(&mut receiver).await?;
         let config = Config { id: 1, tracks: vec![source] };
         sender.carry_source();
         sender.write_frame(fmp4::init(&config)?).await?;
@@ -136,14 +129,7 @@ impl Job {
             let deadline = self.pending.deadline();
             tokio::select! {
                 biased;
-                reply = self.receiver.read_message(MAX_FRAME_BYTES) => match reply? {
-                    Some(Reply::Output(bytes)) => self.output.push(&bytes),
-                    Some(Reply::Failed(why)) => return Err(Error::Transcoder(why)),
-                    Some(Reply::Accepted) | None => return Err(wire::Error::StreamClosed.into()),
-                },
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                    return Err(Error::Behind);
-                }
+                read = read_output(&mut self.receiver, &mut self.output, deadline) => read?,
                 _ = activity.changed() => {}
             }
         }
@@ -191,13 +177,5 @@ impl Job {
             }
             _ => None,
         })
-    }
-}
-
-/// Sends input for ffmpeg. A reset is no error here: its reason follows in the other direction.
-pub(crate) async fn write_input(sender: &mut Sender, bytes: Bytes) -> Result<(), Error> {
-    match sender.write_frame(bytes).await {
-        Err(wire::Error::Reset { .. }) => Ok(()),
-        written => Ok(written?),
     }
 }

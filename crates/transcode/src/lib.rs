@@ -11,6 +11,7 @@
 
 mod audio;
 mod error;
+mod exchange;
 mod ffmpeg;
 mod input;
 mod job;
