@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use testkit::process::Tidewater;
 use testkit::publisher::{Clip, Publisher};
 use testkit::{PATIENCE, eventually, flv, hls, http, tool};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio_util::io::InspectReader;
 
 use crate::fixtures::crowd::{keep_pushing, settle_at};
 use crate::fixtures::places::lay_out;
@@ -310,6 +313,20 @@ async fn first_viewer_of_h265_starts_one_h264_rendition() -> Result<()> {
     node.kill().await
 }
 
+/// Relays one connection to `server`. Returns its own address, and what the client has sent.
+async fn tap(server: SocketAddr) -> Result<(SocketAddr, watch::Receiver<Vec<u8>>)> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let (address, (record, sent)) = (listener.local_addr()?, watch::channel(Vec::new()));
+    tokio::spawn(async move {
+        let (reader, writer) = listener.accept().await?.0.into_split();
+        let reader =
+            InspectReader::new(reader, |bytes| record.send_modify(|all| all.extend(bytes)));
+        let mut server = TcpStream::connect(server).await?;
+        tokio::io::copy_bidirectional(&mut tokio::io::join(reader, writer), &mut server).await
+    });
+    Ok((address, sent))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn targets_take_a_rendition_or_are_warned_of_h265() -> Result<()> {
     let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
@@ -319,13 +336,15 @@ async fn targets_take_a_rendition_or_are_warned_of_h265() -> Result<()> {
         Tidewater::dev(other.path(), &[])
     )?;
     let path = |id| format!("/api/v1/rooms/live/c/targets/{id}");
+    let (tapped, sent) = tap(there.rtmp).await?;
     for (id, mut target, status) in [
         ("source", json!({"hevc_as_codec_12": true}), 200),
         ("low", json!({"rendition": "480p"}), 200),
         ("missing", json!({"rendition": "1080p"}), 200),
         ("wrong", json!({"rendition": "audio"}), 422),
     ] {
-        target["url"] = format!("rtmp://{}/live/{id}", there.rtmp).into();
+        let server = if id == "source" { tapped } else { there.rtmp };
+        target["url"] = format!("rtmp://{server}/live/{id}").into();
         ensure!(http::put(here.admin, &path(id), &target).await?.status == status, "{id}");
     }
     let pushing =
@@ -340,6 +359,8 @@ async fn targets_take_a_rendition_or_are_warned_of_h265() -> Result<()> {
         let is_warned = target["warning"].as_str().is_some_and(|text| text.contains("H.265"));
         ensure!(is_warned == (id == "source") && target["reason"].is_null(), "{target}");
     }
+    // A key frame of codec 12 that holds a sequence header of version 1.
+    ensure!(sent.borrow().array_windows().any(|bytes| bytes == b"\x1c\0\0\0\0\x01"));
     http::json_when(here.admin, &path("missing"), |it| {
         it["reason"].as_str().is_some_and(|why| why.starts_with("the room has no rendition 1080p"))
     })
