@@ -221,7 +221,7 @@ pub enum IdError {
         limit: usize,
     },
     /// A character is not one of the allowed ones.
-    #[error("{what} contains {found:?}; allowed are {allowed}")]
+    #[error("{what} contains {found:?}; allowed characters are {allowed}")]
     BadCharacter {
         /// The id or its part.
         what: &'static str,
@@ -253,13 +253,13 @@ pub enum IdError {
         what: &'static str,
     },
     /// The app is the name of an HTTP route.
-    #[error("app {app:?} is reserved; reserved are {}", RESERVED_APPS.join(" "))]
+    #[error("app {app:?} is reserved; the reserved names are {}", RESERVED_APPS.join(" "))]
     ReservedApp {
         /// The app.
         app: String,
     },
     /// A room without a slash.
-    #[error("room has no \"/\"; a room is app/name, as in live/demo")]
+    #[error("room has no \"/\"; expected app/name, such as live/demo")]
     NoSlash,
     /// A cluster id is not 40 hexadecimal digits.
     #[error("cluster id is not 40 hexadecimal digits")]
@@ -468,14 +468,14 @@ mod tests {
     fn invalid_room_names_the_problem() {
         let long = "a".repeat(65);
         let cases = [
-            ("demo", "room has no \"/\"; a room is app/name, as in live/demo"),
+            ("demo", "room has no \"/\"; expected app/name, such as live/demo"),
             ("/demo", "app is empty"),
             ("live/", "room name is empty"),
-            ("live/a/b", "room name contains '/'; allowed are A-Z a-z 0-9 . _ -"),
+            ("live/a/b", "room name contains '/'; allowed characters are A-Z a-z 0-9 . _ -"),
             ("live/.a", "room name starts with '.'; it must start with a letter or digit"),
             ("_live/a", "app starts with '_'; it must start with a letter or digit"),
-            ("live/a\n", "room name contains '\\n'; allowed are A-Z a-z 0-9 . _ -"),
-            ("live/é", "room name contains 'é'; allowed are A-Z a-z 0-9 . _ -"),
+            ("live/a\n", "room name contains '\\n'; allowed characters are A-Z a-z 0-9 . _ -"),
+            ("live/é", "room name contains 'é'; allowed characters are A-Z a-z 0-9 . _ -"),
             ("live/a.m3u8", "room name must not end in \".m3u8\""),
             ("a.flv/a", "app must not end in \".flv\""),
         ];

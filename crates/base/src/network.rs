@@ -38,7 +38,11 @@ impl FromStr for Network {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no network; write 203.0.113.0/24 or an address");
+        let wrong = || {
+            format!(
+                "{text:?} is not a network; expected an address or a CIDR range such as 203.0.113.0/24"
+            )
+        };
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) => (address, Some(prefix.parse::<u8>().map_err(|_| wrong())?)),
             None => (text, None),

@@ -83,7 +83,8 @@ impl Refusal {
     /// Another encoder is sending media to the room.
     #[must_use]
     pub fn busy(room: &RoomId) -> Self {
-        let description = format!("{room} is being published by another encoder; stop that one");
+        let description =
+            format!("{room} is being published by another encoder; stop that encoder first");
         Self::new(Reason::Busy, description)
     }
 
@@ -91,7 +92,8 @@ impl Refusal {
     #[must_use]
     pub fn outranked(room: &RoomId) -> Self {
         let description = format!(
-            "an encoder with a newer key has taken over {room}; push again when its stream is over"
+            "an encoder with a newer key has taken over {room}; publish again after its stream \
+             has ended"
         );
         Self::new(Reason::Busy, description)
     }
@@ -123,6 +125,6 @@ impl Refusal {
     /// The node is shutting down; the encoder should connect again.
     #[must_use]
     pub fn shutting_down() -> Self {
-        Self::new(Reason::ShuttingDown, "the server is shutting down; connect again")
+        Self::new(Reason::ShuttingDown, "the server is shutting down; reconnect")
     }
 }

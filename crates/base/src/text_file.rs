@@ -9,10 +9,10 @@ use std::borrow::Cow;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
     /// It has no byte order mark and is not UTF-8.
-    #[error("it is not UTF-8 (byte {0} fits no character); save it as UTF-8")]
+    #[error("it is not UTF-8 (invalid byte at {0}); save it as UTF-8")]
     NotUtf8(usize),
     /// Its byte order mark names UTF-16, and it is not that.
-    #[error("it begins as UTF-16 and is not; save it as UTF-8")]
+    #[error("it starts as UTF-16 but is not valid UTF-16; save it as UTF-8")]
     NotUtf16,
 }
 

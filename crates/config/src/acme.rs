@@ -22,8 +22,8 @@ impl FromStr for Domain {
         match Host::try_from(name.clone()) {
             Ok(_) if is_name && name.len() <= 253 => Ok(Self(name)),
             _ => Err(format!(
-                "{text:?}; a domain is an ASCII (Punycode) DNS name such as live.example.org, without scheme, port or \
-                 wildcard"
+                "{text:?}; expected an ASCII (Punycode) DNS name such as live.example.org, \
+                 without scheme, port or wildcard"
             )),
         }
     }

@@ -140,7 +140,7 @@ impl FromStr for ControlNode {
     type Err = String;
 
     fn from_str(entry: &str) -> Result<Self, String> {
-        let wrong = || format!("{entry:?}; write id@host:port, as in o1@10.0.0.1:7400");
+        let wrong = || format!("{entry:?}; expected id@host:port, such as o1@10.0.0.1:7400");
         let (id, address) = entry.split_once('@').ok_or_else(wrong)?;
         let id = NodeId::new(id).map_err(|error| format!("{entry:?}: {error}"))?;
         host_port(address).map_err(|_| wrong())?;
@@ -159,7 +159,7 @@ impl FromStr for Distance {
     type Err = String;
 
     fn from_str(entry: &str) -> Result<Self, String> {
-        let wrong = || format!("{entry:?}; write region/region=number, as in eu/us=80");
+        let wrong = || format!("{entry:?}; expected region/region=number, such as eu/us=80");
         let (pair, distance) = entry.split_once('=').ok_or_else(wrong)?;
         let (one, other) = pair.split_once('/').ok_or_else(wrong)?;
         let region = |name: &str| Region::new(name.trim()).map_err(|e| format!("{entry:?}: {e}"));
@@ -188,7 +188,7 @@ impl FromStr for HookEvent {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        hooks::Kind::by_name(name).map(Self).ok_or(format!("{name:?}, which is no event"))
+        hooks::Kind::by_name(name).map(Self).ok_or(format!("{name:?}, which is not a known event"))
     }
 }
 

@@ -217,7 +217,7 @@ impl Layers {
         let text = text.trim();
         if text.contains(['\n', '\r']) {
             return Err(format!(
-                "has several lines: {}; it must hold the secret alone",
+                "has several lines: {}; it must contain only the secret",
                 path.display()
             ));
         }

@@ -11,7 +11,8 @@ use crate::Tls;
 #[must_use]
 pub fn in_use(key: &str, listen: &impl Display) -> String {
     format!(
-        "{key}: cannot start on {listen} (another address: --set {key}=ADDRESS:PORT, port 0 picks a free one)"
+        "{key}: cannot start on {listen} (to use another address, pass --set {key}=ADDRESS:PORT; \
+         port 0 selects a free port)"
     )
 }
 

@@ -140,7 +140,10 @@ impl Config {
         };
         read().map(Some).map_err(|error| {
             let remedy = "ffmpeg -i PICTURE -frames:v 1 -vf scale=-2:720 -pix_fmt yuv420p -c:v libx264 slate.flv";
-            self.problem("room.slate", format!("{}: {error}; make the file with {remedy}", path.display()))
+            self.problem(
+                "room.slate",
+                format!("{}: {error}; create the file with {remedy}", path.display()),
+            )
         })
     }
 
@@ -195,7 +198,8 @@ impl Config {
                     && (one == two || one.is_unspecified() || two.is_unspecified())
             };
             if let Some((other, _)) = taken.iter().find(is_same) {
-                let what = format!("is {listen}, a port that {other} has; give it another");
+                let what =
+                    format!("is {listen}, but {other} already uses that port; choose another");
                 found.push(self.problem(key, what));
             }
             taken.push((key, listen));
@@ -214,7 +218,7 @@ impl Config {
         let (one, other) = (resolve(advertise).ok()?, resolve(&listed.address).ok()?);
         let is_same = one.iter().any(|address: &SocketAddr| other.contains(address));
         let what =
-            format!("is {}, but cluster.control has {id} at {}", **advertise, listed.address);
+            format!("is {}, but cluster.control lists {id} at {}", **advertise, listed.address);
         (!is_same).then(|| self.problem("cluster.advertise", what))
     }
 }

@@ -106,7 +106,7 @@ impl FromStr for AppRetention {
     type Err = String;
 
     fn from_str(entry: &str) -> Result<Self, String> {
-        let wrong = || format!("{entry:?}; write app=duration, as in shop=1096d");
+        let wrong = || format!("{entry:?}; expected app=duration, such as shop=1096d");
         let (app, retention) = entry.split_once('=').ok_or_else(wrong)?;
         Ok(Self(app.trim().parse()?, duration(retention).map_err(|_| wrong())?))
     }
@@ -120,7 +120,7 @@ impl FromStr for AppVisibility {
     type Err = String;
 
     fn from_str(entry: &str) -> Result<Self, String> {
-        let wrong = || format!("{entry:?}; write app=public or app=private");
+        let wrong = || format!("{entry:?}; expected app=public or app=private");
         let (app, visibility) = entry.split_once('=').ok_or_else(wrong)?;
         Ok(Self(app.trim().parse()?, Visibility::parse(visibility.trim()).ok_or_else(wrong)?))
     }

@@ -50,7 +50,7 @@ impl Rules<'_> {
         if self.config.node.roles.is_empty() {
             self.report(
                 "node.roles",
-                "is empty; give at least one of control, origin, edge, transcode",
+                "is empty; specify at least one of control, origin, edge, transcode",
             );
         }
         let filter = &self.config.log.filter;
@@ -61,7 +61,8 @@ impl Rules<'_> {
 
     fn transcode(&mut self) {
         if self.config.has(Role::Transcode) && self.config.has(Role::Edge) {
-            let what = "has both edge and transcode; ffmpeg would delay viewers, so give it a node of its own";
+            let what = "has both edge and transcode; ffmpeg would delay viewers, so run transcode \
+                        on a separate node";
             self.report("node.roles", what);
         }
         let ladder = &self.config.transcode.ladder;
@@ -69,7 +70,7 @@ impl Rules<'_> {
         if sizes.len() < ladder.len() || ladder.len() > MAX_RENDITIONS {
             self.report(
                 "transcode.ladder",
-                format!("may have up to {MAX_RENDITIONS} renditions, each size once"),
+                format!("must have at most {MAX_RENDITIONS} renditions, each of a different size"),
             );
         }
     }
@@ -81,7 +82,7 @@ impl Rules<'_> {
             return;
         }
         if !VOTER_COUNTS.contains(&voters) && !self.config.cluster.managed {
-            let what = format!("lists {voters} nodes; a cluster starts with 1, 3 or 5");
+            let what = format!("lists {voters} nodes; a cluster must start with 1, 3 or 5");
             self.report("cluster.control", what);
         }
         let ids: BTreeSet<_> = control.iter().map(|node| &node.id).collect();
@@ -91,7 +92,7 @@ impl Rules<'_> {
         let Some(id) = &self.config.node.id else { return };
         match (self.config.has(Role::Control), ids.contains(id)) {
             (true, false) => {
-                let what = format!("does not list {id}, which has the role control");
+                let what = format!("does not list {id}, which has the control role");
                 self.report("cluster.control", what);
             }
             (false, true) => {
@@ -145,7 +146,7 @@ impl Rules<'_> {
             }
         } else {
             for (key, _) in keys[..2].iter().filter(|(_, is_set)| !is_set) {
-                self.report("record.store", format!("is S3, which needs {key}"));
+                self.report("record.store", format!("is S3, which requires {key}"));
             }
         }
         for (key, text) in [
@@ -154,7 +155,7 @@ impl Rules<'_> {
             ("record.s3.region", Some(record.s3_region.as_str())),
         ] {
             if text.is_some_and(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {
-                self.report(key, "must be ASCII without spaces or line ends");
+                self.report(key, "must be ASCII without spaces or line breaks");
             }
         }
         if let Some(Err(error)) = record.s3_sts_endpoint.as_ref().map(|endpoint| endpoint.uri()) {
@@ -165,7 +166,7 @@ impl Rules<'_> {
     fn s3_endpoint(&mut self) {
         let record = &self.config.record;
         let Some(endpoint) = &record.s3_endpoint else {
-            return self.report("record.store", "is S3, which needs record.s3.endpoint");
+            return self.report("record.store", "is S3, which requires record.s3.endpoint");
         };
         let is_address = endpoint.uri().unwrap_or_default().host().is_some_and(|host| {
             host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok()
@@ -175,7 +176,10 @@ impl Rules<'_> {
         } else if !endpoint.after_path().is_empty() {
             self.report("record.s3.endpoint", "must not have a query or a fragment");
         } else if is_address && !record.s3_path_style {
-            self.report("record.s3.endpoint", "is an IP address, which needs record.s3.path_style");
+            self.report(
+                "record.s3.endpoint",
+                "is an IP address, which requires record.s3.path_style",
+            );
         }
     }
 
@@ -187,8 +191,8 @@ impl Rules<'_> {
             ("api.tls.cert", &api.tls_cert, "api.tls.key", &api.tls_key),
         ] {
             match (cert, key) {
-                (Some(_), None) => self.report(cert_key, format!("needs {key_key} beside it")),
-                (None, Some(_)) => self.report(key_key, format!("needs {cert_key} beside it")),
+                (Some(_), None) => self.report(cert_key, format!("requires {key_key}")),
+                (None, Some(_)) => self.report(key_key, format!("requires {cert_key}")),
                 _ => {}
             }
         }
@@ -197,7 +201,7 @@ impl Rules<'_> {
     fn acme(&mut self) {
         let acme = &self.config.acme;
         if acme.domains.len() > MAX_DOMAINS {
-            self.report("acme.domains", format!("may have up to {MAX_DOMAINS} names"));
+            self.report("acme.domains", format!("must have at most {MAX_DOMAINS} names"));
         }
         if !acme.directory.as_ref().is_some_and(|url| url.is_tls() && url.uri().is_ok()) {
             self.report("acme.directory", "must be an https:// URL without user and password");
@@ -225,7 +229,7 @@ impl Rules<'_> {
         ] {
             let Some(backup) = backup else { continue };
             if main.is_none() {
-                self.report(key, format!("is only for a rotation; set {main_key} too"));
+                self.report(key, format!("is only used for key rotation; set {main_key} too"));
             } else if backup.reveal().len() < min_bytes {
                 self.report(key, format!("must have at least {min_bytes} bytes"));
             }
@@ -243,17 +247,18 @@ impl Rules<'_> {
         }
         for origin in http.origins.iter() {
             if !HttpUrl::parse(origin).is_ok_and(|url| url.origin().eq_ignore_ascii_case(origin)) {
-                let what = format!("has {origin:?}; an origin is as in https://example.org:8443");
+                let what =
+                    format!("has {origin:?}; expected an origin such as https://example.org:8443");
                 self.report("http.origins", what);
             }
         }
     }
 
     fn listeners(&mut self) {
-        const TOKEN: &str = "needs a token: set TIDEWATER_ADMIN__TOKEN in the environment";
+        const TOKEN: &str = "requires a token; set TIDEWATER_ADMIN__TOKEN in the environment";
         let Config { rtmp, admin, api, .. } = self.config;
         if rtmp.tls_listen.is_some() && rtmp.tls().is_none() {
-            self.report("rtmp.tls.listen", "needs rtmp.tls.cert and rtmp.tls.key");
+            self.report("rtmp.tls.listen", "requires rtmp.tls.cert and rtmp.tls.key");
         }
         if admin.require_token && admin.token.is_none() {
             self.report("admin.require_token", TOKEN);
@@ -263,7 +268,10 @@ impl Rules<'_> {
             self.report("api.listen", TOKEN);
         }
         if !listen.ip().is_loopback() && api.tls().is_none() {
-            self.report("api.listen", "is not on loopback and needs api.tls.cert and api.tls.key");
+            self.report(
+                "api.listen",
+                "is not a loopback address, so it requires api.tls.cert and api.tls.key",
+            );
         }
     }
 
@@ -298,7 +306,10 @@ impl Rules<'_> {
         }
         if let Some(url) = &auth.jwks_url {
             if auth.jwks.is_some() {
-                self.report("auth.jwks_url", "excludes auth.jwks; set one of them");
+                self.report(
+                    "auth.jwks_url",
+                    "cannot be combined with auth.jwks; set only one of them",
+                );
             }
             if let Err(error) = auth.jwks_documents().check(url) {
                 self.report("auth.jwks_url", format!("cannot be used: {error}"));
@@ -306,7 +317,7 @@ impl Rules<'_> {
         }
         for (kind, secrets) in [("push", auth.tx_push()), ("play", auth.tx_play())] {
             if secrets.key.is_none() && secrets.backup.is_some() {
-                let what = format!("is only for a change of keys; set auth.tx_{kind}_key too");
+                let what = format!("is only used for key rotation; set auth.tx_{kind}_key too");
                 self.report(&format!("auth.tx_{kind}_backup_key"), what);
             }
         }
@@ -325,14 +336,15 @@ impl Rules<'_> {
     fn export(&mut self) {
         let export = &self.config.export;
         if export.parquet && self.config.record.store == RecordStore::Off {
-            let what = "needs record.store; with record.mode = selected no room is recorded";
+            let what = "requires record.store; with record.mode = selected no room is recorded";
             self.report("export.parquet.enabled", what);
         }
         if let Err(error) = export.clickhouse() {
             self.report("export.clickhouse.url", format!("cannot be used: {error}"));
         }
         if !::export::ClickHouse::is_table_name(&export.clickhouse_table) {
-            let what = "must be table or database.table, of letters, digits and underscores";
+            let what =
+                "must be table or database.table, using only letters, digits and underscores";
             self.report("export.clickhouse.table", what);
         }
     }
@@ -340,7 +352,7 @@ impl Rules<'_> {
     fn events(&mut self) {
         let Config { backup, record, .. } = self.config;
         if !backup.interval.is_zero() && record.store == RecordStore::Off {
-            self.report("backup.interval", "needs record.store, which the backups are written to");
+            self.report("backup.interval", "requires record.store, where backups are written");
         }
         let events = &self.config.events;
         if let EventStore::Postgres(url) = &events.store

@@ -186,8 +186,8 @@ impl Config {
         if !facts.is_some_and(Facts::is_unconfirmed) {
             return effective;
         }
-        let fault = "nothing expires, because the settings come from a backup; check them with tidewater cluster config \
-                     get, then run: tidewater cluster config confirm";
+        let fault = "retention is suspended because the settings come from a backup; check them \
+                     with tidewater cluster config get, then run: tidewater cluster config confirm";
         let fault = effective.fault.or(self.has(Role::Control).then(|| fault.to_owned()));
         Effective { record_expiry: None, event_expiry: Duration::ZERO, fault, ..effective }
     }
@@ -215,7 +215,8 @@ impl Config {
             let key = Key::find(name)?;
             if key.mode == Mode::Compared {
                 return Err(format!(
-                    "{name} is changed in the files of all nodes; see also cluster ledger and cluster recordings"
+                    "{name} must be changed in the files of all nodes; see also cluster ledger \
+                     and cluster recordings"
                 ));
             }
             config.assign(name, text)?;

@@ -94,7 +94,7 @@ pub fn for_roles(sources: &Sources, roles: Roles) -> anyhow::Result<Shared> {
     Ok(Shared {
         settings: settings.map(|(key, value)| (key.to_owned(), value)).collect(),
         notes: missing
-            .map(|key| format!("{key} is not copied; give this node a file of its own"))
+            .map(|key| format!("{key} is not copied; provide a separate file on this node"))
             .collect(),
     })
 }

@@ -122,28 +122,36 @@ fn invalid_values_are_rejected() {
     let cases = [
         ("node", "id = 7", "node.id must be a string, not a number"),
         ("node", "shutdown_grace = \"2h\"", "must be from 0s to 1h"),
-        ("cluster", "advertise = \"o1\"", "is \"o1\"; it must be host:port, as in 10.0.0.1:7400"),
+        ("cluster", "advertise = \"o1\"", "is \"o1\"; it must be host:port, such as 10.0.0.1:7400"),
         ("cluster", "control = \"o1@h:1\"", "must be an array of strings, not a string"),
-        ("rtmp", "listen = \"1935\"", "is \"1935\"; it must be address:port, as in 0.0.0.0:1935"),
+        ("rtmp", "listen = \"1935\"", "is \"1935\"; it must be address:port, such as 0.0.0.0:1935"),
         ("rtmp", "listen = \"off\"", "is \"off\"; it must be address:port"),
-        ("rtmp", "proxy_protocol = [\"10.0.0.0/99\"]", "has \"10.0.0.0/99\" is no network"),
-        ("http", "origins = [\"example.org\"]", "has \"example.org\"; an origin is as in https://"),
+        ("rtmp", "proxy_protocol = [\"10.0.0.0/99\"]", "has \"10.0.0.0/99\" is not a network"),
+        (
+            "http",
+            "origins = [\"example.org\"]",
+            "has \"example.org\"; expected an origin such as https://",
+        ),
         ("http", "tls.cert = true", "http.tls.cert must be a string, not a boolean"),
         ("api", "listen = \"on\"", "or \"off\""),
         ("hls", "part = 200", "is 200 without a unit; write a duration as \"200ms\" or \"10s\""),
         ("hls", "part = true", "must be a duration such as \"200ms\", not a boolean"),
-        ("hls", "part = \"5\"", "is \"5\"; write a duration as 200ms, 10s, 5m or 1h"),
+        ("hls", "part = \"5\"", "is \"5\"; expected a duration such as 200ms, 10s, 5m or 1h"),
         ("hls", "part = \"3s\"", "must be from 50ms to 2s"),
         ("hls", "window = \"eight\"", "hls.window must be a number"),
         ("hls", "window = 2.5", ", not a fraction"),
         ("hls", "window = 2", "number from 3 to 100"),
         ("hls", "window = -8", "number from 3 to 100"),
-        ("route", "distances = [\"eu-us\"]", "has \"eu-us\"; write region/region=number"),
+        ("route", "distances = [\"eu-us\"]", "has \"eu-us\"; expected region/region=number"),
         ("room", "cache = 64", "is 64 without a unit; write a size as \"64MiB\" or \"512KiB\""),
-        ("room", "cache = \"64\"", "is \"64\"; write a size as 512KiB, 64MiB, 2GiB or 10MB"),
+        (
+            "room",
+            "cache = \"64\"",
+            "is \"64\"; expected a size such as 512KiB, 64MiB, 2GiB or 10MB",
+        ),
         ("room", "cache = \"1KiB\"", "must be at least "),
         ("room", "open_gifts = \"true\"", "must be true or false, without quotes, not a string"),
-        ("hooks", "events = [\"on_x\"]", "has \"on_x\", which is no event"),
+        ("hooks", "events = [\"on_x\"]", "has \"on_x\", which is not a known event"),
         ("hooks", "url = \"x\"", "hooks.url cannot be used: "),
         ("log", "format = \"xml\"", "is \"xml\"; it must be one of auto, human, json"),
     ];
@@ -240,9 +248,9 @@ fn s3_takes_either_keys_or_a_whole_web_identity() {
     Config::load(&sources(&[id, secret, ("record.s3.session_token", "t")])).unwrap();
     Config::load(&sources(&[file, role, sts])).unwrap();
     for (pairs, expected) in [
-        (&[id][..], "needs record.s3.secret_key"),
-        (&[file, role], "needs record.s3.sts_endpoint"),
-        (&[role, sts], "needs record.s3.web_identity_token_file"),
+        (&[id][..], "requires record.s3.secret_key"),
+        (&[file, role], "requires record.s3.sts_endpoint"),
+        (&[role, sts], "requires record.s3.web_identity_token_file"),
         (&[file, role, sts, id], "record.s3.access_key cannot be combined"),
         (&[id, secret, ("record.s3.session_token", "a b")], "session_token must be ASCII"),
     ] {
@@ -307,7 +315,7 @@ fn conflicting_settings_are_rejected() {
         (&[("http.advertise", "e1.example.org")], "must start with http"),
         (&[("cluster.control", "a@h:1,b@h:2")], "lists 2 nodes"),
         (&[("cluster.control", "a@h:1,a@h:2,c@h:3")], "lists a node twice"),
-        (&[("cluster.control", "10.0.0.1:7400")], "write id@host:port"),
+        (&[("cluster.control", "10.0.0.1:7400")], "expected id@host:port"),
         (&[("cluster.control", "a@h:1"), ("node.id", "b")], "does not list b"),
         (
             &[("cluster.control", "a@h:1"), ("node.id", "a"), ("node.roles", "edge")],
@@ -316,14 +324,14 @@ fn conflicting_settings_are_rejected() {
         (&[("node.id", "No Host")], "node.id node id contains"),
         (&[("node.roles", "viewer")], "roles are control, origin, edge and transcode"),
         (&[("node.roles", "edge, transcode")], "has both edge and transcode"),
-        (&[("transcode.ladder", "480p, 480p@600k")], "each size once"),
-        (&[("admin.require_token", "true")], "needs a token"),
+        (&[("transcode.ladder", "480p, 480p@600k")], "each of a different size"),
+        (&[("admin.require_token", "true")], "requires a token"),
         (&[("admin.listen", "")], "admin.listen is empty"),
         (&[("api.listen", "127.0.0.1:9000")], "TIDEWATER_ADMIN__TOKEN"),
         (&[("api.listen", "0.0.0.0:9000"), ("admin.token", "t")], "api.tls.cert"),
         (&[("http.tls.key", "k")], "needs http.tls.cert"),
-        (&[("rtmp.tls.cert", "c")], "needs rtmp.tls.key"),
-        (&[("rtmp.tls.listen", "0.0.0.0:443")], "needs rtmp.tls.cert"),
+        (&[("rtmp.tls.cert", "c")], "requires rtmp.tls.key"),
+        (&[("rtmp.tls.listen", "0.0.0.0:443")], "requires rtmp.tls.cert"),
         (&[("events.store", "mysql://x")], "events.store must be sqlite"),
         (&[("events.store", "postgres://u@h/d?a=b")], "events.store is not a PostgreSQL URL"),
         (&[("room.shop_key", "short")], "room.shop_key must have at least 32 bytes"),
@@ -406,7 +414,10 @@ fn preflight_finds_shared_ports() {
         config.preflight().iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
     };
     let same = found(&[("rtmp.listen", "0.0.0.0:8081")]);
-    assert!(same.contains("admin.listen is 127.0.0.1:8081, a port that rtmp.listen has"), "{same}");
+    assert!(
+        same.contains("admin.listen is 127.0.0.1:8081, but rtmp.listen already uses that port"),
+        "{same}"
+    );
     assert_eq!(found(&[("rtmp.listen", "127.0.0.9:8081")]), "", "another address");
     assert_eq!(found(&[("rtmp.listen", "0.0.0.0:8081"), ("node.roles", "edge")]), "");
     assert_eq!(found(&[("rtmp.listen", "0.0.0.0:0"), ("http.listen", "0.0.0.0:0")]), "");
@@ -423,7 +434,7 @@ fn preflight_finds_missing_files() {
     let found: Vec<_> = found.iter().map(ToString::to_string).collect();
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].contains("t.toml:4: cluster.ca cannot be read: "), "{found:?}");
-    assert!(found[1].contains("cluster.control has o1 at 127.0.0.1:7400"), "{found:?}");
+    assert!(found[1].contains("cluster.control lists o1 at 127.0.0.1:7400"), "{found:?}");
 }
 
 #[test]

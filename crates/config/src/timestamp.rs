@@ -10,8 +10,7 @@ use time::{
 use crate::types::duration;
 
 /// Accepted forms.
-const FORM: &str = "write it as 2026-11-22T18:00:00Z, 2026-11-22, 24h (ago), or milliseconds since \
-                    1970";
+const FORM: &str = "use 2026-11-22T18:00:00Z, 2026-11-22, 24h (ago), or milliseconds since 1970";
 
 /// Earliest time that a number may name (July 1979). Smaller ones are Unix seconds, years, or dates without separators
 /// up to `202611221800`; 0 and 1 stand for "since ever".

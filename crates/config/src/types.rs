@@ -266,7 +266,7 @@ impl TryFrom<String> for Listen {
 
     fn try_from(text: String) -> Result<Self, String> {
         text.parse().map(Self).map_err(|_| {
-            format!("is {text:?}; it must be address:port, as in 0.0.0.0:1935 or [::]:1935")
+            format!("is {text:?}; it must be address:port, such as 0.0.0.0:1935 or [::]:1935")
         })
     }
 }
@@ -439,7 +439,7 @@ impl Setting for Option<Secret> {
 /// # Errors
 /// The problem and the right form.
 pub fn host_port(text: &str) -> Result<(&str, u16), String> {
-    const FORM: &str = "it must be host:port, as in 10.0.0.1:7400";
+    const FORM: &str = "it must be host:port, such as 10.0.0.1:7400";
     if text.is_empty() {
         return Err(format!("is empty; {FORM}"));
     }
@@ -457,7 +457,7 @@ pub fn host_port(text: &str) -> Result<(&str, u16), String> {
 /// # Errors
 /// The problem and the right form.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    const FORM: &str = "write a duration as 200ms, 10s, 5m or 1h";
+    const FORM: &str = "expected a duration such as 200ms, 10s, 5m or 1h";
     let (number, unit) = split_unit(text).ok_or(format!("is {text:?}; {FORM}"))?;
     let unit_s = match unit {
         "ms" => 0.001,
@@ -474,7 +474,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    const FORM: &str = "write a size as 512KiB, 64MiB, 2GiB or 10MB";
+    const FORM: &str = "expected a size such as 512KiB, 64MiB, 2GiB or 10MB";
     let (number, unit) = split_unit(text).ok_or(format!("is {text:?}; {FORM}"))?;
     let unit_bytes: u64 = match unit {
         "B" => 1,

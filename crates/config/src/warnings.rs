@@ -19,8 +19,8 @@ impl Config {
             || auth.jwks_url.is_some()
             || auth.tx_play_key.is_some();
         (self.has(Role::Edge) && !admits).then(|| {
-            "viewers get 401, except in rooms that a rule makes public; set auth.allow_guests, auth.token_secret, \
-             auth.jwks or auth.jwks_url"
+            "viewers receive 401, except in rooms that a visibility rule makes public; set \
+             auth.allow_guests, auth.token_secret, auth.jwks or auth.jwks_url"
                 .to_owned()
         })
     }

@@ -30,7 +30,7 @@ async fn set_values_take_effect_on_running_nodes_and_outlast_restarts() -> Resul
         ("hls.prat=1s", "did you mean hls.part"),
         ("http.listen=127.0.0.1:1", "not a cluster-wide setting"),
         ("record.store=file", "in the files of all nodes"),
-        ("record.retention=30", "write a duration"),
+        ("record.retention=30", "expected a duration"),
     ] {
         cluster.refuses("e1", &["cluster", "config", "set", setting], words).await?;
     }
