@@ -34,7 +34,7 @@ async function usePages(): Promise<void> {
   await page.waitForSelector('#talk-list >> text=buy pills', { state: 'detached' });
 
   await page.goto(`${edge}/live/demo/health`);
-  await page.waitForSelector('text=a token is needed');
+  await page.waitForSelector('text=a token is required');
   await page.goto(host.health_url);
   await page.waitForSelector('#facts >> text=h264');
   await shot('health');

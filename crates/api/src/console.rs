@@ -34,7 +34,7 @@ async fn page() -> Response {
 async fn asset(Path(path): Path<String>) -> Response {
     match assets::asset(&path) {
         Some(file) => file_response(file, IMMUTABLE),
-        None => Problem::not_found("there is no such asset in this build").into_response(),
+        None => Problem::not_found("no such asset in this build").into_response(),
     }
 }
 

@@ -82,7 +82,8 @@ pub fn authenticate(
         listener == ListenerKind::Admin && !admin.require_token && is_local(caller, headers);
     if !trusted {
         let what = if admin.token.is_some() {
-            "this caller needs the header \"Authorization: Bearer …\" with the admin token"
+            "authentication required: send the admin token in the header \
+             \"Authorization: Bearer …\""
         } else {
             NO_TOKEN_SET
         };
@@ -102,7 +103,7 @@ fn verify_scoped_token(
     now_s: u64,
 ) -> Result<Principal, (&'static str, Problem)> {
     let wrong = |what: &str| ("token", unauthorized(what));
-    let sent = std::str::from_utf8(sent).map_err(|_| wrong("the bearer token is wrong"))?;
+    let sent = std::str::from_utf8(sent).map_err(|_| wrong("the bearer token is invalid"))?;
     let mut results = admin.tokens().map(|token| verify_admin(sent, token.reveal(), now_s));
     let signed = results.find(|result| matches!(result, Ok(_) | Err(auth::AuthError::Expired)));
     let claims =
@@ -110,7 +111,7 @@ fn verify_scoped_token(
             auth::AuthError::Expired => {
                 ("token", unauthorized("the bearer token has expired").with_code("token_expired"))
             }
-            _ => wrong("the bearer token is wrong"),
+            _ => wrong("the bearer token is invalid"),
         })?;
     if !denylist.is_known() {
         return Err(("token", Problem::unavailable(auth::AuthError::Unchecked.to_string())));
@@ -122,12 +123,13 @@ fn verify_scoped_token(
     Ok(Principal { name: claims.name, token: Some(claims.id), scopes: Some(claims.scopes) })
 }
 
-const NO_TOKEN_SET: &str = "this caller needs a token, and the node has none: set TIDEWATER_ADMIN__TOKEN in its environment";
+const NO_TOKEN_SET: &str = "this request requires a token, but none is configured on the node; \
+                            set TIDEWATER_ADMIN__TOKEN in its environment";
 
 /// The refusal of a caller without this scope.
 #[must_use]
 pub fn missing_scope(scope: AdminScope) -> Problem {
-    let what = format!("the token does not allow this: it lacks the scope {scope}");
+    let what = format!("permission denied: the token lacks the scope {scope}");
     Problem::new(StatusCode::FORBIDDEN, what).with_code("scope_missing")
 }
 
@@ -165,7 +167,9 @@ fn is_local(caller: Caller, headers: &HeaderMap) -> bool {
 fn foreign_origin(headers: &HeaderMap) -> Option<&'static str> {
     let host = headers.get(header::HOST).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if !host.is_empty() && !is_literal(host) {
-        return Some("without a token, call this listener by its address or as localhost");
+        return Some(
+            "requests without a token must address this listener by IP address or as localhost",
+        );
     }
     let site = headers.get("sec-fetch-site").map(|value| value.as_bytes());
     let foreign_site = matches!(site, Some(b"cross-site" | b"same-site"));
@@ -173,7 +177,7 @@ fn foreign_origin(headers: &HeaderMap) -> Option<&'static str> {
         let origin = origin.to_str().unwrap_or_default();
         origin.split_once("://").is_none_or(|(_, authority)| authority != host)
     });
-    (foreign_site || foreign_origin).then_some("requests from other web pages need a token")
+    (foreign_site || foreign_origin).then_some("cross-origin requests require a token")
 }
 
 fn is_literal(host: &str) -> bool {

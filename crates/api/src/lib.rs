@@ -229,9 +229,9 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
         ListenerKind::Api => api,
     };
     let guarded = guarded
-        .fallback(|| async { Problem::not_found("there is no such resource here") })
+        .fallback(|| async { Problem::not_found("no such resource") })
         .method_not_allowed_fallback(|| async {
-            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not take that method")
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this resource")
         })
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state((state.clone(), kind, Arc::new(rules)), authorize));
@@ -326,9 +326,9 @@ async fn ready(State(state): State<AdminState>) -> Response {
 #[must_use]
 pub fn open_access_warning(setting: &'static str) -> String {
     let meaning = match setting {
-        "auth.publish=open" => "anyone who reaches rtmp.listen may push",
-        "auth.allow_guests=true" => "anyone who reaches http.listen may watch and open rooms",
-        _ => "gifts are taken without a shop order",
+        "auth.publish=open" => "anyone who can reach rtmp.listen can publish",
+        "auth.allow_guests=true" => "anyone who can reach http.listen can watch and open rooms",
+        _ => "gifts are accepted without a shop order",
     };
     format!("{setting}: {meaning}")
 }

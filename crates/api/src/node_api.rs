@@ -57,7 +57,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The node did not respond.
-    #[error("{node} does not answer: {source}")]
+    #[error("{node} is not responding: {source}")]
     Unreachable {
         /// The node.
         node: NodeId,
@@ -213,9 +213,10 @@ impl NodeApi {
         client: &Client,
         request: NodeRequest,
     ) -> Result<NodeResponse, Error> {
-        let timed_out = |_| Error::Unavailable("the control plane does not answer");
+        let timed_out = |_| Error::Unavailable("the control plane is not responding");
         let status = timeout(RESPONSE_TIMEOUT, client.status()).await.map_err(timed_out)??;
-        let leader = status.leader.ok_or(Error::Unavailable("the cluster has no leader now"))?;
+        let leader =
+            status.leader.ok_or(Error::Unavailable("the cluster currently has no leader"))?;
         let member = status.members.iter().find(|member| member.node == leader);
         let elsewhere = member.filter(|_| leader != self.inner.node);
         let Some(member) = elsewhere else { return Ok(self.inner.idempotency_call(request)) };
@@ -268,8 +269,8 @@ impl NodeApi {
         };
         if home.is_none() {
             let located = timeout(RESPONSE_TIMEOUT, client.locate(room)).await;
-            let located =
-                located.map_err(|_| Error::Unavailable("the control plane does not answer"))??;
+            let located = located
+                .map_err(|_| Error::Unavailable("the control plane is not responding"))??;
             home = located.placement.map(|grant| grant.home);
         }
         let mut home = match (home, &request) {
@@ -543,7 +544,7 @@ impl Inner {
     /// Answers a request about a room at the origin of this process.
     async fn answer_for_room(&self, request: NodeRequest) -> NodeResponse {
         let Some(origin) = self.facts.origin() else {
-            return NodeResponse::Refused { why: "this node is no origin".to_owned() };
+            return NodeResponse::Refused { why: "this node is not an origin".to_owned() };
         };
         let heard = match request {
             NodeRequest::PostMessage { room, cid, user, what } => match User::decode(&*user) {
@@ -551,7 +552,7 @@ impl Inner {
                     let said = origin.post(&room, cid, user, what).await;
                     said.map(|verdict| NodeResponse::Posted { verdict })
                 }
-                Err(_) => Err(ChatError::Refused("the user cannot be read")),
+                Err(_) => Err(ChatError::Refused("invalid user")),
             },
             NodeRequest::Moderate { room, by, act } => {
                 origin.moderate(&room, &by, act).await.map(|()| NodeResponse::Moderated)
@@ -562,7 +563,7 @@ impl Inner {
             NodeRequest::ChatStats { room } => {
                 Ok(NodeResponse::ChatStats { figures: origin.activity(&room).await.map(activity) })
             }
-            _ => Err(ChatError::Refused("this is not asked of a room's home")),
+            _ => Err(ChatError::Refused("unsupported request for a room's home")),
         };
         heard.unwrap_or_else(|unheard| match unheard {
             ChatError::OtherHome(home) => NodeResponse::OtherHome { home },
@@ -601,7 +602,7 @@ impl Inner {
                 self.idempotency.lock().complete(&call, answer);
                 NodeResponse::CallEnded
             }
-            _ => NodeResponse::Refused { why: "this is not about a call of the API".to_owned() },
+            _ => NodeResponse::Refused { why: "not an idempotency request".to_owned() },
         }
     }
 

@@ -118,7 +118,7 @@ impl Problem {
     /// A body beyond [`super::MAX_BODY_BYTES`].
     #[must_use]
     pub fn too_long() -> Self {
-        let what = format!("the body has more than {} bytes", super::MAX_BODY_BYTES);
+        let what = format!("the request body exceeds {} bytes", super::MAX_BODY_BYTES);
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, what)
     }
 
@@ -128,9 +128,9 @@ impl Problem {
         match status {
             StatusCode::PAYLOAD_TOO_LARGE => Self::too_long(),
             StatusCode::BAD_REQUEST => {
-                Self::bad_request("the path or the body cannot be read: is it UTF-8?")
+                Self::bad_request("cannot read the path or the request body; both must be UTF-8")
             }
-            status => Self::new(status, "the request cannot be answered"),
+            status => Self::new(status, "the request cannot be processed"),
         }
     }
 

@@ -54,17 +54,17 @@ pub(super) async fn answer(
             return replay(status, body);
         }
         Ok(NodeResponse::Call(CallState::Busy)) => {
-            let what = "a call with this Idempotency-Key is being answered; ask again";
+            let what = "a request with this Idempotency-Key is still in progress; try again";
             let problem = Problem::new(StatusCode::CONFLICT, what).with_code("in_progress");
             return problem.after(1).into_response();
         }
         Ok(NodeResponse::Call(CallState::Other)) => {
-            let what = "this Idempotency-Key was given to another call; take a new one";
+            let what = "this Idempotency-Key was used for a different request; use a new key";
             return Problem::unprocessable(what)
                 .with_code("idempotency_key_reused")
                 .into_response();
         }
-        Ok(_) => return Problem::unavailable("the leader gave no answer").into_response(),
+        Ok(_) => return Problem::unavailable("the leader did not respond").into_response(),
         Err(error) => return Problem::unavailable(error.to_string()).into_response(),
     }
     let answered = ::cluster::with_request_timeout(
@@ -91,7 +91,7 @@ pub(super) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let is_key = |key: &&str| {
         (1..=MAX_KEY_BYTES).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic())
     };
-    let what = || format!("Idempotency-Key: 1 to {MAX_KEY_BYTES} visible ASCII characters");
+    let what = || format!("Idempotency-Key: must be 1 to {MAX_KEY_BYTES} visible ASCII characters");
     key.to_str().ok().filter(is_key).map(Some).ok_or_else(|| Problem::bad_request(what()))
 }
 

@@ -198,7 +198,7 @@ async fn control<T>(question: impl Future<Output = Result<T, ::cluster::Error>>)
         Err(_) => {
             let s = limit.as_secs();
             Err(Problem::unavailable(format!(
-                "the control plane gave no answer within {s} s; a change may still take effect"
+                "the control plane did not respond within {s} s; a change may still take effect"
             )))
         }
     }
@@ -209,8 +209,8 @@ fn require_finished(facts: &::cluster::facts::Facts) -> ApiResult<()> {
     if facts.is_upgraded() {
         return Ok(());
     }
-    let why = "this waits for the end of the upgrade, because the previous release would ignore it; upgrade all nodes, \
-               then run: tidewater cluster upgrade finish";
+    let why = "this is unavailable until the upgrade is finished, because the previous release \
+               would ignore it; upgrade all nodes, then run: tidewater cluster upgrade finish";
     Err(Problem::new(StatusCode::CONFLICT, why).with_code("upgrade_not_finished"))
 }
 
@@ -295,7 +295,7 @@ async fn push_host(state: &AdminState, headers: &HeaderMap) -> ApiResult<String>
         .find(|node| node.info.spec.roles.has(Roles::ORIGIN) && node.info.state == NodeState::Up);
     match origin {
         Some(node) => Ok(SocketAddr::new(node.info.spec.addr.ip(), RTMP_PORT).to_string()),
-        None => Err(Problem::unavailable("no origin is up to push to")),
+        None => Err(Problem::unavailable("no origin is up to publish to")),
     }
 }
 
@@ -321,7 +321,7 @@ fn json<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> ApiResult<T> {
     let bad = |error: &dyn std::fmt::Display| Problem::bad_request(format!("body: {error}"));
     let mut value: Value = serde_json::from_slice(body).map_err(|e| bad(&e))?;
     if !value.is_object() {
-        return Err(bad(&"send a JSON object"));
+        return Err(bad(&"the request body must be a JSON object"));
     }
     normalise(&mut value);
     serde_json::from_value(value).map_err(|e| bad(&e))

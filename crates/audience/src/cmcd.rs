@@ -24,7 +24,7 @@ pub enum Error {
     #[error("record {0} is not CMCD: {1}")]
     Syntax(usize, sfv::Error),
     /// There are too many, or none.
-    #[error("send 1 to {MAX_RECORDS} records of CMCD, one a line")]
+    #[error("send 1 to {MAX_RECORDS} CMCD records, one per line")]
     Count,
 }
 

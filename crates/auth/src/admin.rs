@@ -60,7 +60,7 @@ impl FromStr for AdminScope {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let known = Self::ALL.into_iter().find(|scope| scope.name() == text);
-        let forms = "it is read, rooms, keys, moderate or cluster";
+        let forms = "expected read, rooms, keys, moderate or cluster";
         known.ok_or_else(|| format!("scope {text:?}; {forms}"))
     }
 }

@@ -28,7 +28,7 @@ pub const MIN_SECRET_BYTES: usize = 32;
 #[non_exhaustive]
 pub enum KeyError {
     /// A shared secret is too short to be one.
-    #[error("a token secret has {found} bytes, at least {MIN_SECRET_BYTES} are needed")]
+    #[error("a token secret has {found} bytes; at least {MIN_SECRET_BYTES} are required")]
     ShortSecret {
         /// Its length.
         found: usize,
@@ -183,12 +183,11 @@ impl Keyring {
     /// As [`Self::verify`].
     pub fn verify_anew(&self, token: &str, now_s: u64) -> Result<Claims, AuthError> {
         let header = jsonwebtoken::decode_header(token)
-            .map_err(|_| AuthError::Malformed("it is no JWT".to_owned()))?;
+            .map_err(|_| AuthError::Malformed("not a JWT".to_owned()))?;
         if let Some(extensions) = &header.crit {
             // None is understood here, so none may be critical: RFC 7515 section 4.1.11.
             let named = extensions.first().map_or("", String::as_str);
-            let why =
-                format!("its header has the critical extension {named:?}, which is not known here");
+            let why = format!("its header has the unsupported critical extension {named:?}");
             return Err(AuthError::Malformed(why));
         }
         let claims = self.signed(token, &header)?;

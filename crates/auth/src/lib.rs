@@ -55,16 +55,16 @@ use base::RoomId;
 #[non_exhaustive]
 pub enum AuthError {
     /// Nothing was brought that could allow it.
-    #[error("a token is needed")]
+    #[error("a token is required")]
     Missing,
     /// It is no token, or its claims are not what they must be.
-    #[error("the token cannot be read: {0}")]
+    #[error("malformed token: {0}")]
     Malformed(String),
     /// No key here has signed it.
-    #[error("the token is not signed by a key that is accepted here")]
+    #[error("the token is not signed by an accepted key")]
     BadSignature,
     /// It names a key that is not known here, perhaps not yet: see [`Keyring::renewed`].
-    #[error("the token is signed by a key that is not known here")]
+    #[error("the token is signed by an unknown key")]
     UnknownKey,
     /// Its time is over.
     #[error("the token has expired")]
@@ -82,7 +82,7 @@ pub enum AuthError {
     #[error("the token may not be used from this address")]
     OtherAddress,
     /// It does not allow this.
-    #[error("the token does not allow to {0}")]
+    #[error("the token does not grant permission to {0}")]
     NotAllowed(Capability),
     /// It was taken back.
     #[error("the token has been revoked")]

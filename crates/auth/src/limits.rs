@@ -143,7 +143,7 @@ fn scope_text(scope: LimitScope) -> &'static str {
     match scope {
         LimitScope::Address => "from this address",
         LimitScope::Key => "with this key",
-        LimitScope::User => "of this user",
+        LimitScope::User => "by this user",
         LimitScope::Room => "to this room",
         LimitScope::Node => "on this node",
     }

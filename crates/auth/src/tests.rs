@@ -126,7 +126,8 @@ fn dates_of_claims_may_have_fractions() {
 fn critical_header_extensions_are_refused() {
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, SECRET);
     let claims = json!({"room": "live/c", "exp": NOW_S});
-    for (crit, said) in [(json!(["b64"]), "b64"), (json!([]), "critical"), (json!("exp"), "no JWT")]
+    for (crit, said) in
+        [(json!(["b64"]), "b64"), (json!([]), "critical"), (json!("exp"), "not a JWT")]
     {
         let header = json!({"alg": "HS256", "crit": crit, "b64": true});
         let token = by_hand(&header, &claims, |m| ring::hmac::sign(&key, m).as_ref().to_vec());

@@ -69,7 +69,7 @@ impl fmt::Display for Capability {
             Self::Publish => "publish",
             Self::Watch => "watch",
             Self::Chat => "chat",
-            Self::Gift => "give gifts",
+            Self::Gift => "send gifts",
             Self::Moderate => "moderate",
             Self::Live => "watch live",
             Self::Replay => "watch recordings",

@@ -158,7 +158,7 @@ async fn invalid_requests_return_problems() {
         ("GET", "/api/v1/rooms/live/a.flv", "", (400, "bad_request"), ".flv"),
         ("GET", "/api/v1/rooms?limit=0", "", (400, "bad_request"), "limit must be from 1 to 500"),
         ("GET", "/api/v1/rooms?limt=1", "", (400, "bad_request"), "limt"),
-        ("GET", "/api/v1/rooms?after=x", "", (400, "bad_request"), "a room is app/name"),
+        ("GET", "/api/v1/rooms?after=x", "", (400, "bad_request"), "expected app/name"),
         (
             "POST",
             "/api/v1/rooms/live/none/kick",
@@ -183,9 +183,9 @@ async fn invalid_requests_return_problems() {
         ("POST", "/api/v1/cluster/leader", r#"{"to":"o9"}"#, (422, "invalid"), "o9"),
         ("DELETE", "/api/v1/cluster/nodes/o9", "", (404, "unknown_node"), "o9"),
         ("GET", "/api/v1/nothing", "", (404, "not_found"), "no such resource"),
-        ("PUT", "/api/v1/keys", "", (405, "method_not_allowed"), "does not take that method"),
+        ("PUT", "/api/v1/keys", "", (405, "method_not_allowed"), "method not allowed for"),
         ("POST", "/api/v1/keys", "{", (400, "bad_request"), "body: EOF"),
-        ("POST", "/api/v1/keys", r#"{"room":"live"}"#, (400, "bad_request"), "a room is app/name"),
+        ("POST", "/api/v1/keys", r#"{"room":"live"}"#, (400, "bad_request"), "expected app/name"),
         (
             "POST",
             "/api/v1/keys",

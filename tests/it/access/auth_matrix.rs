@@ -90,7 +90,7 @@ async fn ask(to: std::net::SocketAddr, path: &str, lines: &str) -> Result<String
     socket.read_exact(&mut body).await?;
     let problem: Value = serde_json::from_slice(&body)?;
     let detail = problem["detail"].as_str().unwrap_or_default();
-    let detail = detail.strip_prefix("guests may not watch here: ").unwrap_or(detail);
+    let detail = detail.strip_prefix("guest playback is not allowed: ").unwrap_or(detail);
     Ok(format!("{status}: {detail}"))
 }
 
@@ -176,7 +176,7 @@ async fn operator(to: &Place, path: &str, case: Case) -> Result<String> {
     };
     let said = ask(to.at(8081), path, &header).await?;
     // The remedy is left to the caller.
-    Ok(said.split(" with the admin token").next().unwrap_or_default().replace('"', ""))
+    Ok(said.split(": send the admin token").next().unwrap_or_default().replace('"', ""))
 }
 
 /// Publish keys are kept by the cluster; the last case is of one that is for a single push.

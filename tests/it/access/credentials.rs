@@ -61,9 +61,12 @@ async fn token_grants_only_its_claims() -> Result<()> {
     let mut publisher = Publisher::connect(ready.rtmp, "live", &format!("c?token={push}")).await?;
     let pushing = tokio::spawn(async move { publisher.send(Duration::from_secs(60)).await });
 
-    is_refused(&http::get(edge, "/live/c.m3u8").await?, "a token is needed")?;
-    is_refused(&http::get(edge, "/live/c.flv?token=x").await?, "cannot be read")?;
-    is_refused(&http::get(edge, &format!("/live/c.flv?token={push}")).await?, "does not allow")?;
+    is_refused(&http::get(edge, "/live/c.m3u8").await?, "a token is required")?;
+    is_refused(&http::get(edge, "/live/c.flv?token=x").await?, "malformed token")?;
+    is_refused(
+        &http::get(edge, &format!("/live/c.flv?token={push}")).await?,
+        "does not grant permission",
+    )?;
     is_refused(
         &http::get(edge, &format!("/live/c.m3u8?token={elsewhere}")).await?,
         "another room",
@@ -86,7 +89,7 @@ async fn token_grants_only_its_claims() -> Result<()> {
     let file = format!("/live/c/{segment}");
     let media = http::get(edge, &file).await?;
     ensure!(media.header("cache-control") == "public, max-age=31536000, immutable", "{media:?}");
-    is_refused(&http::get(edge, file.trim_end_matches(&query)).await?, "a token is needed")?;
+    is_refused(&http::get(edge, file.trim_end_matches(&query)).await?, "a token is required")?;
     // As pages got it from playlists of earlier builds.
     let cookie = [("cookie", format!("watch_token={watch}"))];
     let cookie = cookie.each_ref().map(|(name, value)| (*name, value.as_str()));
@@ -151,7 +154,7 @@ async fn opening_a_room_returns_all_urls() -> Result<()> {
     let open = http::put(ready.admin, "/api/v1/rooms/live/new", &json!({"open": true})).await?;
     ensure!(serde_json::from_slice::<Value>(&open.body)?["home"] == "o1", "{}", open.text());
     let wrong = http::put(ready.admin, path, &json!({"role": "mod"})).await?;
-    ensure!(wrong.status == 422 && wrong.text().contains("give the user too"), "{wrong:?}");
+    ensure!(wrong.status == 422 && wrong.text().contains("role: requires a user"), "{wrong:?}");
     running.abort();
     node.kill().await
 }
@@ -325,7 +328,7 @@ async fn key_terms_are_enforced() -> Result<()> {
     node.log().says(&["may not be used from this address"]).await?;
     let later = create(json!({"room": "live/c", "from_unix_s": u32::MAX})).await?;
     refusal(&ready, &secret(&later)).await?;
-    node.log().says(&["does not open yet"]).await?;
+    node.log().says(&["is not valid yet"]).await?;
 
     let old = create(json!({"room": "live/c"})).await?;
     let path = format!("/api/v1/keys/{}/rotate", old["id"].as_str().context("an id")?);

@@ -37,7 +37,7 @@ async fn rules_reach_running_sessions_and_survive_restarts() -> Result<()> {
     o1.json(&["room", "visibility", "paid/*", "private"]).await?;
     ends(guest_stream).await?;
     let Closed(code, why) = guest.closed().await?;
-    ensure!(code == 4003 && why.contains("a token is needed"), "{code} {why}");
+    ensure!(code == 4003 && why.contains("a token is required"), "{code} {why}");
     let frames = paid_stream.seen().video + 90;
     ensure!(!paid_stream.watch(|seen| seen.video > frames).await?.ended);
     ensure!(ann.say("1", "still here").await?["t"] == "ok");

@@ -114,8 +114,11 @@ async fn stats(
 ) -> ApiResult<Json<Stats>> {
     let (room, query) = (room_of(&app, &name)?, events::event_query(query)?);
     let after = query.after.as_deref().map(str::parse).transpose();
-    let after =
-        after.map_err(|_| Problem::bad_request("after must be the next of an earlier page"))?;
+    let after = after.map_err(|_| {
+        Problem::bad_request(
+            "invalid pagination cursor; pass the `next` value of the previous page",
+        )
+    })?;
     let (span, limit) =
         (EventFilter { room: Some(room.clone()), ..events::span(&query)? }, events::limit(&query)?);
     let found = state.events.stats(span, after, limit).await;

@@ -100,7 +100,8 @@ async fn links(
         return Err(Problem::unavailable("this node has not received the node table yet"));
     }
     if let Some(node) = only.as_ref().filter(|node| table.get(node).is_none()) {
-        let detail = format!("node {node} is not in the cluster; GET /api/v1/nodes lists all");
+        let detail =
+            format!("node {node} is not in the cluster; GET /api/v1/nodes lists all nodes");
         return Err(Problem::not_found(detail).with_code("unknown_node"));
     }
     Ok(Json(state.node_api.links(&table, only.as_ref(), limit).await))
@@ -162,7 +163,10 @@ async fn add_member(
         .await
         .map_err(|e| Problem::unprocessable(format!("address {:?}: {e}", new.address)))?;
     let Some(address) = addresses.next() else {
-        return Err(Problem::unprocessable(format!("address {:?} has no address", new.address)));
+        return Err(Problem::unprocessable(format!(
+            "address {:?} does not resolve to an IP address",
+            new.address
+        )));
     };
     let raft_id = control(state.client.add_member(&id, address)).await?;
     tracing::info!(node = %id, %address, raft_id, "control node admitted");
@@ -182,11 +186,14 @@ async fn create_token(
     let new: view::NewJoinToken = json(&headers, &body)?;
     let node = new.node.as_deref().map(node_id).transpose()?;
     if !(1..=MAX_JOIN_TTL_S).contains(&new.ttl_s) {
-        return Err(Problem::bad_request(format!("ttl_s: from 1 to {MAX_JOIN_TTL_S} seconds")));
+        return Err(Problem::bad_request(format!(
+            "ttl_s: must be from 1 to {MAX_JOIN_TTL_S} seconds"
+        )));
     }
     let config = state.config.borrow().clone();
     let Some(ca) = config.cluster.ca.clone() else {
-        let why = "this cluster has no CA in files (cluster.ca); dev makes its certificates itself";
+        let why = "this cluster has no CA file (cluster.ca); tidewater dev generates its own \
+                   certificates";
         return Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"));
     };
     // The token carries the fingerprint of the CA that the new node must trust.
@@ -278,7 +285,7 @@ async fn set_draining(state: &AdminState, id: &str, draining: bool) -> ApiResult
 async fn backup(State(state): State<AdminState>) -> ApiResult<Response> {
     let status = control(state.client.status()).await?;
     let backup = state.node_api.backup(&status).await;
-    let backup = backup.map_err(|error| Problem::unavailable(format!("no backup: {error}")))?;
+    let backup = backup.map_err(|error| Problem::unavailable(format!("backup failed: {error}")))?;
     state.metrics.note_backup();
     tracing::info!(revision = backup.revision, bytes = backup.bytes.len(), "backup taken");
     let headers = [

@@ -46,8 +46,8 @@ pub(super) fn holds(headers: &HeaderMap, now: &HeaderValue) -> ApiResult<bool> {
 
 /// The resource was changed in between.
 pub(super) fn changed() -> Problem {
-    let what =
-        "it has been changed since you read it; read it again and see whether you still want this";
+    let what = "the resource has changed since you read it; read it again and retry if the change \
+                is still needed";
     Problem::new(StatusCode::PRECONDITION_FAILED, what)
 }
 

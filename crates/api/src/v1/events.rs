@@ -194,7 +194,11 @@ fn cursor(text: &str) -> ApiResult<Cursor> {
         let is_event = text.as_bytes().get(at) == Some(&b'e');
         Some(Cursor { at_unix_ms: time.parse().ok()?, is_event, id: id.parse().ok()? })
     };
-    read().ok_or_else(|| Problem::bad_request("after must be the next of an earlier page"))
+    read().ok_or_else(|| {
+        Problem::bad_request(
+            "invalid pagination cursor; pass the `next` value of the previous page",
+        )
+    })
 }
 
 pub(super) fn problem(refusal: &Refusal) -> Problem {

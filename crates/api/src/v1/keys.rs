@@ -83,7 +83,7 @@ async fn rotate(
     let old = key_id(&id)?;
     let view::Rotation { overlap_s } = optional_json(&headers, &body)?;
     if overlap_s > MAX_OVERLAP_S {
-        return Err(Problem::bad_request(format!("overlap_s: at most {MAX_OVERLAP_S}")));
+        return Err(Problem::bad_request(format!("overlap_s: must be at most {MAX_OVERLAP_S}")));
     }
     // Keys are listed by id: the one before it, if there is one, leads to it.
     let before = old.0.checked_sub(1).map(KeyId);
@@ -156,7 +156,7 @@ fn unknown(id: KeyId) -> Problem {
 }
 
 fn key_id(text: &str) -> ApiResult<KeyId> {
-    let form = "a key's id is 16 hexadecimal digits";
+    let form = "a key id must be 16 hexadecimal digits";
     let is_whole = text.len() == 16 && !text.bytes().any(|byte| byte.is_ascii_uppercase());
     text.parse().ok().filter(|_| is_whole).ok_or_else(|| Problem::bad_request(form))
 }

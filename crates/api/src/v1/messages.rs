@@ -207,12 +207,15 @@ async fn post_message(
     let (c, u) = (c.clone(), u.clone());
     let key = retry::key(&headers)?.map(str::to_owned);
     let cid = c.or(key).filter(|id| (1..=MAX_ID_BYTES).contains(&id.len())).ok_or_else(|| {
-        let what = "give the message an id of 1 to 128 bytes: \"c\", or the header Idempotency-Key";
+        let what =
+            "a message id of 1 to 128 bytes is required; set \"c\" or the Idempotency-Key header";
         Problem::unprocessable(what)
     })?;
     let user = match (u, &what) {
         (Some(_), Message::App { .. }) => {
-            return Err(Problem::bad_request("an event has no u; name the user in d"));
+            return Err(Problem::bad_request(
+                "u is not allowed in an event; specify the user in d",
+            ));
         }
         (Some(user), _) => checked(user)?,
         (None, Message::App { .. } | Message::Count { .. }) => User::default(),
@@ -260,7 +263,7 @@ fn checked(user: User) -> ApiResult<User> {
 fn content(what: Message) -> ApiResult<MessageContent> {
     Ok(match what {
         Message::Chat { re: Some(id), .. } if !text::is_identifier(&id) => {
-            return Err(invalid(Code::BadRequest, "re is the id of a message"));
+            return Err(invalid(Code::BadRequest, "re must be a message id"));
         }
         Message::Chat { x, pts, re, .. } => {
             let text = text::normalise(&x)

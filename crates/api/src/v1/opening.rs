@@ -50,7 +50,9 @@ async fn open(
     tokens::check_profile(&wanted.profile)?;
     let lifetimes = [wanted.ttl_s, wanted.push_ttl_s];
     if lifetimes.iter().flatten().any(|ttl| !(1..=tokens::MAX_LIFETIME.as_secs()).contains(ttl)) {
-        return Err(Problem::bad_request("ttl_s, push_ttl_s: from a second to a year"));
+        return Err(Problem::bad_request(
+            "ttl_s, push_ttl_s: must be between one second and one year",
+        ));
     }
     let config = state.config.borrow().clone();
     let now_s = clock::unix_s();
@@ -129,7 +131,8 @@ fn add_push(
         opened.push_url.clone_from(&opened.push_url_tx);
     } else {
         opened.push_expires_unix_s = None;
-        let what = "no push_url: set auth.token_secret on all nodes, or make a key of the room";
+        let what =
+            "no push_url: set auth.token_secret on all nodes, or create a publish key for the room";
         opened.advice.push(format!("{what} (POST /api/v1/keys)"));
     }
     opened.obs =
@@ -161,10 +164,10 @@ fn add_play(
     let names_user = wanted.user.is_some() && config.hooks.asks_about_viewers();
     let role = match (wanted.role.as_deref().map(tokens::role).transpose()?, &wanted.user) {
         (Some(Role::Publisher), _) => {
-            return Err(Problem::bad_request("role: a publisher neither watches nor talks"));
+            return Err(Problem::bad_request("role: a publisher cannot watch or chat"));
         }
         (Some(role), Some(_)) | (Some(role @ Role::Guest), None) => role,
-        (Some(_), None) => return Err(Problem::unprocessable("role: give the user too")),
+        (Some(_), None) => return Err(Problem::unprocessable("role: requires a user")),
         (None, Some(_)) => Role::Member,
         (None, None) => Role::Guest,
     };
@@ -192,7 +195,8 @@ fn add_play(
         opened.play.clone_from(&opened.play_tx);
     }
     if opened.token.is_none() {
-        let what = "no token: set auth.token_secret on all nodes, or let your own issuer sign";
+        let what =
+            "no token: set auth.token_secret on all nodes, or sign tokens with your own issuer";
         opened.advice.push(format!("{what} (auth.jwks)"));
     }
     if opened.play.is_none() {
@@ -242,7 +246,7 @@ async fn viewer_base(state: &AdminState, headers: &HeaderMap) -> ApiResult<Strin
     let named = up.filter_map(|node| node.info.spec.viewer_urls.first()).next();
     named.map(|url| url.trim_end_matches('/').to_owned()).ok_or_else(|| {
         Problem::unavailable(
-            "no edge says where viewers reach it: set public.host, public.http or http.advertise",
+            "no edge advertises a viewer URL; set public.host, public.http or http.advertise",
         )
     })
 }

@@ -82,12 +82,12 @@ async fn forbid(
     let now_s = clock::unix_s();
     let until_unix_s = match (new.seconds, new.until_unix_s) {
         (Some(_), Some(_)) => {
-            return Err(Problem::unprocessable("give seconds or until_unix_s, not both"));
+            return Err(Problem::unprocessable("specify seconds or until_unix_s, not both"));
         }
-        (Some(0), None) => return Err(Problem::bad_request("seconds: at least 1")),
+        (Some(0), None) => return Err(Problem::bad_request("seconds: must be at least 1")),
         (Some(seconds), None) => now_s.saturating_add(seconds),
         (None, Some(until)) if until <= now_s => {
-            return Err(Problem::unprocessable("until_unix_s: it is over already"));
+            return Err(Problem::unprocessable("until_unix_s: must be in the future"));
         }
         (None, Some(until)) => until,
         (None, None) => NEVER_EXPIRES,
@@ -200,12 +200,15 @@ pub(super) fn require_open_chat(state: &AdminState, room: &RoomId) -> ApiResult<
 /// The problem to answer with.
 pub(super) fn check_reason(text: &str) -> ApiResult<()> {
     if text.chars().count() > MAX_DENIAL_BYTES || text.chars().any(char::is_control) {
-        let what =
-            format!("reason: at most {MAX_DENIAL_BYTES} characters, without control characters");
+        let what = format!(
+            "reason: must be at most {MAX_DENIAL_BYTES} characters, without control characters"
+        );
         return Err(Problem::bad_request(what));
     }
     if text.len() > MAX_DENIAL_BYTES {
-        return Err(Problem::unprocessable(format!("reason: at most {MAX_DENIAL_BYTES} bytes")));
+        return Err(Problem::unprocessable(format!(
+            "reason: must be at most {MAX_DENIAL_BYTES} bytes"
+        )));
     }
     Ok(())
 }
@@ -243,7 +246,8 @@ async fn end_stream(state: &AdminState, room: &RoomId, why: &str) -> ApiResult<b
         Ok(true) => Ok(true),
         Ok(false) => {
             let what = format!(
-                "room {room} has no stream at {}: it moves, or ended while there was no leader; try again",
+                "room {room} has no stream at {}: it is moving, or ended while there was no \
+                 leader; try again",
                 grant.home
             );
             Err(Problem::unavailable(what))

@@ -177,7 +177,7 @@ async fn erase(
     if is_live(&state, &id).await? {
         return Err(Problem::new(
             StatusCode::CONFLICT,
-            "the broadcast is not over; stop its push first",
+            "the broadcast has not ended; stop the stream first",
         ));
     }
     deletion::erase(library, &id, act).await?;
@@ -230,7 +230,7 @@ async fn release(
 fn title(text: String) -> ApiResult<String> {
     match text.chars().count() > MAX_TITLE_CHARS || text.chars().any(char::is_control) {
         true => Err(Problem::bad_request(format!(
-            "title: at most {MAX_TITLE_CHARS} characters, without control characters"
+            "title: must be at most {MAX_TITLE_CHARS} characters, without control characters"
         ))),
         false => Ok(text),
     }
@@ -256,8 +256,8 @@ fn id_of(Path((app, name, broadcast)): RecordingPath) -> ApiResult<RecordingId> 
 }
 
 fn recording_id(room: &RoomId, broadcast: &str) -> ApiResult<RecordingId> {
-    let broadcast =
-        number(broadcast).ok_or_else(|| Problem::bad_request("a broadcast is a number"))?;
+    let broadcast = number(broadcast)
+        .ok_or_else(|| Problem::bad_request("the broadcast id must be a number"))?;
     Ok(RecordingId::new(room, broadcast))
 }
 
@@ -298,10 +298,9 @@ fn visibility_change(state: &AdminState, name: Option<&str>) -> ApiResult<Change
     let change = match name {
         None => return Ok(Change::Keep),
         Some("inherit") => Change::Reset,
-        Some(name) => Change::Set(
-            Visibility::parse(name)
-                .ok_or_else(|| Problem::bad_request("visibility: public, private or inherit"))?,
-        ),
+        Some(name) => Change::Set(Visibility::parse(name).ok_or_else(|| {
+            Problem::bad_request("visibility: must be public, private or inherit")
+        })?),
     };
     // An edge of an earlier release would go on serving it.
     require_upgrade(state).map(|()| change)

@@ -94,14 +94,15 @@ async fn remove(
     let room = room_of(&app, &name)?;
     let Query(query) = query.map_err(|error| Problem::bad_request(error.body_text()))?;
     let RecordQuery { kind: Some(kind), id: Some(id) } = query else {
-        return Err(Problem::unprocessable("name the record by kind and id"));
+        return Err(Problem::unprocessable("specify the record's kind and id"));
     };
     let records = control(state.client.all_records(&room, 0)).await?;
     let record = records.iter().find(|record| kind_name(record.kind) == kind && record.id == id);
     let record = record
         .ok_or_else(|| Problem::not_found(format!("room {room} has no {kind} record {id:?}")))?;
     if is_readable(record) {
-        let what = "the record is readable; remove it by a pardon, an empty value or its own route";
+        let what =
+            "the record is readable; remove it with a pardon, an empty value or its own endpoint";
         return Err(Problem::new(StatusCode::CONFLICT, what));
     }
     match (record.kind, RecordStatus::of(record)) {

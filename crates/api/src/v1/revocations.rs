@@ -63,14 +63,16 @@ async fn revoke(
     // It would revoke nothing, and a valid token would appear in the log and in the list of revocations.
     let is_jwt = |word: &str| word.starts_with("eyJ") && word.split('.').count() == 3;
     if new.token.as_ref().is_some_and(|id| id.split([' ', '=', '"']).any(is_jwt)) {
-        return Err(Problem::unprocessable("token is a whole JWT; give its id, the jti claim"));
+        return Err(Problem::unprocessable(
+            "token is a complete JWT; pass its id (the jti claim) instead",
+        ));
     }
     let on = denial_target(new.token, new.user, new.room)?;
     state.client.clock_checked().await;
     let now_s = clock::unix_s();
     let before_unix_s = match (&on, new.before_unix_s) {
         (DenialTarget::Token(_), Some(_)) => {
-            return Err(Problem::unprocessable("before_unix_s is for users and rooms"));
+            return Err(Problem::unprocessable("before_unix_s applies only to users and rooms"));
         }
         (DenialTarget::Token(_), None) => 0,
         // A token of this very second goes too.
@@ -78,7 +80,7 @@ async fn revoke(
     };
     let until_unix_s = new.until_unix_s.unwrap_or(now_s + MAX_LIFETIME.as_secs());
     if until_unix_s <= now_s {
-        return Err(Problem::unprocessable("until_unix_s: it is over already"));
+        return Err(Problem::unprocessable("until_unix_s: must be in the future"));
     }
     pushes::check_reason(&new.reason)?;
     if !matches!(&on, DenialTarget::Token(id) if caller.token.as_ref() == Some(id)) {
@@ -156,11 +158,15 @@ fn denial_target(
         }
         (None, None, Some(rooms)) if rooms == "*" => {
             return Err(Problem::unprocessable(
-                "room: * is for a user's tokens; name an app, as in live/*",
+                "room: * is allowed only with a user; specify an app, such as live/*",
             ));
         }
         (None, None, Some(rooms)) => DenialTarget::Rooms(rooms),
-        _ => return Err(Problem::unprocessable("name a token, a user (and a room), or a room")),
+        _ => {
+            return Err(Problem::unprocessable(
+                "specify a token, a user (optionally with a room), or a room",
+            ));
+        }
     };
     on.check().map_err(Problem::bad_request)?;
     Ok(on)
@@ -211,7 +217,11 @@ fn cursor(text: &str) -> ApiResult<DenialTarget> {
         ('r', rooms) => Some(DenialTarget::Rooms(hex(rooms)?)),
         _ => None,
     };
-    read().ok_or_else(|| Problem::bad_request("after must be the next of an earlier page"))
+    read().ok_or_else(|| {
+        Problem::bad_request(
+            "invalid pagination cursor; pass the `next` value of the previous page",
+        )
+    })
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ async fn set(
     let sources = control(state.client.sources()).await?.rooms;
     if sources.len() >= MAX_SOURCES && !sources.contains_key(&room) {
         return Err(Problem::unprocessable(format!(
-            "{MAX_SOURCES} rooms have a source already; remove one"
+            "the limit of {MAX_SOURCES} rooms with a source has been reached; remove one"
         )));
     }
     let source = Source { mode: new.mode.unwrap_or_default(), url: new.url };

@@ -278,7 +278,7 @@ pub(super) async fn ask_home(
 /// The problem for an unexpected response of a home.
 pub(super) fn unexpected(found: &NodeResponse) -> Problem {
     tracing::warn!(?found, "unexpected response from home");
-    Problem::unavailable("the room's home gave an unexpected response")
+    Problem::unavailable("unexpected response from the room's home")
 }
 
 fn act(moderation: Moderation) -> ApiResult<ModerationAction> {
@@ -313,7 +313,7 @@ fn act(moderation: Moderation) -> ApiResult<ModerationAction> {
             Err(bad) => return Err(Problem::unprocessable(format!("bad_request: {bad}"))),
         },
         Moderation::Set { key, .. } if key == "mode" || key == "pin" => {
-            return Err(Problem::bad_request("mode and pin have actions of their own"));
+            return Err(Problem::bad_request("mode and pin must be set with their own actions"));
         }
         Moderation::Set { key, value, ttl } => ModerationAction::set(key, value, ttl),
     })
@@ -323,7 +323,7 @@ fn target(user: Option<String>, address: Option<IpAddr>) -> ApiResult<Moderation
     match (user, address) {
         (Some(user), None) if !user.is_empty() => Ok(ModerationTarget::User(user)),
         (None, Some(address)) => Ok(ModerationTarget::Address(address.to_canonical())),
-        _ => Err(Problem::bad_request("name a user or an address")),
+        _ => Err(Problem::bad_request("specify a user or an address")),
     }
 }
 

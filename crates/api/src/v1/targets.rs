@@ -70,7 +70,7 @@ async fn set(
         .map_err(|error| Problem::unprocessable(format!("url: {error}")))?;
     if !new.rendition.as_deref().is_none_or(is_video_rendition) {
         return Err(Problem::unprocessable(
-            "rendition: write the name of a video rendition, as in 720p",
+            "rendition: must be the name of a video rendition, such as 720p",
         ));
     }
     (target.rendition, target.hevc_as_codec_12) = (new.rendition, new.hevc_as_codec_12);
@@ -139,7 +139,7 @@ fn check_id(id: &str) -> ApiResult<()> {
     if id.len() <= MAX_ID_CHARS && !id.is_empty() && id.chars().all(is_plain) {
         return Ok(());
     }
-    let what = format!("a target's id has 1 to {MAX_ID_CHARS} of the characters A-Z a-z 0-9 . _ -");
+    let what = format!("a target id must be 1 to {MAX_ID_CHARS} characters from A-Z a-z 0-9 . _ -");
     Err(Problem::bad_request(what))
 }
 

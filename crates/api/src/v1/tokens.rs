@@ -75,13 +75,17 @@ async fn create(
 /// The problem to answer with.
 pub(super) fn check_holder(user: Option<&str>, name: Option<&str>) -> ApiResult<()> {
     if user.is_some_and(|user| !(1..=MAX_NAME_BYTES).contains(&user.chars().count())) {
-        return Err(Problem::bad_request(format!("user: 1 to {MAX_NAME_BYTES} characters")));
+        return Err(Problem::bad_request(format!(
+            "user: must be 1 to {MAX_NAME_BYTES} characters"
+        )));
     }
     if user.is_some_and(|user| user.starts_with('~')) {
-        return Err(Problem::unprocessable("user: ids that begin with ~ are those of guests"));
+        return Err(Problem::unprocessable("user: ids that begin with ~ are reserved for guests"));
     }
     if name.is_some_and(|name| name.chars().count() > MAX_NAME_BYTES) {
-        return Err(Problem::bad_request(format!("name: at most {MAX_NAME_BYTES} characters")));
+        return Err(Problem::bad_request(format!(
+            "name: must be at most {MAX_NAME_BYTES} characters"
+        )));
     }
     Ok(())
 }
@@ -102,12 +106,14 @@ async fn create_admin(
     let is_name = (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
     if !is_name || scopes.is_empty() {
         let what = format!(
-            "give a name of 1 to {MAX_NAME_BYTES} bytes without control characters, and scopes"
+            "specify scopes and a name of 1 to {MAX_NAME_BYTES} bytes without control characters"
         );
         return Err(Problem::bad_request(what));
     }
     if expires_unix_s <= now_s || expires_unix_s - now_s > MAX_LIFETIME.as_secs() {
-        return Err(Problem::unprocessable("expires_unix_s: from now on, within a year"));
+        return Err(Problem::unprocessable(
+            "expires_unix_s: must be in the future, and at most one year from now",
+        ));
     }
     let config = state.config.borrow().clone();
     let Some(admin) = &config.admin.token else {
@@ -138,7 +144,7 @@ async fn list_token(state: &AdminState, claims: &AdminClaims, now_s: u64) {
     let error = match listed {
         Ok(Ok(())) => return,
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "the control plane does not answer".to_owned(),
+        Err(_) => "the control plane is not responding".to_owned(),
     };
     tracing::warn!(id = claims.id, error, "admin token not listed; revoke it by this id");
 }
@@ -156,7 +162,9 @@ async fn list_admin(
     let is_id =
         |text: &String| text.len() == 32 && text.bytes().all(|b| b"0123456789abcdef".contains(&b));
     if page.after.as_ref().is_some_and(|after| !is_id(after)) {
-        return Err(Problem::bad_request("after must be the next of an earlier page"));
+        return Err(Problem::bad_request(
+            "invalid pagination cursor; pass the `next` value of the previous page",
+        ));
     }
     let now_s = clock::unix_s();
     let mut claims = control(state.client.api_tokens(now_s)).await?;
@@ -188,13 +196,13 @@ pub(super) fn sign_token(
 ) -> ApiResult<view::CreatedToken> {
     let now_s = clock::unix_s();
     if expires_s <= now_s {
-        return Err(Problem::unprocessable("expires_unix_s: it is over already"));
+        return Err(Problem::unprocessable("expires_unix_s: must be in the future"));
     }
     if expires_s - now_s > MAX_LIFETIME.as_secs() {
-        return Err(Problem::unprocessable("expires_unix_s: over a year from now"));
+        return Err(Problem::unprocessable("expires_unix_s: must be at most one year from now"));
     }
     let Some(secret) = &config.auth.token_secret else {
-        let why = "auth.token_secret is not set on this node; set the same on all nodes";
+        let why = "auth.token_secret is not set on this node; set the same value on all nodes";
         return Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"));
     };
     let id = format!("{:032x}", rand::random::<u128>());
@@ -242,7 +250,7 @@ fn unusable_secret(key: &str, error: &dyn std::fmt::Display) -> Problem {
 /// The problem to answer with.
 pub(super) fn role(text: &str) -> ApiResult<Role> {
     serde_json::from_value::<Role>(text.into()).map_err(|_| {
-        let forms = "it is guest, member, mod, host or publisher";
+        let forms = "expected guest, member, mod, host or publisher";
         Problem::bad_request(format!("role: {text:?}; {forms}"))
     })
 }
@@ -251,7 +259,7 @@ fn capabilities(names: &[String]) -> ApiResult<Vec<Capability>> {
     let read = |name: &String| {
         serde_json::from_value(name.as_str().into()).map_err(|_| {
             let forms = "use watch, live, replay, download, chat, gift, moderate or publish";
-            Problem::bad_request(format!("caps: unknown right {name:?}; {forms}"))
+            Problem::bad_request(format!("caps: unknown capability {name:?}; {forms}"))
         })
     };
     let mut rights = Vec::new();
@@ -266,6 +274,8 @@ fn capabilities(names: &[String]) -> ApiResult<Vec<Capability>> {
 pub(super) fn check_profile(json: &str) -> ApiResult<()> {
     match json.len() {
         0..=MAX_PROFILE_BYTES => Ok(()),
-        _ => Err(Problem::unprocessable(format!("profile: at most {MAX_PROFILE_BYTES} bytes"))),
+        _ => Err(Problem::unprocessable(format!(
+            "profile: must be at most {MAX_PROFILE_BYTES} bytes"
+        ))),
     }
 }

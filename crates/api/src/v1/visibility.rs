@@ -72,7 +72,7 @@ async fn reset_visibility(
     let Query(RuleQuery { room }) =
         query.map_err(|error| Problem::bad_request(error.body_text()))?;
     let room =
-        room.ok_or_else(|| Problem::unprocessable("room is missing; give app/name or app/*"))?;
+        room.ok_or_else(|| Problem::unprocessable("room is missing; specify app/name or app/*"))?;
     change(&state, &room, None).await?;
     Ok((Extension(Subject(room)), StatusCode::NO_CONTENT))
 }

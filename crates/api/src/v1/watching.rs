@@ -143,7 +143,11 @@ fn place(text: &str) -> ApiResult<BroadcastKey> {
             room: RoomId::parse(room).ok()?,
         })
     };
-    read().ok_or_else(|| Problem::bad_request("after must be the next of an earlier page"))
+    read().ok_or_else(|| {
+        Problem::bad_request(
+            "invalid pagination cursor; pass the `next` value of the previous page",
+        )
+    })
 }
 
 /// Properties of a stream, and advice about it.
@@ -153,7 +157,8 @@ pub(super) fn stream_view(stream: StreamInfo) -> view::Stream {
     if let Some(ms) = interval.filter(|ms| *ms > LONG_KEY_INTERVAL_MS) {
         let (whole, tenths) = (ms / 1000, ms % 1000 / 100);
         warnings.push(format!(
-            "a key frame comes every {whole}.{tenths} s: set the encoder's key-frame interval to 1 or 2 s"
+            "the key-frame interval is {whole}.{tenths} s: set the encoder's key-frame interval \
+             to 1 or 2 s"
         ));
     }
     let video = stream.video.map(|video| view::Video {
@@ -230,6 +235,6 @@ mod tests {
             stream_view(StreamInfo { video: Some(video(interval)), audio: None }).warnings
         };
         assert!(warned(Some(2_000)).is_empty() && warned(None).is_empty());
-        assert!(warned(Some(8_333))[0].contains("every 8.3 s"));
+        assert!(warned(Some(8_333))[0].contains("interval is 8.3 s"));
     }
 }

@@ -215,24 +215,29 @@ pub(super) fn warnings(facts: &Facts, nodes: &[NodeStatus]) -> Vec<String> {
         Some(node) => (node.info.state == NodeState::Down).then_some("is down"),
     };
     let lost = lost.map(|state| format!(
-        "gifts, counters and history are unavailable: the ledger's node, {holder}, {state}. If it is lost for good: \
-         tidewater cluster ledger restore"
+        "gifts, counters and history are unavailable: the ledger's node, {holder}, {state}. If it \
+         is permanently lost, run: tidewater cluster ledger restore"
     ));
     let named = facts.setting(LEDGER_NODE).ok().flatten().map(|named| named.value);
     let stuck =
         named.filter(|named| Some(named) != record.named.as_ref()).zip(record.failure.as_ref());
     let stuck = stuck.map(|(named, why)| {
-        format!("the files name {named} for the ledger, which cannot move: {why}")
+        format!(
+            "the configuration files assign the ledger to {named}, but it cannot be moved: {why}"
+        )
     });
     let unmigrated = names_postgres(facts).then(|| {
-        "events.store names PostgreSQL, but the ledger is still in SQLite: tidewater cluster ledger migrate".to_owned()
+        "events.store is set to PostgreSQL, but the ledger is still in SQLite; run: tidewater \
+         cluster ledger migrate"
+            .to_owned()
     });
     let is_down = |task: &&Task| {
         nodes.iter().any(|it| it.info.spec.id == task.node && it.info.state == NodeState::Down)
     };
     let stalled = record.task.as_ref().filter(is_down).filter(|task| task.node != *holder).map(|task| format!(
-        "gifts may be refused: the ledger's task waits for {}, which is down. To cancel it: tidewater cluster ledger \
-         move {holder}", task.node
+        "gifts may be refused: the ledger task is waiting for {}, which is down. To cancel it, \
+         run: tidewater cluster ledger move {holder}",
+        task.node
     ));
     [lost, stalled, stuck, unmigrated].into_iter().flatten().collect()
 }

@@ -63,7 +63,7 @@ async fn recording_file(
     let span_ms = from.unwrap_or(0)..to.unwrap_or(u64::MAX);
     let files = download::files(library, library.recording(&id).await?, span_ms, None).await;
     let files = recording::store::optional(files)?
-        .ok_or_else(|| Problem::not_found("nothing is recorded in this span"))?;
+        .ok_or_else(|| Problem::not_found("nothing is recorded in this time range"))?;
     Ok(response::respond(library, &files, file.unwrap_or(1), &headers)
         .await?
         .map(Body::from_stream))
@@ -131,7 +131,7 @@ async fn clip(
         Err(Error::NotFound) if is_recent && is_live(&state, &id).await? => {}
         Err(Error::NotFound) => {
             return Err(Problem::unprocessable(format!(
-                "nothing is recorded in this span; the recording is from {start} to {end}"
+                "nothing is recorded in this time range; the recording is from {start} to {end}"
             )));
         }
         Err(error) => return Err(error.into()),
