@@ -24,7 +24,7 @@ pub enum BadText {
     #[error("the text is empty")]
     Empty,
     /// More marks on one letter than its script has.
-    #[error("too many marks on one letter")]
+    #[error("too many combining marks on one character")]
     Marks,
 }
 
@@ -87,7 +87,8 @@ pub fn name(text: &str) -> Option<String> {
 }
 
 /// Form of the names that an application gives, as refusals describe it.
-pub const IDENTIFIER: &str = "1 to 64 of A-Z a-z 0-9 . _ -, a letter or digit first";
+pub const IDENTIFIER: &str =
+    "1 to 64 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit";
 
 /// Whether a text can name a kind of event, a counter or an option: see [`IDENTIFIER`].
 #[must_use]

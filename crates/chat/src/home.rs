@@ -95,7 +95,7 @@ pub enum ChatError {
     #[error("{0}")]
     Refused(&'static str),
     /// An act is in force, and the control plane has not stored it yet.
-    #[error("in force, but not stored yet: the control plane does not take it; try again")]
+    #[error("applied, but not stored yet: the control plane did not accept it; try again")]
     NotStored,
 }
 
@@ -142,7 +142,7 @@ impl Sequencers {
             Rules { open_gifts, shop, reviews, emotes, app_events_per_second, ..Rules::default() };
         let rules = watch::Sender::new(rules);
         let list_status = watch::Sender::new(match &config.filter {
-            Some(_) => ListStatus::Unfiltered("room.filter is not read yet".to_owned()),
+            Some(_) => ListStatus::Unfiltered("room.filter has not been loaded yet".to_owned()),
             None => ListStatus::Current,
         });
         let follow = |file| {

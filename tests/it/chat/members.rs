@@ -92,12 +92,12 @@ async fn token_limits_membership() -> Result<()> {
     let as_guest = Token::new(Role::Member, "~0123456789abcdef").signed();
     let mut secrets = Vec::new();
     for (token, why) in [
-        (None, "a token is needed"),
-        (Some("x.y.z".to_owned()), "cannot be read"),
-        (Some(forged), "not signed by a key"),
+        (None, "a token is required"),
+        (Some("x.y.z".to_owned()), "malformed token"),
+        (Some(forged), "not signed by an accepted key"),
         (Some(expired), "has expired"),
         (Some(elsewhere.signed()), "another room"),
-        (Some(push), "does not allow to watch"),
+        (Some(push), "does not grant permission to watch"),
         (Some(as_guest), "sub must"),
     ] {
         let hello = json!({"t": "hello", "v": 1, "room": ROOM, "token": token});

@@ -81,14 +81,16 @@ impl Client {
         match form {
             // A list of the fields would be read, too.
             Form::Json if payload.trim_ascii_start().first() != Some(&b'{') => {
-                Err(BadFrame("a frame is a JSON object".into()))
+                Err(BadFrame("a frame must be a JSON object".into()))
             }
             Form::Json => match serde_json::from_slice(payload) {
                 Ok(frame) => Ok(Some(frame)),
                 Err(error) => match kind(payload) {
                     Some(kind) if !CLIENT_KINDS.contains(&kind.as_str()) => Ok(None),
                     Some(_) => Err(bad(&error)),
-                    None => Err(BadFrame(format!("no object with a kind \"t\": {error}"))),
+                    None => {
+                        Err(BadFrame(format!("expected an object with the field \"t\": {error}")))
+                    }
                 },
             },
             Form::Protobuf => {

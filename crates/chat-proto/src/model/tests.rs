@@ -304,7 +304,7 @@ fn unknown_kinds_are_skipped() {
         (&br#"{"t":"chat","c":1,"x":"a"}"#[..], "invalid type: integer `1`"),
         (br#"{"t":"like","n":-1}"#, "invalid value: integer `-1`"),
         (br#"{"t":"chat","x":"a"}"#, "missing field `c`"),
-        (br#"{"t":7}"#, "no object with a kind"),
+        (br#"{"t":7}"#, "expected an object with the field"),
         (br#"["pong",{}]"#, "a JSON object"),
         (b"{", "EOF"),
     ] {

@@ -61,7 +61,7 @@ pub async fn serve(rooms: Arc<ChatRooms>, mut socket: Socket, peer: SocketAddr, 
     let drain = rooms.drain.clone();
     let hello = tokio::select! {
         greeting = timeout(HELLO_TIMEOUT, greeting) => greeting.unwrap_or_else(|_| {
-            Err(rejected(CloseReason::Silent, "hello did not come in time"))
+            Err(rejected(CloseReason::Silent, "timed out waiting for hello"))
         }),
         () = drain.cancelled() => Err(HandshakeError::Status(Status::GoingAway)),
     };
@@ -139,8 +139,8 @@ async fn hello(
         let bad = |description: &str| Err(rejected(CloseReason::BadFrame, description));
         return match read_hello(&payload, encoding.form) {
             Ok(Some(Client::Hello(hello))) if hello.v == 1 => Ok(hello),
-            Ok(Some(Client::Hello(_))) => bad("this server speaks version 1"),
-            Ok(_) => bad("the first frame is a hello"),
+            Ok(Some(Client::Hello(_))) => bad("this server supports only version 1"),
+            Ok(_) => bad("the first frame must be a hello"),
             Err(error) => bad(&error.0),
         };
     }

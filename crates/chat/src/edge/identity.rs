@@ -63,11 +63,11 @@ pub(crate) struct Known {
 pub(crate) enum IdentityError {
     #[error("{0}")]
     Token(#[from] AuthError),
-    #[error("a token is needed: guests are not allowed")]
+    #[error("a token is required: guests are not allowed")]
     NoGuests,
     #[error("the token's sub must have 1 to {MAX_USER} bytes and not begin with {GUEST_MARK}")]
     BadUser,
-    #[error("guest: a secret has {MIN_SECRET} to {MAX_SECRET} bytes")]
+    #[error("guest: the secret must be {MIN_SECRET} to {MAX_SECRET} bytes long")]
     BadSecret,
 }
 

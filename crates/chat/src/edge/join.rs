@@ -89,7 +89,7 @@ pub(super) async fn join(
         Err(error) => return rejected(CloseReason::BadFrame, &format!("room: {error}")),
     };
     if rooms.is_draining() {
-        return rejected(CloseReason::Draining, "go to another edge");
+        return rejected(CloseReason::Draining, "reconnect to another edge");
     }
     let limits = &rooms.policy.limits;
     if stays {
@@ -109,7 +109,7 @@ pub(super) async fn join(
     let guest_slot = match permissions.is_guest {
         true => match rooms.policy.guests.enter(source.address) {
             Some(slot) => Some(slot),
-            None => return rejected(CloseReason::TooMany, "too many guests at one address"),
+            None => return rejected(CloseReason::TooMany, "too many guests from this address"),
         },
         false => None,
     };

@@ -301,7 +301,7 @@ impl ChatRoom {
 
     fn decide_chat(&self, user: &User, chat: Say) -> Decision {
         if chat.re.as_deref().is_some_and(|id| !text::is_identifier(id)) {
-            return self.bad_request(chat.c, "re is the id of a message");
+            return self.bad_request(chat.c, "re must be a message id");
         }
         let text = match text::message(&chat.x) {
             Ok(text) => text,

@@ -29,7 +29,7 @@ impl FromStr for EmotePattern {
             Some((before, after)) if !before.is_empty() && !after.is_empty() => {
                 Ok(Self { before: before.to_owned(), after: after.to_owned() })
             }
-            _ => Err(format!("{text:?}, which is not a * between two marks, as in [*]")),
+            _ => Err(format!("{text:?}; expected a * between two delimiters, such as [*]")),
         }
     }
 }

@@ -170,7 +170,7 @@ pub enum LedgerError {
         retry_after: Duration,
     },
     /// A later home has the room: this one must not order any more.
-    #[error("the room has a later home, under epoch {current}")]
+    #[error("the room has a newer home, at epoch {current}")]
     Stale {
         /// The epoch of that home.
         current: Epoch,

@@ -36,7 +36,7 @@ pub enum ListError {
     #[error("cannot be read: {0}")]
     Encoding(#[from] EncodingError),
     /// Nothing would be filtered.
-    #[error("has no words in it; write one a line, or unset room.filter")]
+    #[error("has no words; list one per line, or unset room.filter")]
     Empty,
 }
 

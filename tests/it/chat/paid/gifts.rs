@@ -123,7 +123,7 @@ async fn gift_does_not_wait_for_a_home_that_is_down() -> Result<()> {
     let path = format!("/api/v1/rooms/{ROOM}/messages");
     let response = testkit::http::post(cluster.edge(0).at(8081), &path, &gift).await?.text();
     // On a slow machine the room may have moved, or the request may have failed before it reached the home.
-    ensure!(!response.contains("o3 does not answer"), "it waited for the connection: {response}");
+    ensure!(!response.contains("o3 is not responding"), "it waited for the connection: {response}");
     sell(&cluster, &[gift]).await?;
     ensure_values(&cluster, &[1, 5]).await
 }

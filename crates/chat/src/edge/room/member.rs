@@ -55,7 +55,7 @@ const NOTSENT_LOWAT_BYTES: u32 = 16 << 10;
 /// Characters of the explanation of a frame that cannot be read; the rest is cut.
 const MAX_WHY: usize = 200;
 /// The answer to a frame of the kind that was not agreed upon.
-pub(crate) const WRONG_FORM: &str = "JSON comes in text frames, Protobuf in binary ones";
+pub(crate) const WRONG_FORM: &str = "JSON must be sent in text frames, Protobuf in binary frames";
 /// Bytes read of one member in its ctx.
 const READ_PER_TURN: usize = 16 << 10;
 
@@ -422,7 +422,7 @@ impl Member {
             Decision::Reply(answer) => return self.answer(ctx, &answer),
             Decision::RenewToken(cid, token) => return self.renew(ctx, cid, &token),
             Decision::Handled => return None,
-            Decision::Misplaced => return self.unreadable(ctx, None, "hello comes once"),
+            Decision::Misplaced => return self.unreadable(ctx, None, "hello was already sent"),
         };
         forward(Request { user: User::clone(&self.user), source: self.source, cid, action });
         None
@@ -464,16 +464,16 @@ fn close_text(reason: CloseReason, is_guest: bool) -> &'static str {
     match reason {
         CloseReason::Left | CloseReason::Protocol | CloseReason::BadFrame => "",
         CloseReason::TooLarge => "frame too large",
-        CloseReason::Unauthorised if is_guest => "a token is needed: guests are not allowed",
+        CloseReason::Unauthorised if is_guest => "a token is required: guests are not allowed",
         CloseReason::Unauthorised => "the token has expired",
         CloseReason::Revoked => "the token has been revoked",
         CloseReason::Gone => "the room is not open",
         CloseReason::Removed => "removed from the room",
         CloseReason::Slow => "too far behind",
-        CloseReason::Silent => "no sign of life",
+        CloseReason::Silent => "heartbeat timed out",
         CloseReason::TooMany => "too many connections",
-        CloseReason::Draining => "go to another edge",
+        CloseReason::Draining => "reconnect to another edge",
         CloseReason::Overloaded => "too many frames",
-        CloseReason::Replaced => "another connection has taken its place",
+        CloseReason::Replaced => "replaced by another connection",
     }
 }

@@ -107,7 +107,10 @@ impl Core {
             return sanctioned;
         }
         if event.to.is_some() || event.ttl_s.is_some() {
-            return Some(Verdict::invalid(Code::Unauthorised, "to and ttl are for moderators"));
+            return Some(Verdict::invalid(
+                Code::Unauthorised,
+                "only moderators can set to and ttl",
+            ));
         }
         if !self.lists(MEMBER_KINDS, &event.kind) && !self.lists(PRIVATE_KINDS, &event.kind) {
             let why = "the room's key \"events\" does not list this kind";
@@ -121,21 +124,21 @@ fn malformed(event: &AppEvent) -> Option<Verdict> {
     if event.data.len() > MAX_DATA_BYTES {
         return Some(Verdict::invalid(
             Code::TooLong,
-            format!("d has up to {MAX_DATA_BYTES} bytes"),
+            format!("d must be at most {MAX_DATA_BYTES} bytes"),
         ));
     }
     let why = if !is_identifier(&event.kind) {
-        format!("k has {IDENTIFIER}")
+        format!("k must be {IDENTIFIER}")
     } else if !event.data.is_empty()
         && !serde_json::from_str(&event.data).is_ok_and(|data| is_shallow(&data, MAX_DEPTH))
     {
-        format!("d is JSON of up to {MAX_DEPTH} levels")
+        format!("d must be JSON nested at most {MAX_DEPTH} levels deep")
     } else if event.lane > Lane::Chat.number() {
-        "lane is from 0 to 3".to_owned()
+        "lane must be from 0 to 3".to_owned()
     } else if event.ttl_s.is_some_and(|ttl_s| !(1..=MAX_TTL_S).contains(&ttl_s)) {
-        format!("ttl is from 1 to {MAX_TTL_S} seconds")
+        format!("ttl must be from 1 to {MAX_TTL_S} seconds")
     } else if event.to.as_ref().is_some_and(|to| !(1..=MAX_USER_BYTES).contains(&to.len())) {
-        format!("to has 1 to {MAX_USER_BYTES} bytes")
+        format!("to must be 1 to {MAX_USER_BYTES} bytes long")
     } else {
         return None;
     };

@@ -119,7 +119,9 @@ impl Core {
             {
                 CounterChange::Add(vec![Addition { name, user, client_id, by, option, amount }])
             }
-            _ => return Some(Verdict::invalid(Code::BadRequest, "c, k or opt is no valid name")),
+            _ => {
+                return Some(Verdict::invalid(Code::BadRequest, "c, k or opt is not a valid name"));
+            }
         };
         let is_taken =
             self.counters.enqueue(Batch { change, waiters: vec![(edge, message.request)] }, out);

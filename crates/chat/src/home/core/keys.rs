@@ -28,10 +28,10 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Result<(), &'static str> {
         if key.is_empty() || key.len() > MAX_KEY_BYTES || value.len() > MAX_VALUE_BYTES {
-            return Err("a key has 1 to 64 bytes, a value up to 4096");
+            return Err("a key must be 1 to 64 bytes long, and a value at most 4096");
         }
         if ttl_s == Some(0) {
-            return Err("ttl is at least 1 second");
+            return Err("ttl must be at least 1 second");
         }
         let counted = self
             .state
@@ -39,7 +39,7 @@ impl Core {
             .iter()
             .filter(|(known, ..)| known != key && !BUILT_IN.contains(&known.as_str()));
         if !value.is_empty() && !BUILT_IN.contains(&key) && counted.count() >= MAX_KEYS {
-            return Err("the room has 64 keys already; remove one with an empty value");
+            return Err("the room already has 64 keys; remove one by setting an empty value");
         }
         let floor = (by < Rank::Host).then(|| self.protected_value(key).to_owned());
         let set = self.change_key(now, key, value, out);

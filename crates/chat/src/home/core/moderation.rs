@@ -164,7 +164,7 @@ impl Core {
         let with_address = matches!(action, ModerationAction::SanctionWithAddress(_));
         Ok(match action {
             ModerationAction::Delete(ids) if ids.is_empty() || ids.len() > MAX_IDS => {
-                return Err("name 1 to 100 ids");
+                return Err("specify 1 to 100 ids");
             }
             ModerationAction::Delete(ids) => {
                 let target = ids.join(" ");

@@ -30,18 +30,21 @@ impl Core {
         let (target, penalty) = (&sanction.target, sanctions::penalty(sanction, Some(by)));
         let (uid, kind) = (user_of(target), penalty.kind);
         if !is_valid(target) {
-            return Err("a user's id has up to 128 bytes");
+            return Err("a user id must be at most 128 bytes");
         }
         if uid.is_some_and(|uid| self.counts.role_of(uid) == Role::Host) {
-            return Err("the host of a room is not muted or banned in it; revoke its token");
+            return Err(
+                "the host of a room cannot be muted or banned in it; revoke the host's token \
+                 instead",
+            );
         }
         let address = self.address_of(target).filter(|_| with_address);
         let targets = Vec::from_iter([target.clone()].into_iter().chain(address));
         let added = targets.iter().filter(|target| !self.sanctions.has(target, kind)).count();
         if added > 0 && self.sanctions.count(kind) + added > MAX_PER_KIND {
             return Err(match kind {
-                PenaltyKind::Ban => "the room has 10000 bans already; pardon some",
-                PenaltyKind::Mute => "the room has 10000 mutes already; pardon some",
+                PenaltyKind::Ban => "the room already has 10000 bans; remove some with pardon",
+                PenaltyKind::Mute => "the room already has 10000 mutes; remove some with pardon",
             });
         }
         for each in &targets {

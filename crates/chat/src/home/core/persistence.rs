@@ -18,7 +18,8 @@ use crate::sanctions::{self, Sanctions};
 /// Time for which an act waits for its records; then it is answered `unavailable`, and stays in force.
 pub(super) const STORE_TIMEOUT_MS: u64 = 5_000;
 /// The answer to an act whose records are refused.
-pub(crate) const STATE_FULL: &str = "in force at this home only: room state is full; remove bans or keys, see tidewater room records";
+pub(crate) const STATE_FULL: &str = "applied on this home only: room state is full; remove bans \
+                                     or keys, see tidewater room records";
 /// Pause after a failed write.
 const RETRY_MS: u32 = 1_000;
 /// Records that wait to be written; beyond, acts are refused.

@@ -96,7 +96,7 @@ impl Core {
         if !report.message.iter().chain([&report.reason]).all(|text| is_identifier(text)) {
             return Verdict::invalid(
                 Code::BadRequest,
-                format!("reason and message have {IDENTIFIER}"),
+                format!("reason and message must be {IDENTIFIER}"),
             );
         }
         let note = report.note.as_deref().filter(|note| !note.trim().is_empty());

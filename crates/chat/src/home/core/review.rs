@@ -209,11 +209,11 @@ impl Core {
         out: &mut Vec<Output>,
     ) -> Result<String, &'static str> {
         if ids.is_empty() || ids.len() > MAX_IDS {
-            return Err("name 1 to 100 ids");
+            return Err("specify 1 to 100 ids");
         }
         let held = self.reviews.take(|held| ids.contains(&held.id));
         if held.is_empty() {
-            return Err("no such message is held");
+            return Err("no such message is held for review");
         }
         self.end_hold(now, held, |_| is_good, out);
         Ok(ids.join(" "))
