@@ -211,12 +211,12 @@ impl Relay {
                 // Cut off from the leader, this node may be the home no more: it keeps the publisher
                 // that it has and takes no other.
                 Ok(Place::Here(_)) if is_new && !self.rooms.sees_leader() => {
-                    let why = "this node cannot reach the control plane; push to another";
+                    let why = "this node cannot reach the control plane; publish to another node";
                     Refusal::unavailable(why)
                 }
                 // Placement is known before the room here has been given up: entering it would end at once.
                 Ok(Place::Here(room)) if self.has_moved_on(room.epoch()) => Refusal::unavailable(
-                    "the room is moving to another node; push again in a moment",
+                    "the room is moving to another node; try again in a moment",
                 ),
                 Ok(Place::Here(room)) => match self.enter(&room).await {
                     // A room that closed in this very moment has a successor.
@@ -242,7 +242,7 @@ impl Relay {
                         Ok(Err(refusal)) => refusal,
                         Err(error) => {
                             debug!(%home, %epoch, %error, "home not reached");
-                            let why = "the room's home cannot be reached; push again in a moment";
+                            let why = "the room's home cannot be reached; try again in a moment";
                             Refusal::unavailable(why)
                         }
                     }
@@ -440,7 +440,7 @@ pub(crate) async fn receive(
 }
 
 fn stalled() -> Refusal {
-    Refusal::unavailable("the room takes nothing now; push again in a moment")
+    Refusal::unavailable("the room is not accepting media; try again in a moment")
 }
 
 async fn stop(mut sender: Sender, refusal: Refusal) -> Result<(), Error> {

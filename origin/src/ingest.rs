@@ -91,10 +91,10 @@ pub(crate) struct PublisherInfo {
 
 /// The node has no resources for a push.
 pub(crate) fn overloaded(why: Overloaded) -> Refusal {
-    Refusal::new(Reason::Overloaded, format!("{why}; push to another node or try again later"))
+    Refusal::new(Reason::Overloaded, format!("{why}; publish to another node or try again later"))
 }
 
 /// The room or its home is closing.
 pub(crate) fn closing() -> Refusal {
-    Refusal::unavailable("the room is closing; push again in a moment")
+    Refusal::unavailable("the room is closing; try again in a moment")
 }

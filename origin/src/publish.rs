@@ -156,7 +156,7 @@ impl Publisher {
         let why = match verdict.map_err(|error| unchecked_key(room, &error))? {
             KeyVerdict::Opens => return Ok(()),
             KeyVerdict::Unknown => return Err(invalid_key(room)),
-            KeyVerdict::NotYet => "does not open yet",
+            KeyVerdict::NotYet => "is not valid yet",
             KeyVerdict::Expired => "has expired",
             KeyVerdict::Used => "was for one push, and has been used",
             KeyVerdict::WrongAddress => "may not be used from this address",
@@ -254,7 +254,7 @@ impl Publisher {
         span: &mut trace::Span,
     ) -> Result<Publication, Refusal> {
         if self.client.is_own_agent(&request.encoder) {
-            let why = "this is the cluster that the stream comes from; it cannot be its own target";
+            let why = "the stream comes from this cluster, which cannot be its own target";
             return Err(Refusal::denied(why));
         }
         let known = self.access.denylist.known().await;
@@ -347,7 +347,7 @@ fn invalid_key(room: &RoomId) -> Refusal {
 
 fn unchecked_key(room: &RoomId, error: &cluster::Error) -> Refusal {
     warn!(%room, %error, "publish key not checked");
-    Refusal::unavailable("keys cannot be checked now; push again in a moment")
+    Refusal::unavailable("keys cannot be checked now; try again in a moment")
 }
 
 /// The refusal of pushes to a room on which there is `denial`.

@@ -201,7 +201,7 @@ impl Registry {
     fn slot(&self, room: &RoomId) -> Result<Arc<Slot>, Refusal> {
         if !self.slots.contains_key(room) && self.slots.len() >= self.max_rooms {
             return Err(Refusal::unavailable(
-                "this node holds all the rooms it may; push to another",
+                "this node has reached its room limit; publish to another node",
             ));
         }
         Ok(Arc::clone(&*self.slots.entry(room.clone()).or_default()))

@@ -12,11 +12,11 @@ use wire::{Links, NodeId, Peer, RoomId};
 /// Reasons why a job does not start, or ends.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    #[error("no node with the role transcode is up; start one")]
+    #[error("no node with the transcode role is up; start one")]
     NoTranscoder,
-    #[error("transcoding needs all nodes upgraded before the stream begins")]
+    #[error("transcoding requires all nodes to be upgraded before the stream starts")]
     OlderNodes,
-    #[error("the leader does not name a transcoder: {0}")]
+    #[error("the leader did not assign a transcoder: {0}")]
     Leader(#[from] cluster::Error),
     #[error("{0}: {1}")]
     Job(NodeId, transcode::Error),

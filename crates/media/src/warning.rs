@@ -148,29 +148,29 @@ impl std::fmt::Display for Warning {
             Self::SlowerThanRealTime { percent } => write!(
                 f,
                 "media arrives at {percent} % of real time: lower the bit rate, or check the \
-                 connection and the load of the encoder"
+                 connection and the encoder's load"
             ),
-            Self::FasterThanRealTime => {
-                f.write_str("media arrives faster than it plays: push in real time (ffmpeg: -re)")
-            }
+            Self::FasterThanRealTime => f.write_str(
+                "media arrives faster than real time: publish in real time (ffmpeg: -re)",
+            ),
             Self::FrameRate { announced, measured } => write!(
                 f,
-                "{measured} frames a second arrive, {announced} are announced: lower the picture \
-                 size or choose a faster encoder preset"
+                "receiving {measured} fps, but the encoder announced {announced}: lower the \
+                 resolution or choose a faster encoder preset"
             ),
             Self::BitRate { announced_kbps, measured_kbps } => write!(
                 f,
-                "{measured_kbps} kbit/s arrive, {announced_kbps} are announced: use a constant bit \
-                 rate (ffmpeg: -maxrate and -bufsize)"
+                "receiving {measured_kbps} kbit/s, but the encoder announced {announced_kbps}: \
+                 use a constant bit rate (ffmpeg: -maxrate and -bufsize)"
             ),
             Self::UnsupportedTrack { track, codec } => {
-                write!(f, "{track} is left out: {codec} is not supported; {}", remedy(track, codec))
+                write!(f, "{track} is dropped: {codec} is not supported; {}", remedy(track, codec))
             }
             Self::Unconverted { why } => {
                 write!(f, "audio is silent: its conversion to AAC failed: {why}")
             }
             Self::MislabelledHevc => f.write_str(
-                "video is left out: it is HEVC labelled as H.264; set the encoder to H.264",
+                "video is dropped: it is HEVC labelled as H.264; set the encoder to H.264",
             ),
             Self::Undecodable { track, why } => {
                 write!(f, "{track} cannot be decoded ({why}); restart the encoder or try another")
@@ -181,7 +181,7 @@ impl std::fmt::Display for Warning {
                     RareFormat::Yuv444 => "4:4:4",
                     RareFormat::HighBitDepth => "more than 8 bits",
                 };
-                write!(f, "the picture has {found}, which few phones play; set 4:2:0 with 8 bits")
+                write!(f, "the video has {found}, which few phones can play; use 8-bit 4:2:0")
             }
             Self::CodecSupport(codec) => {
                 let wanted = if codec.is_video() { "H.264" } else { "AAC" };
@@ -189,17 +189,17 @@ impl std::fmt::Display for Warning {
                 write!(f, "{} does not play in {players}; {wanted} plays everywhere", codec.title())
             }
             Self::AacConfiguration => f.write_str(
-                "audio comes without its configuration, which is made up for; update the encoder",
+                "the audio configuration is missing and was inferred; update the encoder",
             ),
-            Self::EqualTimestamps => {
-                f.write_str("all video frames have one timestamp; update or restart the encoder")
-            }
+            Self::EqualTimestamps => f.write_str(
+                "all video frames have the same timestamp; update or restart the encoder",
+            ),
             Self::NoKeyFrame => f.write_str(
                 "no key frame for 10 s, so new viewers see nothing; set closed GOPs of 1–2 s",
             ),
-            Self::NoSound => f.write_str("no sound: check the microphone and the encoder's audio"),
-            Self::NoPicture => f.write_str("no picture: check the camera and the encoder's video"),
-            Self::Starved => f.write_str("no media arrives: check the connection and the encoder"),
+            Self::NoSound => f.write_str("no audio: check the microphone and the encoder's audio"),
+            Self::NoPicture => f.write_str("no video: check the camera and the encoder's video"),
+            Self::Starved => f.write_str("no media received: check the connection and encoder"),
             Self::Disconnected => f.write_str("the encoder has disconnected: check its connection"),
             Self::Reconnects(count) => {
                 write!(f, "the encoder reconnected ({count}×): check its connection")

@@ -31,11 +31,11 @@ pub struct Address {
 #[non_exhaustive]
 pub enum AddressError {
     /// There is an app at most.
-    #[error("the stream name is missing; write rtmp://host/{{app}}/{{name}}")]
+    #[error("the stream name is missing; use rtmp://host/{{app}}/{{name}}")]
     NoName,
     /// There are more parts than a room and a key have.
     #[error(
-        "{parts} parts in the path; write rtmp://host/{{app}}/{{name}}?token=KEY or \
+        "{parts} parts in the path; use rtmp://host/{{app}}/{{name}}?token=KEY or \
          rtmp://host/{{app}}/{{name}}/KEY"
     )]
     TooManyParts {
@@ -43,7 +43,7 @@ pub enum AddressError {
         parts: usize,
     },
     /// A parameter stands in the name.
-    #[error("the stream name has a \"token=\" without \"?\" before it; write {{name}}?token=KEY")]
+    #[error("the stream name has a \"token=\" without \"?\" before it; use {{name}}?token=KEY")]
     NoQuestionMark,
     /// The room is not a valid one.
     #[error("{0}")]
@@ -276,27 +276,27 @@ mod tests {
             ("live", "live/me/K", "live/me K"),
             ("live", "rtmp://user:K@host/live/me", "live/me K"),
             // Refused by the name of the mistake.
-            ("live", "", "the stream name is missing; write rtmp://host/{app}/{name}"),
-            ("live", "?token=K", "the stream name is missing; write rtmp://host/{app}/{name}"),
-            ("live?", "token=K", "the stream name is missing; write rtmp://host/{app}/{name}"),
-            ("", "", "the stream name is missing; write rtmp://host/{app}/{name}"),
+            ("live", "", "the stream name is missing; use rtmp://host/{app}/{name}"),
+            ("live", "?token=K", "the stream name is missing; use rtmp://host/{app}/{name}"),
+            ("live?", "token=K", "the stream name is missing; use rtmp://host/{app}/{name}"),
+            ("", "", "the stream name is missing; use rtmp://host/{app}/{name}"),
             (
                 "live",
                 "me&token=K",
-                "the stream name has a \"token=\" without \"?\" before it; write {name}?token=KEY",
+                "the stream name has a \"token=\" without \"?\" before it; use {name}?token=KEY",
             ),
             (
                 "live/me",
                 "x?token=K",
-                "3 parts in the path; write rtmp://host/{app}/{name}?token=KEY or \
+                "3 parts in the path; use rtmp://host/{app}/{name}?token=KEY or \
                  rtmp://host/{app}/{name}/KEY",
             ),
-            ("live", "a b", "room name contains ' '; allowed are A-Z a-z 0-9 . _ -"),
-            ("live", "a%2fb", "room name contains '/'; allowed are A-Z a-z 0-9 . _ -"),
+            ("live", "a b", "room name contains ' '; allowed characters are A-Z a-z 0-9 . _ -"),
+            ("live", "a%2fb", "room name contains '/'; allowed characters are A-Z a-z 0-9 . _ -"),
             (
                 "api",
                 "x",
-                "app \"api\" is reserved; reserved are api assets console healthz metrics readyz route \
+                "app \"api\" is reserved; the reserved names are api assets console healthz metrics readyz route \
                  sse watch ws",
             ),
         ] {
@@ -325,7 +325,7 @@ mod tests {
             ("me?token=K", "", "live/me K"),
             ("me", "?token=K", "live/me K"),
             ("live", "rtmp://host:1935/live/me.flv", "live/me"),
-            ("live", "", "the stream name is missing; write rtmp://host/{app}/{name}"),
+            ("live", "", "the stream name is missing; use rtmp://host/{app}/{name}"),
         ] {
             let read = match Address::of_play(app, "", name) {
                 Ok(Address { room, token: Some(token), .. }) => format!("{room} {token}"),

@@ -17,7 +17,7 @@ pub enum Error {
     NotRtmp(Foreign),
     /// Something else in place of FLV tags, cut into messages by an encoder that did not look.
     #[error(
-        "the push carries no FLV but perhaps MPEG-TS (type {kind}, {bytes} bytes); send FLV over RTMP \
+        "the stream is not FLV, possibly MPEG-TS (type {kind}, {bytes} bytes); send FLV over RTMP \
          (ffmpeg: -f flv)"
     )]
     NotFlv {
@@ -28,7 +28,8 @@ pub enum Error {
     },
     /// A player on a port without playback.
     #[error(
-        "no RTMP playback here: play from an edge with rtmp.play, or watch http://HOST:8080/APP/NAME.m3u8 or .flv"
+        "RTMP playback is not enabled on this node: play from an edge with rtmp.play, or use \
+         http://HOST:8080/APP/NAME.m3u8 or .flv"
     )]
     Playback,
     /// The TLS handshake in front of RTMP failed.
@@ -67,13 +68,13 @@ pub enum Error {
         after: Duration,
     },
     /// The room's home did not take a message in time; the publisher is not at fault.
-    #[error("the room took no media for {} s", after.as_secs())]
+    #[error("the room accepted no media for {} s", after.as_secs())]
     RoomStalled {
         /// The time limit.
         after: Duration,
     },
     /// The peer does not read what it is answered.
-    #[error("answers were not read for {} s", after.as_secs())]
+    #[error("responses were not read for {} s", after.as_secs())]
     Deaf {
         /// The time limit.
         after: Duration,
@@ -126,14 +127,14 @@ impl Error {
     fn remedy(&self) -> Option<&'static str> {
         Some(match self {
             Self::TooLarge { what, .. } if what.starts_with("video") => {
-                "lower the bit rate or the picture size"
+                "lower the bit rate or the resolution"
             }
             Self::TooLarge { what, .. } if what.starts_with("audio") => "lower the audio bit rate",
             Self::TimedOut { what: "publish", .. } => {
-                "push to rtmp://HOST/APP/NAME, with NAME as the stream key"
+                "publish to rtmp://HOST/APP/NAME, with NAME as the stream key"
             }
-            Self::TimedOut { .. } => "check the encoder and its connection, then push again",
-            Self::RoomStalled { .. } => "push again in a moment",
+            Self::TimedOut { .. } => "check the encoder and its connection, then publish again",
+            Self::RoomStalled { .. } => "try again in a moment",
             Self::TooLarge { .. } | Self::Protocol { .. } | Self::Value(_) | Self::Handshake(_) => {
                 "restart or update the encoder"
             }

@@ -7,9 +7,10 @@
 const TS_SYNC: u8 = 0x47;
 
 /// The body of the answer to HTTP requests.
-const HTTP_BODY: &str = "This port takes RTMP from encoders.\n\
-    To publish, push to rtmp://HOST/APP/NAME?token=KEY\n\
-    To watch, open http://HOST:8080/APP/NAME.m3u8 or http://HOST:8080/APP/NAME.flv on the HTTP port.\n";
+const HTTP_BODY: &str = "This port accepts RTMP from encoders.\nTo publish, push to \
+                         rtmp://HOST/APP/NAME?token=KEY\nTo watch, open \
+                         http://HOST:8080/APP/NAME.m3u8 or http://HOST:8080/APP/NAME.flv on the \
+                         HTTP port.\n";
 
 /// Protocols of peers that do not speak RTMP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,12 +48,12 @@ impl Foreign {
     pub fn hint(self) -> &'static str {
         match self {
             Self::Tls => {
-                "TLS; without rtmp.tls.cert there is no RTMPS here: push to rtmp://, not rtmps://"
+                "TLS; RTMPS requires rtmp.tls.cert, which is not set: push to rtmp://, not rtmps://"
             }
-            Self::Http => "HTTP; players use the HTTP port, encoders rtmp://",
+            Self::Http => "HTTP; players must use the HTTP port, and encoders rtmp://",
             Self::MpegTs => "MPEG-TS; send FLV over RTMP (ffmpeg: -f flv rtmp://...)",
             Self::Encrypted => "encrypted RTMP (rtmpe); push to rtmp://",
-            Self::Unknown => "no known protocol; push to rtmp://",
+            Self::Unknown => "an unknown protocol; push to rtmp://",
         }
     }
 

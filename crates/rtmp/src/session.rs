@@ -176,7 +176,7 @@ impl Session {
             let event = self.message(now, message)?;
             if self.output.len() > MAX_OUTPUT_BYTES {
                 let found = self.output.len();
-                return Err(Error::too_large("bytes of unsent answers", found, MAX_OUTPUT_BYTES));
+                return Err(Error::too_large("bytes of unsent responses", found, MAX_OUTPUT_BYTES));
             }
             if event.is_some() {
                 return Ok(event);
@@ -207,9 +207,7 @@ impl Session {
         let knows = |connect: &Connect| connect.caps_ex & answers::CAN_RECONNECT != 0;
         let is_asked = self.is_publishing() && self.connect.as_ref().is_some_and(knows);
         if is_asked {
-            self.answer_reconnect_request(
-                "The server is being taken out of service; connect again.",
-            );
+            self.answer_reconnect_request("The server is being taken out of service; reconnect.");
         }
         is_asked
     }

@@ -34,16 +34,16 @@ pub enum UrlError {
     #[error("it must begin with rtmp:// or rtmps://")]
     Scheme,
     /// No host, or a bad port.
-    #[error("it needs a host, and a port from 1 to 65535 if any: rtmp://host:port/app")]
+    #[error("it must have a host, and any port must be from 1 to 65535: rtmp://host:port/app")]
     Host,
     /// A user name before the host.
-    #[error("a user and password in the URL are not supported; put the stream key behind the app")]
+    #[error("a user and password in the URL are not supported; put the stream key after the app")]
     User,
     /// No app, or no name.
-    #[error("the stream key is missing: rtmp://host/app/KEY, or the key by itself")]
+    #[error("the stream key is missing: use rtmp://host/app/KEY, or specify the key separately")]
     Name,
     /// Too long, or with characters that no URL has.
-    #[error("it has white space or control characters, or over {MAX_URL_BYTES} bytes")]
+    #[error("it contains white space or control characters, or exceeds {MAX_URL_BYTES} bytes")]
     Text,
 }
 
@@ -188,32 +188,32 @@ mod tests {
             (
                 "rtmp://h/live",
                 "",
-                "the stream key is missing: rtmp://host/app/KEY, or the key by itself",
+                "the stream key is missing: use rtmp://host/app/KEY, or specify the key separately",
             ),
             (
                 "rtmp://h/live/",
                 "",
-                "the stream key is missing: rtmp://host/app/KEY, or the key by itself",
+                "the stream key is missing: use rtmp://host/app/KEY, or specify the key separately",
             ),
             (
                 "rtmp://u:p@h/live/x",
                 "",
-                "a user and password in the URL are not supported; put the stream key behind the app",
+                "a user and password in the URL are not supported; put the stream key after the app",
             ),
             (
                 "rtmp:///live/x",
                 "",
-                "it needs a host, and a port from 1 to 65535 if any: rtmp://host:port/app",
+                "it must have a host, and any port must be from 1 to 65535: rtmp://host:port/app",
             ),
             (
                 "rtmp://h:0/live/x",
                 "",
-                "it needs a host, and a port from 1 to 65535 if any: rtmp://host:port/app",
+                "it must have a host, and any port must be from 1 to 65535: rtmp://host:port/app",
             ),
             (
                 "rtmp://h/live/a b",
                 "",
-                "it has white space or control characters, or over 2048 bytes",
+                "it contains white space or control characters, or exceeds 2048 bytes",
             ),
         ] {
             let read = match StreamUrl::parse(url, Some(key)) {

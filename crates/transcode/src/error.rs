@@ -11,13 +11,13 @@ pub enum Error {
     #[error("{0}")]
     Transcoder(String),
     /// The transcoder has no free slot.
-    #[error("at its limit of jobs (transcode.jobs)")]
+    #[error("job limit reached (transcode.jobs)")]
     Full,
     /// The transcoder is of a release without the job.
     #[error("its release does not convert audio")]
     Outdated,
     /// Frames do not come back in time.
-    #[error("ffmpeg hangs or is slower than the stream; add transcoders or use a faster preset")]
+    #[error("ffmpeg is stalled or slower than real time; add transcoders or use a faster preset")]
     Behind,
     /// The input cannot be written, or the output read.
     #[error(transparent)]

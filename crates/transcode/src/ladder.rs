@@ -100,7 +100,10 @@ impl FromStr for Rung {
             (fits && rung.lines.is_multiple_of(2)).then_some(rung)
         };
         read().ok_or_else(|| {
-            format!("{text:?}; write 480p or 480p@900k, with even sizes from 90p to 2160p and 50k to 50000k")
+            format!(
+                "{text:?}; expected 480p or 480p@900k, with even sizes from 90p to 2160p and 50k \
+                 to 50000k"
+            )
         })
     }
 }

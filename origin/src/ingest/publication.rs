@@ -241,7 +241,7 @@ async fn kicked(
         refusal = kicked => refusal,
         () = messages.closed() => None,
     };
-    refusal.unwrap_or_else(|| Refusal::unavailable("the room was closed; connect again"))
+    refusal.unwrap_or_else(|| Refusal::unavailable("the room was closed; reconnect"))
 }
 
 impl Intake {

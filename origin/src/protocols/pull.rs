@@ -264,7 +264,7 @@ impl Task<'_> {
 async fn deliver(publication: &mut Publication, message: IngestMessage) -> Result<(), Failure> {
     publication.send(message, TIMEOUT).await.map_err(|undelivered| match undelivered {
         Undelivered::Kicked(refusal) => Failure::Room(refusal.description),
-        Undelivered::TimedOut => Failure::Room("the room takes no media".to_owned()),
+        Undelivered::TimedOut => Failure::Room("the room is not accepting media".to_owned()),
     })
 }
 

@@ -100,5 +100,5 @@ impl Registry {
 }
 
 fn unplaced(room: &RoomId) -> Refusal {
-    Refusal::unavailable(format!("{room} cannot be placed now; push again in a moment"))
+    Refusal::unavailable(format!("{room} cannot be placed now; try again in a moment"))
 }

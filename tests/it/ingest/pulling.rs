@@ -157,7 +157,7 @@ async fn idle_nginx_rtmp_starts_no_broadcast_until_it_has_a_publisher() -> Resul
     let (node, here) = Tidewater::dev(data.path(), &SETTINGS).await?;
     set(here.admin, &format!("rtmp://{source}/live/a"), "always").await?;
 
-    fails_with(here.admin, "sends no stream").await?;
+    fails_with(here.admin, "sent no stream").await?;
     ensure!(http::get(here.http[0], "/live/c.m3u8").await?.status == 404);
     ensure!(!node.log().has(&["pull started"]));
     let pushing = keep_pushing(Publisher::connect(source, "live", "a").await?);

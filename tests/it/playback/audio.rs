@@ -128,7 +128,7 @@ async fn conversion_outlives_transcoder_and_home() -> Result<()> {
     first.kill().await?;
     hears(e1.at(8080), "live/c", false).await?;
     let warnings = http::json_when(o3.at(8081), "/api/v1/rooms/live/c", |room| {
-        room.to_string().contains("conversion to AAC failed: no node with the role transcode")
+        room.to_string().contains("conversion to AAC failed: no node with the transcode role")
     });
     ensure!(!warnings.await?.to_string().contains("microphone"));
 

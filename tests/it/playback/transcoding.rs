@@ -199,7 +199,7 @@ async fn rendition_outlives_transcoder_and_home() -> Result<()> {
     let pushing = keep_pushing(Publisher::connect(o2.at(1935), "live", "c").await?);
     settle_at(o1, "live/c").await?;
     ensure!(o3.json(&["room", "transcode", "live/c", "on"]).await?["enabled"] == true);
-    fails_with(o3.at(8081), "no node with the role transcode").await?;
+    fails_with(o3.at(8081), "no node with the transcode role").await?;
 
     let first = t1.start().await?;
     follows_source(e1.at(8080), 320, 180).await?;

@@ -83,7 +83,7 @@ fn key_frame(payload: &[u8]) -> Result<Option<KeyFrame>, Error> {
     let (width, height) = (r.bits(16)? + 1, r.bits(16)? + 1);
     let side = width.max(height);
     if side > MAX_SIDE {
-        let what = "VP9 picture side in samples";
+        let what = "VP9 frame dimension in samples";
         return Err(Error::TooLarge { what, found: side.into(), limit: MAX_SIDE.into() });
     }
     Ok(Some(KeyFrame { profile, depth, chroma, width: width as u16, height: height as u16 }))

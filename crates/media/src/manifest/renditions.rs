@@ -68,6 +68,6 @@ impl Renditions {
             return Some(format!("more than {MAX_RENDITIONS} video renditions"));
         }
         let bad = self.video.iter().find(|rendition| !is_name(&rendition.name));
-        bad.map(|rendition| format!("{:?} is no name of a rendition", rendition.name))
+        bad.map(|rendition| format!("{:?} is not a valid rendition name", rendition.name))
     }
 }

@@ -152,7 +152,7 @@ impl Session {
                 self.skipped += 1;
                 // Transaction 0 expects no answer (section 7.2.1.2).
                 if transaction != 0.0 {
-                    let text = "The command is not known here.";
+                    let text = "Unknown command.";
                     self.answer_error(transaction, "NetConnection.Call.Failed", text);
                 }
             }
@@ -200,7 +200,7 @@ impl Session {
             return self.on_unpublish(now);
         }
         if self.is_publishing() || self.is_playing() {
-            let text = "This connection publishes or plays already.";
+            let text = "This connection is already publishing or playing.";
             self.answer_status(stream_id, "error", "NetStream.Publish.BadName", text);
             return None;
         }
@@ -214,7 +214,7 @@ impl Session {
     /// Ends the publish under way and says so.
     fn on_unpublish(&mut self, now: Instant) -> Option<Event> {
         if let Phase::Publishing { stream_id, .. } = self.phase {
-            let text = "The publish is over.";
+            let text = "Publishing has ended.";
             self.answer_status(stream_id, "status", "NetStream.Unpublish.Success", text);
         }
         self.end_publish(now, None)

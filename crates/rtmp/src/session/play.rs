@@ -49,10 +49,11 @@ impl Session {
             return self.end_play(None);
         }
         let text = if self.is_publishing() || self.is_playing() {
-            "This connection publishes or plays already; open another one."
+            "This connection is already publishing or playing; open another one."
         } else if stream_id > STREAM_ID {
             // All players are sent the same bytes, and these name the stream.
-            "Only the first message stream of a connection plays; delete it and create another one."
+            "Only the first message stream of a connection can play; delete it and create another \
+             one."
         } else {
             // `play2` has it in an object.
             let named = target.and_then(|target| target.get("streamName")).or(target);
@@ -74,7 +75,7 @@ impl Session {
         let pauses = command.argument(0).and_then(Amf0::as_bool).unwrap_or(true);
         let (code, text) = match pauses {
             true => ("NetStream.Pause.Notify", "Paused."),
-            false => ("NetStream.Unpause.Notify", "Going on with the live stream."),
+            false => ("NetStream.Unpause.Notify", "Resuming the live stream."),
         };
         self.answer_status(stream_id, "status", code, text);
         Some(Event::Paused(pauses))
@@ -82,7 +83,7 @@ impl Session {
 
     /// FFmpeg throws all media away from its request until this answer.
     pub(super) fn on_seek(&mut self, stream_id: u32) {
-        let text = "The stream is live; going on with it.";
+        let text = "The stream is live; continuing playback.";
         self.answer_status(stream_id, "status", "NetStream.Seek.Notify", text);
     }
 

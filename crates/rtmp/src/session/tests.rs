@@ -604,7 +604,7 @@ fn strangers_are_bounded() {
     let error = (0..100_000)
         .find_map(|_| encoder.message(kind::USER_CONTROL, 0, &[0, 6, 0, 0, 0, 0]).err())
         .unwrap();
-    assert!(error.to_string().starts_with("bytes of unsent answers: "), "{error}");
+    assert!(error.to_string().starts_with("bytes of unsent responses: "), "{error}");
     assert!(encoder.session.held_bytes() <= 2 * MAX_OUTPUT_BYTES);
 }
 

@@ -38,6 +38,8 @@ impl FromStr for AudioFormat {
     fn from_str(text: &str) -> Result<Self, String> {
         let name = text.to_ascii_lowercase().replace(['.', '-'], "");
         let found = FORMATS.into_iter().find(|format| format.0 == name);
-        found.ok_or_else(|| format!("{text:?}; write one of {}", FORMATS.map(|it| it.0).join(", ")))
+        found.ok_or_else(|| {
+            format!("{text:?}; expected one of {}", FORMATS.map(|it| it.0).join(", "))
+        })
     }
 }

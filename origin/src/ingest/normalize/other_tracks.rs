@@ -23,7 +23,7 @@ impl OtherTracks {
     /// Reads the next packet of such a track and appends the results to `out`.
     pub fn take(&mut self, at: Arrival, packet: Packet, out: &mut Vec<Event>) {
         let Some((TrackId::Video, id)) = packet.track() else {
-            return out.push(Event::Ignored("a further audio track".into()));
+            return out.push(Event::Ignored("an additional audio track".into()));
         };
         if self.0.len() >= MAX_OTHER_TRACKS && !self.0.contains_key(&id) {
             return out.push(Event::Ignored("too many tracks".into()));

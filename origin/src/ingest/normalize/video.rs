@@ -161,7 +161,7 @@ impl Video {
         {
             self.cues.push(Cue::of_amf(data));
         } else {
-            out.push(Event::Ignored("AMF data that no picture can carry".into()));
+            out.push(Event::Ignored("AMF data that no video frame can carry".into()));
         }
     }
 
@@ -286,7 +286,7 @@ impl Video {
             if self.stamps.last == Some(piece.timestamp_ms) && self.delivery == Delivery::Whole {
                 // Its picture has been passed on already; from now on they wait.
                 self.delivery = Delivery::InPieces;
-                return Err(Fault::Undecodable("a slice after its picture".into()));
+                return Err(Fault::Undecodable("a slice after its frame".into()));
             }
         }
         // Another picture begins: the one that waits is whole.
@@ -343,7 +343,7 @@ impl Video {
             false => joined(&[&[payload], &more[..]].concat()),
         };
         if payload.len() > MAX_FRAME_BYTES {
-            return Err(Fault::Undecodable("a picture over 8 MiB".into()));
+            return Err(Fault::Undecodable("a video frame over 8 MiB".into()));
         }
         self.stamps.note(timestamp_ms);
         let key = unit.is_key();
@@ -394,7 +394,7 @@ impl Picture {
         self.at.message_number = piece.at.message_number;
         self.bytes += piece.payload.len();
         if self.more.len() >= MAX_PIECES || self.bytes > MAX_FRAME_BYTES {
-            return Err(Fault::Undecodable("a picture of over 8 MiB or 4096 messages".into()));
+            return Err(Fault::Undecodable("a video frame of over 8 MiB or 4096 messages".into()));
         }
         self.unit = self.unit.joined(piece.unit);
         self.more.push(piece.payload);

@@ -31,11 +31,11 @@ pub(super) enum Failure {
     Url(String),
     #[error(transparent)]
     Connect(#[from] transport::outbound::Error),
-    #[error("the server sends no stream for {} s; check that the stream is live there", super::TIMEOUT.as_secs())]
+    #[error("the server sent no stream for {} s; check that the stream is live there", super::TIMEOUT.as_secs())]
     Silent(#[from] tokio::time::error::Elapsed),
-    #[error("the server answers {0}; check the source's path and credentials")]
+    #[error("the server responded with {0}; check the source's path and credentials")]
     Status(StatusCode),
-    #[error("more than {MAX_REDIRECTS} redirects; give the final URL as the source")]
+    #[error("more than {MAX_REDIRECTS} redirects; use the final URL as the source")]
     Redirects,
     #[error("the server refused or ended the stream: {0}")]
     Ended(String),
@@ -43,7 +43,7 @@ pub(super) enum Failure {
     Offline(String),
     #[error("the server closed the connection")]
     Closed,
-    #[error("the connection broke: {0}")]
+    #[error("connection lost: {0}")]
     Io(#[from] std::io::Error),
     #[error("the request failed: {0}")]
     Http(#[from] hyper::Error),

@@ -64,7 +64,7 @@ pub(super) fn redirected(from: &HttpUrl, location: &str) -> Result<SourceUrl, St
 
 fn http(url: &str) -> Result<HttpUrl, String> {
     if url.len() > MAX_URL_BYTES {
-        return Err(format!("it has over {MAX_URL_BYTES} bytes"));
+        return Err(format!("it exceeds {MAX_URL_BYTES} bytes"));
     }
     let url = HttpUrl::parse(url).map_err(|error| error.to_string())?;
     if url.uri().map_err(|error| error.to_string())?.path().to_ascii_lowercase().ends_with(".m3u8")

@@ -298,7 +298,7 @@ impl<P: Publishes> Actor<P> {
     ) -> Result<Result<Publication, Refusal>, Error> {
         let publishes = Arc::clone(&self.connection.publishes);
         let opened = async {
-            let why = "no home for the room was found in time; try again";
+            let why = "timed out finding a home for the room; try again";
             let late = |_| Err(Refusal::unavailable(why));
             timeout(OPEN_TIME, publishes.open(request)).await.unwrap_or_else(late)
         };

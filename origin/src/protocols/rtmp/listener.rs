@@ -338,7 +338,7 @@ impl<P: Publishes> Admission<P> {
                 Some(Refusal::new(reason, limited.to_string()))
             }
             Ok(()) if !has_share => {
-                let description = "too many connections from this address; end others first";
+                let description = "too many connections from this address; close others first";
                 Some(Refusal::new(Reason::TooManyConnections, description))
             }
             Ok(()) => None,

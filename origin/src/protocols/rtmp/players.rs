@@ -59,8 +59,10 @@ pub struct NoPublishing {
 impl Publishes for NoPublishing {
     async fn open(&self, _: PublishRequest) -> Result<Publication, Refusal> {
         let description = match &self.elsewhere {
-            Some(address) => format!("this node serves players alone; push to rtmp://{address}"),
-            None => "this node serves players alone; push to an origin of the cluster".to_owned(),
+            Some(address) => format!("this node only serves playback; publish to rtmp://{address}"),
+            None => {
+                "this node only serves playback; publish to an origin of the cluster".to_owned()
+            }
         };
         Err(Refusal::new(Reason::PlayersOnly, description))
     }

@@ -23,7 +23,7 @@ const TAG_END_BYTES: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Broken {
     /// Time went back: the room began anew without its past.
-    #[error("the room began anew")]
+    #[error("the room's timeline restarted")]
     Timeline,
     /// The stream has no form that this server can be sent.
     #[error("the stream cannot be sent over RTMP: {0}")]

@@ -61,7 +61,7 @@ enum Failure {
     ConnectTimeout,
     #[error("{0}")]
     Url(#[from] rtmp::url::UrlError),
-    #[error("the server does not accept the stream within {} s", START_TIMEOUT.as_secs())]
+    #[error("the server did not accept the stream within {} s", START_TIMEOUT.as_secs())]
     StartTimeout,
     #[error("refused: {0}")]
     Refused(String),
@@ -69,11 +69,11 @@ enum Failure {
     Ended(String),
     #[error("the server closed the connection")]
     Closed,
-    #[error("the server closes the connection without taking the stream; is the stream key right?")]
+    #[error("the server closed the connection without accepting the stream; check the stream key")]
     ClosedEarly,
-    #[error("the connection broke: {0}")]
+    #[error("connection lost: {0}")]
     Io(#[from] std::io::Error),
-    #[error("the server takes no data for {} s", STALL_TIMEOUT.as_secs())]
+    #[error("the server accepted no data for {} s", STALL_TIMEOUT.as_secs())]
     Stalled,
     #[error("{0}")]
     Protocol(#[from] rtmp::Error),
@@ -347,7 +347,7 @@ impl Connection<'_> {
                     self.task.status.warn(source.mux.newer_codec().map(|codec| {
                         format!(
                             "the stream has {}, which some servers accept but do not play; if so, \
-                             publish H.264 and AAC, or give the target a rendition",
+                             publish H.264 and AAC, or set a rendition for the target",
                             codec.title()
                         )
                     }));

@@ -94,7 +94,7 @@ impl Sequence {
         let (width, height) = (r.bits(width_bits)? + 1, r.bits(height_bits)? + 1);
         let side = width.max(height);
         if side > MAX_SIDE {
-            let what = "AV1 picture side in samples";
+            let what = "AV1 frame dimension in samples";
             return Err(Error::TooLarge { what, found: side.into(), limit: MAX_SIDE.into() });
         }
         (self.width, self.height) = (width as u16, height as u16);

@@ -95,7 +95,7 @@ fn dimensions(sps: &SeqParameterSet) -> Result<(u16, u16), Error> {
         (u64::from(sps.pic_height_in_map_units_minus1) * 16 + 16) * fields,
     ];
     if let Some(found) = sides.into_iter().find(|side| *side > u64::from(MAX_SIDE)) {
-        let what = "AVC picture side in samples";
+        let what = "AVC frame dimension in samples";
         return Err(Error::TooLarge { what, found, limit: u64::from(MAX_SIDE) });
     }
     let macroblocks = sides[0] / 16 * (sides[1] / 16);
@@ -106,7 +106,7 @@ fn dimensions(sps: &SeqParameterSet) -> Result<(u16, u16), Error> {
         sps.pixel_dimensions().map_err(|e| Error::invalid(SPS, format!("{e:?}")))?;
     match (u16::try_from(width), u16::try_from(height)) {
         (Ok(width), Ok(height)) if width > 0 && height > 0 => Ok((width, height)),
-        _ => Err(Error::invalid(SPS, format!("a picture of {width}x{height}"))),
+        _ => Err(Error::invalid(SPS, format!("a resolution of {width}x{height}"))),
     }
 }
 

@@ -141,7 +141,7 @@ fn sps_of(width: u32, height: u32, level: u8, tail: &str) -> Vec<u8> {
 #[test]
 fn invalid_picture_size_is_rejected() {
     let wide = sps::parse(&sps_of(8192 / 16 + 1, 1, 62, "0 1")).unwrap_err();
-    assert_eq!(wide.to_string(), "AVC picture side in samples: 8208 is over the limit of 8192");
+    assert_eq!(wide.to_string(), "AVC frame dimension in samples: 8208 is over the limit of 8192");
     let big = sps::parse(&sps_of(60_000, 60_000, 62, "0 1")).unwrap_err();
     assert!(big.to_string().starts_with("AVC picture size in macroblocks: 36"), "{big}");
     assert_eq!(sps::parse(&sps_of(512, 272, 62, "0 1")).unwrap().height, 4352);

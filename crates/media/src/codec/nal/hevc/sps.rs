@@ -89,7 +89,7 @@ fn dimensions(r: &mut BitReader<'_>, chroma: u32) -> Result<(u16, u16), Error> {
     let (coded_width, coded_height) = (r.exp_golomb()?, r.exp_golomb()?);
     let side = coded_width.max(coded_height);
     if side > MAX_SIDE {
-        let what = "HEVC picture side in samples";
+        let what = "HEVC frame dimension in samples";
         return Err(Error::TooLarge { what, found: side.into(), limit: MAX_SIDE.into() });
     }
     let (mut width, mut height) = (u64::from(coded_width), u64::from(coded_height));
@@ -106,7 +106,7 @@ fn dimensions(r: &mut BitReader<'_>, chroma: u32) -> Result<(u16, u16), Error> {
         height = height.saturating_sub((top + bottom) * unit_y);
     }
     if width == 0 || height == 0 {
-        return Err(Error::invalid(SPS, format!("a picture of {width}x{height}")));
+        return Err(Error::invalid(SPS, format!("a resolution of {width}x{height}")));
     }
     // Neither is over `MAX_SIDE`.
     Ok((width as u16, height as u16))
