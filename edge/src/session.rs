@@ -209,7 +209,7 @@ impl Sessions {
     /// backlog instead.
     pub(crate) fn connection(&self, address: IpAddr) -> Result<ConnectionGuard, ViewError> {
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
-            ViewError::unavailable(5, "this edge has all the viewers it may have; use another one")
+            ViewError::unavailable(5, "this edge has reached its viewer limit; use another edge")
         })?;
         let slot = self.addresses.enter(address).ok_or(ViewError::AddressLimit)?;
         Ok(ConnectionGuard::new(permit, slot, &self.metrics.connections))

@@ -404,7 +404,7 @@ impl Source for Upstreams {
     /// An edge that receives rooms goes on serving them, whatever has become of the control plane.
     fn unready(&self) -> Option<String> {
         let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER && self.rooms().is_empty();
-        is_cut_off.then(|| "cut off: no control node answers".to_owned())
+        is_cut_off.then(|| "cut off: no control node responds".to_owned())
     }
 }
 

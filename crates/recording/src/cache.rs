@@ -105,7 +105,7 @@ impl<K: Hash + Eq + Clone + Send + 'static, V: Clone + Send + Sync + 'static> Ca
             return Ok(slot.result.clone());
         }
         let permit = Arc::clone(&self.loads).try_acquire_owned();
-        let permit = permit.map_err(|_| Error::Limit("too many reads at once"))?;
+        let permit = permit.map_err(|_| Error::Limit("too many concurrent reads"))?;
         let (sender, result) = watch::channel(None);
         let (last, bytes) = slots.remove(&key).map_or((None, 0), |slot| (slot.last, slot.bytes));
         slots.insert(key.clone(), Slot { result: result.clone(), expires: None, last, bytes });

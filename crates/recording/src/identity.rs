@@ -147,8 +147,9 @@ impl Verifier {
             Ok(fault) => {
                 let fault = fault.map(|fault| {
                     format!(
-                        "record.store {fault}, so this node stores and serves no recordings; give all nodes the same \
-                         store, or make this one the cluster's: tidewater cluster recordings accept"
+                        "record.store {fault}, so this node neither stores nor serves recordings; \
+                         configure the same store on all nodes, or make this one the cluster's \
+                         store: tidewater cluster recordings accept"
                     )
                 });
                 self.client.report_fault(NAME, fault.as_deref());

@@ -46,7 +46,7 @@ pub fn window(segments: &[Segment], window_ms: u64) -> &[Segment] {
 /// If it is empty or too long.
 pub fn span_of(clip: ClipId) -> Result<Range<u64>> {
     if !(1..=MAX_CLIP_MS).contains(&clip.duration_ms) {
-        return Err(Error::Invalid(format!("a clip lasts from 1 to {MAX_CLIP_MS} ms")));
+        return Err(Error::Invalid(format!("a clip must be 1 to {MAX_CLIP_MS} ms long")));
     }
     Ok(clip.start_ms..clip.start_ms.saturating_add(clip.duration_ms))
 }

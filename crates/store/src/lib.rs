@@ -342,7 +342,7 @@ fn below(folder: &Path, key: &str) -> Path {
 }
 
 async fn within<T>(limit: Duration, operation: impl Future<Output = T>) -> Result<T> {
-    let timed_out = |_| Error::unavailable(format!("the store gave no answer within {limit:?}"));
+    let timed_out = |_| Error::unavailable(format!("the store did not respond within {limit:?}"));
     tokio::time::timeout(limit, operation).await.map_err(timed_out)
 }
 

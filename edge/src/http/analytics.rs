@@ -22,7 +22,11 @@ pub(crate) async fn report(
     let Some(tracker) = app.config.audience.as_ref().filter(|tracker| tracker.takes_reports())
     else {
         // The status that makes a CMCD client stop.
-        return reply::problem(StatusCode::GONE, NO_STORE, "reports are off: see analytics.qoe");
+        return reply::problem(
+            StatusCode::GONE,
+            NO_STORE,
+            "reports are disabled; see analytics.qoe",
+        );
     };
     let address = caller.peer.ip();
     if let Some(reply) = app.charge(Operation::Qoe, &[app.config.limits.address(address)]) {
@@ -39,7 +43,7 @@ pub(crate) async fn report(
     };
     let Some(body) = request_body::read(body, MAX_BODY_BYTES).await else {
         app.refuse(Refusal::BadRequest);
-        return reply::bad_request("send a body of at most 8 KiB");
+        return reply::bad_request("the request body must be at most 8 KiB");
     };
     // Invented names must not become rows of the store.
     let Some(open) = app.rooms.peek(room) else {

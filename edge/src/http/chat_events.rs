@@ -43,7 +43,7 @@ pub(crate) async fn listen(app: &App, caller: &Caller<'_>, room: &RoomId) -> Rep
     let last = caller.headers.get("last-event-id").and_then(|id| position(id.to_str().ok()?));
     let from = match Query::new(caller.query).get("pos").map(position) {
         _ if last.is_some() => last,
-        Some(None) => return reply::bad_request("a position has the form epoch-offset"),
+        Some(None) => return reply::bad_request("a position must have the form epoch-offset"),
         requests => requests.flatten(),
     };
     let token = Query::new(caller.query).get("token").map(str::to_owned);
@@ -85,7 +85,10 @@ fn event_stream(body: Body) -> Reply {
 async fn open(app: &App, caller: &Caller<'_>, room: &RoomId, hello: Hello) -> Reply {
     if app.chat.as_ref().is_some_and(|chat| chat.is_overloaded()) {
         app.refuse(Refusal::Unavailable);
-        return reply::unavailable(OVERLOADED_RETRY, "this node is too busy for more members");
+        return reply::unavailable(
+            OVERLOADED_RETRY,
+            "this node is too busy to accept more members",
+        );
     }
     let chat = match admit(app, caller) {
         Ok(chat) => chat,
@@ -175,7 +178,8 @@ fn admit<'a>(
 ) -> Result<&'a std::sync::Arc<ChatRooms>, Box<Reply>> {
     let Some(chat) = &app.chat else {
         app.refuse(Refusal::Unavailable);
-        let reply = reply::unavailable(Duration::from_secs(60), "this node carries no rooms");
+        let reply =
+            reply::unavailable(Duration::from_secs(60), "this node does not serve chat rooms");
         return Err(Box::new(reply));
     };
     if websocket::is_foreign(&app.config.origins, caller.headers) {

@@ -21,11 +21,11 @@ pub(crate) const OVERLOADED_RETRY: Duration = Duration::from_secs(10);
 pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {
     let Some(chat) = &app.chat else {
         app.refuse(Refusal::Unavailable);
-        return reply::unavailable(Duration::from_secs(60), "this node carries no rooms");
+        return reply::unavailable(Duration::from_secs(60), "this node does not serve chat rooms");
     };
     if !websocket::wants_upgrade(caller.headers) || caller.method != Method::GET {
         app.refuse(Refusal::BadRequest);
-        let detail = "this is a WebSocket: ask for an upgrade, with HTTP/1.1";
+        let detail = "this endpoint requires a WebSocket upgrade over HTTP/1.1";
         let mut reply = reply::problem(StatusCode::UPGRADE_REQUIRED, NO_STORE, detail);
         reply.headers_mut().insert(UPGRADE, HeaderValue::from_static("websocket"));
         return reply;
@@ -36,7 +36,10 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {
     }
     if chat.is_overloaded() {
         app.refuse(Refusal::Unavailable);
-        return reply::unavailable(OVERLOADED_RETRY, "this node is too busy for more members");
+        return reply::unavailable(
+            OVERLOADED_RETRY,
+            "this node is too busy to accept more members",
+        );
     }
     let upgrade = match Upgrade::read(caller.headers, caller.client_kind()) {
         Ok(upgrade) if caller.conn.can_hand_over() && !caller.has_body => {
@@ -44,7 +47,7 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>) -> Reply {
         }
         Ok(_) => {
             app.refuse(Refusal::BadRequest);
-            return reply::bad_request("a WebSocket opens with HTTP/1.1 and without a body");
+            return reply::bad_request("a WebSocket handshake must use HTTP/1.1 and have no body");
         }
         Err(error) => {
             app.refuse(Refusal::BadRequest);

@@ -115,7 +115,7 @@ pub(crate) fn too_many(why: &str, retry_s: u32) -> Reply {
 
 /// 401: a token is needed, and what is wrong with the one that came.
 pub(crate) fn unauthorized(why: &str) -> Reply {
-    let detail = format!("guests may not watch here: {why}");
+    let detail = format!("guest playback is not allowed: {why}");
     let mut reply = problem(StatusCode::UNAUTHORIZED, NO_STORE, &detail);
     reply.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     reply
@@ -123,7 +123,7 @@ pub(crate) fn unauthorized(why: &str) -> Reply {
 
 /// 403: the page that asks is of a site that may not.
 pub(crate) fn foreign() -> Reply {
-    let detail = "pages of this site may not connect here; see http.origins";
+    let detail = "requests from this origin are not allowed; see http.origins";
     problem(StatusCode::FORBIDDEN, NO_STORE, detail)
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn options(request: &HeaderMap) -> Reply {
 
 /// 405: viewers only read.
 pub(crate) fn method_not_allowed(method: &Method) -> Reply {
-    let detail = format!("{method} is not allowed; allowed are GET, HEAD and OPTIONS");
+    let detail = format!("{method} is not allowed; use GET, HEAD or OPTIONS");
     let mut reply = problem(StatusCode::METHOD_NOT_ALLOWED, NO_STORE, &detail);
     reply.headers_mut().insert(ALLOW, METHODS);
     reply

@@ -75,7 +75,7 @@ pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     let answer = Answer { room: room.as_str(), edges: edges.collect() };
     if answer.edges.is_empty() {
         app.refuse(Refusal::Unavailable);
-        let detail = "no edge is known that takes viewers now; ask again, or watch here";
+        let detail = "no edge is currently known to accept viewers; try again, or use this edge";
         return reply::unavailable(Duration::from_secs(1), detail);
     }
     let text = serde_json::to_string(&answer).unwrap_or_else(|_| "{}".into());

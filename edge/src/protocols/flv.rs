@@ -130,7 +130,7 @@ impl FlvContext {
             None => Ok(Some(viewing_guard)),
             Some(Close::Ended) => Err(ViewError::Ended),
             Some(Close::Shutdown) => {
-                Err(ViewError::unavailable(1, "this node is shutting down; ask another"))
+                Err(ViewError::unavailable(1, "this node is shutting down; use another edge"))
             }
             Some(Close::Failed) => Err(ViewError::Unwritable("FLV")),
             Some(_) => Ok(None),

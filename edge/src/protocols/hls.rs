@@ -287,7 +287,7 @@ impl Request<'_> {
         };
         Ok(match found {
             Some(init) => self.media(init.content_type, Protocol::HLS, vec![init.bytes]),
-            None => reply::not_found("no segment of the playlist needs this init segment"),
+            None => reply::not_found("no segment in the playlist uses this init segment"),
         })
     }
 
@@ -360,7 +360,7 @@ impl Request<'_> {
         };
         let is_playable = in_time(self.room.wait_for(self.first_hold, playable).await)?;
         let has_ended = !is_playable.ok_or_else(ViewError::starting)?;
-        Ok(has_ended.then(|| reply::not_found("the stream ended before it had a segment")))
+        Ok(has_ended.then(|| reply::not_found("the stream ended before its first segment")))
     }
 
     /// Waits until the home has said what there is. Its bytes may be on the way.
@@ -433,7 +433,7 @@ impl Request<'_> {
         reply::problem(
             http::StatusCode::INTERNAL_SERVER_ERROR,
             reply::NO_STORE,
-            "the stream cannot be written in this form",
+            "the stream is not available in this format",
         )
     }
 }
@@ -441,7 +441,7 @@ impl Request<'_> {
 /// The error for a request that has waited its longest for a stalled stream.
 pub(crate) fn nothing_new(longest: Duration) -> ViewError {
     let seconds = longest.as_secs();
-    ViewError::unavailable(1, format!("nothing new came in {seconds} s, three target durations"))
+    ViewError::unavailable(1, format!("no new media for {seconds} s (three target durations)"))
 }
 
 fn not_in_ts(error: &media::Error) -> Reply {

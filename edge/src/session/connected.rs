@@ -164,7 +164,8 @@ impl Viewer<'_> {
         let Some(name) = Query::new(Some(self.request.credentials.query)).get("q") else {
             return Ok(());
         };
-        let invalid = || ViewError::Invalid(format!("q={name} names no rendition, such as 480p"));
+        let invalid =
+            || ViewError::Invalid(format!("q={name} is not a rendition name, such as 480p"));
         self.request.feed.rendition = match name {
             "" | "main" => None,
             name => Some(Rendition::new(name).ok_or_else(invalid)?),

@@ -14,7 +14,7 @@ use crate::metrics::{Metrics, Refusal};
 #[non_exhaustive]
 pub enum ViewError {
     /// The credentials are missing or invalid.
-    #[error("guests may not watch here: {0}")]
+    #[error("guest playback is not allowed: {0}")]
     Unauthorized(#[from] AuthError),
     /// The `on_play` webhook denied the viewer, for this reason.
     #[error("{0}")]
@@ -34,7 +34,7 @@ pub enum ViewError {
     #[error("{0}")]
     Invalid(String),
     /// The cluster is pulling a stream from itself.
-    #[error("this is the cluster that asks; it cannot be its own source")]
+    #[error("the request comes from this cluster, which cannot be its own source")]
     Loop,
     /// The room has no stream, or not this rendition.
     #[error("room {} has no stream{}", .0.room, or_rendition(.0))]
@@ -43,7 +43,7 @@ pub enum ViewError {
     #[error("stream ended")]
     Ended,
     /// The stream cannot be written in this format.
-    #[error("stream cannot be written as {0}")]
+    #[error("stream cannot be served as {0}")]
     Unwritable(&'static str),
     /// A temporary condition.
     #[error("{detail}")]
@@ -107,5 +107,5 @@ impl ViewError {
 }
 
 fn or_rendition(feed: &FeedId) -> String {
-    feed.rendition.as_ref().map_or(String::new(), |name| format!(", or none called {name}"))
+    feed.rendition.as_ref().map_or(String::new(), |name| format!(", or no rendition named {name}"))
 }

@@ -22,8 +22,7 @@ impl Budget {
 
     pub(super) fn reserve(&self, len: usize) -> Result<Reserved> {
         let permit = Arc::clone(&self.0).try_acquire_many_owned(len.try_into().unwrap_or(u32::MAX));
-        let permit =
-            permit.map_err(|_| Error::Limit("too many downloads of recordings at once"))?;
+        let permit = permit.map_err(|_| Error::Limit("too many concurrent recording downloads"))?;
         Ok(Reserved { bytes: Bytes::new(), _permit: permit })
     }
 }

@@ -340,7 +340,7 @@ impl Read {
 
 fn permit(library: &Library) -> Result<tokio::sync::OwnedSemaphorePermit> {
     let permit = Arc::clone(&library.downloads.permits).try_acquire_owned();
-    permit.map_err(|_| Error::Limit("too many downloads of recordings at once"))
+    permit.map_err(|_| Error::Limit("too many concurrent recording downloads"))
 }
 
 /// The part of `bytes`, which lie at `position`, that is in `range`.

@@ -45,7 +45,9 @@ impl Library {
         let mut segments = match span_ms {
             None => self.newest(recording, MAX_REPLAY_MS).await?,
             Some(span) if span.end.saturating_sub(span.start) > MAX_REPLAY_MS => {
-                return Err(Error::Invalid(format!("a playlist lasts at most {MAX_REPLAY_MS} ms")));
+                return Err(Error::Invalid(format!(
+                    "a playlist can cover at most {MAX_REPLAY_MS} ms"
+                )));
             }
             Some(span) => playlist::span(&self.around(recording, &span).await?, &span)?.to_vec(),
         };

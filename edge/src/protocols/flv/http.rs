@@ -39,7 +39,7 @@ pub(crate) async fn answer(
     let upgrade = (protocol == Protocol::WSFLV).then(|| websocket::accept(caller.headers));
     let upgrade = upgrade.transpose().map_err(|bad| ViewError::Invalid(bad.to_string()))?;
     if caller.has_body {
-        return Err(ViewError::Invalid("a request for a stream has no body".to_owned()));
+        return Err(ViewError::Invalid("a stream request must not have a body".to_owned()));
     }
     if upgrade.is_some() && websocket::is_foreign(&app.config.origins, caller.headers) {
         app.refuse(Refusal::Unauthorized);

@@ -95,16 +95,16 @@ impl Player {
     /// The last answers to a player that is closed between two chunks.
     pub(super) fn farewell(&mut self, why: Close) -> Vec<u8> {
         match why {
-            Close::Ended => self.session.finish_play("The stream is over."),
+            Close::Ended => self.session.finish_play("The stream has ended."),
             Close::Revoked => {
-                self.session.close("NetStream.Play.Failed", "The right to watch was withdrawn.");
+                self.session.close("NetStream.Play.Failed", "Playback permission was revoked.");
             }
             Close::Lagging | Close::Stuck => {
                 self.session.finish_play("The connection is too slow for the stream.");
             }
             Close::Protocol => self.session.close("NetStream.Play.Failed", "Too many requests."),
             Close::Changed | Close::Shutdown | Close::Failed => {
-                self.session.finish_play("Connect again to go on.");
+                self.session.finish_play("Reconnect to continue.");
             }
             Close::Overloaded => self.session.finish_play("This edge is overloaded; use another."),
             Close::Left => {}

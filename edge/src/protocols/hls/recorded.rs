@@ -345,9 +345,9 @@ impl Request<'_> {
             Ok((jpeg.clone(), Keep { bytes: jpeg.len(), ttl: THUMBNAIL_TTL }))
         };
         match self.recorded.thumbnails.get(self.room.clone(), load).await {
-            Err(Error::NotFound) => {
-                Ok(reply::not_found("no thumbnail; it takes a live stream with H.264 video"))
-            }
+            Err(Error::NotFound) => Ok(reply::not_found(
+                "no thumbnail; thumbnails require a live stream with H.264 video",
+            )),
             jpeg => Ok(reply::ok(
                 HeaderValue::from_static("image/jpeg"),
                 self.cache(),
