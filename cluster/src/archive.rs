@@ -54,9 +54,9 @@ pub(crate) fn encode(state: Vec<u8>) -> Vec<u8> {
 fn decode(backup: &[u8]) -> Result<State, Error> {
     let damaged = |what: &str| Error::Backup(what.to_owned());
     let rest = backup.strip_prefix(HEADER).ok_or_else(|| damaged("not a Tidewater backup"))?;
-    let (hash, state) = rest.split_at_checked(HASH_BYTES).ok_or_else(|| damaged("cut short"))?;
+    let (hash, state) = rest.split_at_checked(HASH_BYTES).ok_or_else(|| damaged("truncated"))?;
     if digest(&SHA256, state).as_ref() != hash {
-        return Err(damaged("damaged: wrong checksum"));
+        return Err(damaged("damaged: checksum mismatch"));
     }
     State::decode(state).map_err(|error| Error::Backup(error.to_string()))
 }
@@ -106,10 +106,7 @@ fn create(
 ) -> Result<RestoredCluster, Error> {
     let store = data.join(STORE_FILE);
     if store.exists() {
-        let why = format!(
-            "{} exists; move this file away, and leave the others where they are",
-            store.display()
-        );
+        let why = format!("{} exists; move only this file to another location", store.display());
         return Err(Error::Backup(why));
     }
     keep_remembered(&mut state, revision, data)?;
@@ -273,9 +270,9 @@ mod tests {
         };
         let mut backup = encode(state().encode().unwrap());
         assert_eq!(says(b"x"), "backup: not a Tidewater backup");
-        assert_eq!(says(&backup[..HEADER.len() + 3]), "backup: cut short");
+        assert_eq!(says(&backup[..HEADER.len() + 3]), "backup: truncated");
         *backup.last_mut().unwrap() ^= 1;
-        assert_eq!(says(&backup), "backup: damaged: wrong checksum");
+        assert_eq!(says(&backup), "backup: damaged: checksum mismatch");
         assert!(recover(folder.path(), &node, ([127, 0, 0, 1], 1).into()).is_err());
     }
 }

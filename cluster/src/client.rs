@@ -489,7 +489,7 @@ impl Client {
         };
         Ok(response.and_then(|response| match response {
             Response::Probe(disk) => Ok(disk),
-            _ => Err(Refusal::Invalid("not the answer to a probe".to_owned())),
+            _ => Err(Refusal::Invalid("unexpected response to a probe".to_owned())),
         }))
     }
 

@@ -264,7 +264,7 @@ pub enum CommandError {
     #[error("empty command")]
     Empty,
     /// Written by a newer build.
-    #[error("log format {found} is newer than {LOG_FORMAT}, the highest this build knows")]
+    #[error("log format {found} is newer than {LOG_FORMAT}, the highest this build supports")]
     Newer {
         /// The format byte.
         found: u8,
@@ -484,7 +484,7 @@ mod tests {
         assert_eq!(Stamped::decode(&[]), Err(CommandError::Empty));
         assert_eq!(
             Stamped::decode(&[4, 0]).unwrap_err().to_string(),
-            "log format 4 is newer than 3, the highest this build knows"
+            "log format 4 is newer than 3, the highest this build supports"
         );
         assert!(matches!(Stamped::decode(&[1, 0, 99]), Err(CommandError::Malformed(_))));
     }

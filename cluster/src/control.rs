@@ -269,12 +269,12 @@ fn check(config: &ControlConfig) -> Result<(), Error> {
     }
     for (i, (node, _)) in listed.iter().enumerate() {
         if listed[..i].iter().any(|(other, _)| other == node) {
-            return Err(Error::Config(format!("the list of control nodes names {node} twice")));
+            return Err(Error::Config(format!("the list of control nodes contains {node} twice")));
         }
     }
     if !listed.iter().any(|(node, _)| *node == config.node) {
         return Err(Error::Config(format!(
-            "this node has the control role, but the list of control nodes does not name {}",
+            "this node has the control role, but the list of control nodes does not include {}",
             config.node
         )));
     }

@@ -439,9 +439,9 @@ impl<D: Disk> Driver<D> {
             )));
         }
         let context = self.proposals.reserve()?;
-        self.node
-            .propose(receipts::encode_context(context, id), data)
-            .map_err(|_| Refusal::Unavailable("the leader accepts no proposals now".to_owned()))?;
+        self.node.propose(receipts::encode_context(context, id), data).map_err(|_| {
+            Refusal::Unavailable("the leader is not accepting proposals".to_owned())
+        })?;
         if is_injected(Bug::AnswerBeforeCommit) {
             self.answer_early(context);
         }
@@ -496,11 +496,11 @@ impl<D: Disk> Driver<D> {
         let reads = self.reads.expire(now.mono);
         let deferred = self.deferred.expire(now.mono);
         for token in self.members.expire(now.mono) {
-            let refusal = Refusal::Unavailable("the node to add does not respond".to_owned());
+            let refusal = Refusal::Unavailable("the node to add is not responding".to_owned());
             out.replies.push((token, Err(refusal)));
         }
         for token in expired.into_iter().chain(reads).chain(deferred) {
-            let refusal = Refusal::Unavailable("no response from a majority in time".to_owned());
+            let refusal = Refusal::Unavailable("timed out waiting for a majority".to_owned());
             out.replies.push((token, Err(refusal)));
         }
     }

@@ -16,7 +16,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// No control node gave an answer in time.
-    #[error("no control node answered within {after:?}; last: {last}")]
+    #[error("no control node responded within {after:?}; last: {last}")]
     TimedOut {
         /// Time of all attempts.
         after: Duration,
@@ -39,7 +39,7 @@ pub enum Error {
     #[error("the operating system's random source failed")]
     NoRandomness,
     /// The file of the control store may not be written.
-    #[error("node.data: cannot write {}: {source}; give it to the user that runs this node", path.display())]
+    #[error("node.data: cannot write {}: {source}; change its owner to the user that runs this node", path.display())]
     Store {
         /// The file.
         path: PathBuf,
@@ -90,7 +90,7 @@ mod tests {
         let after = Duration::from_secs(5);
         let timed_out = Error::TimedOut { after, last: "x".to_owned() };
         assert!(timed_out.is_retryable());
-        assert_eq!(timed_out.to_string(), "no control node answered within 5s; last: x");
+        assert_eq!(timed_out.to_string(), "no control node responded within 5s; last: x");
         assert!(!Error::NoControl.is_retryable());
     }
 }

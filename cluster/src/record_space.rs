@@ -33,8 +33,8 @@ impl RecordSpace {
     pub(crate) fn warning(&self) -> Option<String> {
         if is_nearly_full(self.bytes, MAX_RECORDS_BYTES) {
             return Some(format!(
-                "room state takes {} of {MAX_RECORDS_BYTES} bytes, and new bans and settings are not stored at the \
-                 limit; see tidewater room records",
+                "room state uses {} of {MAX_RECORDS_BYTES} bytes; at the limit, new bans and \
+                 settings are not stored; see tidewater room records",
                 self.bytes
             ));
         }
@@ -85,6 +85,6 @@ mod tests {
         (1..28).for_each(|number| space.update(&room(number), &[], &two_mib));
         assert_eq!((space.bytes, space.warning()), (56 << 20, None));
         space.update(&room(28), &[], &two_mib);
-        assert!(space.warning().unwrap().starts_with("room state takes 60817408 of 67108864"));
+        assert!(space.warning().unwrap().starts_with("room state uses 60817408 of 67108864"));
     }
 }

@@ -38,7 +38,7 @@ pub(crate) const QUEUE: usize = 16_384;
 /// Most of them taken in one step.
 pub(crate) const MAX_BATCH: usize = 2048;
 /// The reason why a control node on an empty disk answers nothing.
-const NO_CLUSTER: &str = "the control node is in no cluster yet";
+const NO_CLUSTER: &str = "the control node has not joined a cluster yet";
 /// Time for which an empty node founds no cluster after a probe of a control node with a lower id. That node may be
 /// first in its own list, and about to found one; this is twice the time limit of its probes.
 const YIELD_FOR: Duration = Duration::from_secs(4);
@@ -275,7 +275,7 @@ impl Runtime {
                 }
                 Request::Adopt { cluster, raft_id, disk: meant } => {
                     if meant != name {
-                        Err(Refusal::Conflict("the raft id is for another disk".to_owned()))
+                        Err(Refusal::Conflict("the raft id belongs to another disk".to_owned()))
                     } else if !self.is_control_node(&peer) {
                         Err(Refusal::WrongNode { peer, claimed: self.me.clone() })
                     } else {

@@ -172,7 +172,7 @@ pub enum StateError {
     #[error("empty state")]
     Empty,
     /// Written by a newer build.
-    #[error("state format {found} is newer than {STATE_FORMAT}, the highest this build knows")]
+    #[error("state format {found} is newer than {STATE_FORMAT}, the highest this build supports")]
     Newer {
         /// The format byte.
         found: u8,
@@ -459,11 +459,14 @@ impl State {
         };
         if name.is_empty() || name.len() > MAX_SETTING_BYTES || value.len() > MAX_SETTING_BYTES {
             return Err(Refusal::Invalid(format!(
-                "a setting has 1 to {MAX_SETTING_BYTES} bytes of name and at most as many of value"
+                "a setting's name must be 1 to {MAX_SETTING_BYTES} bytes long, and its value has \
+                 the same maximum"
             )));
         }
         if self.settings.len() >= MAX_SETTINGS && !self.settings.contains_key(&name) {
-            return Err(Refusal::Overloaded(format!("the cluster has {MAX_SETTINGS} settings")));
+            return Err(Refusal::Overloaded(format!(
+                "the cluster has reached its limit of {MAX_SETTINGS} settings"
+            )));
         }
         self.settings.insert(name, value);
         Ok(Response::Done)

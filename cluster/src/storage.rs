@@ -89,7 +89,9 @@ pub enum StorageError {
         what: &'static str,
     },
     /// The file was written by a newer build.
-    #[error("control store has format {found}, newer than {known}, the highest this build knows")]
+    #[error(
+        "control store has format {found}, newer than {known}, the highest this build supports"
+    )]
     Newer {
         /// The format of the file.
         found: u64,
@@ -108,8 +110,9 @@ pub enum StorageError {
     },
     /// The store is of another cluster than the one that the node remembers.
     #[error(
-        "control store is of cluster {found}, but this node belongs to {remembered}; put the right control.redb back, \
-         or stop the node and run: tidewater cluster forget --config FILE"
+        "control store belongs to cluster {found}, but this node belongs to {remembered}; restore \
+         the correct control.redb, or stop the node and run: tidewater cluster forget --config \
+         FILE"
     )]
     Foreign {
         /// The lineage of the store.
@@ -119,9 +122,10 @@ pub enum StorageError {
     },
     /// The store of the only voter lacks entries that the node remembers.
     #[error(
-        "control store is an older copy: it ends at revision {found}, and this node has seen {remembered}; put the \
-         current control.redb back, or to go on without the later keys, revocations and bans, stop the node and run: \
-         tidewater cluster recover --sole-survivor --config FILE"
+        "control store is an older copy: it ends at revision {found}, but this node has seen \
+         {remembered}; restore the current control.redb, or, to continue without the later keys, \
+         revocations and bans, stop the node and run: tidewater cluster recover --sole-survivor \
+         --config FILE"
     )]
     Older {
         /// The last index of its log.

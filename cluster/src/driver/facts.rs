@@ -87,9 +87,9 @@ impl<D: Disk> Driver<D> {
         let goes_back = state.node(id).is_some()
             && state.nodes().all(|row| row.spec.versions.render > spec.versions.render);
         let lacks = if is_member && state.rooms_with_records().next().is_some() {
-            "cannot keep the bans and switches that this cluster has"
+            "cannot store this cluster's bans and switches"
         } else if goes_back && state.room_count() > 0 {
-            "cannot serve the rooms that are open"
+            "cannot serve the open rooms"
         } else {
             return Ok(());
         };
@@ -135,7 +135,7 @@ impl<D: Disk> Driver<D> {
         value: &String,
     ) -> Result<bool, Refusal> {
         if self.is_fact_pending() {
-            return Err(Refusal::Overloaded("another fact is being written".to_owned()));
+            return Err(Refusal::Overloaded("another cluster record is being written".to_owned()));
         }
         let state = self.state();
         let current = state.settings().get(name);
@@ -143,7 +143,7 @@ impl<D: Disk> Driver<D> {
             return Ok(false);
         }
         if current != seen {
-            return Err(Refusal::Conflict("it was changed at the same time; try again".to_owned()));
+            return Err(Refusal::Conflict("it was modified concurrently; try again".to_owned()));
         }
         if name == facts::setting_name(facts::UPGRADE) {
             let running = state.nodes().filter(|row| row.state != NodeState::Down);

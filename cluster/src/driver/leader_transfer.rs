@@ -127,7 +127,7 @@ impl<D: Disk> Driver<D> {
                 let (id, _) = others
                     .find(|(_, member)| member.node == *node)
                     .ok_or_else(|| Refusal::Invalid(format!("node {node} is not another voter")))?;
-                let silent = || Refusal::Conflict(format!("voter {node} does not respond"));
+                let silent = || Refusal::Conflict(format!("voter {node} is not responding"));
                 is_active(*id).map(|_| *id).ok_or_else(silent)
             }
             None => others
@@ -181,7 +181,7 @@ mod tests {
         let mut trio = Trio::new();
         trio.loses = Box::new(|message| message.from == 2);
         (0..45).for_each(|_| trio.step());
-        let why = "voter o2 does not respond".to_owned();
+        let why = "voter o2 is not responding".to_owned();
         assert_eq!(trio.transfer_leadership(Some("o2")), Err(Refusal::Conflict(why)));
     }
 

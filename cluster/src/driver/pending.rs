@@ -189,7 +189,7 @@ impl Deferred {
     ) -> Result<(), Refusal> {
         if self.requests.len() >= MAX_DEFERRED {
             return Err(Refusal::Overloaded(format!(
-                "{MAX_DEFERRED} requests wait for the leader"
+                "{MAX_DEFERRED} requests are waiting for the leader"
             )));
         }
         self.requests.push_back((token, id, peer, request, now + REQUEST_TIMEOUT));

@@ -433,7 +433,7 @@ fn older_release_is_refused_where_it_would_do_harm() {
         assert_eq!(register(&mut cluster, node, current), None);
     }
     cluster.claim(0, "o1");
-    assert!(register(&mut cluster, "o2", first).unwrap().contains("cannot serve the rooms"));
+    assert!(register(&mut cluster, "o2", first).unwrap().contains("cannot serve the open rooms"));
     let value = Some(wire::control::RecordValue("ban".into()));
     let (kind, until_unix_s) = (wire::control::RecordKind::CHAT, wire::control::NEVER_EXPIRES);
     let ban = Request::SetRecord {
@@ -445,7 +445,9 @@ fn older_release_is_refused_where_it_would_do_harm() {
         most: 1,
     };
     cluster.request_as("o1", ban).unwrap();
-    assert!(register(&mut cluster, "o1", first).unwrap().contains("cannot keep the bans"));
+    assert!(
+        register(&mut cluster, "o1", first).unwrap().contains("cannot store this cluster's bans")
+    );
     assert_eq!(cluster.driver.state().records(&room(0)).len(), 1);
 
     let (name, value) = crate::facts::upgraded();

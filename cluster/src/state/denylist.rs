@@ -77,7 +77,9 @@ impl State {
     ) -> Result<Response, Refusal> {
         let is_active = |denial: &Denial| denial.until_unix_s >= time.now_s;
         if self.denial(&on).filter(is_active) != seen.filter(is_active) {
-            return Err(Refusal::Conflict("the denial was changed meanwhile".to_owned()));
+            return Err(Refusal::Conflict(
+                "the denylist entry was modified concurrently".to_owned(),
+            ));
         }
         self.set_denial(on, denial, time, changes)
     }

@@ -52,7 +52,7 @@ impl State {
         }
         if ttl_s == 0 || ttl_s > MAX_JOIN_TTL_S {
             return Err(Refusal::Invalid(format!(
-                "a join token is good for 1 to {MAX_JOIN_TTL_S} seconds"
+                "a join token's lifetime must be 1 to {MAX_JOIN_TTL_S} seconds"
             )));
         }
         if let Some(removed) = node.as_ref().filter(|node| self.removed.contains(*node)) {
@@ -65,7 +65,8 @@ impl State {
             let oldest = self.join_tokens.iter().filter(|(_, token)| spent(token));
             let oldest = oldest.min_by_key(|(_, token)| token.expires_s).map(|(id, _)| *id);
             let Some(oldest) = oldest else {
-                let many = format!("the cluster has {MAX_JOIN_TOKENS} join tokens");
+                let many =
+                    format!("the cluster has reached its limit of {MAX_JOIN_TOKENS} join tokens");
                 return Err(Refusal::Overloaded(many));
             };
             self.join_tokens.remove(&oldest);

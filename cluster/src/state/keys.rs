@@ -151,12 +151,15 @@ impl State {
             };
         }
         if self.keys.len() >= MAX_KEYS {
-            return Err(Refusal::Overloaded(format!("the cluster has {MAX_KEYS} publish keys")));
+            return Err(Refusal::Overloaded(format!(
+                "the cluster has reached its limit of {MAX_KEYS} publish keys"
+            )));
         }
         let of_room = self.room_keys.get(&room).map_or(0, |ids| ids.len());
         if of_room >= MAX_KEYS_PER_ROOM {
             return Err(Refusal::Conflict(format!(
-                "room {room} has {MAX_KEYS_PER_ROOM} publish keys; revoke one first"
+                "room {room} has reached its limit of {MAX_KEYS_PER_ROOM} publish keys; revoke \
+                 one first"
             )));
         }
         self.room_keys.entry(room.clone()).or_default().insert(id);

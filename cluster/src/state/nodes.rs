@@ -63,14 +63,17 @@ impl State {
             || spec.viewer_urls.iter().any(|url| url.len() > MAX_VIEWER_URL_BYTES)
         {
             return Err(Refusal::Invalid(format!(
-                "a node has at most {MAX_VIEWER_URLS} viewer URLs of {MAX_VIEWER_URL_BYTES} bytes"
+                "a node can have at most {MAX_VIEWER_URLS} viewer URLs of up to \
+                 {MAX_VIEWER_URL_BYTES} bytes"
             )));
         }
         self.drop_records_unknown_to(&spec, changes);
         let id = spec.id.clone();
         let old = self.nodes.get(&id);
         if old.is_none() && self.nodes.len() >= MAX_NODES {
-            return Err(Refusal::Overloaded(format!("the node table has {MAX_NODES} rows")));
+            return Err(Refusal::Overloaded(format!(
+                "the cluster has reached its limit of {MAX_NODES} nodes"
+            )));
         }
         let restarted = old.is_some_and(|old| old.spec.incarnation != spec.incarnation);
         let moved = old.is_some_and(|old| old.spec.addr != spec.addr);
@@ -136,7 +139,9 @@ impl State {
             return if known { Ok(Response::Done) } else { Err(Refusal::UnknownNode(id)) };
         }
         if self.removed.len() >= MAX_REMOVED && !self.removed.contains(&id) {
-            return Err(Refusal::Overloaded(format!("{MAX_REMOVED} nodes have been removed")));
+            return Err(Refusal::Overloaded(format!(
+                "the limit of {MAX_REMOVED} removed nodes has been reached"
+            )));
         }
         if self.rooms_of(&id).len() > 0 {
             return Err(Refusal::Conflict(format!("node {id} has rooms; drain it first")));
@@ -173,7 +178,9 @@ impl State {
             return Ok(Response::Member { raft_id: *raft_id });
         }
         if self.members.len() >= MAX_MEMBERS {
-            return Err(Refusal::Overloaded(format!("the Raft group has {MAX_MEMBERS} members")));
+            return Err(Refusal::Overloaded(format!(
+                "the Raft group has reached its limit of {MAX_MEMBERS} members"
+            )));
         }
         for member in self.members.values_mut().filter(|member| member.node == node) {
             member.wanted = false;

@@ -156,8 +156,8 @@ impl State {
         let (id_bytes, value_bytes) = (name.1.len(), value.0.len());
         if !(1..=MAX_RECORD_ID_BYTES).contains(&id_bytes) || value_bytes > MAX_RECORD_BYTES {
             return Err(Refusal::Invalid(format!(
-                "a room record has an id of 1 to {MAX_RECORD_ID_BYTES} bytes and a value of at most \
-                 {MAX_RECORD_BYTES}; these are {id_bytes} and {value_bytes}"
+                "a room record must have an id of 1 to {MAX_RECORD_ID_BYTES} bytes and a value of \
+                 at most {MAX_RECORD_BYTES}; got {id_bytes} and {value_bytes}"
             )));
         }
         let kept = Kept { value, until_unix_s };
@@ -168,7 +168,9 @@ impl State {
             .flat_map(|of_room| of_room.range((kind, String::new())..))
             .take_while(|((of, _), _)| *of == kind);
         if old == 0 && of_kind.count() >= usize::from(most) {
-            return Err(Refusal::Conflict(format!("room {room} has {most} of these already")));
+            return Err(Refusal::Conflict(format!(
+                "room {room} already has {most} records of this kind"
+            )));
         }
         let room_bytes: usize =
             of_room.into_iter().flatten().map(|(name, kept)| size(name, kept)).sum();

@@ -117,7 +117,9 @@ impl State {
             Some(_) => {}
         }
         if current.is_none() && self.rooms.len() >= MAX_ROOMS {
-            return Err(Refusal::Overloaded(format!("the cluster has {MAX_ROOMS} rooms")));
+            return Err(Refusal::Overloaded(format!(
+                "the cluster has reached its limit of {MAX_ROOMS} rooms"
+            )));
         }
         let placed = Room {
             epoch: Epoch(self.revision),

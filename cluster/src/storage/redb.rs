@@ -295,6 +295,9 @@ mod tests {
         drop(disk);
         let histogram = crate::metrics::unregistered_histogram();
         let error = RedbDisk::open(&path, 1, histogram).err().unwrap().to_string();
-        assert_eq!(error, "control store has format 2, newer than 1, the highest this build knows");
+        assert_eq!(
+            error,
+            "control store has format 2, newer than 1, the highest this build supports"
+        );
     }
 }

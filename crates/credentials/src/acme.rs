@@ -104,8 +104,7 @@ pub async fn run(nodes: Arc<ControlNodes>, subject: Subject, file: PathBuf) {
             Ok(true) => continue,
             Ok(false) => {}
             Err(error) => {
-                let state =
-                    if own.is_some() { "no renewal of the certificate" } else { NOT_ISSUED };
+                let state = if own.is_some() { "cannot renew the certificate" } else { NOT_ISSUED };
                 let fault = format!("{state} for {}: {error:#}", subject.domains.join(", "));
                 nodes.client.report_fault(NAME, Some(&fault));
             }

@@ -96,7 +96,8 @@ pub fn serve(
     signer.check()?;
     let listener = transport::listen::bind(address).with_context(|| {
         format!(
-            "cluster.listen: cannot listen for newcomers on {address}/tcp (cluster.ca_key is set)"
+            "cluster.listen: cannot listen for joining nodes on {address}/tcp (cluster.ca_key is \
+             set)"
         )
     })?;
     tracing::info!(%address, "signing certificates for nodes with a join token");
@@ -176,7 +177,7 @@ async fn certify(
 ) -> anyhow::Result<String> {
     ensure!(
         request.hosts.len() <= MAX_JOIN_HOSTS,
-        "a certificate has at most {MAX_JOIN_HOSTS} further names"
+        "a certificate can have at most {MAX_JOIN_HOSTS} additional names"
     );
     let key = VerifiedKey::of(&request.csr)?;
     let (node, hosts) = (&request.node, &request.hosts);
@@ -188,19 +189,22 @@ async fn certify(
     match client.redeem_join_token(&token, node, &key.der()).await {
         Ok(()) => Ok(cert),
         Err(ClusterError::Refused(refusal)) => Err(refusal.into()),
-        Err(error) => Err(anyhow::Error::from(error).context("the control plane does not answer")),
+        Err(error) => {
+            Err(anyhow::Error::from(error).context("the control plane is not responding"))
+        }
     }
 }
 
 /// A join token for the pod that asks, under its own name alone.
 async fn pod_token(signer: &Signer, client: &Client, request: &Request) -> anyhow::Result<NewKey> {
-    let pods = signer.pods.as_ref().context("cluster.kubernetes.account is not set here")?;
+    let pods =
+        signer.pods.as_ref().context("cluster.kubernetes.account is not set on this node")?;
     let pod = pods.name(&request.secret).await?;
     ensure!(pod == request.node.as_str(), "the token belongs to the pod {pod}");
     let token = client.create_join_token(Some(&request.node), None, JOIN_TIMEOUT).await;
     token.map_err(|error| match error {
         ClusterError::Refused(refusal) => refusal.into(),
-        error => anyhow::Error::from(error).context("the control plane does not answer"),
+        error => anyhow::Error::from(error).context("the control plane is not responding"),
     })
 }
 
@@ -245,7 +249,7 @@ async fn exchange<T: DeserializeOwned>(
 ) -> anyhow::Result<T> {
     let exchange = async {
         let socket = TcpStream::connect(address).await.with_context(|| {
-            format!("cannot reach {address} (tcp): is it a node with cluster.ca_key?")
+            format!("cannot reach {address} (tcp); check that it is a node with cluster.ca_key")
         })?;
         let connector = TlsConnector::from(Arc::new(enrol::client_config(token.ca, protocol)?));
         // The name is of no account: the node is judged by the CA's fingerprint in the token.
@@ -253,10 +257,13 @@ async fn exchange<T: DeserializeOwned>(
         let tls = connector.connect(name, socket).await;
         let mut stream = tls.with_context(|| format!("cannot trust {address}"))?;
         write(&mut stream, request).await?;
-        read(&mut stream, max_bytes).await.with_context(|| format!("no answer from {address}"))
+        read(&mut stream, max_bytes).await.with_context(|| format!("no response from {address}"))
     };
     timeout(JOIN_TIMEOUT, exchange).await.with_context(|| {
-        format!("{address} did not answer within {JOIN_TIMEOUT:?}; its TCP port must be open to this machine")
+        format!(
+            "{address} did not respond within {JOIN_TIMEOUT:?}; its TCP port must be open to this \
+             machine"
+        )
     })?
 }
 

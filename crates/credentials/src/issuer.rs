@@ -197,9 +197,9 @@ impl Issuer {
         let mut json = self.documents.read(&self.url).await?;
         let document: serde_json::Value = serde_json::from_slice(&json).context("not JSON")?;
         if let Some(named) = document.get("jwks_uri") {
-            let named = named.as_str().ok_or_else(|| anyhow!("jwks_uri is no text"))?;
+            let named = named.as_str().ok_or_else(|| anyhow!("jwks_uri is not a string"))?;
             let is_as_safe = named.starts_with("https:") || !self.url.starts_with("https:");
-            ensure!(is_as_safe, "jwks_uri leads away from TLS");
+            ensure!(is_as_safe, "jwks_uri must use https");
             json = self.documents.read(named).await.context("jwks_uri")?;
         }
         let keys = self.access.keyring.replace(&json, Trust::Public)?;

@@ -125,7 +125,7 @@ pub fn renew_expired(signer: &Signer) -> anyhow::Result<()> {
 pub(crate) fn sign(signer: &Signer, node: &NodeId, renewal: &Renewal) -> anyhow::Result<String> {
     ensure!(
         renewal.hosts.len() <= MAX_JOIN_HOSTS,
-        "the certificate has over {MAX_JOIN_HOSTS} further names"
+        "the certificate has more than {MAX_JOIN_HOSTS} additional names"
     );
     let authority = Authority::load(&signer.files.ca, &signer.ca_key)?;
     let lifetime = Duration::from_secs(renewal.lifetime_s).clamp(MIN_LIFETIME, NODE_VALIDITY);
@@ -144,7 +144,7 @@ fn keep(
     let identity = Identity::from_pem(node, &text(&files.ca)?, pem, &text(&files.key)?)?;
     ensure!(
         identity.not_after() > not_after,
-        "the new certificate expires no later; check the clocks"
+        "the new certificate does not expire later than the current one; check the clocks"
     );
     let path = files.renewed.as_ref().context("the node has no data folder")?;
     let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);

@@ -33,7 +33,7 @@ pub fn backup(from: &Path, to: &Path) -> Result<u64, Error> {
 pub fn copy(from: &Path, to: &Path) -> Result<u64, Error> {
     let wrong = |path: &Path, why: String| Error::File { path: path.to_owned(), why };
     if to.exists() {
-        return Err(wrong(to, "exists already; name a new file".to_owned()));
+        return Err(wrong(to, "already exists; specify a new file".to_owned()));
     }
     let partial = with_suffix(to, ".partial");
     // Only the owner may read the gifts. What an interrupted backup has left is replaced.

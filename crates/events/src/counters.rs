@@ -116,7 +116,7 @@ impl<'a> RoomCounters<'a> {
         let options: BTreeMap<_, _> = rules.options.iter().map(|name| (name.clone(), 0)).collect();
         if let Some(StoredCounter { counter, is_changed, .. }) = self.by_name.get_mut(name) {
             if counter.once != once || !counter.options.keys().eq(options.keys()) {
-                let why = "once and options of a counter cannot change; use PATCH to keep them";
+                let why = "once and options of a counter cannot be changed; use PATCH to keep them";
                 return refuse(Code::Duplicate, why);
             }
             (counter.open_to, counter.max, counter.until_unix_ms) = (open_to, max, until_unix_ms);
@@ -126,7 +126,7 @@ impl<'a> RoomCounters<'a> {
         if self.by_name.len() >= MAX_COUNTERS {
             return refuse(
                 Code::Exhausted,
-                &format!("the room has {MAX_COUNTERS} counters; remove one"),
+                &format!("the room has reached its limit of {MAX_COUNTERS} counters; remove one"),
             );
         }
         let counter = Counter {
@@ -166,7 +166,9 @@ impl<'a> RoomCounters<'a> {
         if let Some(entry) = known.get(&key) {
             return match entry.option == option && entry.amount == amount {
                 true => Ok(entry.value),
-                false => refuse(Code::Duplicate, "counted before with another option or amount"),
+                false => {
+                    refuse(Code::Duplicate, "already counted with a different option or amount")
+                }
             };
         }
         count(&mut row.counter, addition)?;
@@ -198,17 +200,20 @@ fn count(counter: &mut Counter, addition: &Addition) -> Result<(), CounterRefusa
     }
     let most = if counter.once { 1 } else { MAX_MEMBER_AMOUNT };
     if by != Adder::Api && !(1..=most).contains(&amount) {
-        return refuse(Code::BadRequest, &format!("n is from 1 to {most}"));
+        return refuse(Code::BadRequest, &format!("n must be from 1 to {most}"));
     }
     if counter.once && addition.user.is_empty() {
-        return refuse(Code::BadRequest, "the counter counts each user once; name the user");
+        return refuse(Code::BadRequest, "the counter counts each user once; specify the user");
     }
     let is_plain = counter.options.is_empty() && addition.option.is_empty();
     if !is_plain && !counter.options.contains_key(&addition.option) {
         return refuse(Code::BadRequest, "opt is not an option of the counter");
     }
     if counter.entries >= MAX_ENTRIES {
-        return refuse(Code::Exhausted, &format!("the counter has {MAX_ENTRIES} entries"));
+        return refuse(
+            Code::Exhausted,
+            &format!("the counter has reached its limit of {MAX_ENTRIES} entries"),
+        );
     }
     let part = counter.options.get_mut(&addition.option);
     if part.as_deref().unwrap_or(&counter.value).checked_add_signed(amount).is_none() {
@@ -216,7 +221,7 @@ fn count(counter: &mut Counter, addition: &Addition) -> Result<(), CounterRefusa
     }
     let value = counter.value.saturating_add_signed(amount);
     if amount > 0 && value > counter.max.unwrap_or(MAX_COUNTER_VALUE) {
-        return refuse(Code::Exhausted, "the counter would pass its max");
+        return refuse(Code::Exhausted, "the counter would exceed its max");
     }
     if let Some(part) = part {
         *part = part.saturating_add_signed(amount);

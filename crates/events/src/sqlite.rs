@@ -90,9 +90,12 @@ pub fn check(path: &Path) -> Result<(), Error> {
         connection.query_row(schema::READ_VERSION, [], |row| row.get::<_, i64>(0))
     };
     let why = match existing(path).map(read) {
-        _ if path.is_dir() => "is a folder; name a file".to_owned(),
+        _ if path.is_dir() => "is a folder; specify a file".to_owned(),
         Ok(Ok(version)) if version > schema::VERSION => {
-            format!("has schema {version}; this build knows up to {}, upgrade it", schema::VERSION)
+            format!(
+                "has schema {version}; this build supports up to {}, upgrade it",
+                schema::VERSION
+            )
         }
         Ok(Err(error)) if error.sqlite_error_code() == Some(ErrorCode::NotADatabase) => {
             error.to_string()

@@ -194,7 +194,7 @@ impl Store {
         match timeout(RESPONSE_TIMEOUT, response).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(closing()),
-            Err(_) => Err(Refusal::unavailable("the store does not respond in time", RETRY_MS)),
+            Err(_) => Err(Refusal::unavailable("the store did not respond in time", RETRY_MS)),
         }
     }
 

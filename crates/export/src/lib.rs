@@ -30,7 +30,7 @@ pub enum Error {
     #[error(transparent)]
     Http(#[from] transport::outbound::Error),
     /// ClickHouse refuses a statement.
-    #[error("ClickHouse answered {0}: {1}")]
+    #[error("ClickHouse responded with {0}: {1}")]
     ClickHouse(u16, String),
     /// A file cannot be written or read.
     #[error("{0}: {1}")]

@@ -8,10 +8,10 @@ pub(crate) enum Failure {
     #[error("no response in time")]
     TimedOut,
     #[error(
-        "the back-end refuses the signature (401): the clocks differ by {0} s; synchronise them"
+        "the back-end rejected the signature (401): the clocks differ by {0} s; synchronise them"
     )]
     Clock(u64),
-    #[error("the back-end refuses the signature (401): its secret is not that of hooks.secret")]
+    #[error("the back-end rejected the signature (401): its secret does not match hooks.secret")]
     Secret,
     #[error("the response has status {0}")]
     Status(u16),

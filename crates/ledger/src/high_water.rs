@@ -24,7 +24,7 @@ pub(crate) async fn read(cluster: &Client, id: &str) -> Result<u64, String> {
     let settings = cluster
         .settings()
         .await
-        .map_err(|error| format!("no leader confirms the ledger: {error}"))?;
+        .map_err(|error| format!("cannot confirm the ledger with a leader: {error}"))?;
     let Some((_, value)) = settings.iter().find(|(name, _)| name == SETTING) else { return Ok(0) };
     match value.split_once(' ').map(|(of, writes)| (of, writes.parse())) {
         Some((of, Ok(writes))) => Ok(if of == id { writes } else { 0 }),

@@ -321,9 +321,7 @@ impl Keeper {
                 Err(Closed::Waiting(location, "the ledger is being moved".to_owned()))
             }
             // The cluster's state is older than that task: it was restored from a backup.
-            _ => {
-                Err(refused(&location, "was sealed for a move that the cluster does not remember"))
-            }
+            _ => Err(refused(&location, "was sealed for a move that the cluster has no record of")),
         }
     }
 
@@ -335,7 +333,8 @@ impl Keeper {
             _ if !self.parts.config.names_itself_for_ledger() => Err(Closed::Elsewhere),
             (None, Location::Postgres(_)) => Ok(self.configured.clone()),
             (None, Location::Sqlite(_)) => {
-                let why = "the cluster's ledger is in PostgreSQL, but events.store of this node names SQLite";
+                let why = "the cluster's ledger is in PostgreSQL, but events.store on this node \
+                           is set to SQLite";
                 Err(Closed::Fault(self.configured.clone(), why.to_owned()))
             }
         }
@@ -418,13 +417,14 @@ pub(crate) fn named(facts: &Facts) -> Option<String> {
 fn refused(location: &Location, mismatch: &str) -> Closed {
     let restore = match location {
         Location::Sqlite(_) => {
-            "put the right file back, or restore a backup: tidewater cluster ledger restore"
+            "replace it with the correct file, or restore a backup: tidewater cluster ledger \
+             restore"
         }
         Location::Postgres(_) => "correct events.store, or recover the database",
     };
     let why = format!(
-        "{location} {mismatch}, so gifts, counters and history are refused; {restore}. To go on with this store as it \
-         is: tidewater cluster ledger accept-loss"
+        "{location} {mismatch}, so gifts, counters and history are refused; {restore}. To \
+         continue with this store as it is, run: tidewater cluster ledger accept-loss"
     );
     Closed::Fault(location.clone(), why)
 }

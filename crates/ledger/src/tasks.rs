@@ -104,9 +104,7 @@ async fn restore(
     let id = match record.mismatch(&backup.inspect().await?, writes) {
         None => backup.unseal().await.map(|()| record.id.clone())?,
         Some(mismatch) if !accepts_loss => {
-            return Err(format!(
-                "the backup {mismatch}; to restore it all the same, add --accept-loss"
-            ));
+            return Err(format!("the backup {mismatch}; to restore it anyway, add --accept-loss"));
         }
         Some(_) => reidentify(&backup, facts).await?,
     };
@@ -117,7 +115,7 @@ async fn restore(
 
 async fn migrate(keeper: &Keeper, record: &Record) -> Outcome {
     let Location::Postgres(server) = &keeper.configured else {
-        return Err(format!("events.store of {} does not name PostgreSQL", keeper.node()));
+        return Err(format!("events.store on {} is not set to PostgreSQL", keeper.node()));
     };
     let file = keeper.file(record);
     // Gifts go on if the database cannot take the ledger.

@@ -90,7 +90,7 @@ impl Documents {
         if url.is_tls() {
             outbound.check_certificates()?;
         } else if !self.allow_private {
-            return Err(Error::Url("it must be https://, or private addresses be allowed"));
+            return Err(Error::Url("it must use https://, unless private addresses are allowed"));
         }
         Ok((HttpClient::new(outbound, None), request))
     }

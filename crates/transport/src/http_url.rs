@@ -36,7 +36,7 @@ impl HttpUrl {
         let host_port = authority.rsplit('@').next().unwrap_or_default();
         base::authority::split(host_port)
             .filter(|(host, _)| !host.contains([';', ',']))
-            .ok_or(Error::Url("the URL needs a host, and a port from 1 to 65535 if any"))?;
+            .ok_or(Error::Url("the URL must have a host, and any port must be from 1 to 65535"))?;
         let text = format!("{scheme}://{rest}");
         Ok(Self { origin_len: text.len() - rest.len() + authority.len(), text })
     }
@@ -47,7 +47,7 @@ impl HttpUrl {
     /// [`Error::Url`] if it has a user, or characters that a request cannot carry.
     pub fn uri(&self) -> Result<Uri, Error> {
         if self.origin().contains('@') {
-            return Err(Error::Url("the URL must not hold a user and password"));
+            return Err(Error::Url("the URL must not contain a user and password"));
         }
         let invalid = "the URL has a space or another character that must be encoded";
         self.text.parse().map_err(|_| Error::Url(invalid))
@@ -126,8 +126,8 @@ mod tests {
             ("ftp://h/secret", "must start with"),
             ("http:/h/secret", "must start with"),
             ("http:\\\\h\\secret", "must start with"),
-            ("https://", "needs a host"),
-            ("https:///secret", "needs a host"),
+            ("https://", "must have a host"),
+            ("https:///secret", "must have a host"),
             ("http://h:80800/secret", "port"),
             ("http://h:43l8?secret", "port"),
             ("http://h:0", "port"),

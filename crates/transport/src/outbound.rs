@@ -144,8 +144,8 @@ fn permitted(
 /// Trusts the certificates in this file; without one those of the system.
 fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
     let Some(path) = ca.map(Path::to_owned).or_else(system_certificates::find) else {
-        let why = "there are none; install ca-certificates, or name a file in SSL_CERT_FILE or the \
-                   configuration";
+        let why = "none were found; install ca-certificates, or specify a file in SSL_CERT_FILE \
+                   or the configuration";
         let path = system_certificates::FILES[0].to_owned();
         return Err(Error::Certificates { path, why: why.to_owned() });
     };

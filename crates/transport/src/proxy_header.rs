@@ -36,7 +36,10 @@ pub struct Header {
 #[non_exhaustive]
 pub enum Error {
     /// The connection begins with something else.
-    #[error("no PROXY header; have the balancer send one, or take its network off the list")]
+    #[error(
+        "no PROXY header; configure the load balancer to send one, or remove its network from the \
+         list"
+    )]
     Missing,
     /// The header breaks the rules of the protocol.
     #[error("malformed PROXY header: {0}")]

@@ -143,7 +143,7 @@ impl Endpoint {
     ) -> Result<Self, Error> {
         if hello.node != *identity.node() {
             let why = format!(
-                "the certificate is of node {}, this node is {}",
+                "the certificate belongs to node {}, but this node is {}",
                 identity.node(),
                 hello.node
             );
@@ -286,8 +286,10 @@ impl Endpoint {
     pub fn reload(&self, identity: &Identity) -> Result<(), Error> {
         let node = self.node();
         if *identity.node() != node {
-            let why =
-                format!("the certificate is of node {}, this node is {node}", identity.node());
+            let why = format!(
+                "the certificate belongs to node {}, but this node is {node}",
+                identity.node()
+            );
             return Err(Error::Identity { why });
         }
         let server = self.inner.factory.server(identity)?;

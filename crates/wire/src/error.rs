@@ -401,7 +401,7 @@ fn alert_of(code: u64) -> Option<u8> {
 /// Meaning of the peer's TLS alert for the operator of this node (RFC 8446 section 6.2).
 fn describe_alert(alert: u8) -> String {
     let meaning = match alert {
-        42 => "the peer finds our certificate malformed or not meant for it",
+        42 => "the peer rejected our certificate as malformed or unsuitable",
         43 => "the peer does not support our kind of certificate",
         44 => "our certificate is revoked",
         45 => "our certificate has expired, or one of the clocks is wrong",
@@ -411,7 +411,7 @@ fn describe_alert(alert: u8) -> String {
         51 => "a signature does not verify",
         70 => "no TLS version in common",
         112 => "the peer knows no such server name",
-        116 => "the peer demands a certificate and we sent none",
+        116 => "the peer requires a certificate and we sent none",
         120 => "no application protocol in common: not a Tidewater node, or one too old or too new",
         _ => return format!("the peer raised alert {alert}"),
     };

@@ -479,7 +479,7 @@ pub enum Refusal {
         retry_ms: u32,
     },
     /// A later home has the room.
-    #[error("the room has a later home, under epoch {current}")]
+    #[error("the room has a newer home, at epoch {current}")]
     Stale {
         /// The epoch of that home.
         current: Epoch,
@@ -555,17 +555,17 @@ impl Request {
                 invalid(format!("{user:?} is not a user"))
             }
             Self::ReadCatalog(query) if !query.is_within_limits() => {
-                invalid(format!("a page has 1 to {MAX_PAGE} recordings"))
+                invalid(format!("a page must have 1 to {MAX_PAGE} recordings"))
             }
             Self::ChangeCatalog(change) if !change.is_within_limits() => {
                 invalid(format!("a change has at most {MAX_CATALOG_USERS} users"))
             }
             Self::Counters { change, .. } => change.check().map_err(Refusal::Invalid),
             Self::SetPositions(updates) if updates.len() > MAX_BATCH => {
-                invalid(format!("{} marks at once; {MAX_BATCH} are the most", updates.len()))
+                invalid(format!("{} marks in one batch; the limit is {MAX_BATCH}", updates.len()))
             }
             Self::StoreEvents(events) if events.len() > MAX_BATCH => {
-                invalid(format!("{} events at once; {MAX_BATCH} are the most", events.len()))
+                invalid(format!("{} events in one batch; the limit is {MAX_BATCH}", events.len()))
             }
             Self::TakeOver { limit, .. }
             | Self::Export { limit, .. }
@@ -578,12 +578,12 @@ impl Request {
             | Self::Broadcasts { limit, .. }
                 if !(1..=MAX_PAGE).contains(limit) =>
             {
-                invalid(format!("a page of {limit}; it is from 1 to {MAX_PAGE}"))
+                invalid(format!("the page size is {limit}; it must be from 1 to {MAX_PAGE}"))
             }
             Self::SetPositions(updates)
                 if updates.iter().any(|mark| !fits(mark.position.offset)) =>
             {
-                invalid("an offset beyond what the ledger can hold".to_owned())
+                invalid("the offset is too large for the ledger".to_owned())
             }
             _ => Ok(()),
         }
@@ -601,7 +601,7 @@ impl Gift {
         } else if self.count == 0 {
             "a gift needs a count of at least 1"
         } else if !fits(self.value) {
-            "a value beyond what the ledger can hold"
+            "the value is too large for the ledger"
         } else {
             return Ok(());
         };

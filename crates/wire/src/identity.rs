@@ -318,7 +318,7 @@ pub enum IdentityError {
         source: std::io::Error,
     },
     /// A file that would be overwritten.
-    #[error("{path} exists; move it away first, or ask for it to be replaced")]
+    #[error("{path} exists; move it first, or request its replacement")]
     Exists {
         /// The file.
         path: String,
@@ -332,13 +332,13 @@ pub enum IdentityError {
         why: String,
     },
     /// There is no certificate in the file.
-    #[error("{name}: holds no certificate (no BEGIN CERTIFICATE)")]
+    #[error("{name}: contains no certificate (no BEGIN CERTIFICATE)")]
     NoCertificate {
         /// The file.
         name: String,
     },
     /// There is no private key in the file.
-    #[error("{name}: holds no private key (no BEGIN PRIVATE KEY)")]
+    #[error("{name}: contains no private key (no BEGIN PRIVATE KEY)")]
     NoKey {
         /// The file.
         name: String,
@@ -353,7 +353,8 @@ pub enum IdentityError {
     },
     /// The certificate is of another node.
     #[error(
-        "{name}: the certificate is of {found}, this is node {expected} (the first DNS name counts)"
+        "{name}: the certificate belongs to {found}, but this is node {expected} (the first DNS \
+         name is used)"
     )]
     WrongNode {
         /// The file.
@@ -385,7 +386,7 @@ pub enum IdentityError {
         why: String,
     },
     /// A certificate cannot be made.
-    #[error("cannot make a certificate: {why}")]
+    #[error("cannot create a certificate: {why}")]
     Issue {
         /// The cause.
         why: String,
@@ -514,10 +515,10 @@ fn describe(error: &CertificateError) -> String {
              or set the node up again with tidewater join --replace"
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the certificate is not valid yet; is this machine's clock right?"
+            "the certificate is not valid yet; check this machine's clock"
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "the certificate is not of this CA"
+            "the certificate was not issued by this CA"
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "the certificate must be for both server and client authentication"

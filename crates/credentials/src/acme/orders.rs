@@ -84,7 +84,7 @@ impl Orders {
 
     fn check(&self, subject: &Subject, has_room: bool) -> Result<(), String> {
         if self.config.acme.directory.as_ref().is_none_or(|url| ***url != subject.directory) {
-            return Err("its acme.directory differs; set the same on all nodes".to_owned());
+            return Err("its acme.directory differs; set the same value on all nodes".to_owned());
         }
         if !has_room || subject.domains.len() > MAX_DOMAINS {
             return Err(format!("the limit is {MAX_SUBJECTS} certificates of {MAX_DOMAINS} names"));

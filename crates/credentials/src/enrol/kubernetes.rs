@@ -87,21 +87,21 @@ impl Pods {
         let documents = Documents { allow_private: true, ca, timeout: TIMEOUT };
         let bearer = format!("Bearer {}", own.trim());
         let answer = documents.post(&url, Some(&bearer), question.to_string().into()).await;
-        let answer = answer.context("the API of Kubernetes does not review the token")?;
+        let answer = answer.context("the TokenReview request to the Kubernetes API failed")?;
         self.pod(serde_json::from_slice(&answer).context("not a TokenReview")?)
     }
 
     fn pod(&self, Review { status }: Review) -> anyhow::Result<String> {
         // An API that knows no audiences would let in tokens for other services.
         let is_ours = status.audiences.iter().any(|audience| audience == AUDIENCE);
-        ensure!(
-            status.authenticated && is_ours,
-            "Kubernetes does not confirm the token of the pod"
-        );
+        ensure!(status.authenticated && is_ours, "Kubernetes did not authenticate the pod's token");
         let account = status.user.username.strip_prefix("system:serviceaccount:");
         let account = account.unwrap_or_default().replacen(':', "/", 1);
-        ensure!(account == self.account, "the service account {account} is not that of the edges");
-        status.user.extra.pod_name.into_iter().next().context("the token belongs to no pod")
+        ensure!(
+            account == self.account,
+            "the service account {account} is not the one configured for edges"
+        );
+        status.user.extra.pod_name.into_iter().next().context("the token is not bound to a pod")
     }
 }
 
@@ -133,12 +133,12 @@ mod tests {
         });
         assert_eq!(pod(good.clone()).unwrap(), "edge-x7k2p");
         for (at, value, reason) in [
-            ("/authenticated", json!(false), "does not confirm"),
-            ("/audiences", json!(["vault"]), "does not confirm"),
-            ("/audiences", json!([]), "does not confirm"),
+            ("/authenticated", json!(false), "did not authenticate"),
+            ("/audiences", json!(["vault"]), "did not authenticate"),
+            ("/audiences", json!([]), "did not authenticate"),
             ("/user/username", json!("system:serviceaccount:live:default"), "live/default is not"),
-            ("/user/username", json!("live:edge"), "is not that of the edges"),
-            ("/user/extra", json!({}), "belongs to no pod"),
+            ("/user/username", json!("live:edge"), "is not the one configured for edges"),
+            ("/user/extra", json!({}), "is not bound to a pod"),
         ] {
             let mut status = good.clone();
             *status.pointer_mut(at).unwrap() = value;

@@ -76,7 +76,10 @@ async fn admit(
 ) -> anyhow::Result<Setup> {
     let SetupRequest { mut certificate, permitted, roles, port, advertise } = request;
     let sources = signer.shared.clone().context("cluster.managed is not set on this node")?;
-    ensure!(certificate.token != enrol::POD_TOKEN, "a pod's token yields only a certificate");
+    ensure!(
+        certificate.token != enrol::POD_TOKEN,
+        "a pod's token can only be used to obtain a certificate"
+    );
     ensure!(
         permitted.has(roles),
         "the token permits only the roles {permitted:?}; create another with tidewater cluster token --roles"
@@ -87,7 +90,7 @@ async fn admit(
         tracing::warn!(error = format!("{error:#}"), "cannot share the configuration");
         anyhow!("its configuration cannot be read; see its log")
     })?;
-    let status = client.status().await.context("the control plane does not respond")?;
+    let status = client.status().await.context("the control plane is not responding")?;
     certificate.secret = enrol::key_of(&certificate.secret, Some(permitted));
     let cert = certify(authority, signer, client, &certificate).await?;
 

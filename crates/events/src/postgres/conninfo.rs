@@ -91,14 +91,16 @@ fn parameter(key: &str, value: &str) -> Result<Parameter, String> {
             Parameter::Instead("target_session_attrs=read-write")
         }
         ("target_session_attrs", "read-only" | "standby" | "prefer-standby") => {
-            return Err(format!("{key}={value}: events are written; use read-write"));
+            return Err(format!(
+                "{key}={value}: the event store needs write access; use read-write"
+            ));
         }
         ("gssencmode" | "require_auth", value) if !matches!(value, "" | "disable" | "prefer") => {
-            return Err(format!("{key}={value} is not supported; leave it out"));
+            return Err(format!("{key}={value} is not supported; remove it"));
         }
         ("service" | "passfile", _) => {
             return Err(format!(
-                "{key} is not supported; write host, user and password into the URL"
+                "{key} is not supported; specify the host, user and password in the URL"
             ));
         }
         (
@@ -186,8 +188,8 @@ mod tests {
         for (query, remedy) in [
             ("sslcert=c.pem&sslkey=k.pem", "use a password"),
             ("target_session_attrs=standby", "use read-write"),
-            ("service=main", "into the URL"),
-            ("gssencmode=require", "leave it out"),
+            ("service=main", "in the URL"),
+            ("gssencmode=require", "remove it"),
         ] {
             let refused = ConnInfo::read(&format!("postgres://u:hush@h/d?{query}")).unwrap_err();
             assert!(refused.contains(remedy) && !refused.contains("hush"), "{refused}");

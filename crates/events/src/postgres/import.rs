@@ -75,7 +75,7 @@ async fn check_target(client: &Client, source: &Identity) -> Result<(), String> 
     };
     is_free
         .then_some(())
-        .ok_or_else(|| "the PostgreSQL database is not empty; name a new one".to_owned())
+        .ok_or_else(|| "the PostgreSQL database is not empty; specify a new one".to_owned())
 }
 
 fn tables(file: &Path) -> Result<Vec<Table>, String> {

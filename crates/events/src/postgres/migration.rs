@@ -27,12 +27,14 @@ SET LOCAL lock_timeout = '4s'; SET LOCAL statement_timeout = '600s'";
 pub(super) async fn run(client: &Client) -> Result<(), String> {
     match timeout(MIGRATION_TIMEOUT, migrate(client)).await {
         Ok(Ok(found)) if found > schema::VERSION => Err(format!(
-            "the database has schema {found}; this build knows up to {}, upgrade it",
+            "the database has schema {found}; this build supports up to {}, upgrade it",
             schema::VERSION
         )),
         Ok(Ok(_)) => Ok(()),
         Ok(Err(failure)) => Err(failure.to_string()),
-        Err(_) => Err(format!("not migrated within {} s", MIGRATION_TIMEOUT.as_secs())),
+        Err(_) => {
+            Err(format!("the migration did not finish within {} s", MIGRATION_TIMEOUT.as_secs()))
+        }
     }
 }
 

@@ -51,14 +51,14 @@ impl Server {
         let (hosts, addresses) = (config.get_hosts().len(), config.get_hostaddrs().len());
         let count = hosts.max(addresses);
         if count == 0 {
-            return Err(Error::Url("it names no host".to_owned()));
+            return Err(Error::Url("no host is specified".to_owned()));
         }
         if hosts != 0 && addresses != 0 && hosts != addresses {
-            let why = format!("{hosts} hosts and {addresses} hostaddrs; name one for each host");
+            let why = format!("{hosts} hosts and {addresses} hostaddrs; specify one for each host");
             return Err(Error::Url(why));
         }
         if !matches!(config.get_ports().len(), 0 | 1) && config.get_ports().len() != count {
-            return Err(Error::Url("name one port, or one for each host".to_owned()));
+            return Err(Error::Url("specify one port, or one for each host".to_owned()));
         }
         let ca = ca.or(root.as_deref());
         // A CA that is named is there to be used.
@@ -137,7 +137,7 @@ impl Server {
         let found = match timeout(self.connect_timeout(), lookup_host((name.as_str(), 0))).await {
             Ok(Ok(found)) => found.map(|address| Some(address.ip())).collect::<Vec<_>>(),
             Ok(Err(error)) => return Err(format!("{name}: {error}")),
-            Err(_) => return Err(format!("{name}: the name is not resolved in time")),
+            Err(_) => return Err(format!("{name}: name resolution timed out")),
         };
         Ok((host, found))
     }
@@ -201,7 +201,7 @@ impl Server {
             })
         };
         let connected = timeout(connect_timeout, connecting).await;
-        let connected = connected.map_err(|_| format!("no answer within {connect_timeout:?}"))?;
+        let connected = connected.map_err(|_| format!("no response within {connect_timeout:?}"))?;
         let (client, driver) = connected.map_err(|error: tokio_postgres::Error| chain(&error))?;
         let driver = AbortOnDropHandle::new(driver);
         migration::run(&client).await?;

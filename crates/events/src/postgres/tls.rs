@@ -31,7 +31,7 @@ impl Tls {
     pub(super) fn new(ca: Option<&Path>) -> Result<Self, Error> {
         let system = system_certificates::find();
         let Some(ca) = ca.or(system.as_deref()) else {
-            let why = "an encrypted connection needs certificates to trust; set events.ca";
+            let why = "an encrypted connection requires trusted CA certificates; set events.ca";
             return Err(Error::Url(why.to_owned()));
         };
         let wrong = |why: String| Error::Authority { path: ca.to_owned(), why };
@@ -40,7 +40,7 @@ impl Tls {
         let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
         roots.add_parsable_certificates(certificates.map_err(|error| wrong(error.to_string()))?);
         if roots.is_empty() {
-            return Err(wrong("holds no certificate".to_owned()));
+            return Err(wrong("contains no certificate".to_owned()));
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
@@ -91,7 +91,7 @@ fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            let text = "the server's certificate has an unknown issuer; name its CA in events.ca";
+            let text = "the server's certificate has an unknown issuer; set events.ca to its CA";
             io::Error::new(io::ErrorKind::InvalidData, text)
         }
         _ => error,

@@ -205,7 +205,7 @@ async fn invalid_url_is_rejected_without_its_password() {
         ("postgres://u:hush@h/d?channel_binding=require", "needs sslmode=require"),
         ("postgres://u:hush@a,b,c/d?hostaddr=::1,::1", "one for each host"),
         ("postgres://u:hush@h/d?colour=red", "colour"),
-        ("postgres:///d", "names no host"),
+        ("postgres:///d", "no host is specified"),
     ] {
         let error = Server::new(url, None).unwrap_err().to_string();
         assert!(error.contains(why) && !error.contains("hush"), "{error}");

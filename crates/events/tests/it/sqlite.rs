@@ -145,7 +145,7 @@ async fn backup_under_traffic_can_be_restored() {
     assert_eq!(length, std::fs::metadata(&copy).unwrap().len());
     store.close().await;
     let again = events::backup(&path, &copy).unwrap_err().to_string();
-    assert!(again.contains("exists already"), "{again}");
+    assert!(again.contains("already exists"), "{again}");
 
     // Restored as the documentation says.
     std::fs::copy(&copy, &path).unwrap();

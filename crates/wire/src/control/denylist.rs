@@ -145,11 +145,11 @@ impl KeyTerms {
     /// What is wrong, in words.
     pub fn check(&self) -> Result<(), String> {
         if self.networks.len() > MAX_KEY_NETWORKS {
-            return Err(format!("a key has at most {MAX_KEY_NETWORKS} networks"));
+            return Err(format!("a key can have at most {MAX_KEY_NETWORKS} networks"));
         }
         match (self.from_unix_s, self.until_unix_s) {
             (Some(from), Some(until)) if from >= until => {
-                Err("a key must begin to open before it ceases to".to_owned())
+                Err("a key's validity must start before it ends".to_owned())
             }
             _ => Ok(()),
         }

@@ -41,7 +41,7 @@ pub enum Refusal {
     #[error("node {0} was removed from the cluster")]
     Removed(NodeId),
     /// The certificate's name is not the one the message speaks for.
-    #[error("node {peer} may not speak for {claimed}")]
+    #[error("node {peer} may not act on behalf of {claimed}")]
     WrongNode {
         /// The certificate's name.
         peer: NodeId,
@@ -69,10 +69,10 @@ pub enum Refusal {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinTokenError {
     /// No such token, or another secret.
-    #[error("the join token is unknown to this cluster; make one with: tidewater cluster token")]
+    #[error("the join token is unknown to this cluster; create one with: tidewater cluster token")]
     Unknown,
     /// Its time is over.
-    #[error("the join token has expired; make another with: tidewater cluster token")]
+    #[error("the join token has expired; create another with: tidewater cluster token")]
     Expired,
     /// It has admitted a node.
     #[error(
@@ -83,14 +83,15 @@ pub enum JoinTokenError {
         by: NodeId,
     },
     /// It is for another node.
-    #[error("the join token is for {node} alone")]
+    #[error("the join token is valid only for {node}")]
     OtherNode {
         /// That node.
         node: NodeId,
     },
     /// A token for any new node does not make another certificate of a node that is there.
     #[error(
-        "the cluster has a node {node} already; for a new certificate of it: tidewater cluster token --node {node}"
+        "the cluster already has a node {node}; to issue it a new certificate, run: tidewater \
+         cluster token --node {node}"
     )]
     NodeExists {
         /// That node.

@@ -314,7 +314,7 @@ fn refusal_encoding_is_stable() {
         (
             Refusal::WrongNode { peer: node(), claimed: node() },
             format!("08{NODE}{NODE}"),
-            "node o1 may not speak for o1",
+            "node o1 may not act on behalf of o1",
         ),
         (Refusal::Overloaded("x".into()), "090178".to_owned(), "overloaded: x"),
         (Refusal::Unavailable("x".into()), "0a0178".to_owned(), "unavailable: x"),

@@ -161,10 +161,10 @@ impl CounterChange {
 impl CounterRules {
     fn check(&self, name: &str) -> Result<(), String> {
         if !is_identifier(name) || !self.options.iter().all(|option| is_identifier(option)) {
-            return Err(format!("names of counters and options have {IDENTIFIER}"));
+            return Err(format!("names of counters and options must be {IDENTIFIER}"));
         }
         if self.options.len() > MAX_OPTIONS {
-            return Err(format!("a counter has up to {MAX_OPTIONS} options"));
+            return Err(format!("a counter can have at most {MAX_OPTIONS} options"));
         }
         check_limits(self.max, Some(self.ttl_s))
     }
@@ -172,10 +172,10 @@ impl CounterRules {
 
 fn check_limits(max: Option<u64>, ttl_s: Option<u32>) -> Result<(), String> {
     if max > Some(MAX_COUNTER_VALUE) {
-        return Err(format!("max is at most {MAX_COUNTER_VALUE}"));
+        return Err(format!("max must be at most {MAX_COUNTER_VALUE}"));
     }
     if ttl_s.is_some_and(|ttl_s| !(1..=MAX_COUNTER_TTL_S).contains(&ttl_s)) {
-        return Err(format!("ttl is from 1 to {MAX_COUNTER_TTL_S} seconds"));
+        return Err(format!("ttl must be from 1 to {MAX_COUNTER_TTL_S} seconds"));
     }
     Ok(())
 }

@@ -38,6 +38,6 @@ impl FromStr for HistoryCursor {
             let (at, offset) = text.split_once('-')?;
             Some(Self { at_unix_ms: at.parse().ok()?, offset: offset.parse().ok()? })
         };
-        read().ok_or("before is the next of an earlier page, or ts-o of an item")
+        read().ok_or("before must be the `next` value of the previous page, or ts-o of an item")
     }
 }

@@ -94,13 +94,17 @@ fn invalid_identity_names_its_file() {
 
     let cases = [
         ("missing", "o1", "cannot read {dir}/missing.pem: No such file or directory"),
-        ("o1", "o2", "{dir}/o1.pem: the certificate is of node o1, this is node o2"),
+        ("o1", "o2", "{dir}/o1.pem: the certificate belongs to node o1, but this is node o2"),
         ("expired", "o1", "{dir}/expired.pem: the certificate has expired; create a new one"),
-        ("early", "o1", "{dir}/early.pem: the certificate is not valid yet; is this machine's"),
-        ("stranger", "o1", "{dir}/stranger.pem: the certificate is not of this CA (trusting"),
+        ("early", "o1", "{dir}/early.pem: the certificate is not valid yet; check this machine's"),
+        (
+            "stranger",
+            "o1",
+            "{dir}/stranger.pem: the certificate was not issued by this CA (trusting",
+        ),
         ("mixed", "o1", "{dir}/mixed.key: not the key of the certificate in {dir}/mixed.pem"),
-        ("empty", "o1", "{dir}/empty.pem: holds no certificate (no BEGIN CERTIFICATE)"),
-        ("keyless", "o1", "{dir}/keyless.key: holds no private key (no BEGIN PRIVATE KEY)"),
+        ("empty", "o1", "{dir}/empty.pem: contains no certificate (no BEGIN CERTIFICATE)"),
+        ("keyless", "o1", "{dir}/keyless.key: contains no private key (no BEGIN PRIVATE KEY)"),
         ("torn", "o1", "{dir}/torn.pem: not PEM"),
         ("noise", "o1", "{dir}/noise.pem: the certificate cannot be read"),
     ];

@@ -133,7 +133,7 @@ async fn peer_without_a_certificate_is_rejected() {
     let a = cluster.node("o1");
     let ca = cluster.authority.cert_pem();
     let error = end_of(Raw::dial(ca, None, ALPN, a.address, "o1").await).await;
-    let expected = "TLS: the peer demands a certificate and we sent none";
+    let expected = "TLS: the peer requires a certificate and we sent none";
     assert_eq!(error.to_string(), expected);
 }
 
@@ -295,7 +295,10 @@ async fn identity_of_another_node_is_rejected() {
     let error =
         wire::Endpoint::bind(loopback, &cluster.identity("o1"), hello("o2"), limits(), &metrics)
             .unwrap_err();
-    assert_eq!(error.to_string(), "identity: the certificate is of node o1, this node is o2");
+    assert_eq!(
+        error.to_string(),
+        "identity: the certificate belongs to node o1, but this node is o2"
+    );
 }
 
 #[tokio::test]

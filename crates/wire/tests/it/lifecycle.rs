@@ -30,7 +30,10 @@ async fn reloaded_identity_keeps_live_connections() {
     within(echo(&peer, "and still")).await.unwrap();
 
     let error = a.endpoint.reload(&new.identity("o2")).unwrap_err();
-    assert_eq!(error.to_string(), "identity: the certificate is of node o2, this node is o1");
+    assert_eq!(
+        error.to_string(),
+        "identity: the certificate belongs to node o2, but this node is o1"
+    );
 }
 
 #[tokio::test]

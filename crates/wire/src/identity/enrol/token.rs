@@ -104,7 +104,7 @@ impl std::fmt::Debug for JoinToken {
 
 /// A text that is no join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a join token; copy the whole word that begins with twjoin")]
+#[error("not a join token; copy the whole string that begins with twjoin")]
 pub struct InvalidJoinToken;
 
 impl std::str::FromStr for JoinToken {
