@@ -415,7 +415,7 @@ impl Node {
         tokio::select! {
             why = control => anyhow!("the control role of {} has failed: {why}", self.id),
             listener = self.listener_failed() => anyhow!(
-                "the {listener} listener of {} has died; the log says why", self.id
+                "the {listener} listener of {} has died; see the log for the cause", self.id
             ),
         }
     }
@@ -495,7 +495,8 @@ pub(crate) fn lock(data: &Path) -> anyhow::Result<File> {
         .and_then(|lock| match lock.try_lock() {
             Ok(()) => Ok(lock),
             Err(TryLockError::WouldBlock) => bail!(
-                "node.data: {} is in use by another tidewater; stop it or choose another folder",
+                "node.data: {} is in use by another tidewater process; stop it or choose another \
+                 folder",
                 data.display()
             ),
             Err(TryLockError::Error(error)) => {

@@ -260,7 +260,7 @@ fn environment() -> Vec<(String, String)> {
 }
 
 fn setting(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("write it as section.key=value")?;
+    let (key, value) = text.split_once('=').ok_or("expected section.key=value")?;
     Ok((key.trim().to_owned(), value.to_owned()))
 }
 

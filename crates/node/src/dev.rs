@@ -132,7 +132,7 @@ impl Dev {
             node.activate(config.subscribe(), move || metrics.note_backup());
         }
         if !facts.ready_within(READY_TIMEOUT).await {
-            bail!("the cluster did not get ready: {}", facts.not_ready().join("; "));
+            bail!("the cluster did not become ready: {}", facts.not_ready().join("; "));
         }
         finish_upgrade(nodes[0].client()).await;
 
@@ -308,7 +308,9 @@ async fn launch_nodes(
     {
         // The store may have recordings of earlier runs. A replacement numbers its broadcasts after theirs.
         std::fs::create_dir_all(&origin.data)?;
-        let lineage = wire::ClusterId::random().ok().context("the system has no random numbers")?;
+        let lineage = wire::ClusterId::random()
+            .ok()
+            .context("the operating system's random source failed")?;
         cluster::replace(lineage, &origin.data, &origin.id, origin.cluster_listen)?;
     }
     let origin = Node::start(origin, config, metrics.node()?, facts, admission).await?;
@@ -359,7 +361,7 @@ fn data_folder(asked: Option<PathBuf>) -> anyhow::Result<(PathBuf, Option<tempfi
         None => {
             let temporary = tempfile::Builder::new().prefix("tidewater-dev-").tempdir();
             let temporary = temporary
-                .context("cannot make a temporary data folder; name one with --data DIR")?;
+                .context("cannot create a temporary data folder; specify one with --data DIR")?;
             Ok((temporary.path().to_owned(), Some(temporary)))
         }
     }

@@ -38,15 +38,16 @@ pub(crate) fn reset(
 ) -> anyhow::Result<(NodeId, RestoredCluster)> {
     let (node, address) = member(config)?;
     let (_lock, memory) = (assemble::lock(&config.node.data)?, Memory::of(&config.node.data));
-    let id = match id {
-        Some(id) => id,
-        None => {
-            memory
+    let id =
+        match id {
+            Some(id) => id,
+            None => memory
                 .load()?
-                .context("this node remembers no cluster; give the --id that its /readyz names")?
-                .lineage
-        }
-    };
+                .context(
+                    "this node has no record of a cluster; pass the --id that its /readyz reports",
+                )?
+                .lineage,
+        };
     let founded = cluster::replace(id, &config.node.data, &node, address)?;
     Ok((node, founded))
 }
@@ -57,7 +58,7 @@ pub(crate) fn reset(
 /// The process that uses the folder, or why the file cannot be removed.
 pub(crate) fn forget(config: &Config) -> anyhow::Result<bool> {
     let data = &config.node.data;
-    ensure!(data.is_dir(), "node.data: {} is no folder; nothing to forget", data.display());
+    ensure!(data.is_dir(), "node.data: {} is not a folder; nothing to forget", data.display());
     let _lock = assemble::lock(data)?;
     Ok(Memory::of(data).forget()?)
 }
@@ -69,7 +70,7 @@ pub(crate) fn forget(config: &Config) -> anyhow::Result<bool> {
 pub(crate) fn recover(config: &Config) -> anyhow::Result<(NodeId, RestoredCluster)> {
     let (node, address) = member(config)?;
     let data = &config.node.data;
-    ensure!(data.is_dir(), "node.data: {} is no folder; nothing to recover", data.display());
+    ensure!(data.is_dir(), "node.data: {} is not a folder; nothing to recover", data.display());
     let _lock = assemble::lock(data)?;
     let restored = cluster::recover(data, &node, address)?;
     Ok((node, restored))
@@ -78,7 +79,7 @@ pub(crate) fn recover(config: &Config) -> anyhow::Result<(NodeId, RestoredCluste
 /// This node's id and address.
 fn member(config: &Config) -> anyhow::Result<(NodeId, SocketAddr)> {
     let Some(id) = config.node.id.clone() else {
-        bail!("node.id is not set; name the node's configuration with --config FILE");
+        bail!("node.id is not set; specify the node's configuration with --config FILE");
     };
     ensure!(config.has(Role::Control), "node.roles: {id} has no control role");
     let cluster = &config.cluster;

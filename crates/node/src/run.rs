@@ -204,8 +204,8 @@ pub(crate) async fn reload_on_signal(
                 }
                 problems.0.first().map(|problem| {
                     format!(
-                        "the last reload failed: {problem}; correct it and reload the node, \
-                         which runs with its earlier configuration"
+                        "the last reload failed: {problem}; correct it and reload the node, which \
+                         is still using its previous configuration"
                     )
                 })
             }
@@ -272,15 +272,15 @@ fn warn_if_unreachable(config: &Config) {
 /// This node's plan by the configuration.
 fn plan(config: &Config, sources: &Sources) -> anyhow::Result<Plan> {
     let Some(id) = config.node.id.clone() else {
-        bail!("node.id is not set; give this node the name that its certificate carries");
+        bail!("node.id is not set; set it to the name in this node's certificate");
     };
     let cluster = &config.cluster;
     if cluster.control.is_empty() && !config.has(Role::Control) {
-        bail!("cluster.control is not set; list the control nodes, as in [\"o1@10.0.0.1:7400\"]");
+        bail!("cluster.control is not set; list the control nodes, such as [\"o1@10.0.0.1:7400\"]");
     }
     let Some(files) = config.identity_files() else {
         bail!(
-            "cluster.ca, cluster.cert and cluster.key must be set; make the files with: \
+            "cluster.ca, cluster.cert and cluster.key must be set; create the files with: \
              tidewater certs init --dir certs && tidewater certs node --dir certs {id}"
         );
     };

@@ -74,7 +74,7 @@ impl Layout {
         }
         ensure!(
             rustix::process::geteuid().is_root(),
-            "writing /etc/tidewater needs root; use sudo, or choose a folder with --dir"
+            "writing to /etc/tidewater requires root; use sudo, or choose a folder with --dir"
         );
         let has_service = service::has_systemd();
         let account = if has_service { Some(Account::find_or_create()?) } else { Account::find() };
@@ -115,7 +115,7 @@ impl Layout {
             .any(|file| data.join(file).exists());
         ensure!(
             may_replace || !is_used,
-            "{} holds the data of an earlier node; restore its {}, or move the folder away",
+            "{} contains the data of an earlier node; restore its {}, or move the folder",
             data.display(),
             self.config.display()
         );

@@ -70,7 +70,7 @@ async fn commands_verify_the_certificate_of_the_api() -> Result<()> {
         (format!("https://{ip}:8444"), &other_ca, "is for another name"),
         (format!("http://{ip}:8443"), &ca, "if it uses TLS"),
         (format!("https://{}", ready.admin), &ca, "does not use TLS"),
-        (format!("https://{ip}:8445"), &ca, "no node answers"),
+        (format!("https://{ip}:8445"), &ca, "no node responds"),
         (format!("https://{ip}:84430"), &ca, "--api-url"),
         (format!("https://u:s3cret@{ip}:8443"), &ca, "password"),
         (url, &config, "contains no certificate"),

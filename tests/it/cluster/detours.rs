@@ -52,7 +52,7 @@ async fn cut_edge_takes_rooms_through_another_edge() -> Result<()> {
     let cut_at = Instant::now();
     relays(e2, 1.0).await?;
     println!("detour after {:?}", cut_at.elapsed());
-    warns(e1, "on a detour around a bad path to their home: 1").await?;
+    warns(e1, "rerouted around a bad path to their home: 1").await?;
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(1.0));
     watch(&mut viewer, 6).await?;
     let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/later.flv").await?;

@@ -34,7 +34,7 @@ async fn join_token_admits_one_node() -> Result<()> {
 
     let good = token(&[]).await?;
     let (code, error) = join("o1", &good, &[]).await?;
-    ensure!(code == Some(1) && error.contains("has a node o1 already"), "{error}");
+    ensure!(code == Some(1) && error.contains("already has a node o1"), "{error}");
     let (code, error) = join("e1", &good, &["--host", "no name"]).await?;
     ensure!(code == Some(1) && error.contains("is not a host name"), "{error}");
     let (code, error) = join("e1", &good, &[]).await?;
@@ -64,7 +64,7 @@ async fn join_token_admits_one_node() -> Result<()> {
     ensure!(code == Some(1) && error.contains("not a join token"), "{error}");
     let only = token(&["--node", "e3"]).await?;
     let (code, error) = join("e2", &only, &[]).await?;
-    ensure!(code == Some(1) && error.contains("for e3 alone"), "{error}");
+    ensure!(code == Some(1) && error.contains("valid only for e3"), "{error}");
     let short = token(&["--ttl", "1s"]).await?;
     let late = eventually("the token expires", async || {
         // e1 is there already, so nothing is used up before its time is over.
@@ -170,8 +170,8 @@ async fn edge_pod_enrols_with_its_service_account() -> Result<()> {
     ensure!(code == Some(0), "a container that restarts asks again: {error}");
     for (id, token, reason) in [
         ("o1", "edge-2", "belongs to the pod edge-2"),
-        ("web-1", "web-1", "live/default is not that of the edges"),
-        ("edge-3", "edge-3", "does not confirm"),
+        ("web-1", "web-1", "live/default is not the one configured for edges"),
+        ("edge-3", "edge-3", "did not authenticate"),
     ] {
         let (code, error) = join(id, token).await?;
         ensure!(code == Some(1) && error.contains(reason), "{id}: {error}");

@@ -241,7 +241,7 @@ async fn lost_voters_are_rebuilt() -> Result<()> {
     let restore = ["cluster", "restore", file, "--config", config, "--json"];
     let (code, _, error) = Tidewater::command(&restore).await?;
     ensure!(
-        code == Some(1) && error.contains("control.redb exists; move this file away"),
+        code == Some(1) && error.contains("control.redb exists; move only this file"),
         "{error}"
     );
     std::fs::remove_dir_all(o1.data())?;

@@ -46,7 +46,7 @@ async fn status_without_majority_shows_local_view() -> Result<()> {
     status(o1, "no leader", |seen| seen["source"] == "member").await?;
     let (code, table, error) = o1.command(&["cluster", "status"]).await?;
     ensure!(code == Some(0), "{error}");
-    ensure!(table.contains("3, but no majority answers: 1 up, 1 more must come back"), "{table}");
+    ensure!(table.contains("3, but no majority responds: 1 up, 1 more required"), "{table}");
     let state = |id: &str| {
         let row = table.lines().find(|line| line.starts_with(id)).unwrap_or_default();
         row.split_whitespace().nth(1).unwrap_or_default().to_owned()
@@ -107,9 +107,9 @@ async fn removed_node_is_told_how_to_return() -> Result<()> {
 
     // `cluster add` and `cluster status` both name the remedy.
     let (code, told, error) = o1.command(&["cluster", "add", "o3", &o3.quic()]).await?;
-    ensure!(code == Some(0) && told.contains("delete control.redb alone"), "{told}{error}");
+    ensure!(code == Some(0) && told.contains("delete only control.redb"), "{told}{error}");
     let (_, table, _) = o1.command(&["cluster", "status"]).await?;
-    ensure!(table.contains("delete control.redb alone"), "{table}");
+    ensure!(table.contains("delete only control.redb"), "{table}");
     third.kill().await?;
     std::fs::remove_file(o3.data().join("control.redb"))?;
     let third = o3.start().await?;
@@ -122,7 +122,7 @@ async fn removed_node_is_told_how_to_return() -> Result<()> {
     eventually("o3 is shown as empty", async || {
         let (_, table, _) = o1.command(&["cluster", "status"]).await.ok()?;
         let row = table.lines().find(|line| line.starts_with("o3"))?;
-        (row.contains("empty") && table.contains("3, 2 up; 0 more may be lost")).then_some(())
+        (row.contains("empty") && table.contains("3, 2 up; 0 more can fail")).then_some(())
     })
     .await?;
     for node in [first, second, third] {

@@ -31,13 +31,13 @@ async fn edge_without_leader_is_ready() -> Result<()> {
     says(e1, 8080, 200, "").await?;
     says(o1, 8081, 503, "cannot reach the control plane's leader").await?;
     let (code, table, error) = o1.command(&["cluster", "status"]).await?;
-    ensure!(code == Some(0) && table.contains("no majority answers"), "{table}{error}");
+    ensure!(code == Some(0) && table.contains("no majority responds"), "{table}{error}");
     let row = table.lines().find(|line| line.starts_with("o2")).unwrap_or_default();
     ensure!(row.contains(" ? ") && !row.contains(" up "), "{table}");
 
     one.kill().await?;
-    says(e1, 8080, 503, "no control node answers").await?;
-    says(e1, 8081, 503, "no control node answers").await?;
+    says(e1, 8080, 503, "no control node responds").await?;
+    says(e1, 8081, 503, "no control node responds").await?;
     let back = tokio::try_join!(o1.start(), o2.start())?;
     says(e1, 8080, 200, "").await?;
     for node in [back.0, back.1, edge] {

@@ -236,7 +236,7 @@ async fn legal_hold_defers_deletion() -> Result<()> {
     let run = async |args: &[&str]| {
         command(&ready, &[&["recording"], args, &["live/a", &broadcast]].concat()).await
     };
-    ensure!(run(&["delete"]).await?.2.contains("not over"));
+    ensure!(run(&["delete"]).await?.2.contains("has not ended"));
     post(&ready, "push/stop", json!({})).await?;
     ensure!(run(&["hold", "--json"]).await?.1.contains(r#""hold":true"#));
     command(&ready, &["recording", "settings", "live/a", "--retention", "1s"]).await?;

@@ -48,7 +48,7 @@ async fn failed_order_is_explained_and_not_repeated_at_once() -> Result<()> {
     );
     let errors = n1.findings("", "error").await?;
     ensure!(
-        errors.iter().any(|error| error.starts_with("stream -: cannot push to rtmps://")),
+        errors.iter().any(|error| error.starts_with("stream -: cannot publish to rtmps://")),
         "{errors:?}"
     );
     Ok(())

@@ -161,7 +161,7 @@ async fn stopped_lost_and_isolated_edges_differ() -> Result<()> {
     origin.kill().await?;
     eventually("the cause comes first", async || {
         let (_, report, _) = e3.command(&["doctor"]).await.ok()?;
-        report.lines().next()?.ends_with("e3: it reaches no other node").then_some(())
+        report.lines().next()?.ends_with("e3: it cannot reach any other node").then_some(())
     })
     .await
 }

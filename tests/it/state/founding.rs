@@ -38,7 +38,9 @@ async fn first_node_and_edge_that_list_one_node_stay_in_the_grown_cluster() -> R
     fs::remove_dir_all(cluster.place("o1").data())?;
     cluster.spawn("o1")?;
     cluster.log("o1").says(&["not founding another"]).await?;
-    cluster.shows("o1", "/readyz", &format!("founds no cluster, because {id} exists")).await?;
+    cluster
+        .shows("o1", "/readyz", &format!("will not create a cluster, because {id} exists"))
+        .await?;
     ensure!(!cluster.log("o1").has(&["cluster founded"]) && id_at(&cluster, "e1").await? == id);
     Ok(())
 }
@@ -73,7 +75,7 @@ async fn edge_joins_another_cluster_only_after_forgetting_its_own() -> Result<()
     cluster.start(&["o1"]).await?;
     cluster.spawn("e1")?;
     cluster
-        .shows("o1", "/readyz", &format!("e1 has connected, and belongs to another cluster, {id}"))
+        .shows("o1", "/readyz", &format!("e1 has connected, but belongs to another cluster, {id}"))
         .await?;
     cluster.shows("e1", "/readyz", "tidewater cluster forget").await?;
     cluster.kill("e1").await?;
@@ -115,7 +117,9 @@ async fn restored_cluster_returns_to_no_former_ledger_or_retention() -> Result<(
         if remembers {
             ensure!(o1(&cluster, &["config", "get", "events.retention"]).await?["value"] == "365d");
         } else {
-            cluster.status_says("o1", &["nothing expires", "cluster config confirm"]).await?;
+            cluster
+                .status_says("o1", &["retention is suspended", "cluster config confirm"])
+                .await?;
             cluster.status_says("o1", &["e1: ", "events.db is missing"]).await?;
             o1(&cluster, &["ledger", "move", "o1"]).await?;
         }

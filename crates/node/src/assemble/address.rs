@@ -275,8 +275,8 @@ async fn advertised(
     match route_to(*first) {
         Ok(ip) => Ok(SocketAddr::new(ip, bound.port())),
         Err(error) => bail!(
-            "cluster.advertise: set the address other nodes reach this one at; it cannot be found \
-             out, because there is no route to {first}: {error}"
+            "cluster.advertise: set the address at which other nodes reach this node; it cannot \
+             be detected because there is no route to {first}: {error}"
         ),
     }
 }

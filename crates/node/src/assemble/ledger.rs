@@ -93,7 +93,7 @@ impl Ledger {
             objects,
             shares_stores: plan.is_dev,
         });
-        let keeper = keeper.context("events.store: cannot keep events there")?;
+        let keeper = keeper.context("events.store: cannot open the event store")?;
         let (recorder, sending) = Recorder::with_outbox(client.clone(), &plan.data, metrics);
         let (delayed, region) = (Delayed::default(), plan.region.clone());
         Ok(Self { store, keeper, client, recorder, sending, delayed, region })

@@ -38,7 +38,7 @@ pub(super) fn join(
     let memory = (!plan.is_dev).then(|| Memory::of(&plan.data));
     let remembered = memory.as_ref().map(Memory::load).transpose();
     let remembered = remembered
-        .context("node.data: to go on without this file, run: tidewater cluster forget")?
+        .context("node.data: to continue without this file, run: tidewater cluster forget")?
         .flatten();
     if let Some(facts) = &remembered {
         links.endpoint().membership().set_lineage(facts.lineage);
@@ -104,26 +104,32 @@ pub(super) fn add_conditions(
     let stranger = endpoint.clone();
     facts.add_condition(Box::new(move || {
         let membership = endpoint.membership();
-        let lineage = membership.lineage().or_else(|| membership.stranger().map(|(_, lineage)| lineage));
+        let lineage =
+            membership.lineage().or_else(|| membership.stranger().map(|(_, lineage)| lineage));
         if registration.borrow().is_registered {
-            return known.borrow().is_none().then(|| format!("{id} has not received the cluster's settings yet"));
+            return known
+                .borrow()
+                .is_none()
+                .then(|| format!("{id} has not received the cluster's settings yet"));
         }
         let lineage = lineage.filter(|_| !registration.borrow().is_removed)?;
         match &health {
             Some(health) if health.borrow().is_empty => Some(format!(
-                "{id} founds no cluster, because {lineage} exists. If a control node of it runs, list that one in \
-                 cluster.control and add {id} there; otherwise stop {id} and run tidewater cluster restore, or without \
-                 a backup tidewater cluster reset --id {lineage}"
+                "{id} will not create a cluster, because {lineage} exists. If one of its control \
+                 nodes is running, list that node in cluster.control and add {id} there; \
+                 otherwise stop {id} and run tidewater cluster restore, or without a backup \
+                 tidewater cluster reset --id {lineage}"
             )),
             Some(_) => None,
             None => Some(format!(
-                "{id} joins only the cluster {lineage}; to move it to another, stop it and run tidewater cluster forget"
+                "{id} can only join the cluster {lineage}; to move it to another, stop it and run \
+                 tidewater cluster forget"
             )),
         }
     }));
     facts.add_warning(Box::new(move || {
         let (node, lineage) = stranger.membership().stranger()?;
-        Some(format!("{node} has connected, and belongs to another cluster, {lineage}"))
+        Some(format!("{node} has connected, but belongs to another cluster, {lineage}"))
     }));
     // After a disk loss, a managed node joins again and gets the current list.
     let listed = plan.control.iter().map(|node| node.id.clone());

@@ -37,7 +37,7 @@ fn add_edge_condition(upstreams: Arc<Upstreams>, facts: &Facts) {
             Upstreams::starved_rooms as fn(&Upstreams) -> usize,
             "suspended for lack of link capacity",
         ),
-        (Upstreams::detours, "on a detour around a bad path to their home"),
+        (Upstreams::detours, "rerouted around a bad path to their home"),
     ] {
         let upstreams = Arc::clone(&upstreams);
         facts.add_warning(Box::new(move || match count(&upstreams) {
@@ -56,7 +56,9 @@ fn add_filter_condition(rooms: &origin::Rooms, facts: &Facts) {
         _ => None,
     }));
     facts.add_warning(Box::new(move || match lenient.filter_status() {
-        ListStatus::Outdated(why) => Some(format!("chat is filtered by the former words: {why}")),
+        ListStatus::Outdated(why) => {
+            Some(format!("chat is filtered with the previous word list: {why}"))
+        }
         _ => None,
     }));
 }
@@ -104,8 +106,9 @@ pub(super) fn add_conditions(
             let has_stale_store = registration.borrow().has_stale_store;
             has_stale_store.then(|| {
                 format!(
-                    "{id} has the control store of a former membership: stop it, delete control.redb alone in its \
-                     data folder, start it, and run tidewater cluster add {id} HOST:PORT"
+                    "{id} has the control store of a former membership: stop it, delete only \
+                     control.redb in its data folder, start it, and run tidewater cluster add \
+                     {id} HOST:PORT"
                 )
             })
         }));
@@ -114,8 +117,8 @@ pub(super) fn add_conditions(
             let health = health.borrow();
             let empty = || {
                 format!(
-                    "{id} is empty: its control store is in no cluster; if one runs, take it back with \
-                     tidewater cluster add {id} HOST:PORT"
+                    "{id} is empty: its control store belongs to no cluster; if a cluster is \
+                     running, add the node again with tidewater cluster add {id} HOST:PORT"
                 )
             };
             let fault = health.fault.as_ref().map(|fault| format!("control plane: {fault}"));

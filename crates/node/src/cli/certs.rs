@@ -66,8 +66,8 @@ pub(super) fn execute(command: Command) -> anyhow::Result<()> {
             let (cert, key) = Authority::create(SystemTime::now())?.write(&dir)?;
             println!("{}  for every node", cert.display());
             println!(
-                "{}  keep it off the nodes, but for one that shall sign (cluster.ca_key): who has it \
-                 can join the cluster",
+                "{}  keep it off the nodes, except one that signs certificates (cluster.ca_key): \
+                 anyone who has it can join the cluster",
                 key.display()
             );
             Ok(())
@@ -96,7 +96,7 @@ pub(super) fn execute(command: Command) -> anyhow::Result<()> {
 
 fn join_token(given: Option<String>) -> anyhow::Result<JoinToken> {
     let token = given.or_else(|| std::env::var(TOKEN_VARIABLE).ok());
-    let token = token.with_context(|| format!("give --token or set {TOKEN_VARIABLE}"))?;
+    let token = token.with_context(|| format!("pass --token or set {TOKEN_VARIABLE}"))?;
     Ok(token.parse()?)
 }
 
@@ -121,7 +121,7 @@ fn joined(
         let file = dir.join(format!("{id}.{end}"));
         anyhow::ensure!(
             existing == Existing::Replace || !file.exists(),
-            "{} exists; move it away first, or say --replace",
+            "{} exists; move it first, or pass --replace",
             file.display()
         );
     }
@@ -135,7 +135,7 @@ fn load(dir: &Path) -> anyhow::Result<Authority> {
     let (cert, key) = (dir.join("ca.pem"), dir.join("ca.key"));
     anyhow::ensure!(
         cert.exists() && key.exists(),
-        "there is no ca.pem and ca.key in {}; make them with: tidewater certs init --dir {}",
+        "there is no ca.pem and ca.key in {}; create them with: tidewater certs init --dir {}",
         dir.display(),
         dir.display(),
     );

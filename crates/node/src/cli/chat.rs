@@ -175,7 +175,7 @@ fn show_history(page: &Value, ask: &Ask) {
     });
     print!("{}", table(["ID", "USER", "MESSAGE"], &rows.collect::<Vec<_>>()));
     if let Some(next) = page["next"].as_str() {
-        println!("older ones: --before {next}");
+        println!("older messages: --before {next}");
     }
 }
 
@@ -186,7 +186,7 @@ fn counter(command: Counter, sources: Sources) -> anyhow::Result<()> {
     let path = target.path(&format!("counters{one}"));
     if remove {
         client.delete(&path)?;
-        target.report(&json!({ "removed": name }), "the counter is removed");
+        target.report(&json!({ "removed": name }), "counter removed");
         return Ok(());
     }
     if entries {

@@ -195,7 +195,7 @@ impl Client {
             response.headers().get(REVISION_HEADER).and_then(|value| value.to_str().ok());
         let revision = revision.and_then(|text| text.parse().ok());
         Ok((
-            revision.context("the node does not say what the backup is of")?,
+            revision.context("the node did not report the backup's revision")?,
             response.into_body().into(),
         ))
     }
@@ -236,8 +236,9 @@ impl Client {
             self.http.fetch(request, max_bytes).await.map_err(|error| self.explain(&error))
         };
         let response = self.runtime.block_on(async { tokio::time::timeout(limit, response).await });
-        let response = response
-            .with_context(|| format!("no answer from {address} within {} s", limit.as_secs()))??;
+        let response = response.with_context(|| {
+            format!("no response from {address} within {} s", limit.as_secs())
+        })??;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -245,12 +246,15 @@ impl Client {
         match serde_json::from_slice::<Problem>(response.body()) {
             Ok(problem) if status == StatusCode::UNAUTHORIZED => {
                 bail!(
-                    "{address} refuses: {} (set it as TIDEWATER_ADMIN__TOKEN here, or run as a user who can read the node's --config)",
+                    "{address} refused the request: {} (set TIDEWATER_ADMIN__TOKEN for this \
+                     command, or run as a user who can read the node's --config)",
                     problem.detail
                 )
             }
             Ok(problem) => bail!("{}", problem.detail),
-            Err(_) => bail!("{address} answered {status}; is it a Tidewater admin listener?"),
+            Err(_) => bail!(
+                "{address} responded with {status}; check that it is a Tidewater admin listener"
+            ),
         }
     }
 
@@ -269,20 +273,23 @@ impl Client {
                 }
                 Some(rustls::Error::InvalidCertificate(why)) => {
                     anyhow!(
-                        "the certificate of {address} is not trusted ({why}); name its CA with --api-ca FILE"
+                        "the certificate of {address} is not trusted ({why}); specify its CA with \
+                         --api-ca FILE"
                     )
                 }
                 Some(rustls::Error::InvalidMessage(_)) => {
                     anyhow!("{address} does not use TLS; use the port of api.listen, or http://")
                 }
                 _ if cause.kind() == ErrorKind::ConnectionRefused => anyhow!(
-                    "no node answers at {address}; start one, or name another with --set admin.listen=HOST:PORT or --api-url URL"
+                    "no node responds at {address}; start one, or specify another with --set \
+                     admin.listen=HOST:PORT or --api-url URL"
                 ),
                 _ => anyhow!("cannot reach {address}: {cause}"),
             },
             Error::Http(cause) if !self.url.is_tls() => {
                 anyhow!(
-                    "no HTTP response from {address} ({cause}); if it uses TLS, give --api-url https://{address}"
+                    "no HTTP response from {address} ({cause}); if it uses TLS, pass --api-url \
+                     https://{address}"
                 )
             }
             _ => anyhow!("{address}: {error}"),

@@ -179,8 +179,8 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
                 ledger::warn(&node, ledger::REMOVED);
             }
             let text = format!(
-                "{node} is removed. To take a control node back, delete control.redb alone in its data folder, \
-                 start it, and cluster add it"
+                "{node} is removed. To add a control node again, delete only control.redb in its \
+                 data folder, start it, and run cluster add"
             );
             done(&ask, &serde_json::json!({ "removed": node }), &text)
         }
@@ -191,7 +191,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             let leader = client.get::<view::Cluster>("/api/v1/cluster")?.leader;
             let text = leader
                 .as_ref()
-                .map_or("leadership has passed".to_owned(), |leader| format!("{leader} leads"));
+                .map_or("leadership transferred".to_owned(), |leader| format!("{leader} leads"));
             done(&ask, &serde_json::json!({ "leader": leader }), &text)
         }
         Command::Drain { node, undo, no_wait, timeout, ask } => {
@@ -200,7 +200,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             if undo {
                 client.delete(&path)?;
                 let json = serde_json::json!({ "node": node, "state": "up" });
-                return done(&ask, &json, &format!("{node} takes rooms and viewers again"));
+                return done(&ask, &json, &format!("{node} accepts rooms and viewers again"));
             }
             client.act(&path, &serde_json::json!({}))?;
             if ledger::is_holder(&client, &node) {
@@ -228,7 +228,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             done(
                 &ask,
                 &store,
-                &format!("this node's record.store is the cluster's, as {}", store.id),
+                &format!("this node's record.store is now the cluster's store, as {}", store.id),
             )
         }
     }
@@ -254,9 +254,12 @@ fn add(node: &NodeId, address: String, ask: &Ask, sources: Sources) -> anyhow::R
     let next = match member.map(|member| member.store.as_deref()) {
         Some(Some("former")) => status::former_store(node.as_str()),
         Some(None) => {
-            format!("It does not answer at {} yet: once it does, it joins by itself", body.address)
+            format!(
+                "It is not responding at {} yet; once it does, it joins automatically",
+                body.address
+            )
         }
-        _ => "cluster status shows when it votes".to_owned(),
+        _ => "cluster status shows when it becomes a voter".to_owned(),
     };
     let text = format!("{node} is admitted as raft id {}. {next}", admitted.raft_id);
     done(ask, &admitted, &text)
@@ -270,19 +273,19 @@ fn drained(client: &Client, node: &NodeId, timeout: Duration, ask: &Ask) -> anyh
         let cluster: view::Cluster = client.get("/api/v1/cluster")?;
         let row = cluster.nodes.into_iter().find(|row| row.id == node.as_str());
         let row = row.with_context(|| format!("{node} has left the cluster"))?;
-        ensure!(row.state == "draining", "{node} is {} and drains no more", row.state);
+        ensure!(row.state == "draining", "{node} is {} and no longer draining", row.state);
         if row.rooms == 0 {
             return report_drained(client, node, row.viewers.unwrap_or(0), ask);
         }
         if Instant::now() >= deadline {
             bail!(
-                "{node} still has {} rooms after {timeout:?}; no other origin can take them? \
-                 It goes on draining; --undo ends that",
+                "{node} still has {} rooms after {timeout:?}; check that another origin can \
+                 accept them. Draining continues; --undo cancels it",
                 row.rooms
             );
         }
         if !ask.json && last != Some(row.rooms) {
-            eprintln!("{} rooms to go", row.rooms);
+            eprintln!("{} rooms remaining", row.rooms);
             last = Some(row.rooms);
         }
         client.pause(LOOK_EVERY);
@@ -303,7 +306,8 @@ fn report_drained(client: &Client, node: &NodeId, viewers: u32, ask: &Ask) -> an
         (publishers, viewers) => format!("{publishers} publishers and {viewers} viewers"),
     };
     let text = format!(
-        "{node} is drained: it has no rooms; {left} are still connected to it, and are cut off when it stops"
+        "{node} is drained: it has no rooms; {left} are still connected and will be disconnected \
+         when it stops"
     );
     done(ask, &json, &text)
 }
@@ -340,21 +344,23 @@ fn token(
         }
         None => format!("certs node {id} --join {at} --token {token}"),
     };
-    let text =
-        format!("{token}\n\nGood once, for {}. On the new node:\n  tidewater {command}", show(ttl));
+    let text = format!(
+        "{token}\n\nValid for one use within {}. On the new node:\n  tidewater {command}",
+        show(ttl)
+    );
     done(ask, &made, &text)
 }
 
 fn backup(file: &std::path::Path, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
-    ensure!(!file.exists(), "{} exists; a backup overwrites nothing", file.display());
+    ensure!(!file.exists(), "{} exists; a backup never overwrites a file", file.display());
     let (revision, bytes) = Client::new(ask, sources)?.backup()?;
     disaster::write_new(file, &bytes)?;
     let json = serde_json::json!({
         "file": file, "revision": revision, "bytes": bytes.len()
     });
     let text = format!(
-        "{}: the cluster as of revision {revision}, {} bytes\n\
-         It holds the hashes of publish keys: keep it as you keep ca.key.",
+        "{}: the cluster as of revision {revision}, {} bytes\nIt contains the hashes of publish \
+         keys: protect it like ca.key.",
         file.display(),
         bytes.len()
     );

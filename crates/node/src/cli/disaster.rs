@@ -56,9 +56,11 @@ pub(super) fn forget(stopped: &Stopped, sources: Sources) -> anyhow::Result<()> 
     match (offline::forget(&stopped.load(sources)?)?, stopped.json) {
         (forgotten, true) => println!("{}", serde_json::json!({ "forgotten": forgotten })),
         (true, false) => {
-            println!("this node has forgotten its cluster, and joins that of cluster.control");
+            println!(
+                "this node has forgotten its cluster and will join the one in cluster.control"
+            );
         }
-        (false, false) => println!("this node remembers no cluster"),
+        (false, false) => println!("this node has no record of a cluster"),
     }
     Ok(())
 }
@@ -81,22 +83,20 @@ impl Stopped {
         println!("{what}: {node} is the only voter of the new cluster {cluster}");
         if what != "reset" {
             println!(
-                "  from revision {from_revision}, {rooms} rooms; epochs go on above {revision}"
+                "  from revision {from_revision}, {rooms} rooms; epochs continue above {revision}"
             );
         }
         println!("Now:");
-        println!("  1. start {node}; edges and origins find it by themselves");
-        println!(
-            "  2. on all other control nodes delete control.redb, nothing else, and start them"
-        );
+        println!("  1. start {node}; edges and origins find it automatically");
+        println!("  2. on all other control nodes, delete only control.redb, and start them");
         println!("  3. tidewater cluster add ID HOST:PORT, for each of them");
         match what {
             "reset" => println!(
                 "Publish keys, revocations, bans and room settings of the former cluster are lost."
             ),
             _ => println!(
-                "Whatever the former cluster changed after revision {from_revision} is forgotten: repeat later bans, \
-                 revocations and room settings, and check tidewater cluster status."
+                "Changes in the former cluster after revision {from_revision} are lost: repeat \
+                 later bans, revocations and room settings, and check tidewater cluster status."
             ),
         }
         Ok(())

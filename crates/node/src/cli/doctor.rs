@@ -32,7 +32,8 @@ pub(super) struct Args {
 
 pub(super) fn execute(args: &Args, sources: Sources) -> anyhow::Result<()> {
     let mut findings = examine(&Client::new(&args.ask, sources)?, args).unwrap_or_else(|error| {
-        let remedy = "start the node (systemctl status tidewater@node), or name another with --config or --api-url";
+        let remedy = "start the node (systemctl status tidewater@node), or specify another with \
+                      --config or --api-url";
         vec![Check::Nodes.error(format!("{error:#}"), remedy)]
     });
     findings.sort_by_key(|finding| (finding.check, finding.status));
@@ -71,7 +72,7 @@ fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
         Check::Nodes.ok(format!("{count} of {count} ready, with a leader")),
         Check::Settings.ok("the nodes agree"),
         Check::Certificates.ok("all are valid, and none needs attention"),
-        Check::Limits.ok("file limits, UDP buffers and disk space suffice"),
+        Check::Limits.ok("file limits, UDP buffers and disk space are sufficient"),
     ] {
         // Without reports nothing is known to pass.
         if count > 0 {

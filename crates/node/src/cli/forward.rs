@@ -54,7 +54,7 @@ pub(super) fn execute(command: Forward, sources: Sources) -> anyhow::Result<()> 
         client.delete(&one)?;
         match ask.json {
             true => println!("{}", serde_json::json!({ "removed": id })),
-            false => println!("{room}: no longer pushed to {id}"),
+            false => println!("{room}: no longer restreamed to {id}"),
         }
         return Ok(());
     }
@@ -65,7 +65,7 @@ pub(super) fn execute(command: Forward, sources: Sources) -> anyhow::Result<()> 
     let target: Target = client.put(&one, &NewTarget { url, key, rendition, hevc_as_codec_12 })?;
     match ask.json {
         true => println!("{}", serde_json::to_string(&target)?),
-        false => println!("{room}: pushed to {id} at {} while it is live", target.url),
+        false => println!("{room}: restreamed to {id} at {} while it is live", target.url),
     }
     Ok(())
 }

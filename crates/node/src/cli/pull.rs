@@ -50,7 +50,7 @@ pub(super) fn execute(command: Pull, sources: Sources) -> anyhow::Result<()> {
     }
     let when = match source.mode {
         PullMode::OnDemand => "while it has viewers",
-        PullMode::Always => "all the time",
+        PullMode::Always => "continuously",
     };
     println!("{room}: pulled from {} {when}", source.url);
     if source.status.state.is_some() {

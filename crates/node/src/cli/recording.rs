@@ -284,7 +284,7 @@ fn settings(wanted: Settings, sources: Sources) -> anyhow::Result<()> {
     let state = format!("{}{private}", if now.enabled { "recorded" } else { "not recorded" });
     match (ask.json, now.retention_s) {
         (true, _) => println!("{}", serde_json::to_string(&now)?),
-        (false, 0) => println!("{room}: {state}; kept for ever"),
+        (false, 0) => println!("{room}: {state}; kept indefinitely"),
         (false, s) => println!("{room}: {state}; kept for {}", types::show(Duration::from_secs(s))),
     }
     Ok(())

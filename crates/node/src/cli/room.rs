@@ -152,7 +152,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Client::new(&ask, sources)?.act(&path, &serde_json::json!({}))?;
             match ask.json {
                 true => println!("{}", serde_json::json!({ "kicked": room })),
-                false => println!("{room}: the stream is ended"),
+                false => println!("{room}: stream ended"),
             }
             Ok(())
         }
@@ -182,7 +182,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             match ask.json {
                 true => println!("{}", serde_json::to_string(&forbidden)?),
                 false if forbidden.close_chat => println!("{room}: stream and chat are closed"),
-                false => println!("{room}: the stream is ended, and nobody may push"),
+                false => println!("{room}: stream ended, and publishing is forbidden"),
             }
             Ok(())
         }
@@ -191,7 +191,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             Client::new(&ask, sources)?.act(&path, &serde_json::json!({}))?;
             match ask.json {
                 true => println!("{}", serde_json::json!({ "resumed": room })),
-                false => println!("{room}: publishers may push again"),
+                false => println!("{room}: publishing is allowed again"),
             }
             Ok(())
         }
@@ -260,7 +260,7 @@ fn forbidden(ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     let left = |until: u64| format!("{} s", until.saturating_sub(now_s));
     let rows: Vec<_> = all
         .into_iter()
-        .map(|one| [one.room, one.until_unix_s.map_or("for good".to_owned(), left), one.reason])
+        .map(|one| [one.room, one.until_unix_s.map_or("indefinitely".to_owned(), left), one.reason])
         .collect();
     print!("{}", table(["ROOM", "FOR", "REASON"], &rows));
     Ok(())

@@ -208,12 +208,21 @@ fn wait_until_ready(layout: &Layout, config: &Config, node: &str) -> anyhow::Res
         let pending = match client.get::<Checkup>("/api/v1/cluster/checkup") {
             Ok(checkup) => match checkup.nodes.into_iter().find(|own| own.node == node) {
                 Some(own) => {
-                    if let Some(failure) = own.warnings.iter().find(|text| text.starts_with(acme::NOT_ISSUED)) {
-                        bail!("{failure}\nthe node runs and keeps trying; correct the cause, then run this command again");
+                    if let Some(failure) =
+                        own.warnings.iter().find(|text| text.starts_with(acme::NOT_ISSUED))
+                    {
+                        bail!(
+                            "{failure}\nthe node is running and keeps retrying; correct the \
+                             cause, then run this command again"
+                        );
                     }
                     own.not_ready.into_iter().next()
                 }
-                None => Some("it reaches no control node; UDP must pass between the nodes' cluster.listen ports".to_owned()),
+                None => Some(
+                    "it cannot reach a control node; allow UDP between the nodes' cluster.listen \
+                     ports"
+                        .to_owned(),
+                ),
             },
             Err(error) => Some(format!("{error:#}")),
         };

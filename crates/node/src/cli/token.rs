@@ -143,7 +143,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
                 false => {
                     println!("{}", made.token);
                     // Beside the token, which scripts read.
-                    eprintln!("its id, to revoke it by: {}", made.id);
+                    eprintln!("token id (to revoke it): {}", made.id);
                 }
             }
             Ok(())
@@ -221,7 +221,8 @@ fn revoked_what(made: &Revocation) -> String {
     match (&made.token, &made.user, room) {
         (Some(id), ..) => format!("revoked: the token {id}"),
         (_, Some(user), room) => format!(
-            "revoked: tokens for {} issued to user {user} until now; a token of the API is revoked by --id",
+            "revoked: tokens for {} issued to user {user} until now; to revoke an API token, use \
+             --id",
             room.unwrap_or("all rooms"),
         ),
         (_, None, room) => {
@@ -296,7 +297,7 @@ fn create(command: Command, sources: Sources) -> anyhow::Result<()> {
 pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     match crate::config::types::duration(text) {
         Ok(ttl) if !ttl.is_zero() => Ok(ttl),
-        Ok(_) => Err("it must be some time".to_owned()),
+        Ok(_) => Err("must be greater than zero".to_owned()),
         Err(why) => Err(why),
     }
 }
@@ -315,7 +316,7 @@ mod tests {
         assert_eq!(said(Some("j1"), None, None), "revoked: the token j1");
         let shop = said(None, Some("shop"), Some("*"));
         assert!(shop.contains("for all rooms issued to user shop"), "{shop}");
-        assert!(shop.contains("a token of the API is revoked by --id"), "{shop}");
+        assert!(shop.contains("to revoke an API token, use --id"), "{shop}");
         assert!(said(None, Some("u7"), Some("live/c")).contains("for live/c issued to user u7"));
         assert!(said(None, None, Some("live/c")).contains("tokens and keys for live/c"));
     }

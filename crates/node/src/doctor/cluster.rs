@@ -76,7 +76,7 @@ fn quorum(cluster: &Cluster) -> Vec<Finding> {
             "start it and open {}/udp, or run tidewater cluster remove {}",
             member.address, member.id
         );
-        findings.push(Check::Nodes.warning("it does not vote yet", remedy).at(&member.id));
+        findings.push(Check::Nodes.warning("it is not a voter yet", remedy).at(&member.id));
     }
     findings
 }
@@ -145,12 +145,15 @@ pub(crate) fn links(links: &Links) -> Vec<Finding> {
         let (to, remedy) = (&link.to, "add bandwidth or an edge in that region; see docs/links.md");
         let finding = if link.suspended_rooms > 0 {
             Check::Links.error(
-                format!("the link to {to} cannot carry {} rooms", link.suspended_rooms),
+                format!("the link to {to} lacks capacity for {} rooms", link.suspended_rooms),
                 remedy,
             )
         } else if link.queue_delay_us >= QUEUED_US {
             Check::Links.warning(
-                format!("the link to {to} queues for {} ms", link.queue_delay_us / 1000),
+                format!(
+                    "the link to {to} has a queueing delay of {} ms",
+                    link.queue_delay_us / 1000
+                ),
                 remedy,
             )
         } else if link.loss_ppm >= LOSSY_PPM {
@@ -181,8 +184,8 @@ mod tests {
         for (suspended, queue_us, loss_ppm, status, expected) in [
             (0, 199_999, 49_999, Status::Ok, "1 links, none lossy or congested"),
             (0, 0, 70_000, Status::Warning, "the link to e1 loses 7 % of its packets"),
-            (0, 300_000, 70_000, Status::Warning, "the link to e1 queues for 300 ms"),
-            (2, 300_000, 70_000, Status::Error, "the link to e1 cannot carry 2 rooms"),
+            (0, 300_000, 70_000, Status::Warning, "the link to e1 has a queueing delay of 300 ms"),
+            (2, 300_000, 70_000, Status::Error, "the link to e1 lacks capacity for 2 rooms"),
         ] {
             let link = json!({
                 "from": "o1", "from_region": "eu", "to": "e1", "to_region": "us", "rtt_us": 0, "min_rtt_us": 0,

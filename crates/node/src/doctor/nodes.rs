@@ -20,10 +20,10 @@ const READ_THE_LOG: &str = "read the node's log, and see docs/runbook.md";
 /// The finding of a queried node that reaches no other one, which explains most others.
 pub(crate) fn isolation(cluster: &Cluster, checkup: &Checkup) -> Option<Finding> {
     let ([own], [_, ..]) = (&checkup.nodes[..], &checkup.missing[..]) else { return None };
-    let remedy = "check its network, and that UDP passes on the port of cluster.listen; \
-                  then run tidewater doctor on another node";
+    let remedy = "check its network, and that UDP is allowed on the port of cluster.listen; then \
+                  run tidewater doctor on another node";
     (cluster.source.as_deref() != Some("leader"))
-        .then(|| Check::Nodes.error("it reaches no other node", remedy).at(&own.node))
+        .then(|| Check::Nodes.error("it cannot reach any other node", remedy).at(&own.node))
 }
 
 /// All findings at `now_s`, without the faults that `cluster` already shows.
@@ -116,7 +116,7 @@ fn limits(node: &NodeCheckup) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(limit) = node.file_limit.filter(|limit| *limit < node.max_connections) {
         let message = format!(
-            "it may open {limit} files, for {} configured connections",
+            "its open file limit is {limit}, for {} configured connections",
             node.max_connections
         );
         findings.push(
@@ -151,7 +151,7 @@ fn secrets(nodes: &[NodeCheckup]) -> Vec<Finding> {
         let groups: Vec<_> =
             values.values().map(|nodes| format!("({})", nodes.join(", "))).collect();
         let message = format!("{key} differs between {}", groups.join(" and "));
-        Check::Settings.error(message, "set the same on all nodes, or finish its rotation")
+        Check::Settings.error(message, "set the same value on all nodes, or finish its rotation")
     };
     differing.map(finding).collect()
 }

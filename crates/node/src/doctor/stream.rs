@@ -73,14 +73,15 @@ impl Test {
         };
         let why = match result {
             Ok(findings) if is_accepted => {
-                return [vec![Check::Stream.ok(format!("pushed to {server}"))], findings].concat();
+                return [vec![Check::Stream.ok(format!("published to {server}"))], findings]
+                    .concat();
             }
             Ok(_) => "no response".to_owned(),
             Err(why) => why,
         };
         let remedy =
             "check public.host, DNS and the firewall; an on_publish webhook must allow doctor/test";
-        vec![Check::Stream.error(format!("cannot push to {server}: {why}"), remedy)]
+        vec![Check::Stream.error(format!("cannot publish to {server}: {why}"), remedy)]
     }
 
     /// Connects to `server` as a publisher would, and returns the address that responded.
@@ -142,13 +143,16 @@ impl Test {
             Err(error) => {
                 let remedy = match (error.is::<Unauthorized>(), &node) {
                     (true, _) => {
-                        "give all nodes the same auth.token_secret; an on_play webhook must allow doctor/test"
+                        "set the same auth.token_secret on all nodes; an on_play webhook must \
+                         allow doctor/test"
                     }
                     (_, Some(_)) => {
-                        "check its firewall, its certificate (--ca names a private CA) and its links"
+                        "check its firewall, its certificate (use --ca for a private CA) and its \
+                         links"
                     }
                     (_, None) => {
-                        "check DNS, the load balancer and the certificate (--ca names a private CA)"
+                        "check DNS, the load balancer and the certificate (use --ca for a private \
+                         CA)"
                     }
                 };
                 Check::Stream.error(format!("cannot play from {place}: {error:#}"), remedy)
@@ -175,7 +179,7 @@ impl Test {
                 ensure!(segment.windows(4).any(|name| name == b"mdat"), "a segment has no media");
                 return Ok(());
             }
-            "the stream does not arrive there".clone_into(last);
+            "the stream does not reach it".clone_into(last);
             sleep(POLL).await;
         }
     }

@@ -24,7 +24,10 @@ const ELSEWHERE: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
     layout.add_defaults(&mut draft);
     let given = draft.preview()?;
-    anyhow::ensure!(given.has(Role::Control), "node.roles: the first node needs the role control");
+    anyhow::ensure!(
+        given.has(Role::Control),
+        "node.roles: the first node requires the control role"
+    );
     let id = given.node.id.clone().context("node.id is empty")?;
     let own = SocketAddr::new(own_ip(*given.cluster.listen), given.cluster.listen.port());
     let advertise = given.cluster.advertise.as_ref().map_or(own.to_string(), ToString::to_string);

@@ -31,8 +31,8 @@ pub(crate) fn create(
     options: Options,
 ) -> anyhow::Result<Vec<String>> {
     let invitation = token.invitation.context(
-        "this token yields only a certificate (tidewater certs node --join); for join, create it on a control node with \
-         cluster.managed and cluster.ca_key",
+        "this token can only obtain a certificate (tidewater certs node --join); for join, create \
+         it on a control node with cluster.managed and cluster.ca_key",
     )?;
     layout.add_defaults(&mut draft);
     draft.default_to("node.roles", list(invitation.roles.names()));
@@ -41,7 +41,7 @@ pub(crate) fn create(
         !(given.has(Role::Edge) && given.has(Role::Transcode)),
         "a node cannot be both edge and transcoder; choose with --roles"
     );
-    ensure!(options.domain.is_none() || given.has(Role::Edge), "--domain needs the role edge");
+    ensure!(options.domain.is_none() || given.has(Role::Edge), "--domain requires the edge role");
     layout.prepare(&draft, options.replaces)?;
     let advertise = given.cluster.advertise.as_ref().map(|address| address.to_socket_addrs());
     let advertise =

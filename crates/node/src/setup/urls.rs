@@ -89,11 +89,16 @@ impl fmt::Display for Urls {
         }
         for role in &self.missing_roles {
             let urls = if *role == "edge" { "watch and HLS URLs" } else { "push URL" };
-            writeln!(f, "\nThis node is no {role}. Add one, and use its address in the {urls}.")?;
+            writeln!(
+                f,
+                "\nThis node has no {role} role. Add a node that does, and use its address in the \
+                 {urls}."
+            )?;
         }
         writeln!(
             f,
-            "\nThe tokens in these URLs last {LIFETIME_DAYS} days. For a permanent key: tidewater key create {ROOM}"
+            "\nThe tokens in these URLs are valid for {LIFETIME_DAYS} days. For a permanent key: \
+             tidewater key create {ROOM}"
         )
     }
 }

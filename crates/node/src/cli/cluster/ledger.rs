@@ -20,8 +20,9 @@ use crate::{
 
 const PATH: &str = "/api/v1/cluster/ledger";
 /// Consequence of draining the ledger's node.
-pub(super) const DRAINED: &str = "A drain does not move it: gifts, counters and history stop with the node. Move it first: tidewater cluster ledger \
-     move NODE";
+pub(super) const DRAINED: &str = "Draining does not move it: gifts, counters and history become \
+                                  unavailable when the node stops. Move it first: tidewater \
+                                  cluster ledger move NODE";
 /// Consequence of removing it.
 pub(super) const REMOVED: &str = "Gifts, counters and history are unavailable now. Stop the node, copy its events.db with tidewater events backup, \
      and on another node run: tidewater cluster ledger restore FILE";
@@ -129,7 +130,8 @@ impl Wait {
             }
         }
         bail!(
-            "the task has not ended after {}; it goes on: tidewater cluster ledger status",
+            "the task has not finished after {} and is still running; see: tidewater cluster \
+             ledger status",
             show(self.timeout)
         )
     }
@@ -140,8 +142,10 @@ pub(super) fn text(ledger: &Ledger) -> String {
     let place = ledger.node.as_ref().map_or("in PostgreSQL".to_owned(), |node| {
         format!("in SQLite on {node}, a single point of failure for gifts, counters and history")
     });
-    let task =
-        ledger.task.as_ref().map(|task| format!("; {} on {} is under way", task.action, task.node));
+    let task = ledger
+        .task
+        .as_ref()
+        .map(|task| format!("; {} on {} is in progress", task.action, task.node));
     format!("{} {place}{}", ledger.id, task.unwrap_or_default())
 }
 

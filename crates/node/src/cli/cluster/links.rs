@@ -63,7 +63,8 @@ fn unconnected(links: &Links, node: Option<&NodeId>) -> String {
     let is_complete = links.total == links.links.len() as u64;
     let note = |node| {
         format!(
-            "nodes that are not listed have no connection to {node}: none is needed, or the path is cut\n"
+            "nodes that are not listed have no connection to {node}: none is needed, or the path \
+             is down\n"
         )
     };
     node.filter(|_| is_complete).map(note).unwrap_or_default()

@@ -115,8 +115,9 @@ fn pairs(arguments: &[String]) -> anyhow::Result<Vec<(String, String)>> {
         return Ok(vec![(key.clone(), value.clone())]);
     }
     let pair = |argument: &String| {
-        let (key, value) =
-            argument.split_once('=').with_context(|| format!("{argument:?}: write KEY=VALUE"))?;
+        let (key, value) = argument
+            .split_once('=')
+            .with_context(|| format!("{argument:?}: expected KEY=VALUE"))?;
         Ok((key.trim().to_owned(), value.to_owned()))
     };
     arguments.iter().map(pair).collect()
@@ -155,7 +156,7 @@ fn differences(config: &ClusterConfig) -> String {
     });
     match rows.collect::<Vec<_>>() {
         rows if rows.is_empty() => {
-            "the files of all running nodes have the cluster's values".to_owned()
+            "the files of all running nodes match the cluster's values".to_owned()
         }
         rows => table(["KEY", "CLUSTER", "FILE", "IN FORCE", "NODES"], &rows).trim_end().to_owned(),
     }

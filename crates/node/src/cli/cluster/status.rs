@@ -68,7 +68,7 @@ fn text(cluster: &Cluster) -> String {
     let is_listed = |member: &&Member| cluster.nodes.iter().any(|node| node.id == member.id);
     let unheard = cluster.members.iter().filter(|member| !is_listed(member));
     lines.extend(unheard.map(|member| {
-        format!("{} is {} at {}, and has not been heard of", member.id, member.part, member.address)
+        format!("{} is {} at {}, but has not registered", member.id, member.part, member.address)
     }));
     lines.extend(cluster.members.iter().filter(|m| is_latest(cluster, m)).filter_map(advice));
     lines.extend(cluster.nodes.iter().filter_map(clock));
@@ -157,7 +157,8 @@ fn conditions(node: &Node) -> impl Iterator<Item = String> {
         let resource = match condition.as_str() {
             "starved" => {
                 return format!(
-                    "{}: starved, its links cannot carry all its rooms; new viewers go elsewhere",
+                    "{}: starved, its links lack capacity for all its rooms; new viewers are sent \
+                     to other edges",
                     node.id
                 );
             }
@@ -172,14 +173,14 @@ fn conditions(node: &Node) -> impl Iterator<Item = String> {
 /// Remedy for a node that was removed, or was in another cluster, and kept its store.
 pub(super) fn former_store(id: &str) -> String {
     format!(
-        "{id} cannot join with the control store of a former membership: stop it, delete control.redb alone in its \
-         data folder, and start it"
+        "{id} cannot join with the control store of a former membership: stop it, delete only \
+         control.redb in its data folder, and start it"
     )
 }
 
 /// Number of control nodes that vote, and how many more may be lost, or must come back.
 fn voters(cluster: &Cluster) -> String {
-    const WAITS: &str = "new rooms, moves and keys wait";
+    const WAITS: &str = "new rooms, moves and keys are blocked";
     let voters: Vec<_> = cluster.members.iter().filter(|member| member.part == "voter").collect();
     let (all, majority) = (voters.len(), voters.len() / 2 + 1);
     if is_led(cluster) {
@@ -188,23 +189,24 @@ fn voters(cluster: &Cluster) -> String {
             row.is_some_and(|node| node.state != "down") && !has_lost_store(member)
         };
         let up = voters.iter().filter(is_up).count();
-        return format!("{all}, {up} up; {} more may be lost", up.saturating_sub(majority));
+        return format!("{all}, {up} up; {} more can fail", up.saturating_sub(majority));
     }
     let answers = voters.iter().filter(|voter| voter.store.as_deref() == Some("member")).count();
     match cluster.source.as_deref() {
-        Some("memory") => format!("?, no control node answers: {WAITS}"),
+        Some("memory") => format!("?, no control node responds: {WAITS}"),
         Some(_) if answers >= majority => {
             format!(
-                "{all}, {answers} answer, but none leads yet: {WAITS}, unless only this node is cut off from the leader"
+                "{all}, {answers} respond, but there is no leader yet: {WAITS}, unless only this \
+                 node is cut off from the leader"
             )
         }
         Some(_) => {
             let missing = majority - answers;
             format!(
-                "{all}, but no majority answers: {answers} up, {missing} more must come back; {WAITS}"
+                "{all}, but no majority responds: {answers} up, {missing} more required; {WAITS}"
             )
         }
-        None => format!("{all}, but no majority answers: {WAITS}"),
+        None => format!("{all}, but no majority responds: {WAITS}"),
     }
 }
 
@@ -244,15 +246,15 @@ mod tests {
 
     #[test]
     fn tolerated_voter_failures_are_counted() {
-        assert_eq!(voters(&cluster(3, None)), "3, 3 up; 1 more may be lost");
-        assert_eq!(voters(&cluster(2, Some("leader"))), "3, 2 up; 0 more may be lost");
+        assert_eq!(voters(&cluster(3, None)), "3, 3 up; 1 more can fail");
+        assert_eq!(voters(&cluster(2, Some("leader"))), "3, 2 up; 0 more can fail");
         let alone = voters(&cluster(1, Some("member")));
-        assert!(alone.starts_with("3, but no majority answers: 1 up, 1 more must"), "{alone}");
+        assert!(alone.starts_with("3, but no majority responds: 1 up, 1 more required"), "{alone}");
         let electing = voters(&cluster(2, Some("member")));
-        assert!(electing.starts_with("3, 2 answer, but none leads yet"), "{electing}");
+        assert!(electing.starts_with("3, 2 respond, but there is no leader yet"), "{electing}");
         let mut wiped = cluster(3, Some("leader"));
         wiped.members[2] = member("o3", Some("empty"));
-        assert_eq!(voters(&wiped), "3, 2 up; 0 more may be lost");
+        assert_eq!(voters(&wiped), "3, 2 up; 0 more can fail");
     }
 
     #[test]

@@ -28,7 +28,8 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             client.post("/api/v1/cluster/upgrade/finish", &serde_json::json!({}))?
         }
     };
-    let waiting = upgrade.waiting.iter().map(|feature| format!("\nwaits for it: {feature}"));
+    let waiting =
+        upgrade.waiting.iter().map(|feature| format!("\navailable after the upgrade: {feature}"));
     done(ask, &upgrade, &(text(&upgrade) + &waiting.collect::<String>()))
 }
 
@@ -39,7 +40,7 @@ pub(super) fn text(upgrade: &Upgrade) -> String {
             return format!("the upgrade to {version} is finished; older releases are refused");
         }
         (false, true) => {
-            "when you no longer need to go back: tidewater cluster upgrade finish".to_owned()
+            "when you no longer need to roll back, run: tidewater cluster upgrade finish".to_owned()
         }
         (false, false) => format!("these nodes run an older release: {}", older_nodes.join(", ")),
     };

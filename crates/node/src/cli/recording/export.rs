@@ -87,7 +87,7 @@ pub(super) fn execute(export: &Export, sources: Sources) -> anyhow::Result<()> {
         export.from.unwrap_or(0)..export.to.unwrap_or(u64::MAX).min(recording.end_unix_ms);
     ensure!(
         span_ms.end > span_ms.start.max(recording.start_unix_ms) && recording.bytes > 0,
-        "nothing is recorded in this span"
+        "nothing is recorded in this time range"
     );
     let stem = format!("{}-{}-{}", id.room.app(), id.room.name(), id.broadcast);
     let folder = export.out.clone().unwrap_or_else(|| PathBuf::from(&stem));
@@ -168,7 +168,7 @@ fn write_media(
     loop {
         ensure!(
             part.file == file && !part.bytes.is_empty(),
-            "the recording has changed during the export; repeat it"
+            "the recording changed during the export; run the export again"
         );
         output.write(&part.bytes)?;
         let (done, is_done) = (output.bytes, output.bytes >= file.0);
@@ -287,7 +287,7 @@ impl Offline {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let config = Config::load(sources)?;
         let store = record_store::store(&config, &prometheus::Registry::new())?
-            .context("record.store is off; name a node's file with --config")?;
+            .context("record.store is off; specify a node's configuration file with --config")?;
         Ok(Self { id, library: Library::offline(store, config.record.policy()), runtime })
     }
 

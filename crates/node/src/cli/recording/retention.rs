@@ -26,7 +26,7 @@ impl Preview {
         as_json: bool,
     ) -> anyhow::Result<bool> {
         let Some(query) = query else {
-            ensure!(!self.dry_run, "--dry-run is for a change of retention");
+            ensure!(!self.dry_run, "--dry-run applies only to a change of retention");
             return Ok(true);
         };
         let expiring =
@@ -48,7 +48,9 @@ impl Preview {
             }
             Ok(ExpiringRecordings { recordings: 0, .. }) => return Ok(true),
             Ok(expiring) => eprintln!("{}", text(expiring)),
-            Err(error) => eprintln!("warning: cannot tell what this retention deletes: {error:#}"),
+            Err(error) => {
+                eprintln!("warning: cannot determine what this retention deletes: {error:#}")
+            }
         }
         if !self.yes
             && !as_json
