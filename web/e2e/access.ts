@@ -92,7 +92,7 @@ async function openExpiring(page: Page, path: string): Promise<{ renew(selector?
         video.addEventListener('emptied', () => {
           // A busy machine stalls the live player, which then reloads whatever its token.
           const fault = video.id === 'video' ? String(window.tidewater?.stats().fault) : 'DVR';
-          if (!/frozen|in time|does not answer/.test(fault)) document.body.dataset['reloaded'] = fault;
+          if (!/frozen|in time|not responding/.test(fault)) document.body.dataset['reloaded'] = fault;
         }),
       );
       release();

@@ -251,8 +251,8 @@ var SENTENCES = {
 	busy: "The server is not ready to send this stream yet.",
 	denied: "You are not allowed to watch this stream. Ask whoever sent you the link for a new one.",
 	network: "The connection to the server was lost.",
-	server: "The server gave an answer that the player does not understand.",
-	frozen: "The picture froze.",
+	server: "The server sent an invalid response.",
+	frozen: "The video froze.",
 	decode: "Your browser could not decode the stream. Another protocol may work better.",
 	codec: "Your browser cannot play the video or audio format of this stream.",
 	unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
@@ -1688,7 +1688,7 @@ var Supervisor = class {
 			case "reconnecting":
 				if (this.attached && this.visible && nowMs - this.attachedMs >= 12e3) this.reconnect(nowMs, {
 					kind: "network",
-					detail: "no picture in time"
+					detail: "no video in time"
 				});
 				break;
 			case "waiting":
@@ -1842,7 +1842,7 @@ var Supervisor = class {
 		if (stillMs >= 6e3) {
 			this.reconnect(nowMs, {
 				kind: "network",
-				detail: "the server does not answer"
+				detail: "the server is not responding"
 			});
 			return;
 		}

@@ -55,7 +55,7 @@ function failed(error: unknown): void {
     setTrouble(sessionStorage.length > 0 ? error.message : '');
     return;
   }
-  const why = error instanceof Problem ? error.message : 'This node does not answer. Trying again…';
+  const why = error instanceof Problem ? error.message : 'This node is not responding. Retrying…';
   setTrouble(known === null ? why : `${why} What you see is from before.`);
 }
 
@@ -150,7 +150,7 @@ function roomRow(room: Room): Row {
   const warnings = notes(room);
   const cells: Cell[] = [
     room.room,
-    state(room.state ?? 'down', { live: 'live', grace: 'waits for its publisher', idle: 'idle', down: 'home does not answer' }[room.state ?? 'down']),
+    state(room.state ?? 'down', { live: 'live', grace: 'waiting for publisher', idle: 'idle', down: 'home is not responding' }[room.state ?? 'down']),
     count(room.viewers),
     room.ingest === null || room.ingest === room.home ? room.home : `${room.home} ← ${room.ingest}`,
     picture(room),

@@ -27,7 +27,7 @@ test('a target says why it fails', () => {
   const target = { id: 'a', url: 'rtmp://h/live', bytes: 2_500_000, since_unix_ms: 1_000 };
   expect(forwarding({ ...target, state: 'live' }, 61_000)).toBe('live for 1 min, 2.5 MB sent');
   expect(forwarding({ ...target, state: 'failed', reason: 'refused: no' }, 61_000)).toBe('failed: refused: no');
-  expect(forwarding(target, 61_000)).toBe('home does not answer');
+  expect(forwarding(target, 61_000)).toBe('home is not responding');
 });
 
 test('a room says what its stream is and lacks', () => {

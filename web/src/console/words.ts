@@ -56,7 +56,7 @@ function list(ids: readonly string[]): string {
 
 export function picture(room: Pick<Room, 'stream'>): string {
   const video = room.stream?.video;
-  if (video === undefined) return room.stream?.audio === undefined ? DASH : 'sound only';
+  if (video === undefined) return room.stream?.audio === undefined ? DASH : 'audio only';
   const fps = video.fps_milli === undefined ? '' : ` ${Math.round(video.fps_milli / 1000)} fps`;
   return `${video.width}×${video.height}${fps}`;
 }
@@ -66,10 +66,10 @@ export function streamFacts(room: Pick<Room, 'stream'>): [string, string][] {
   const { video, audio } = room.stream ?? {};
   const stream: [string, string][] = [];
   if (video !== undefined) {
-    stream.push(['Picture', `${picture(room)}, ${video.codec} ${video.profile}`], ['Bit rate', rate(video.bitrate_bps)]);
+    stream.push(['Video', `${picture(room)}, ${video.codec} ${video.profile}`], ['Bit rate', rate(video.bitrate_bps)]);
     stream.push(['Key frames', `every ${seconds(video.key_interval_ms)}`]);
   }
-  if (audio !== undefined) stream.push(['Sound', `${audio.codec} ${audio.sample_rate / 1000} kHz, ${audio.channels} channels, ${rate(audio.bitrate_bps)}`]);
+  if (audio !== undefined) stream.push(['Audio', `${audio.codec} ${audio.sample_rate / 1000} kHz, ${audio.channels} channels, ${rate(audio.bitrate_bps)}`]);
   return stream;
 }
 
@@ -100,7 +100,7 @@ export function forwarding({ state, reason, bytes, since_unix_ms: since }: Targe
     case 'failed':
       return `failed${why}`;
     default:
-      return 'home does not answer';
+      return 'home is not responding';
   }
 }
 

@@ -37,7 +37,7 @@ async function refresh(): Promise<void> {
     else announce('unknown', [make('p', 'warning', (answer as { detail?: string }).detail)]);
     if (response.status === 401) return;
   } catch {
-    announce('unknown', [make('p', 'warning', 'The server does not answer. Check your connection.')]);
+    announce('unknown', [make('p', 'warning', 'The server is not responding. Check your connection.')]);
   }
   setTimeout(() => void refresh(), REFRESH_MS);
 }

@@ -15,7 +15,7 @@ c/audio.m3u8?token=t
 test('renditions_are_read_in_order', () => {
   const found = readRenditions(LIST);
   expect(found.map((rendition) => rendition.name)).toEqual(['main', '480p', 'audio']);
-  expect(found.map(renditionLabel)).toEqual(['720p (source)', '480p', 'Sound only']);
+  expect(found.map(renditionLabel)).toEqual(['720p (source)', '480p', 'Audio only']);
   expect(found[1]?.bitrateBps).toBe(900_000);
   expect(readRenditions('not a playlist')).toEqual([]);
 });

@@ -67,6 +67,6 @@ export function flvUrl(url: string, quality: Quality): string {
 
 /** What people call it. */
 export function renditionLabel({ name, height }: Rendition): string {
-  if (height === null) return 'Sound only';
+  if (height === null) return 'Audio only';
   return name === MAIN ? `${height}p (source)` : name.replace('-', ' · ');
 }

@@ -126,7 +126,7 @@ export class Supervisor {
       case 'loading':
       case 'reconnecting':
         if (this.attached && this.visible && nowMs - this.attachedMs >= LOADING_LIMIT_MS) {
-          this.reconnect(nowMs, { kind: 'network', detail: 'no picture in time' });
+          this.reconnect(nowMs, { kind: 'network', detail: 'no video in time' });
         }
         break;
       case 'waiting':
@@ -300,7 +300,7 @@ export class Supervisor {
       return;
     }
     if (stillMs >= HUNG_AFTER_MS) {
-      this.reconnect(nowMs, { kind: 'network', detail: 'the server does not answer' });
+      this.reconnect(nowMs, { kind: 'network', detail: 'the server is not responding' });
       return;
     }
     const due = this.suspectHead === null ? SUSPECT_AFTER_MS : FROZEN_AFTER_MS;

@@ -44,7 +44,7 @@ export function readPush(answer: unknown): string | null {
 
 /** Checks and orders an answer: most watched first, then by name. Throws if it is no list of rooms. */
 export function readRooms(answer: unknown): Entry[] {
-  if (!isRecord(answer) || !Array.isArray(answer['rooms'])) throw new Error('no list of rooms in the answer');
+  if (!isRecord(answer) || !Array.isArray(answer['rooms'])) throw new Error('no list of rooms in the response');
   const entries = answer['rooms'].map(readEntry).filter((entry) => entry !== null);
   entries.sort((a, b) => (b.viewers ?? 0) - (a.viewers ?? 0) || a.label.localeCompare(b.label));
   return entries.slice(0, MAX_SHOWN);

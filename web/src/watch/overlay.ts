@@ -32,7 +32,7 @@ export function overlayRows(stats: Stats): readonly Row[] {
     ['Target', seconds(stats.target_latency_s), `speed ${stats.playback_rate.toFixed(2)}×`],
     ['Buffer', seconds(stats.buffer_s)],
     ['Bitrate', bitrate(stats.bitrate_bps)],
-    ['Picture', picture(stats), stats.fps === null ? '' : `${stats.fps.toFixed(1)} fps`],
+    ['Video', picture(stats), stats.fps === null ? '' : `${stats.fps.toFixed(1)} fps`],
     ['Dropped', String(stats.dropped), `of ${stats.frames} frames`],
     ['Stalls', String(stats.stalls), seconds(stats.stalled_s)],
     ['Reconnects', String(stats.reconnects)],

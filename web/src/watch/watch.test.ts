@@ -102,7 +102,7 @@ describe('overlay', () => {
     expect(row('Latency')).toEqual(['0.70 s', 'by the broadcast clock']);
     expect(row('Bitrate')).toEqual(['2.35 Mbit/s']);
     expect(row('Bitrate', { ...stats, bitrate_bps: 96_400 })).toEqual(['96 kbit/s']);
-    expect(row('Picture')).toEqual(['1280 × 720', '30.0 fps']);
+    expect(row('Video')).toEqual(['1280 × 720', '30.0 fps']);
     expect(row('Dropped')).toEqual(['2', 'of 300 frames']);
   });
 
@@ -111,7 +111,7 @@ describe('overlay', () => {
     expect(row('Latency', flv)?.[1]).toMatch(/network not counted/);
     expect(row('Live edge', flv)).toBeUndefined();
     expect(row('Target', flv)?.[0]).toBe('–');
-    expect(row('Picture', flv)).toEqual(['none', '']);
+    expect(row('Video', flv)).toEqual(['none', '']);
   });
 });
 
