@@ -47,6 +47,12 @@ web: ## build the pages that the binary carries into web/dist; commit it with th
 dashboards: ## write the dashboards in deploy/grafana from their sources in web/dashboards
 	cd web && npm run --silent dashboards -- ../deploy/grafana
 
+.PHONY: screenshots
+screenshots: ## take the screenshots in docs/images
+	@scripts/setup.sh lab
+	$(CARGO) build --locked -p tidewater
+	@scripts/screenshots.sh
+
 .PHONY: check-web
 check-web:
 	cd web && npm run --silent build -- --outDir ../target/web --emptyOutDir --logLevel warn

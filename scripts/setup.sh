@@ -3,8 +3,8 @@
 #
 #   scripts/setup.sh [--list] [lab]
 #
-# --list prints the plan and installs nothing. `lab` adds what scripts/lab.sh needs. Rust, Node and micromamba are
-# not installed here.
+# --list prints the plan and installs nothing. `lab` adds what scripts/lab.sh and the screenshots need. Rust,
+# Node and micromamba are not installed here.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -33,7 +33,7 @@ if $lab; then
   commands+=(nft:nftables vde_switch:vde-switch wirefilter:vde-wirefilter vlc:vlc-bin mpv:mpv)
   commands+=(firefox-esr:firefox-esr WebKitWebDriver:webkit2gtk-driver Xvfb:xvfb dbus-run-session:dbus-daemon)
   commands+=(pulseaudio:pulseaudio parec:pulseaudio-utils)
-  packages+=(vlc-plugin-base libgl1-mesa-dri)
+  packages+=(vlc-plugin-base libgl1-mesa-dri fonts-noto-color-emoji)
 fi
 
 say() { printf 'setup: %s\n' "$*"; }
