@@ -45,44 +45,36 @@ impl Metrics {
     /// # Errors
     /// If the registry has some of the same name.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let gauge = |name, help| registry.gauge(name, help);
         Ok(Self {
-            is_leader: registry.gauge(
-                "tidewater_raft_is_leader",
-                "1 while this node is the control plane leader, otherwise 0.",
-            )?,
-            term: registry.gauge("tidewater_raft_term", "Current Raft term.")?,
-            voters: registry.gauge("tidewater_raft_voters", "Control nodes that vote.")?,
-            voters_reachable: registry.gauge(
+            is_leader: gauge("tidewater_raft_is_leader", "1 while this node leads, otherwise 0.")?,
+            term: gauge("tidewater_raft_term", "Current Raft term.")?,
+            voters: gauge("tidewater_raft_voters", "Control nodes that vote.")?,
+            voters_reachable: gauge(
                 "tidewater_raft_voters_reachable",
                 "Voters reachable from this leader, including itself; 0 on other nodes.",
             )?,
-            committed: registry
-                .gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
-            applied: registry
-                .gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
-            apply_lag: registry.gauge(
+            committed: gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
+            applied: gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
+            apply_lag: gauge(
                 "tidewater_raft_apply_lag_entries",
                 "Entries committed but not applied on this node.",
             )?,
-            entries: registry
-                .gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
-            watchers: registry.gauge(
-                "tidewater_control_watchers",
-                "Nodes that watch placement at this control node.",
-            )?,
-            empty: registry.gauge(
+            entries: gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
+            watchers: gauge("tidewater_control_watchers", "Nodes that watch placement here.")?,
+            empty: gauge(
                 "tidewater_control_empty",
                 "1 while the control store belongs to no cluster.",
             )?,
-            room_state_bytes: registry.gauge(
+            room_state_bytes: gauge(
                 "tidewater_control_room_state_bytes",
                 "Size of the records of all rooms; 0 without the control role.",
             )?,
-            room_state_limit_bytes: registry.gauge(
+            room_state_limit_bytes: gauge(
                 "tidewater_control_room_state_limit_bytes",
                 "Size at which new room records are rejected; 0 without the control role.",
             )?,
-            full_rooms: registry.gauge(
+            full_rooms: gauge(
                 "tidewater_control_full_rooms",
                 "Rooms whose records use 90% or more of the per-room limit.",
             )?,
@@ -112,7 +104,7 @@ impl Metrics {
                 "tidewater_control_attempts_failed_total",
                 "Control plane requests from this node that failed and were retried.",
             )?,
-            leader_seen: registry.gauge(
+            leader_seen: gauge(
                 "tidewater_control_leader_reachable",
                 "1 while the control plane leader responds to this node's heartbeats, otherwise 0.",
             )?,
