@@ -18,6 +18,8 @@ use anyhow::Context as _;
 use base::{Backoff, private_file};
 use config::Config;
 use futures_util::future::join_all;
+use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject as _};
+use tokio_rustls::rustls::{client::verify_server_name, server::ParsedCertificate};
 use wire::{
     credentials::{Request, Response, Subject},
     identity::validity::Validity,
@@ -36,6 +38,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 /// Pauses between requests while a certificate is missing or due.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
+/// First line of a file whose certificate was issued for other names, and is served until its successor arrives.
+const INTERIM: &str = "Interim copy of an earlier certificate\n";
+
 /// A certificate of the CA with its key.
 #[derive(Clone)]
 struct Issued {
@@ -45,7 +50,23 @@ struct Issued {
 
 impl Issued {
     fn parse(pem: String) -> Option<Self> {
-        Some(Self { validity: Validity::of_issued(pem.as_bytes())?, pem })
+        let validity = Validity::of_issued(pem.as_bytes()).filter(|_| !pem.starts_with(INTERIM))?;
+        Some(Self { validity, pem })
+    }
+
+    /// Blocks.
+    fn read(file: &Path) -> Option<Self> {
+        Self::parse(std::fs::read_to_string(file).ok()?)
+    }
+
+    fn is_valid(&self) -> bool {
+        self.validity.not_after > SystemTime::now()
+    }
+
+    fn covers(&self, domain: &str) -> bool {
+        let Ok(der) = CertificateDer::from_pem_slice(self.pem.as_bytes()) else { return false };
+        let parsed = ParsedCertificate::try_from(&der).ok().zip(ServerName::try_from(domain).ok());
+        parsed.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
     }
 
     async fn load(file: &Path) -> Option<Self> {
@@ -60,27 +81,39 @@ impl Issued {
 /// Whether the node has a valid certificate of the CA. Blocks.
 #[must_use]
 pub fn has_certificate(config: &Config) -> bool {
-    let pem =
-        config.acme_subject().and_then(|subject| std::fs::read(config.acme_file(&subject)).ok());
-    let validity = pem.and_then(|pem| Validity::of_issued(&pem));
-    validity.is_some_and(|validity| validity.not_after > SystemTime::now())
+    let issued = config.acme_subject().and_then(|it| Issued::read(&config.acme_file(&it)));
+    issued.is_some_and(|issued| issued.is_valid())
 }
 
-/// Writes a self-signed certificate unless there is one of the CA, so that the listeners can start. Blocks.
+/// Gives the listeners a certificate to start with, unless the CA has issued theirs: an earlier one that covers some
+/// of the names, so that a new name cannot break the others, or else a self-signed one. Blocks.
 ///
 /// # Errors
 /// If the data folder cannot be written.
 pub fn prepare(config: &Config) -> anyhow::Result<()> {
     let Some(subject) = config.acme_subject() else { return Ok(()) };
     let file = config.acme_file(&subject);
-    if std::fs::read(&file).is_ok_and(|pem| Validity::of_issued(&pem).is_some()) {
+    if Issued::read(&file).is_some() {
         return Ok(());
+    }
+    if let Some(earlier) = file.parent().and_then(|folder| best_in(folder, &subject)) {
+        return write(&file, &format!("{INTERIM}{}", earlier.pem));
     }
     let (key, mut params) =
         (rcgen::KeyPair::generate()?, rcgen::CertificateParams::new(subject.domains)?);
     // Expired, so that the metrics of the listeners do not show a healthy certificate.
     params.not_after = params.not_before;
     write(&file, &(params.self_signed(&key)?.pem() + &key.serialize_pem()))
+}
+
+/// The valid certificate in `folder` that covers the most names of `subject`. Blocks.
+fn best_in(folder: &Path, subject: &Subject) -> Option<Issued> {
+    let files = std::fs::read_dir(folder).ok()?.flatten();
+    let covered = |it: &Issued| subject.domains.iter().filter(|name| it.covers(name)).count();
+    files
+        .filter_map(|file| Issued::read(&file.path()))
+        .filter(|issued| issued.is_valid() && covered(issued) > 0)
+        .max_by_key(|issued| (covered(issued), issued.validity.not_after))
 }
 
 /// Keeps the certificate of `subject` in `file` current. Never returns.

@@ -1,7 +1,7 @@
 //! Certificates from an ACME CA: renewal for several edges behind one name, and failures.
 
 use anyhow::{Result, ensure};
-use testkit::http;
+use testkit::{addr, http};
 
 use super::machine::{CHALLENGE_PORT, DOMAIN, Site, now_s};
 use super::pebble::Pebble;
@@ -51,5 +51,29 @@ async fn failed_order_is_explained_and_not_repeated_at_once() -> Result<()> {
         errors.iter().any(|error| error.starts_with("stream -: cannot publish to rtmps://")),
         "{errors:?}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn name_that_cannot_be_added_leaves_the_others_working() -> Result<()> {
+    let site = Site::new()?;
+    let pebble = Pebble::start(&site, 86_400).await?;
+    let mut n1 = site.machine("n1", &pebble.options)?;
+    site.point_at(&n1)?;
+    n1.run(&format!("tidewater init --domain {DOMAIN}")).await?;
+    n1.start().await?;
+    n1.certificate_after(now_s()).await?;
+    n1.kill().await?;
+
+    // Nothing listens at the new name, nor at the second address of the old one.
+    let hosts = format!("{} {DOMAIN} new.example.org", addr::fresh());
+    n1.run(&format!("echo {hosts} >> hosts")).await?;
+    n1.run(r#"sed -i 's/^domains = \[/&"new.example.org", /' /etc/tidewater/node.toml"#).await?;
+    n1.run(&format!("sed -i '1i public.host = \"{DOMAIN}\"' /etc/tidewater/node.toml")).await?;
+    n1.start().await?;
+    n1.has_error("certificates n1: no certificate for live.example.org, new.example.org").await?;
+    ensure!(n1.run(&format!("curl -sSf https://{DOMAIN}:8443/healthz")).await?.contains("ok"));
+    let warnings = n1.findings("", "warning").await?;
+    ensure!(warnings.iter().any(|it| it.contains("accepts no RTMP connection")), "{warnings:?}");
     Ok(())
 }
