@@ -118,6 +118,9 @@ async fn expiring_ca_is_reported_and_replaced_without_a_restart() -> Result<()> 
             let before = reloads();
             node.run(&step.replace("ID", node.id).replace("NODE", "/etc/tidewater/node")).await?;
             eventually(step, async || (reloads() > before).then_some(())).await?;
+            if node.id == "n1" && step.contains("NODE/cluster.ca") {
+                n1.has_error("settings -: cluster.ca differs between").await?;
+            }
         }
     }
     // New connections, to a node that has never seen the old CA.

@@ -11,6 +11,7 @@ use ring::hmac;
 use tokio::time::{Instant, timeout_at};
 use wire::{
     control::NodeInfo,
+    identity::enrol::Fingerprint,
     node_api::{CHECKUP_SINCE, NodeRequest, NodeResponse},
 };
 
@@ -90,7 +91,7 @@ impl Process {
         NodeCheckup {
             open_access: config.open_access().into_iter().map(str::to_owned).collect(),
             certificates: certificates.collect(),
-            secrets: fingerprints(&config, salt).collect(),
+            secrets: fingerprints(&config, salt).chain(trusted_cas(&config)).collect(),
             file_limit: gauge("process_max_fds"),
             max_connections: config.max_connections(),
             udp_buffer_bytes: udp.ok().and_then(|bytes| bytes.trim().parse().ok()),
@@ -111,7 +112,9 @@ fn fingerprints(config: &Config, salt: u64) -> impl Iterator<Item = (String, Str
     let (is_origin, is_edge) = (config.has(Role::Origin), config.has(Role::Edge));
     let secrets = [
         ("auth.token_secret", &config.auth.token_secret, is_origin || is_edge),
+        ("auth.backup_token_secret", &config.auth.backup_token_secret, is_origin || is_edge),
         ("room.shop_key", &config.room.shop_key, is_origin),
+        ("room.backup_shop_key", &config.room.backup_shop_key, is_origin),
     ];
     secrets.into_iter().filter(|(.., is_used)| *is_used).map(move |(key, secret, _)| {
         let fingerprint = secret.as_ref().map_or("unset".to_owned(), |secret| {
@@ -121,4 +124,10 @@ fn fingerprints(config: &Config, salt: u64) -> impl Iterator<Item = (String, Str
         });
         (key.to_owned(), fingerprint)
     })
+}
+
+/// A node that was left out of a CA replacement works until its next connection. Blocks.
+fn trusted_cas(config: &Config) -> Option<(String, String)> {
+    let all = Fingerprint::all_of_file(config.cluster.ca.as_deref()?).ok()?;
+    Some(("cluster.ca".to_owned(), all.iter().map(ToString::to_string).collect()))
 }

@@ -30,7 +30,7 @@ pub struct NodeCheckup {
     pub open_access: Vec<String>,
     /// The node's certificates.
     pub certificates: Vec<CertificateExpiry>,
-    /// Fingerprints of shared secrets, by key. They are comparable only within one response.
+    /// Fingerprints of shared secrets and of `cluster.ca`, by key. They are comparable only within one response.
     pub secrets: BTreeMap<String, String>,
     /// Maximum number of open files.
     pub file_limit: Option<u64>,

@@ -68,8 +68,13 @@ fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
     // After the stream, which opens the links to idle edges.
     findings.extend(client.get("/api/v1/cluster/links").iter().flat_map(cluster::links));
     let count = checkup.nodes.len();
+    let stopped = status.nodes.iter().filter(|node| node.stopped).map(|node| node.id.as_str());
+    let stopped = match stopped.collect::<Vec<_>>().join(", ") {
+        none if none.is_empty() => none,
+        ids => format!("; stopped: {ids}"),
+    };
     for passed in [
-        Check::Nodes.ok(format!("{count} of {count} ready, with a leader")),
+        Check::Nodes.ok(format!("{count} ready, with a leader{stopped}")),
         Check::Settings.ok("the nodes agree"),
         Check::Certificates.ok("all are valid, and none needs attention"),
         Check::Limits.ok("file limits, UDP buffers and disk space are sufficient"),

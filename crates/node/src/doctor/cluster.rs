@@ -56,8 +56,8 @@ fn quorum(cluster: &Cluster) -> Vec<Finding> {
     if cluster.leader.is_none()
         || cluster.source.as_deref().is_some_and(|source| source != "leader")
     {
-        let remedy =
-            "start a majority of the control nodes; if they are lost, see docs/operations.md";
+        let remedy = "start a majority of the control nodes; if they run, check this node's network, \
+                      cluster.ca and log; if they are lost, see docs/operations.md";
         return vec![
             Check::Nodes.error("no leader is reachable: new streams cannot start", remedy),
         ];

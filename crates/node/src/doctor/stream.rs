@@ -7,7 +7,8 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future::join_all, stream};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use transport::{http_client::HttpClient, http_url::HttpUrl, outbound::Outbound};
@@ -73,8 +74,8 @@ impl Test {
         };
         let why = match result {
             Ok(findings) if is_accepted => {
-                return [vec![Check::Stream.ok(format!("published to {server}"))], findings]
-                    .concat();
+                let published = vec![Check::Stream.ok(format!("published to {server}"))];
+                return [published, closed_addresses(server).await, findings].concat();
             }
             Ok(_) => "no response".to_owned(),
             Err(why) => why,
@@ -86,10 +87,9 @@ impl Test {
 
     /// Connects to `server` as a publisher would, and returns the address that responded.
     async fn target(&self, server: &str) -> anyhow::Result<Target> {
-        let (scheme, authority) = server.split_once("://").context("the push URL has no scheme")?;
-        let (host, port) = base::authority::split(authority).context("the push URL has no host")?;
+        let (host, port) = host_and_port(server).context("the push URL has no host")?;
         let outbound = Outbound::new(true, self.ca.clone());
-        let connected = outbound.connect(host, port.unwrap_or(1935), scheme == "rtmps");
+        let connected = outbound.connect(host, port, server.starts_with("rtmps:"));
         let rtmp =
             timeout(CONNECT_TIMEOUT, connected).await.context("no connection")??.server_addr()?;
         let token = self.push_url.split_once("?token=").map(|(_, key)| key.to_owned());
@@ -183,6 +183,25 @@ impl Test {
             sleep(POLL).await;
         }
     }
+}
+
+fn host_and_port(server: &str) -> Option<(&str, u16)> {
+    let (host, port) = base::authority::split(server.split_once("://")?.1)?;
+    Some((host, port.unwrap_or(1935)))
+}
+
+/// The test stream uses one address of `server`, but publishers get any. These are only warnings, because this machine
+/// may lack IPv6.
+async fn closed_addresses(server: &str) -> Vec<Finding> {
+    let Some((host, port)) = host_and_port(server) else { return Vec::new() };
+    let addresses = lookup_host((host, port)).await.into_iter().flatten();
+    let check = async |address: SocketAddr| {
+        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+        let message = format!("{address}, an address of {host}, accepts no RTMP connection");
+        let remedy = "open the port, or remove the address from DNS";
+        (!matches!(connected, Ok(Ok(_)))).then(|| Check::Stream.warning(message, remedy))
+    };
+    join_all(addresses.map(check)).await.into_iter().flatten().collect()
 }
 
 #[derive(Debug, thiserror::Error)]

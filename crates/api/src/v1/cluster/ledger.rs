@@ -215,8 +215,8 @@ pub(super) fn warnings(facts: &Facts, nodes: &[NodeStatus]) -> Vec<String> {
         Some(node) => (node.info.state == NodeState::Down).then_some("is down"),
     };
     let lost = lost.map(|state| format!(
-        "gifts, counters and history are unavailable: the ledger's node, {holder}, {state}. If it \
-         is permanently lost, run: tidewater cluster ledger restore"
+        "gifts, counters and history are unavailable: the ledger's node, {holder}, {state}; if it \
+         is permanently lost, run tidewater cluster ledger restore with a backup file or --from-store"
     ));
     let named = facts.setting(LEDGER_NODE).ok().flatten().map(|named| named.value);
     let stuck =

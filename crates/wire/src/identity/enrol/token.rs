@@ -75,6 +75,16 @@ impl Fingerprint {
             .map(Self::of)
             .ok_or(IdentityError::NoCertificate { name: path.display().to_string() })
     }
+
+    /// Of all certificates of a file, sorted.
+    ///
+    /// # Errors
+    /// [`IdentityError`] if the file cannot be read or holds none.
+    pub fn all_of_file(path: &Path) -> Result<Vec<Self>, IdentityError> {
+        let mut all: Vec<_> = PemSource::read(path)?.certificates()?.iter().map(Self::of).collect();
+        all.sort_by_key(|fingerprint| fingerprint.0);
+        Ok(all)
+    }
 }
 
 impl std::fmt::Display for Fingerprint {
