@@ -249,7 +249,10 @@ async fn exchange<T: DeserializeOwned>(
 ) -> anyhow::Result<T> {
     let exchange = async {
         let socket = TcpStream::connect(address).await.with_context(|| {
-            format!("cannot reach {address} (tcp); check that it is a node with cluster.ca_key")
+            format!(
+                "cannot reach {address} (tcp); check that it is a node with cluster.ca_key, or try \
+                 another one (join --via)"
+            )
         })?;
         let connector = TlsConnector::from(Arc::new(enrol::client_config(token.ca, protocol)?));
         // The name is of no account: the node is judged by the CA's fingerprint in the token.

@@ -41,6 +41,7 @@ async fn init_serves_http_and_destroys_nothing() -> Result<()> {
         "{second}"
     );
     n1.refuses("tidewater init --domain live.example.org", "is unchanged").await?;
+    n1.refuses(&format!("tidewater join {} --replace", n1.token("").await?), "is in use").await?;
     ensure!(files(&n1)? == before);
     fs::remove_file(n1.dir.join("node.toml"))?;
     n1.refuses("tidewater init", "the data of an earlier node").await?;

@@ -43,6 +43,9 @@ pub(crate) fn create(
     );
     ensure!(options.domain.is_none() || given.has(Role::Edge), "--domain requires the edge role");
     layout.prepare(&draft, options.replaces)?;
+    if options.replaces && !layout.has_service && layout.data(&draft)?.exists() {
+        drop(crate::assemble::lock(&layout.data(&draft)?)?);
+    }
     let advertise = given.cluster.advertise.as_ref().map(|address| address.to_socket_addrs());
     let advertise =
         advertise.transpose().context("cluster.advertise")?.and_then(|mut found| found.next());
