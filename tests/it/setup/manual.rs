@@ -182,10 +182,13 @@ async fn cluster_is_recovered_and_restored() -> Result<()> {
     n1.voters(1).await?;
     drop(n1.stream(&push, &hls).await?);
 
-    n1.kill().await?;
-    std::fs::remove_file(n1.dir.join("data/control.redb"))?;
-    n1.follow(&operations("The whole control plane is lost")?).await?;
-    drop(n1.stream(&push, &hls).await?);
+    // The second loss leaves only what a new machine has.
+    for loss in ["rm /etc/tidewater/data/control.redb", "rm -r /etc/tidewater/data/*"] {
+        n1.kill().await?;
+        n1.run(loss).await?;
+        n1.follow(&operations("The whole control plane is lost")?).await?;
+        drop(n1.stream(&push, &hls).await?);
+    }
 
     let token = n1.token("--roles control,origin,edge --node n2").await?;
     n2.run(&format!("tidewater join {token} --replace")).await?;
