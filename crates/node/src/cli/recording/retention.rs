@@ -49,7 +49,7 @@ impl Preview {
             Ok(ExpiringRecordings { recordings: 0, .. }) => return Ok(true),
             Ok(expiring) => eprintln!("{}", text(expiring)),
             Err(error) => {
-                eprintln!("warning: cannot determine what this retention deletes: {error:#}")
+                eprintln!("warning: cannot determine what this retention deletes: {error:#}");
             }
         }
         if !self.yes
