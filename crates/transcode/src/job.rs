@@ -2,6 +2,8 @@
 //!
 //! Reads the feed as a viewer does, so a transcoder cannot hold up the source. Dropping the job ends its process.
 
+use std::time::Duration;
+
 use media::codec::avc;
 use media::codec::nal::NalCodec;
 use media::feed::{self, Cursor, Feed, Read};
@@ -21,6 +23,9 @@ use crate::exchange::{TIMEOUT, accepted, read_output, write_input};
 use crate::input::Input;
 use crate::pending::Pending;
 use crate::{Error, Start};
+
+/// Time for the last frames of a track that has changed. The rendition's next segment waits meanwhile.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Frames that are sent before the output is read again.
 const READ_FRAMES: usize = 16;
@@ -47,6 +52,16 @@ pub struct Job {
     /// Decode time of the last picture of the output.
     returned_dts: Option<u64>,
     output: Reader,
+    change: Option<Change>,
+}
+
+/// The source has changed its video track.
+#[derive(Debug)]
+struct Change {
+    track: Option<Track>,
+    /// The first segment of that track.
+    start: Start,
+    flushed_by: Instant,
 }
 
 impl Job {
@@ -87,6 +102,7 @@ impl Job {
             pending: Pending::default(),
             returned_dts: None,
             output: Reader::new(),
+            change: None,
         })
     }
 
@@ -97,24 +113,47 @@ impl Job {
         Some(self.pending.next_dts().unwrap_or(returned + self.frame_ticks))
     }
 
+    /// The start of the next job, if this one has ended because the source changed to the track `next`.
+    #[must_use]
+    pub fn successor(&self, next: &Track) -> Option<Start> {
+        let change = self.change.as_ref()?;
+        (change.track.as_ref() == Some(next)).then_some(change.start)
+    }
+
     /// Feeds the transcoder until it has output; none when the source has ended or changed its track. Not cancel-safe.
     ///
     /// # Errors
     /// If the transcoder fails or falls behind.
     pub async fn next(&mut self) -> Result<Option<Transcoded>, Error> {
         let mut activity = self.feed.activity();
-        loop {
+        'output: loop {
             while let Some(tag) = self.output.next_tag()? {
                 if let Some(output) = self.read(&tag)? {
                     return Ok(Some(output));
+                }
+            }
+            if let Some(Change { flushed_by, .. }) = self.change {
+                match read_output(&mut self.receiver, &mut self.output, Some(flushed_by)).await {
+                    Ok(()) => continue,
+                    Err(_) => return Ok(None),
                 }
             }
             self.cursor = self.cursor.or_else(|| self.feed.cursor(feed::Start::NextKey));
             match self.cursor.as_mut().map(|cursor| self.feed.read(cursor, READ_FRAMES)) {
                 Some(Read::Frames(frames)) => {
                     for timed in frames.into_iter().filter(|t| t.frame.track == TrackId::Video) {
-                        if timed.config.track(TrackId::Video) != self.config.tracks.first() {
-                            return Ok(None);
+                        let track = timed.config.track(TrackId::Video);
+                        if track != self.config.tracks.first() {
+                            self.sender.finish();
+                            self.change = Some(Change {
+                                track: track.cloned(),
+                                start: Start {
+                                    cursor: Cursor::at(timed.msn, 0),
+                                    preroll_frames: 0,
+                                },
+                                flushed_by: Instant::now() + FLUSH_TIMEOUT,
+                            });
+                            continue 'output;
                         }
                         self.send(timed.frame).await?;
                     }

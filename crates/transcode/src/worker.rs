@@ -4,6 +4,7 @@
 //! resets the stream, upon which the process is killed.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,15 +127,21 @@ impl Worker {
         sender.write_message(&Reply::Accepted).await?;
         sender.carry_source();
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are piped");
-        let ended = async {
-            let exit = async { Ok(ffmpeg::ended(&mut child).await) };
-            let ((), exit) = tokio::try_join!(send_output(output, sender), exit)?;
-            Err(exit)
-        };
-        tokio::select! {
-            result = write_input(receiver, input) => result,
-            result = ended => result,
+        {
+            let mut ended = pin!(async {
+                let exit = async { Ok(ffmpeg::ended(&mut child).await) };
+                let ((), exit) = tokio::try_join!(send_output(output, sender), exit)?;
+                Err(exit)
+            });
+            tokio::select! {
+                result = write_input(receiver, input) => result?,
+                result = &mut ended => return result,
+            }
+            // At the end of its input, ffmpeg returns the frames that its decoder still holds.
+            let _ = timeout(TIMEOUT, ended).await;
         }
+        sender.finish();
+        Ok(())
     }
 }
 
@@ -180,7 +187,7 @@ async fn write_input(receiver: &mut Receiver, mut input: ChildStdin) -> Result<(
             biased;
             // A broken pipe is reported with the process's exit.
             written = timeout(TIMEOUT, input.write_all(&frame)) => drop(written.map_err(|_| Error::Behind)?),
-            _ = receiver.closed() => break,
+            _ = receiver.closed() => return Err(wire::Error::StreamClosed.into()),
         }
     }
     Ok(())

@@ -2,7 +2,8 @@
 //!
 //! In: the room's switch, viewers and video track; the transcoders that the leader names. Out: pictures for the room's
 //! renditions. A job that fails starts again, at another transcoder if there is one: after a pause, or, if it had
-//! worked, at once and at its next frame. So does the job of a rendition that an earlier home has left.
+//! worked, at once and at its next frame. So does the job of a rendition that an earlier home has left. After a change
+//! of the source's track, the next job begins with its first frame.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,7 +173,7 @@ impl Task<'_> {
     /// Runs one job after the other, whenever the rung suits the source. With `position`, the first continues the
     /// rendition, at that decode time at the earliest.
     async fn transcode(&self, status: &task_status::Status, mut position: Option<u64>) {
-        let (mut last, mut published) = (None, self.room.feed().published());
+        let (mut last, mut successor, mut published) = (None, None, self.room.feed().published());
         loop {
             let Some((job, source)) = self.job() else {
                 status.idle();
@@ -180,13 +181,18 @@ impl Task<'_> {
                 continue;
             };
             status.connecting();
-            let (start, began) = (self.start(&source, position.take()).await, Instant::now());
+            let start = match (successor.take(), position.take()) {
+                (None, position) => self.start(&source, position).await,
+                (start, _) => start,
+            };
+            let began = Instant::now();
             let result = match self.open(&job, &source, start, last.as_ref()).await {
                 Ok((node, mut running)) => {
                     let result =
                         self.receive(last.insert(node), &mut running, job.kbps, status).await;
                     let is_sound = result.is_ok() || began.elapsed() >= PROVEN;
                     position = running.position().filter(|_| is_sound);
+                    successor = self.job().and_then(|(_, next)| running.successor(&next));
                     result
                 }
                 Err(failure) => Err(failure),
@@ -198,7 +204,9 @@ impl Task<'_> {
                 warn!(reason = %failure, retry_s, "transcoding failed");
                 pause
             });
-            if position.is_none() || self.job().is_none_or(|(_, next)| next != source) {
+            let continues =
+                position.is_some() && self.job().is_some_and(|(_, next)| next == source);
+            if !continues && successor.is_none() {
                 position = None;
                 self.room.transcoded(&self.name, Transcoded::End).await;
                 transcoders::back_off(&self.transcoding.client, pause).await;

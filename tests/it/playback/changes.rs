@@ -65,6 +65,36 @@ async fn ffprobe_decodes_a_rotation_and_a_slate() -> Result<()> {
     node.kill().await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ffprobe_decodes_every_frame_of_a_rendition_through_rotations() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (scene, joined) = (data.path().join("scene.flv"), data.path().join("joined.flv"));
+    let mut bytes = Vec::new();
+    for (size, from_s, seconds) in [("480x270", 1, 6), ("360x640", 7, 3), ("640x360", 10, 3)] {
+        let options = format!(
+            "-v error -y -f lavfi -i testsrc=s={size}:r=25:d={seconds} -pix_fmt yuv420p -c:v libx264 -preset veryfast \
+             -g 25 -b:v 2000k -output_ts_offset {from_s}"
+        );
+        let arguments = Vec::from_iter(options.split(' ').chain(scene.to_str()));
+        tool::run("ffmpeg", &arguments, PATIENCE).await?;
+        // The header of an FLV file has 13 bytes.
+        let skipped = if bytes.is_empty() { 0 } else { 13 };
+        bytes.extend(&std::fs::read(&scene)?[skipped..]);
+    }
+    std::fs::write(&joined, bytes)?;
+    let settings =
+        "transcode.ladder=90p transcode.viewers=0 hls.window_time=60s room.publish_grace=0s";
+    let settings = Vec::from_iter(settings.split(' ').flat_map(|it| ["--set", it]));
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let push =
+        format!("-v error -re -i {} -c copy -f flv rtmp://{}/live/a", joined.display(), ready.rtmp);
+    tool::run("ffmpeg", &Vec::from_iter(push.split(' ')), PATIENCE).await?;
+    let decoded = sizes(ready.http[0], "/live/a/90p.m3u8").await?;
+    let count = |size| decoded.iter().filter(|it| it.starts_with(size)).count();
+    ensure!((count("90x160"), count("360x640")) == (75, 0), "{decoded:?}");
+    node.kill().await
+}
+
 /// x264 names itself in an SEI message of its first key frame, as a cue would be sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ffprobe_decodes_a_held_picture_whose_sei_is_not_repeated() -> Result<()> {
