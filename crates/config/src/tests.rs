@@ -249,8 +249,8 @@ fn s3_takes_either_keys_or_a_whole_web_identity() {
     Config::load(&sources(&[file, role, sts])).unwrap();
     for (pairs, expected) in [
         (&[id][..], "requires record.s3.secret_key"),
-        (&[file, role], "requires record.s3.sts_endpoint"),
-        (&[role, sts], "requires record.s3.web_identity_token_file"),
+        (&[file, role], "needs record.s3.sts_endpoint"),
+        (&[role, sts], "needs record.s3.web_identity_token_file"),
         (&[file, role, sts, id], "record.s3.access_key cannot be combined"),
         (&[id, secret, ("record.s3.session_token", "a b")], "session_token must be ASCII"),
     ] {
@@ -329,7 +329,7 @@ fn conflicting_settings_are_rejected() {
         (&[("admin.listen", "")], "admin.listen is empty"),
         (&[("api.listen", "127.0.0.1:9000")], "TIDEWATER_ADMIN__TOKEN"),
         (&[("api.listen", "0.0.0.0:9000"), ("admin.token", "t")], "api.tls.cert"),
-        (&[("http.tls.key", "k")], "needs http.tls.cert"),
+        (&[("http.tls.key", "k")], "requires http.tls.cert"),
         (&[("rtmp.tls.cert", "c")], "requires rtmp.tls.key"),
         (&[("rtmp.tls.listen", "0.0.0.0:443")], "requires rtmp.tls.cert"),
         (&[("events.store", "mysql://x")], "events.store must be sqlite"),
