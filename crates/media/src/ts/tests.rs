@@ -54,7 +54,7 @@ fn ffprobe_decodes_every_frame() {
 fn ffprobe_reads_timestamps_across_their_wrap() {
     let (config, mut frames) = only(TrackId::Video);
     frames.iter_mut().for_each(|frame| frame.dts += (5 << 33) - DELAY - 30_000);
-    let report = clip::probe(&segments(&config, &frames), "packet=pts,dts");
+    let report = clip::probe(&segment(&config, Msn(7), &frames).unwrap(), "packet=pts,dts");
     let read = report.lines().filter_map(|line| line.split_once("ts=")?.1.parse::<i64>().ok());
     let read = Vec::from_iter(read.map(|ticks| ticks.rem_euclid(1 << 33) as u64));
     let sent = frames.iter().flat_map(|it| [it.dts.wrapping_add_signed(it.cts.into()), it.dts]);
