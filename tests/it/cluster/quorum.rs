@@ -122,7 +122,7 @@ async fn removed_node_is_told_how_to_return() -> Result<()> {
     eventually("o3 is shown as empty", async || {
         let (_, table, _) = o1.command(&["cluster", "status"]).await.ok()?;
         let row = table.lines().find(|line| line.starts_with("o3"))?;
-        (row.contains("empty") && table.contains("3, 2 up; 0 more can fail")).then_some(())
+        (row.contains("empty") && table.contains("3, 2 up; 0 more may be lost")).then_some(())
     })
     .await?;
     for node in [first, second, third] {

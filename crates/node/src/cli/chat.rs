@@ -175,7 +175,7 @@ fn show_history(page: &Value, ask: &Ask) {
     });
     print!("{}", table(["ID", "USER", "MESSAGE"], &rows.collect::<Vec<_>>()));
     if let Some(next) = page["next"].as_str() {
-        println!("older messages: --before {next}");
+        println!("older ones: --before {next}");
     }
 }
 

@@ -224,7 +224,7 @@ fn totals(client: &Client, query: &str, json: bool) -> anyhow::Result<()> {
     println!("duplicates: {}", sums.duplicates);
     let BroadcastTotals { broadcasts, peak_viewers, watched_minutes, .. } = watched;
     println!(
-        "broadcasts: {broadcasts}, {watched_minutes} minutes watched, {peak_viewers} peak viewers"
+        "broadcasts: {broadcasts}, {watched_minutes} minutes watched, {peak_viewers} at a time"
     );
     Ok(())
 }

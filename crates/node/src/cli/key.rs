@@ -96,7 +96,7 @@ fn show(key: &view::CreatedKey, ask: &Ask) -> anyhow::Result<()> {
     }
     let (server, stream_key) = key.push_url.rsplit_once('/').unwrap_or((&key.push_url, ""));
     println!("id              {}", key.id);
-    println!("key             {}   (shown only once)", key.key);
+    println!("key             {}   (shown this once)", key.key);
     println!("push to         {}", key.push_url);
     println!("OBS server      {server}");
     println!("OBS stream key  {stream_key}");
@@ -147,7 +147,7 @@ fn opens(key: &view::Key) -> String {
     let mut words = Vec::new();
     match (terms.from_unix_s, terms.until_unix_s) {
         (Some(from), _) if now_s < from => words.push(format!("in {} s", from - now_s)),
-        (_, Some(until)) if now_s >= until => words.push("expired".to_owned()),
+        (_, Some(until)) if now_s >= until => words.push("no longer".to_owned()),
         (_, Some(until)) => words.push(format!("for {} s", until - now_s)),
         _ => {}
     }

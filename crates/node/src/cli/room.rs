@@ -260,7 +260,7 @@ fn forbidden(ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     let left = |until: u64| format!("{} s", until.saturating_sub(now_s));
     let rows: Vec<_> = all
         .into_iter()
-        .map(|one| [one.room, one.until_unix_s.map_or("indefinitely".to_owned(), left), one.reason])
+        .map(|one| [one.room, one.until_unix_s.map_or("for good".to_owned(), left), one.reason])
         .collect();
     print!("{}", table(["ROOM", "FOR", "REASON"], &rows));
     Ok(())

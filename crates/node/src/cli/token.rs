@@ -143,7 +143,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
                 false => {
                     println!("{}", made.token);
                     // Beside the token, which scripts read.
-                    eprintln!("token id (to revoke it): {}", made.id);
+                    eprintln!("its id, to revoke it by: {}", made.id);
                 }
             }
             Ok(())

@@ -189,7 +189,7 @@ fn voters(cluster: &Cluster) -> String {
             row.is_some_and(|node| node.state != "down") && !has_lost_store(member)
         };
         let up = voters.iter().filter(is_up).count();
-        return format!("{all}, {up} up; {} more can fail", up.saturating_sub(majority));
+        return format!("{all}, {up} up; {} more may be lost", up.saturating_sub(majority));
     }
     let answers = voters.iter().filter(|voter| voter.store.as_deref() == Some("member")).count();
     match cluster.source.as_deref() {
@@ -246,15 +246,15 @@ mod tests {
 
     #[test]
     fn tolerated_voter_failures_are_counted() {
-        assert_eq!(voters(&cluster(3, None)), "3, 3 up; 1 more can fail");
-        assert_eq!(voters(&cluster(2, Some("leader"))), "3, 2 up; 0 more can fail");
+        assert_eq!(voters(&cluster(3, None)), "3, 3 up; 1 more may be lost");
+        assert_eq!(voters(&cluster(2, Some("leader"))), "3, 2 up; 0 more may be lost");
         let alone = voters(&cluster(1, Some("member")));
         assert!(alone.starts_with("3, but no majority responds: 1 up, 1 more required"), "{alone}");
         let electing = voters(&cluster(2, Some("member")));
         assert!(electing.starts_with("3, 2 respond, but there is no leader yet"), "{electing}");
         let mut wiped = cluster(3, Some("leader"));
         wiped.members[2] = member("o3", Some("empty"));
-        assert_eq!(voters(&wiped), "3, 2 up; 0 more can fail");
+        assert_eq!(voters(&wiped), "3, 2 up; 0 more may be lost");
     }
 
     #[test]
