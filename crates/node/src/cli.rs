@@ -187,8 +187,8 @@ pub fn main() -> ExitCode {
 fn report(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
-        // Many messages already end with their cause.
-        if !text.ends_with(&cause) {
+        // Many messages already contain their cause.
+        if !text.contains(&cause) {
             text = format!("{text}: {cause}");
         }
     }
