@@ -124,7 +124,7 @@ async fn conversion_outlives_transcoder_and_home() -> Result<()> {
 
     let pid = super::transcoding::ffmpeg_of(&first).context("a process")?;
     tool::run("kill", &["-STOP", &pid], Duration::from_secs(5)).await?;
-    ingest.log().says(&["audio conversion failed", "hangs"]).await?;
+    ingest.log().says(&["audio conversion failed", "stalled"]).await?;
     first.kill().await?;
     hears(e1.at(8080), "live/c", false).await?;
     let warnings = http::json_when(o3.at(8081), "/api/v1/rooms/live/c", |room| {

@@ -83,8 +83,8 @@ async fn hdr_from_ffmpeg_is_declared() -> Result<()> {
         ("sdr", "bt709", None),
     ] {
         let options = format!(
-            "-v error -f lavfi -i testsrc=s=128x96:r=10:d=5,format=yuv420p,\
-             setparams=color_primaries=bt2020:colorspace=bt2020nc:color_trc={transfer} \
+            "-v error -f lavfi -i testsrc=s=128x96:r=10:d=5 -pix_fmt yuv420p \
+             -color_primaries bt2020 -colorspace bt2020nc -color_trc {transfer} \
              -c:v libx264 -g 10 -f flv rtmp://{}/live/{name}",
             ready.rtmp
         );

@@ -147,7 +147,7 @@ async fn hanging_ffmpeg_is_replaced() -> Result<()> {
     let pid = ffmpeg_of(&node).context("a process")?;
     let replaced = async {
         tool::run("kill", &["-STOP", &pid], PATIENCE).await?;
-        node.log().says(&["transcoding failed", "hangs"]).await?;
+        node.log().says(&["transcoding failed", "stalled"]).await?;
         has_ended(&pid).await?;
         follows_source(ready.http[0], 320, 180).await
     };
