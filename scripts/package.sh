@@ -43,6 +43,7 @@ stage() {
   install -D -m 644 -t "$prefix/share/tidewater/grafana" deploy/grafana/*.json
 
   install -D -m 644 -t "$doc" docs/*.md CHANGELOG.md deploy/NOTICE
+  install -D -m 644 -t "$doc/images" docs/images/*.png
   install -m 644 deploy/README.md "$doc/deploy.md"
   # All pages are in one folder here.
   sed -i -E 's#\]\((\.\./)?deploy/README\.md#](deploy.md#g; s#\]\((\.\./)?docs/#](#g' "$doc"/*.md
