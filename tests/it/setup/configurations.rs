@@ -17,7 +17,7 @@ async fn check_config_warns_of_what_cannot_work() -> Result<()> {
     let file = e1.config.display().to_string();
     for (setting, warning) in [
         ("log.filter=info", ""),
-        ("auth.allow_guests=false", "warning: viewers get 401"),
+        ("auth.allow_guests=false", "warning: viewers receive 401"),
         ("cluster.control=o1@[::1]:7400", "cannot reach o1 at [::1]:7400; set it to [::]:7400"),
     ] {
         let (code, _, error) =
