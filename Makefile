@@ -17,6 +17,8 @@ ROWS ?=
 BACKBONE_ARGS ?=
 LOAD_ARGS ?= --flv 200 --llhls 100 --publishers 1 --secs 30
 QUICK_SEEDS ?= 20
+# Most tests wait on timers, so four run at a time even on two cores.
+TEST_THREADS ?= $(shell nproc | awk '{ print ($$1 < 4 ? 4 : $$1) }')
 
 # A test fails, instead of skipping, when a program that it needs is missing.
 export TIDEWATER_STRICT := 1
@@ -105,7 +107,7 @@ quick: ## unit, property and loopback tests; needs no setup, no root and no exte
 
 .PHONY: test
 test: setup check ## every check and every test; first installs what setup-list prints
-	$(CARGO) nextest run --locked --workspace --profile ci
+	$(CARGO) nextest run --locked --workspace --profile ci --test-threads $(TEST_THREADS)
 	$(CARGO) test --locked --workspace --doc
 	@$(MAKE) package-dev
 	@$(MAKE) autobahn
