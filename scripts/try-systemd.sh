@@ -17,7 +17,7 @@ documented() {
   local line
   while read -r line; do
     if [[ $line == "$2"* ]]; then echo "$line" && return; fi
-  done < <(sed -nE ':join; /\\$/{N; s/ *\\\n */ /; bjoin}; s/ +# .*//; s/^ {4,}(sudo )?//p' "$1")
+  done < <(sed -nE ':join; /(\\|&&)$/{N; s/ *\\?\n */ /; bjoin}; s/ +# .*//; s/^ {4,}(sudo )?//p' "$1")
   fail "$1 has no command \"$2\""
 }
 
@@ -124,7 +124,7 @@ cluster() {
   heading "Rotating a secret"
   # The $ are the guide's.
   # shellcheck disable=SC2016
-  for step in 'echo "$NEW" > /etc/tidewater/node/auth.backup' 'echo "$NEW" > /etc/tidewater/node/auth.token'; do
+  for step in 'echo "${NEW:?}" > /etc/tidewater/node/auth.backup' 'echo "${NEW:?}" > /etc/tidewater/node/auth.token'; do
     for n in 1 2 3; do on $n "NEW=$secret; $(documented $page OLD=); $(documented $page "$step")"; done
   done
   eventually 30 inside 1 "tidewater doctor --no-stream"
