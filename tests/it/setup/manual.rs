@@ -131,9 +131,9 @@ async fn secrets_rotate_without_a_restart() -> Result<()> {
     run(&e2, &steps[1]).await?;
     e2.log().says(&["configuration key applied", "auth.token_secret"]).await?;
     is_accepted(&old, true).await?;
-    for machine in [&n1, &e2] {
-        run(machine, &steps[2]).await?;
-    }
+    run(&n1, &steps[2]).await?;
+    n1.has_error("settings -: auth.backup_token_secret differs").await?;
+    run(&e2, &steps[2]).await?;
     is_accepted(&old, false).await?;
     is_accepted(&new, true).await?;
 
