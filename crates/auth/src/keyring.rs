@@ -164,7 +164,7 @@ impl Keyring {
     /// # Errors
     /// [`AuthError`] says what is not.
     pub fn verify(&self, token: &str, now_s: u64) -> Result<Claims, AuthError> {
-        if let Some(claims) = self.verified.get(token) {
+        if let Some(claims) = self.verified.get(token, now_s) {
             claims.in_time(now_s)?;
             return Ok(Claims::clone(&claims));
         }
@@ -173,7 +173,7 @@ impl Keyring {
         }
         let round = self.verified.round();
         let claims = self.verify_anew(token, now_s)?;
-        self.verified.keep(token, &claims, round);
+        self.verified.keep(token, claims.clone().into(), round, now_s);
         Ok(claims)
     }
 

@@ -3,7 +3,7 @@
 //!
 //! In: tokens as they were sent. Out: their claims. Time, room and revocation are judged anew for each request;
 //! only the result of the signature is kept, and only of good ones: without a key the table cannot be filled.
-//! Bounded by two generations: when the younger is full it becomes the older, and what was in that and was not
+//! Bounded by two generations: when the younger is full and old enough, it becomes the older, and what was in that and was not
 //! asked for since is forgotten.
 
 use std::collections::HashMap;
@@ -13,10 +13,12 @@ use parking_lot::RwLock;
 
 use crate::Claims;
 
-/// Tokens in one generation; there are two.
-const GENERATION: usize = 16_384;
-/// The longest token that is kept: with those of our own and of most issuers the table stays under 32 MiB.
-const MAX_KEPT_BYTES: usize = 1024;
+/// Size from which a generation is full.
+const GENERATION_BYTES: usize = 8 << 20;
+/// Least age at which a full generation ends. Every player sends its token sooner, so the table grows with the audience.
+const GENERATION_S: u64 = 30;
+/// Size at which a generation ends at any age: over 100,000 tokens of 300 bytes.
+const MAX_GENERATION_BYTES: usize = 128 << 20;
 
 /// Tokens and what they say.
 #[derive(Debug, Default)]
@@ -28,6 +30,8 @@ pub(super) struct Verified {
 struct Tables {
     young: HashMap<Box<str>, Arc<Claims>>,
     old: HashMap<Box<str>, Arc<Claims>>,
+    young_bytes: usize,
+    young_since_s: u64,
     /// Counts how often all was forgotten.
     round: u64,
 }
@@ -42,7 +46,7 @@ impl std::fmt::Debug for Tables {
 
 impl Verified {
     /// Claims of a token, if it is known.
-    pub(super) fn get(&self, token: &str) -> Option<Arc<Claims>> {
+    pub(super) fn get(&self, token: &str, now_s: u64) -> Option<Arc<Claims>> {
         let tables = self.tables.read();
         if let Some(claims) = tables.young.get(token) {
             return Some(Arc::clone(claims));
@@ -50,7 +54,7 @@ impl Verified {
         let claims = Arc::clone(tables.old.get(token)?);
         let round = tables.round;
         drop(tables);
-        self.insert(token, Arc::clone(&claims), round);
+        self.keep(token, Arc::clone(&claims), round, now_s);
         Some(claims)
     }
 
@@ -59,28 +63,30 @@ impl Verified {
         self.tables.read().round
     }
 
-    /// Keeps what a token says, which was found out in `round`.
-    pub(super) fn keep(&self, token: &str, claims: &Claims, round: u64) {
-        if token.len() <= MAX_KEPT_BYTES {
-            self.insert(token, Arc::new(claims.clone()), round);
-        }
-    }
-
     /// Forgets all: the keys have changed.
     pub(super) fn clear(&self) {
         let mut tables = self.tables.write();
         *tables = Tables { round: tables.round.wrapping_add(1), ..Tables::default() };
     }
 
-    fn insert(&self, token: &str, claims: Arc<Claims>, round: u64) {
+    /// Keeps the claims of a token that was verified in `round`.
+    pub(super) fn keep(&self, token: &str, claims: Arc<Claims>, round: u64, now_s: u64) {
         let mut tables = self.tables.write();
         if tables.round != round {
             return;
         }
-        if tables.young.len() >= GENERATION {
-            tables.old = std::mem::take(&mut tables.young);
+        let is_old = now_s.abs_diff(tables.young_since_s) >= GENERATION_S;
+        let mut forgotten = HashMap::new();
+        if tables.young_bytes >= if is_old { GENERATION_BYTES } else { MAX_GENERATION_BYTES } {
+            let young = std::mem::take(&mut tables.young);
+            forgotten = std::mem::replace(&mut tables.old, young);
+            (tables.young_bytes, tables.young_since_s) = (0, now_s);
         }
+        // The strings of the claims are shorter than the token.
+        tables.young_bytes += 2 * token.len() + size_of::<Claims>();
         tables.young.insert(token.into(), claims);
+        // Freeing a generation takes milliseconds, so the lock is released first.
+        drop((tables, forgotten));
     }
 }
 
@@ -89,29 +95,45 @@ mod tests {
     use base::RoomId;
 
     use super::*;
-    use crate::Capability;
+    use crate::{Capability, MAX_TOKEN_BYTES};
+
+    fn claims() -> Arc<Claims> {
+        Arc::new(Claims::of_signed_url(&RoomId::parse("live/c").unwrap(), Capability::Watch, 7))
+    }
 
     #[test]
-    fn verified_table_keeps_recent_tokens() {
-        let verified = Verified::default();
-        let room = RoomId::parse("live/c").unwrap();
-        let claims = |at: u64| Claims::of_signed_url(&room, Capability::Watch, at);
-        verified.keep("mine", &claims(7), verified.round());
-        for at in 0..5 * GENERATION as u64 {
-            verified.keep(&at.to_string(), &claims(at), 0);
-            if at % 1000 == 0 {
-                assert_eq!(verified.get("mine").map(|claims| claims.expires_s), Some(7), "{at}");
+    fn tokens_of_a_large_audience_stay_verified() {
+        for (viewers, length) in [(50_000, 300), (2_000, MAX_TOKEN_BYTES)] {
+            let verified = Verified::default();
+            let tokens: Vec<_> = (0..viewers).map(|n| format!("{n:0length$}")).collect();
+            tokens.iter().for_each(|token| verified.keep(token, claims(), 0, 1_000));
+            for now_s in [1_020, 1_040, 1_060] {
+                assert!(tokens.iter().all(|token| verified.get(token, now_s).is_some()));
             }
         }
-        let tables = verified.tables.read();
-        assert!(tables.young.len() + tables.old.len() <= 2 * GENERATION);
-        drop(tables);
-        assert!(verified.get("0").is_none(), "long not asked for");
+    }
+
+    #[test]
+    fn unused_tokens_are_forgotten() {
+        for (step_s, limit) in [(1, GENERATION_BYTES), (0, MAX_GENERATION_BYTES)] {
+            let (verified, padding) = (Verified::default(), "x".repeat(MAX_TOKEN_BYTES));
+            verified.keep("unused", claims(), 0, 0);
+            verified.keep("used", claims(), 0, 0);
+            for n in 0..(limit / MAX_TOKEN_BYTES) as u64 {
+                verified.keep(&format!("{n}{padding}"), claims(), 0, n * step_s);
+                assert!(verified.get("used", n * step_s).is_some());
+            }
+            assert!(verified.get("unused", 0).is_none());
+        }
+    }
+
+    #[test]
+    fn change_of_keys_forgets_all() {
+        let verified = Verified::default();
+        verified.keep("mine", claims(), 0, 0);
         verified.clear();
-        assert!(verified.get("mine").is_none());
-        verified.keep("mine", &claims(7), 0);
-        assert!(verified.get("mine").is_none(), "found good by keys that are gone");
-        verified.keep(&"x".repeat(MAX_KEPT_BYTES + 1), &claims(1), 1);
-        assert!(verified.tables.read().young.is_empty());
+        assert!(verified.get("mine", 0).is_none());
+        verified.keep("mine", claims(), 0, 0);
+        assert!(verified.get("mine", 0).is_none(), "verified by keys that are gone");
     }
 }
