@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 pub use init::init;
 pub use part::{empty_part, part};
-pub(crate) use part::{part_overhead, sample_overhead};
+pub(crate) use part::{part_overhead, sample_overhead, share_payloads};
 
 use crate::manifest::Config;
 use crate::track::TrackId;

@@ -12,7 +12,7 @@ use crate::track::{TrackId, Tracks};
 use crate::ts;
 
 /// A part whose bytes are all here. Shared by all readers of an edge.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Part {
     /// The epoch its name carries.
     pub epoch: Epoch,
@@ -28,6 +28,8 @@ pub struct Part {
     audio: OnceLock<Result<Bytes, Error>>,
     /// The segment that ends with this part, as MPEG-TS.
     ts: OnceLock<Result<Bytes, Error>>,
+    /// Whether the payloads of `frames` lie in `fmp4`.
+    is_compact: bool,
 }
 
 impl Part {
@@ -39,7 +41,15 @@ impl Part {
         frames: Vec<Frame>,
     ) -> Self {
         let (fmp4, audio, ts) = Default::default();
-        Self { epoch, meta, start, config, frames, fmp4, audio, ts }
+        Self { epoch, meta, start, config, frames, fmp4, audio, ts, is_compact: false }
+    }
+
+    /// An equal part that holds its media once, if this one holds it both as frames and rendered.
+    pub(super) fn compacted(&self) -> Option<Self> {
+        let rendered = self.fmp4.get().filter(|_| !self.is_compact)?.as_ref().ok()?;
+        let mut part = Self { is_compact: true, ..self.clone() };
+        fmp4::share_payloads(&self.config, rendered, &mut part.frames);
+        Some(part)
     }
 
     /// The MPEG-TS form of the segment that consists of `parts`; rendered at most once.

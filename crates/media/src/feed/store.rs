@@ -84,6 +84,19 @@ impl Stored {
         self.parts.len() > made
     }
 
+    /// Frees the frames' own buffers where a rendered part has the same bytes.
+    fn compact(&mut self) {
+        self.frames.shrink_to_fit();
+        for part in &mut self.parts {
+            let Some(compact) = part.compacted() else { continue };
+            let end = compact.meta.frames_end as usize;
+            if let Some(frames) = self.frames.get_mut(end - compact.frames.len()..end) {
+                frames.clone_from_slice(&compact.frames);
+            }
+            *part = Arc::new(compact);
+        }
+    }
+
     /// Whether every part of the closed segment is here.
     fn has_all_parts(&self) -> bool {
         self.close.is_some() && self.parts.last().map(|p| p.meta.frames_end) == self.total()
@@ -130,6 +143,7 @@ impl Store {
     }
 
     pub(super) fn open(&mut self, open: SegmentOpen, config: Arc<Config>) {
+        self.segments.iter_mut().for_each(Stored::compact);
         self.segments.push_back(Stored {
             open,
             config,

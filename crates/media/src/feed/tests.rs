@@ -109,6 +109,23 @@ fn copy(from: &Feed, to: &Feed) {
 }
 
 #[test]
+fn rendered_media_is_held_once() {
+    let feed = feed();
+    say_segment(&feed, 10);
+    let find = || match feed.part(Epoch(7), PartNumber(2)) {
+        Lookup::Ready(part) => part,
+        other => panic!("{other:?}"),
+    };
+    let (before, rendered) =
+        (feed.segment_frames(Msn(10), 0).unwrap().frames, find().fmp4().unwrap());
+    say_segment(&feed, 11);
+    assert_eq!(feed.segment_frames(Msn(10), 0).unwrap().frames, before);
+    assert_eq!(find().fmp4().unwrap().as_ptr(), rendered.as_ptr());
+    let released: Vec<_> = before.iter().map(|frame| frame.payload.is_unique()).collect();
+    assert_eq!(released, [false, false, true, true]);
+}
+
+#[test]
 fn part_is_published_with_entry_plus_bytes() {
     let feed = feed();
     feed.apply(vec![open(10, 1, 0)]).unwrap();

@@ -57,6 +57,18 @@ pub fn part(
     Ok(out.freeze())
 }
 
+/// Replaces the payloads of `frames` with the same bytes in `rendered`, which is their [`part`].
+pub(crate) fn share_payloads(config: &Config, rendered: &Bytes, frames: &mut [Frame]) {
+    let mut end = rendered.len();
+    for track in config.tracks.iter().rev() {
+        for frame in frames.iter_mut().rev().filter(|frame| frame.track == track.id) {
+            let start = end - frame.payload.len();
+            frame.payload = rendered.slice(start..end);
+            end = start;
+        }
+    }
+}
+
 /// Renders a part without samples: that of a rendition whose one track has none in the time of the part.
 ///
 /// # Errors

@@ -30,6 +30,18 @@ fn boxes(mut bytes: &[u8]) -> Vec<Any> {
 }
 
 #[test]
+fn interleaved_frames_are_found_in_their_part() {
+    let (config, frames) = clip::clip();
+    for cut in cut(&config, &frames) {
+        let rendered = part(&config, PartNumber(1), cut.start, cut.end, &cut.frames).unwrap();
+        let mut shared = cut.frames.clone();
+        share_payloads(&config, &rendered, &mut shared);
+        assert_eq!(shared, cut.frames);
+        assert!(shared.iter().all(|it| rendered.as_ptr_range().contains(&it.payload.as_ptr())));
+    }
+}
+
+#[test]
 fn decoders_play_without_warnings() {
     let entries = "stream=codec_name,profile,width,height,sample_rate,channels,time_base,\
                    nb_read_frames,start_pts";
