@@ -32,6 +32,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use transport::signal::Signal;
 use transport::socket::Socket;
 use transport::workers::WorkerPool;
 
@@ -338,11 +339,12 @@ impl MuxState {
 
 impl FlvMuxTask {
     async fn run(self) {
+        let signal = |token: &CancellationToken| Signal::new(token.clone().cancelled_owned());
         let why = tokio::select! {
             biased;
-            () = self.context.drain.cancelled() => Close::Shutdown,
-            () = self.retired.cancelled() => Close::Changed,
-            () = self.broadcast.dismissed.cancelled() => Close::Shutdown,
+            () = signal(&self.context.drain) => Close::Shutdown,
+            () = signal(&self.retired) => Close::Changed,
+            () = signal(&self.broadcast.dismissed) => Close::Shutdown,
             why = self.make() => why,
         };
         tracing::debug!(reason = why.label(), "FLV broadcast ended");
@@ -364,6 +366,8 @@ impl FlvMuxTask {
         let mut activity = self.feed.activity();
         let mut state = self.initial_state();
         let mut empty_since = None;
+        // Postponing a timer is much cheaper than registering one.
+        let mut timer = std::pin::pin!(tokio::time::sleep(IDLE_CHECK));
         loop {
             activity.mark_unchanged();
             if let Some(why) = self.take(&mut state) {
@@ -379,14 +383,14 @@ impl FlvMuxTask {
             }
             let stall = state.stalled_since.map(|since| since + STALL_PATIENCE);
             let wake = [state.flush_at, stall].into_iter().flatten().min();
-            let wake = wake.unwrap_or(now + IDLE_CHECK).min(now + IDLE_CHECK);
+            timer.as_mut().reset(wake.unwrap_or(now + IDLE_CHECK).min(now + IDLE_CHECK));
             tokio::select! {
                 changed = activity.changed() => {
                     if changed.is_err() {
                         return Close::Failed;
                     }
                 }
-                () = tokio::time::sleep_until(wake) => {}
+                () = &mut timer => {}
             }
         }
     }

@@ -1,6 +1,6 @@
-//! HTTP-FLV as the body of a hyper response, for HTTP/2 viewers, whose connection cannot be taken from hyper.
+//! HTTP-FLV as the body of a response, for HTTP/2 viewers, whose connection carries other streams too.
 //!
-//! hyper asks for bytes only while the viewer's window is open, so a viewer that reads nothing is not noticed here:
+//! Bytes are taken only while the viewer's window is open, so a viewer that reads nothing is not noticed here:
 //! a [`watchdog`] for each such viewer ends its connection.
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const NOTHING_OWED: u64 = u64::MAX;
 struct Served {
     viewing_guard: ViewerGuard,
     outlet: Outlet,
-    /// Change count of the broadcast when hyper last took something; [`NOTHING_OWED`] while it waits.
+    /// Change count of the broadcast when the connection last took something; [`NOTHING_OWED`] while it waits.
     owed_since: Arc<AtomicU64>,
     end: Option<Close>,
     _watchdog: AbortOnDropHandle<()>,

@@ -165,7 +165,9 @@ impl FrameBuffer {
         let (header, header_len) = frame::header(Opcode::Binary, len);
         let start = MAX_HEADER_BYTES - header_len;
         buffer[start..MAX_HEADER_BYTES].copy_from_slice(&header[..header_len]);
-        let buffer = buffer.freeze();
+        // The buffer has grown by doubling, and a chunk is kept for seconds.
+        let is_tight = buffer.capacity() - buffer.len() <= buffer.len() / 4;
+        let buffer = if is_tight { buffer.freeze() } else { Bytes::copy_from_slice(&buffer) };
         Framed {
             len,
             plain: buffer.slice(MAX_HEADER_BYTES..),

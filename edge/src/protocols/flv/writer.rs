@@ -12,6 +12,7 @@ use std::time::Duration;
 use base::Protocol;
 use socket2::SockRef;
 use tokio::time::Instant;
+use transport::signal::Signal;
 use transport::socket::{ConnectionGuard, Transport};
 use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
 
@@ -244,10 +245,13 @@ impl Writer {
     async fn run(mut self) {
         let mut changes = self.broadcast.changes();
         let mut any_blocked = false;
+        // Both outlive the loop's turns: registering them for every chunk costs a small room more than its viewers.
+        let mut abort = Signal::new(self.context.abort.clone().cancelled_owned());
+        let mut sweep = std::pin::pin!(tokio::time::sleep(SWEEP));
         loop {
             let walk = tokio::select! {
                 biased;
-                () = self.context.abort.cancelled() => return self.leave(Close::Shutdown),
+                () = &mut abort => return self.leave(Close::Shutdown),
                 changed = changes.changed() => {
                     debug_assert!(changed.is_ok(), "the broadcast is held here");
                     Walk::All
@@ -261,12 +265,13 @@ impl Writer {
                     None => return self.leave(Close::Shutdown),
                 },
                 () = tokio::time::sleep(RETRY), if any_blocked => Walk::Blocked,
-                () = tokio::time::sleep(SWEEP) => Walk::All,
+                () = &mut sweep => Walk::All,
             };
             while let Ok(viewer) = self.joined.messages.try_recv() {
                 self.viewers.push(viewer);
             }
             any_blocked = self.walk(walk).await;
+            sweep.as_mut().reset(Instant::now() + SWEEP);
             if self.viewers.is_empty() && self.broadcast.ring().ended().is_some() {
                 self.joined.messages.close();
                 // Viewers that joined in the meantime are served what is there, and then end.
