@@ -1,6 +1,9 @@
 //! gzip (RFC 1952) that says nothing of when and where, so that equal input gives equal bytes on
 //! every edge.
 
+mod deflate;
+pub(crate) mod template;
+
 use std::io::Write;
 
 use bytes::Bytes;
@@ -40,8 +43,12 @@ mod tests {
         let packed = gzip(&text);
         assert_eq!(packed[..10], [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255]);
         assert_eq!(packed, gzip(&text));
-        let mut unpacked = Vec::new();
-        flate2::read::GzDecoder::new(&packed[..]).read_to_end(&mut unpacked).unwrap();
-        assert_eq!(unpacked, text);
+        assert_eq!(gunzip(&packed), text);
+    }
+
+    pub(super) fn gunzip(file: &[u8]) -> Vec<u8> {
+        let mut text = Vec::new();
+        flate2::read::GzDecoder::new(file).read_to_end(&mut text).unwrap();
+        text
     }
 }

@@ -168,7 +168,6 @@ impl Edge {
             app: Arc::new(Server { app, flv, recorded }),
             ending: ending.clone(),
             tasks: tasks.clone(),
-            protocols: Arc::default(),
         };
         let listener = tasks.spawn(listener.run(tcp));
         let departing = drain::depart(Arc::clone(&rooms), drain.sender.subscribe());

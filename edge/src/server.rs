@@ -6,26 +6,30 @@
 //!
 //! GET, HEAD and OPTIONS only, except for chat and player reports: the bodies of other requests are not read.
 
+mod blocked;
 mod connection;
 pub(crate) mod direct;
 pub(crate) mod ending;
+mod fast_path;
+mod http2;
 pub(crate) mod listener;
 mod stream;
 
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use base::Protocol;
+use futures_util::FutureExt as _;
 use http::header::CONNECTION;
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
-use http_body::Body as _;
-use hyper::body::Incoming;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, request};
 use media::manifest::{Epoch, Msn, PartNumber};
 use media::playlist::TS_NAME;
 use wire::{FeedId, Rendition, RoomId};
 
 use crate::http::connection::Conn;
 use crate::http::reply::{self, Reply};
+use crate::http::request_body::RequestBody;
 use crate::http::{
     App, Caller, analytics, chat_events, chat_socket, pages, refusal, route, stream_health,
 };
@@ -51,14 +55,20 @@ impl std::ops::Deref for Server {
     }
 }
 
-/// A request, read by hyper or by the direct path.
+/// A request of any HTTP version.
 struct RequestHead<'a> {
     method: &'a Method,
     path: &'a str,
     query: Option<&'a str>,
     headers: &'a HeaderMap,
-    has_body: bool,
-    body: Option<Incoming>,
+    body: RequestBody,
+}
+
+impl<'a> RequestHead<'a> {
+    fn new(head: &'a request::Parts, body: RequestBody) -> Self {
+        let request::Parts { method, uri, headers, .. } = head;
+        Self { method, path: uri.path(), query: uri.query(), headers, body }
+    }
 }
 
 /// The resource of a path.
@@ -239,21 +249,21 @@ fn numbered_file(stem: &str) -> Option<Asset> {
     }
 }
 
-/// Answers a request that hyper has read.
-pub(crate) async fn answer(app: &Server, conn: &Arc<Conn>, request: Request<Incoming>) -> Reply {
-    let (head, body) = request.into_parts();
-    let request = RequestHead {
-        method: &head.method,
-        path: head.uri.path(),
-        query: head.uri.query(),
-        headers: &head.headers,
-        has_body: !body.is_end_stream(),
-        body: Some(body),
-    };
-    respond(app, conn, request).await
+/// Responds to a request; none if its handler has panicked, which is counted and logged.
+async fn respond_isolated(
+    app: &Server,
+    conn: &Arc<Conn>,
+    request: RequestHead<'_>,
+) -> Option<Reply> {
+    // Handlers keep their shared state consistent behind locks that do not poison.
+    let reply = AssertUnwindSafe(respond(app, conn, request)).catch_unwind().await.ok();
+    if reply.is_none() {
+        app.metrics.panics.inc();
+        tracing::error!(peer = %conn.peer(), "request handler panicked");
+    }
+    reply
 }
 
-/// Answers a request, read by hyper or by the direct path.
 async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply {
     let method = request.method;
     if method == Method::OPTIONS {
@@ -270,7 +280,7 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         headers: request.headers,
         query: request.query,
         conn,
-        has_body: request.has_body,
+        has_body: !request.body.is_empty(),
     };
     let (viewer, path, kind) = (caller.peer, request.path, route.request_kind());
     let reply = match route {

@@ -158,14 +158,21 @@ impl Sessions {
         Ok(self.viewer(request, claims, content)?)
     }
 
-    /// The same with the keys that are known now.
+    /// The same without waiting; none if that would wait or fail.
     pub(crate) fn authorize_now<'a>(
         &'a self,
         request: ViewRequest<'a>,
         content: Content,
     ) -> Option<Viewer<'a>> {
+        if !self.config.access.denylist.is_known() {
+            return None;
+        }
         let claims =
             request.credentials.verify(&self.config.access, &request.feed.room, request.peer.ip());
+        if matches!(claims, Err(AuthError::UnknownKey)) && !self.is_open_to_all(&request.feed.room)
+        {
+            return None;
+        }
         self.viewer(request, claims, content).ok()
     }
 
@@ -190,8 +197,8 @@ impl Sessions {
         self.config.allow_guests.may_enter(&self.config.access.denylist, room)
     }
 
-    /// Whether its playlists need neither credentials nor a webhook, so that [`Self::poll_again`] applies.
-    pub(crate) fn is_open_to_all(&self, room: &RoomId) -> bool {
+    /// Whether its playlists need neither credentials nor a webhook.
+    fn is_open_to_all(&self, room: &RoomId) -> bool {
         !self.webhooks.is_on() && self.is_public(room)
     }
 

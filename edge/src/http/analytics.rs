@@ -4,11 +4,11 @@ use audience::cmcd::{self, MAX_BODY_BYTES};
 use auth::limits::Operation;
 use base::{Protocol, RoomId};
 use http::StatusCode;
-use hyper::body::Incoming;
 
 use super::body::Body;
 use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller, request_body};
+use super::request_body::RequestBody;
+use super::{App, Caller};
 use crate::metrics::Refusal;
 use crate::session::Content;
 
@@ -17,7 +17,7 @@ pub(crate) async fn report(
     app: &App,
     caller: &Caller<'_>,
     room: &RoomId,
-    body: Option<Incoming>,
+    body: RequestBody,
 ) -> Reply {
     let Some(tracker) = app.config.audience.as_ref().filter(|tracker| tracker.takes_reports())
     else {
@@ -41,7 +41,7 @@ pub(crate) async fn report(
         Ok(viewer) => viewer,
         Err(error) => return app.refusal(&error),
     };
-    let Some(body) = request_body::read(body, MAX_BODY_BYTES).await else {
+    let Some(body) = body.read(MAX_BODY_BYTES).await else {
         app.refuse(Refusal::BadRequest);
         return reply::bad_request("the request body must be at most 8 KiB");
     };

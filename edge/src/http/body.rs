@@ -100,6 +100,11 @@ impl Body {
         self
     }
 
+    /// Whether it is produced while it is sent.
+    pub(crate) fn is_streamed(&self) -> bool {
+        matches!(self.kind, Kind::Endless(_) | Kind::Download(..))
+    }
+
     /// The length, unless it is endless.
     pub(crate) fn len(&self) -> Option<u64> {
         match &self.kind {

@@ -13,7 +13,6 @@ use chat::edge::{
 };
 use http::header::{ACCEPT, RETRY_AFTER};
 use http::{HeaderValue, StatusCode};
-use hyper::body::Incoming;
 use serde::Deserialize;
 use transport::websocket;
 use wire::RoomId;
@@ -23,6 +22,7 @@ use wire::room::{Client, Server};
 use super::body::Body;
 use super::chat_socket::OVERLOADED_RETRY;
 use super::reply::{self, NO_STORE, Reply};
+use super::request_body::RequestBody;
 use super::{App, Caller};
 use crate::metrics::Refusal;
 use crate::query::Query;
@@ -106,9 +106,9 @@ pub(crate) async fn post(
     app: &App,
     caller: &Caller<'_>,
     room: &RoomId,
-    body: Option<Incoming>,
+    body: RequestBody,
 ) -> Reply {
-    let Some(body) = super::request_body::read(body, MAX_BODY_BYTES).await else {
+    let Some(body) = body.read(MAX_BODY_BYTES).await else {
         app.refuse(Refusal::BadRequest);
         return reply::bad_request("send one frame of at most 4 KiB");
     };

@@ -106,12 +106,14 @@ fn address(text: &str) -> Option<IpAddr> {
 
 /// The credentials of a request: its query, and the cookie that playlists of earlier builds set.
 pub(crate) fn credentials<'a>(query: Option<&'a str>, headers: &'a HeaderMap) -> Credentials<'a> {
-    let cookies = headers.get_all(COOKIE).into_iter().filter_map(|value| value.to_str().ok());
-    let mut pairs =
-        cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.split_once('='));
-    let fallback =
-        pairs.find(|(name, _)| name.trim() == "watch_token").map(|(_, value)| value.trim());
+    let fallback = headers.get_all(COOKIE).iter().find_map(|line| watch_token(line.as_bytes()));
     Credentials { query: query.unwrap_or_default(), fallback }
+}
+
+/// The value of that cookie in a `Cookie` header.
+pub(crate) fn watch_token(line: &[u8]) -> Option<&str> {
+    let mut pairs = str::from_utf8(line).ok()?.split(';').filter_map(|pair| pair.split_once('='));
+    pairs.find(|(name, _)| name.trim() == "watch_token").map(|(_, value)| value.trim())
 }
 
 #[cfg(test)]

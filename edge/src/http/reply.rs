@@ -38,6 +38,8 @@ const ASKED: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, OPTIONS");
 /// Request headers that a preflight without a list of its own allows.
 const USUAL_HEADERS: HeaderValue =
     HeaderValue::from_static("Range, Authorization, Content-Type, Last-Event-ID");
+/// Headers of a compressed playlist, with its date and length.
+const USUAL_HEADER_COUNT: usize = 10;
 const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
 
 /// A response of this status with `body`, readable from everywhere.
@@ -45,6 +47,7 @@ pub(crate) fn reply(status: StatusCode, content_type: HeaderValue, body: Body) -
     let mut reply = Response::new(body);
     *reply.status_mut() = status;
     let headers = reply.headers_mut();
+    headers.reserve(USUAL_HEADER_COUNT);
     headers.insert(CONTENT_TYPE, content_type);
     cors(headers);
     reply

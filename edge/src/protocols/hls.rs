@@ -241,12 +241,8 @@ impl Request<'_> {
     }
 
     fn media_playlist(&self, rendering: &Rendering, form: Form, protocol: Protocol) -> Reply {
-        let coding = self.coding();
-        let made = match self.viewer.file_query() {
-            None => playlist::shared(rendering, form, coding, &self.app.metrics),
-            Some(query) => playlist::personal(rendering, form, coding, &query, &self.app.metrics),
-        };
-        match made {
+        let query = self.viewer.file_query();
+        match playlist::media(rendering, form, self.coding(), query.as_deref(), &self.app.metrics) {
             Ok(reply) => {
                 let sent = self.app.metrics.sent_bytes(protocol);
                 reply.map(|body| body.counted(sent))

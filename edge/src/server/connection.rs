@@ -1,4 +1,4 @@
-//! One viewer connection: hyper driven under our own clock, and a way out of it for sockets.
+//! One HTTP/1.x connection: hyper driven under our own clock, and a way out of it for sockets.
 //!
 //! In: an accepted stream. Out: answered requests. Three things hyper does not do are done here:
 //! * **Time limits that players can live with**, see [`crate::http::progress`] and [`super::ending`]: hyper's
@@ -8,68 +8,35 @@
 //!   hyper apart and passes the socket on, without a byte written for that request.
 //! * **Isolation**: a panic in a handler is counted and costs this connection.
 
-use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
-use transport::socket::{ConnectionGuard, Corked, Socket, Transport};
+use transport::socket::{ConnectionGuard, Socket, Transport};
 
-use super::answer;
 use super::ending::{End, Ending, Ends};
 use super::stream::Watched;
+use super::{RequestHead, respond_isolated};
 use crate::http::connection::{Conn, Handover};
 use crate::http::progress::InFlight;
 use crate::http::reply::Reply;
+use crate::http::request_body::RequestBody;
 use crate::metrics::Refusal;
 use crate::server::Server;
 
 /// Time limit for closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// HTTP/2 streams at once on one connection: a player needs a handful.
-const MAX_STREAMS: u32 = 64;
 /// Request head bytes, on HTTP/1.x also the read buffer.
 pub(super) const MAX_HEAD_BYTES: usize = 16 * 1024;
 /// Headers of a request.
 const MAX_HEADERS: usize = 64;
-/// HTTP/2 bytes buffered for one stream before its flow control takes over.
-const MAX_SEND_BUFFER_BYTES: usize = 64 * 1024;
-/// Interval of pings to an HTTP/2 peer, and time for its answer.
-const PING_INTERVAL: Duration = Duration::from_secs(20);
-
-/// Settings of both protocols, made once.
-#[derive(Debug)]
-pub(crate) struct Protocols {
-    http1: hyper::server::conn::http1::Builder,
-    http2: hyper::server::conn::http2::Builder<TokioExecutor>,
-}
-
-impl Default for Protocols {
-    fn default() -> Self {
-        let mut http1 = hyper::server::conn::http1::Builder::new();
-        http1
-            .timer(TokioTimer::new())
-            .header_read_timeout(None) // it would run while a connection is idle, too
-            .max_buf_size(MAX_HEAD_BYTES)
-            .max_headers(MAX_HEADERS);
-        let mut http2 = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-        http2
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(MAX_STREAMS)
-            .max_header_list_size(MAX_HEAD_BYTES as u32)
-            .max_send_buf_size(MAX_SEND_BUFFER_BYTES)
-            .keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_INTERVAL);
-        Self { http1, http2 }
-    }
-}
 
 /// Answers the requests of one connection for hyper.
 struct Service {
@@ -91,15 +58,10 @@ impl hyper::service::Service<Request<Incoming>> for Service {
         let in_flight = InFlight::begin(&self.conn);
         let (app, conn) = (Arc::clone(&self.app), Arc::clone(&self.conn));
         Box::pin(async move {
-            // Handlers keep their shared state consistent behind locks that do not poison.
-            match AssertUnwindSafe(answer(&app, &conn, request)).catch_unwind().await {
-                Ok(reply) => Ok(reply.map(|body| body.holding(in_flight))),
-                Err(_) => {
-                    app.metrics.panics.inc();
-                    tracing::error!(peer = %conn.peer(), "request handler panicked");
-                    Err(Panicked)
-                }
-            }
+            let (head, body) = request.into_parts();
+            let request = RequestHead::new(&head, RequestBody::Http1(body));
+            let reply = respond_isolated(&app, &conn, request).await.ok_or(Panicked)?;
+            Ok(reply.map(|body| body.holding(in_flight)))
         })
     }
 }
@@ -114,7 +76,6 @@ enum Outcome {
 /// Serves HTTP/1.x until the connection ends or its socket is handed over.
 pub(super) async fn serve_http1(
     app: Arc<Server>,
-    protocols: &Protocols,
     stream: Transport,
     ahead: Bytes,
     conn: Arc<Conn>,
@@ -123,7 +84,12 @@ pub(super) async fn serve_http1(
 ) {
     let io = TokioIo::new(Watched::new(stream, ahead, Arc::clone(&conn)));
     let service = Service { app: Arc::clone(&app), conn: Arc::clone(&conn) };
-    let mut http = protocols.http1.serve_connection(io, service);
+    let mut http = hyper::server::conn::http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(None) // it would run while a connection is idle, too
+        .max_buf_size(MAX_HEAD_BYTES)
+        .max_headers(MAX_HEADERS)
+        .serve_connection(io, service);
     let outcome = {
         let mut ends = Ends::new(&conn, ending, app.config.timeouts);
         std::future::poll_fn(|cx| {
@@ -156,42 +122,6 @@ pub(super) async fn serve_http1(
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, stream.shutdown()).await;
         }
         Outcome::Cut(why) => why.into_iter().for_each(|why| app.refuse(why)),
-    }
-}
-
-/// Serves HTTP/2 until the connection ends.
-pub(super) async fn serve_http2(
-    app: Arc<Server>,
-    protocols: &Protocols,
-    stream: Transport,
-    ahead: Bytes,
-    conn: Arc<Conn>,
-    ending: &Ending,
-    _guard: ConnectionGuard,
-) {
-    let stream = Corked::new(stream);
-    let io = TokioIo::new(Watched::new(stream.clone(), ahead, Arc::clone(&conn)));
-    let service = Service { app: Arc::clone(&app), conn: Arc::clone(&conn) };
-    let mut http = std::pin::pin!(protocols.http2.serve_connection(io, service));
-    let mut ends = Ends::new(&conn, ending, app.config.timeouts);
-    let outcome = std::future::poll_fn(|cx| {
-        loop {
-            match (http.as_mut().poll(cx), stream.poll_uncork(cx)) {
-                (Poll::Ready(result), _) => return Poll::Ready(Outcome::Done(result)),
-                (_, Poll::Ready(Err(_))) => return Poll::Ready(Outcome::Cut(None)),
-                _ => {}
-            }
-            match ready!(ends.poll(cx)) {
-                End::Politely => http.as_mut().graceful_shutdown(),
-                End::Now(why) => return Poll::Ready(Outcome::Cut(why)),
-            }
-        }
-    })
-    .await;
-    match outcome {
-        Outcome::Done(result) => note(&app, &conn, result),
-        Outcome::Cut(why) => why.into_iter().for_each(|why| app.refuse(why)),
-        Outcome::Handover(_) => {}
     }
 }
 

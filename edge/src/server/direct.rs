@@ -8,34 +8,30 @@
 //! by a task that writes to all waiting sockets ([`blocked`]). The rest takes the path of all requests
 //! ([`super::respond`]).
 
-mod blocked;
-mod fast_path;
 mod head;
 
 use std::io;
-use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use futures_util::FutureExt;
 use http::header::CONNECTION;
 use transport::socket::Transport;
 
+use super::blocked::{self, BlockEnd, PendingResponse};
 use super::connection::MAX_HEAD_BYTES;
 use super::ending::{End, Ending, Ends};
-use super::respond;
+use super::fast_path::{self, FastPath, Get};
+use super::respond_isolated;
 use crate::http::connection::Conn;
 use crate::http::progress::InFlight;
 use crate::http::reply::Reply;
-use crate::protocols::hls;
 use crate::protocols::hls::ready::Ready;
 use crate::server::Server;
-use blocked::{BlockEnd, PendingResponse};
-use fast_path::FastPath;
-use head::{FullRequest, Parsed};
+use crate::session::Credentials;
+use head::{FullRequest, Parsed, PlainGet};
 
 /// Size of one read: requests are shorter.
 const READ_BYTES: usize = 2048;
@@ -161,16 +157,33 @@ impl Direct<'_> {
         let leave = || Next::Leave(Left::ToHyper(Bytes::copy_from_slice(bytes)));
         match head::parse(bytes) {
             Parsed::PlainGet(plain, length) => {
-                let next = match fast_path::answer(self.app, self.conn, self.stream, &plain) {
-                    FastPath::Respond(ready) => Next::Send(ready),
-                    FastPath::Block(held) => Next::Wait(held, Bytes::copy_from_slice(plain.head)),
-                    FastPath::Fallback => Next::RequestHead(Bytes::copy_from_slice(plain.head)),
-                };
-                (next, length)
+                let fallback = || Next::RequestHead(Bytes::copy_from_slice(plain.head));
+                (self.fast_path(&plain).unwrap_or_else(fallback), length)
             }
             Parsed::Partial if bytes.len() < MAX_HEAD_BYTES => (Next::Read, 0),
             Parsed::Partial | Parsed::Other => (leave(), bytes.len()),
         }
+    }
+
+    fn fast_path(&self, plain: &PlainGet<'_>) -> Option<Next> {
+        if plain.ranged {
+            return None;
+        }
+        let (head, mut peer) = (|| Bytes::copy_from_slice(plain.head), self.conn.peer());
+        if self.app.proxies.contain(peer.ip()) {
+            let whole = FullRequest::read(&head())?;
+            peer.set_ip(self.app.proxies.viewer(peer.ip(), whole.request().headers));
+        }
+        let (query, agent) = (plain.query.unwrap_or_default(), plain.agent.unwrap_or_default());
+        let credentials = Credentials { query, fallback: plain.watch_token };
+        let get = Get { path: plain.path, credentials, peer, agent, gzip: plain.gzip };
+        Some(match fast_path::admit(self.app, self.conn, &get)? {
+            FastPath::Respond(request, document) => Next::Send(request.ready(self.app, &document)?),
+            FastPath::Block(request, seen) => {
+                let socket = Some(Arc::clone(self.stream));
+                Next::Wait(blocked::join(self.app, self.conn, socket, request, &seen), head())
+            }
+        })
     }
 
     /// Has the handler answer; false when the connection is over. Callers box this: handlers need ten
@@ -178,28 +191,23 @@ impl Direct<'_> {
     async fn request(&self, head: &Bytes, behind: &mut BytesMut) -> bool {
         let Some(request) = FullRequest::read(head) else { return false };
         let mut in_flight = InFlight::begin(self.conn);
-        let respond = respond(self.app, self.conn, request.request());
-        // Handlers keep their shared state consistent behind locks that do not poison.
-        let mut respond = pin!(AssertUnwindSafe(respond).catch_unwind());
         let reply = tokio::select! {
             biased;
-            reply = &mut respond => reply,
+            reply = respond_isolated(self.app, self.conn, request.request()) => reply,
             () = self.gone(behind) => return false,
         };
-        let Ok(reply) = reply else {
-            self.app.metrics.panics.inc();
-            tracing::error!(peer = %self.conn.peer(), "request handler panicked");
-            return false;
-        };
+        let Some(reply) = reply else { return false };
         in_flight.sends_a_body();
         self.reply(reply).await
     }
 
     /// Waits in a crowd for the answer; false when the connection is over.
     async fn wait(&self, held: PendingResponse, head: &Bytes, behind: &mut BytesMut) -> bool {
-        let (over, in_flight) = loop {
+        let (over, seat) = loop {
             let is_pipelined = !behind.is_empty();
-            let over = std::future::poll_fn(|cx| held.poll(cx, self.last, is_pipelined));
+            let over = std::future::poll_fn(|cx| {
+                held.poll(cx, self.last.load(Ordering::Relaxed), is_pipelined)
+            });
             if behind.len() >= MAX_HEAD_BYTES {
                 break over.await;
             }
@@ -212,18 +220,14 @@ impl Direct<'_> {
             }
         };
         // Held to the last byte: a request in progress is finished also by a node that shuts down.
-        let _in_flight = in_flight;
+        let Some(seat) = seat else { return true };
         match over {
             BlockEnd::Answered => true,
             BlockEnd::Partial(ready, done) => self.go_on(&ready, done).await.is_ok(),
-            BlockEnd::Fallback => Box::pin(self.request(head, behind)).await,
-            BlockEnd::TimedOut(after) => {
-                let reply = self.app.refusal(&hls::nothing_new(after));
-                self.app
-                    .metrics
-                    .count_error(held.requested().request_kind(), reply.status().as_u16());
-                self.reply(reply).await
+            BlockEnd::Fallback | BlockEnd::Published(_) => {
+                Box::pin(self.request(head, behind)).await
             }
+            BlockEnd::TimedOut => self.reply(seat.timed_out(self.app)).await,
         }
     }
 

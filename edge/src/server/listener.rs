@@ -29,9 +29,10 @@ use transport::socket::{ConnectionGuard, Transport};
 use transport::{listen, proxy_header};
 use wire::control::Network;
 
-use super::connection::{Protocols, serve_http1, serve_http2};
+use super::connection::serve_http1;
 use super::direct::{self, Left};
 use super::ending::Ending;
+use super::http2;
 use crate::http::connection::Conn;
 use crate::metrics::Refusal;
 use crate::server::Server;
@@ -57,7 +58,6 @@ pub(crate) struct Listener {
     pub(crate) app: Arc<Server>,
     pub(crate) ending: Ending,
     pub(crate) tasks: TaskTracker,
-    pub(crate) protocols: Arc<Protocols>,
 }
 
 impl Listener {
@@ -156,12 +156,8 @@ impl Listener {
         if tcp.set_nodelay(true).is_err() {
             return; // it is gone already
         }
-        let connection = Connection {
-            app: Arc::clone(&self.app),
-            protocols: Arc::clone(&self.protocols),
-            ending: self.ending.clone(),
-            peer,
-        };
+        let connection =
+            Connection { app: Arc::clone(&self.app), ending: self.ending.clone(), peer };
         let certificate = self.certificate.clone();
         self.tasks.spawn(async move {
             let metrics = Arc::clone(&connection.app.metrics);
@@ -185,7 +181,6 @@ fn log_refused(app: &Server, peer: SocketAddr, reason: &str, description: &dyn D
 /// State of a connection's task.
 struct Connection {
     app: Arc<Server>,
-    protocols: Arc<Protocols>,
     ending: Ending,
     peer: SocketAddr,
 }
@@ -209,12 +204,11 @@ impl Connection {
         let Some(Opened { stream, ahead, is_http2 }) = Box::pin(opened).await.flatten() else {
             return;
         };
-        let Self { app, protocols, ending, peer } = self;
+        let Self { app, ending, peer } = self;
         let conn = Conn::new(peer, !is_http2);
         // Boxed, so that connections of the direct path keep no room for hyper.
         if is_http2 {
-            return Box::pin(serve_http2(app, &protocols, stream, ahead, conn, &ending, guard))
-                .await;
+            return Box::pin(http2::serve(app, stream, ahead, conn, &ending, guard)).await;
         }
         let stream = Arc::new(stream);
         let Left::ToHyper(ahead) = direct::serve(&app, &conn, &stream, ahead, &ending).await else {
@@ -222,7 +216,7 @@ impl Connection {
         };
         // Tasks that wrote to the socket in the meantime have released it: see `PendingResponse::poll`.
         if let Some(stream) = Arc::into_inner(stream) {
-            Box::pin(serve_http1(app, &protocols, stream, ahead, conn, &ending, guard)).await;
+            Box::pin(serve_http1(app, stream, ahead, conn, &ending, guard)).await;
         }
     }
 

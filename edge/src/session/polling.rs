@@ -1,10 +1,9 @@
 //! Viewers without a connection of their own: those of HLS and of recordings.
 //!
-//! Their session is inferred from playlist requests with the same [`key`]. Each request passes through here once, and
+//! Their session is inferred from playlist requests with the same [`key`](super::viewer::key). Each request passes through here once, and
 //! renews the seat, the webhook's decision, the room's count and the watch time. These expire separately, at the times
 //! that the manual gives for them.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use auth::limits::Operation;
@@ -14,8 +13,7 @@ use tokio::time::Instant;
 use wire::sessions::Step;
 
 use super::seats::ConnectionSession;
-use super::viewer::key;
-use super::{Credentials, Sessions, ViewError, Viewer, client_kind};
+use super::{ViewError, Viewer};
 use crate::room::{Room, RoomAudience, Viewing};
 
 /// The viewer that last requested a playlist on a connection. Dropped with the connection, it ends the visit.
@@ -31,15 +29,6 @@ struct Counted {
     key: u64,
     /// Whether the player reuses the connection. Otherwise its close does not mean that the player has stopped.
     is_reused: bool,
-}
-
-/// A request for a shared playlist.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct GuestPoll<'a> {
-    pub(crate) protocol: Protocol,
-    pub(crate) address: IpAddr,
-    pub(crate) query: &'a str,
-    pub(crate) agent: &'a [u8],
 }
 
 /// Kinds of access to a room's recordings.
@@ -81,6 +70,14 @@ impl Viewer<'_> {
             seats.begin_session(ticket, &last.seat, key);
         }
         Ok((room, began))
+    }
+
+    /// [`Self::poll`] for a media playlist of an open room. Returns false if that would wait or fail.
+    pub(crate) fn may_poll_now(&self, last: &LastPoll) -> bool {
+        let seats = &self.sessions.seats;
+        seats.continue_session(&last.seat, seats.key(&self.request.feed.room, self.key))
+            && self.sessions.webhooks.is_polling(self.play())
+            && self.claim(Step::Look).is_none_or(|claim| self.sessions.limits.has(claim))
     }
 
     /// Admits a request for a recording.
@@ -139,28 +136,6 @@ impl Viewer<'_> {
     /// Notes that its player has sent a report.
     pub(crate) fn touch(&self, room: &Room) {
         room.audience().touch(self.key, false);
-    }
-}
-
-impl Sessions {
-    /// [`Viewer::poll`] and [`Viewer::count`] without waiting, in a room that is open to all, for a viewer that has a
-    /// seat. Returns whether it has one.
-    pub(crate) fn poll_again(&self, last: &LastPoll, room: &Room, poll: GuestPoll<'_>) -> bool {
-        let GuestPoll { protocol, address, query, agent } = poll;
-        let (id, key) = (&room.id().room, key(address, query, agent));
-        if !self.seats.continue_session(&last.seat, self.seats.key(id, key)) {
-            return false;
-        }
-        let credentials = Credentials { query, fallback: None };
-        let claims =
-            query.contains("token=").then(|| credentials.verify(&self.config.access, id, address));
-        let user = claims.as_ref().and_then(|claims| claims.as_ref().ok()?.user.as_deref());
-        last.count(
-            room,
-            key,
-            audience::Viewer { protocol, client: client_kind(agent), address, user },
-        );
-        true
     }
 }
 

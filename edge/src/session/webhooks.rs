@@ -154,6 +154,15 @@ impl PlaybackHooks {
         session.decide(async || self.request(hooks, play).await.map(Some)).await
     }
 
+    /// [`Self::poll`] for a viewer that is already admitted; returns whether it is.
+    pub(super) fn is_polling(&self, play: Play<'_>) -> bool {
+        !self.is_on()
+            || self.polling.get(&play.key()).is_some_and(|session| {
+                *session.seen.lock() = Instant::now();
+                matches!(session.verdict.get(), Some(Ok(_)))
+            })
+    }
+
     /// Whether [`Self::check`] would succeed without waiting.
     pub(super) fn is_checked(&self, play: Play<'_>) -> bool {
         if !self.covers_all {

@@ -11,6 +11,7 @@ mod flv;
 mod hls;
 mod hostile;
 mod http;
+mod http2;
 mod limits;
 mod plain_protocol;
 mod rtmp;

@@ -3,14 +3,17 @@
 //! In: what was rendered of a manifest, and the request. Out: replies with their cache headers. When to answer
 //! is decided elsewhere ([`super`]).
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use http::HeaderValue;
 use http::header::{CONTENT_ENCODING, VARY};
 use media::manifest::{Manifest, Status};
-use media::playlist::{Form, query};
+use media::playlist::Form;
 
-use super::rendering::{Coding, Rendering};
+use super::rendering::{Coding, Rendering, template};
 use crate::gzip::gzip_once;
+use crate::gzip::template::Template;
 use crate::http::body::Body;
 use crate::http::reply::{self, ONE_SECOND, PRIVATE, Reply};
 use crate::metrics::Metrics;
@@ -33,35 +36,56 @@ pub(crate) fn is_long_enough(manifest: &Manifest) -> bool {
     manifest.status() != Status::Live || complete.take(FIRST_SEGMENTS).count() == FIRST_SEGMENTS
 }
 
-/// The answer to a request for a media playlist: the same for all viewers.
-pub(crate) fn shared(
+/// The response with a media playlist. `query` has the credentials that this viewer needs in each URI, if any.
+pub(crate) fn media(
     rendering: &Rendering,
     form: Form,
     coding: Coding,
+    query: Option<&str>,
     metrics: &Metrics,
 ) -> Result<Reply, media::Error> {
-    let text = rendering.media(form, coding, &metrics.renderings)?;
-    Ok(coded(text, coding, ONE_SECOND))
+    let renderings = &metrics.renderings;
+    Ok(match query {
+        None => coded(rendering.media(form, coding, renderings)?, coding, ONE_SECOND),
+        Some(query) => with_credentials(rendering.template(form, renderings)?, coding, query),
+    })
 }
 
-/// The answer to one viewer, whose credentials, `query`, are appended to each URI.
-pub(super) fn personal(
-    rendering: &Rendering,
-    form: Form,
-    coding: Coding,
-    query: &str,
-    metrics: &Metrics,
-) -> Result<Reply, media::Error> {
-    let text = rendering.media(form, Coding::Identity, &metrics.renderings)?;
-    Ok(with_credentials(&text, coding, query))
+/// The playlist of a recording, with each of its forms once a viewer has requested it.
+pub(crate) struct StoredPlaylist {
+    text: Bytes,
+    gzip: OnceLock<Bytes>,
+    template: OnceLock<Template>,
 }
 
-/// The same for the text of any media playlist.
-pub(crate) fn with_credentials(text: &[u8], coding: Coding, query: &str) -> Reply {
-    let text = query::with_query(&String::from_utf8_lossy(text), query);
+impl StoredPlaylist {
+    pub(crate) fn new(text: String) -> Self {
+        Self { text: text.into(), gzip: OnceLock::new(), template: OnceLock::new() }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.text.len()
+    }
+
+    /// As [`media()`].
+    pub(crate) fn reply(&self, coding: Coding, query: Option<&str>) -> Reply {
+        if let Some(query) = query {
+            let template = self.template.get_or_init(|| template(&self.text));
+            return with_credentials(template, coding, query);
+        }
+        let text = match coding {
+            Coding::Identity => &self.text,
+            Coding::Gzip => self.gzip.get_or_init(|| gzip_once(&self.text)),
+        };
+        coded(text.clone(), coding, ONE_SECOND)
+    }
+}
+
+/// The response with any media playlist whose URIs end with `query`.
+fn with_credentials(template: &Template, coding: Coding, query: &str) -> Reply {
     let text = match coding {
-        Coding::Identity => text.into(),
-        Coding::Gzip => gzip_once(text.as_bytes()),
+        Coding::Identity => template.fill(query).into(),
+        Coding::Gzip => template.gzip(query),
     };
     coded(text, coding, PRIVATE)
 }
@@ -72,7 +96,7 @@ pub(super) fn reply(text: Bytes, cache: HeaderValue) -> Reply {
 }
 
 /// A playlist whose text is in this coding.
-pub(crate) fn coded(text: Bytes, coding: Coding, cache: HeaderValue) -> Reply {
+fn coded(text: Bytes, coding: Coding, cache: HeaderValue) -> Reply {
     let mut reply = reply(text, cache);
     let headers = reply.headers_mut();
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));

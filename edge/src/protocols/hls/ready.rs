@@ -4,7 +4,6 @@
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
 use http::header::{CONNECTION, CONTENT_LENGTH, DATE};
@@ -13,14 +12,13 @@ use tokio::io::Interest;
 use transport::socket::Transport;
 
 use super::sendfile::{CachedFile, FileName, SendfileCache};
+use crate::http::date;
 use crate::http::reply::Reply;
 
 /// Buffers in one `writev`, the head among them.
 const MAX_SLICES: usize = 32;
 /// Usual upper bound of an answer's head.
 const HEAD_BYTES: usize = 512;
-/// Length of a date (RFC 9110, 5.6.7).
-const DATE_BYTES: usize = 29;
 /// Bodies up to this go out in one buffer with their heads: cheaper than naming two to the kernel.
 const JOINED_BYTES: usize = 8 * 1024;
 
@@ -139,7 +137,7 @@ fn render_head(parts: &response::Parts, length: usize, last: bool) -> BytesMut {
     if last {
         line(&mut head, &CONNECTION, b"close");
     }
-    DATE_NOW.with_borrow_mut(|date| line(&mut head, &DATE, date.now()));
+    line(&mut head, &DATE, date::now().as_bytes());
     head.extend_from_slice(b"\r\n");
     head
 }
@@ -149,31 +147,6 @@ fn line(head: &mut BytesMut, name: &HeaderName, value: &[u8]) {
     head.extend_from_slice(b": ");
     head.extend_from_slice(value);
     head.extend_from_slice(b"\r\n");
-}
-
-thread_local! {
-    static DATE_NOW: std::cell::RefCell<DateNow> = const { std::cell::RefCell::new(DateNow::UNKNOWN) };
-}
-
-/// The date, written once a second.
-struct DateNow {
-    second: u64,
-    text: [u8; DATE_BYTES],
-}
-
-impl DateNow {
-    const UNKNOWN: Self = Self { second: u64::MAX, text: [b' '; DATE_BYTES] };
-
-    fn now(&mut self) -> &[u8] {
-        let second = base::clock::unix_s();
-        if second != self.second {
-            let text = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(second));
-            if let Ok(text) = text.into_bytes().try_into() {
-                *self = Self { second, text };
-            }
-        }
-        &self.text
-    }
 }
 
 #[cfg(test)]

@@ -28,11 +28,11 @@ use wire::RoomId;
 
 use super::rendering::Coding;
 use crate::config::Config;
-use crate::gzip::gzip_once;
 use crate::http::body::Body;
 use crate::http::reply::{self, NO_STORE, ONE_SECOND, PRIVATE, Reply};
 use crate::http::{App, Caller, accept, range};
 use crate::metrics::Refusal;
+use crate::protocols::hls::playlist::StoredPlaylist;
 use crate::protocols::hls::{self, Asset};
 use crate::query::Query;
 use crate::room::{OpenError, Source, Viewing};
@@ -116,14 +116,14 @@ pub(crate) struct Recorded {
     library: Option<Arc<Library>>,
     dvr_window_ms: u64,
     source: Arc<dyn Source>,
-    playlists: Cache<PlaylistKey, [Bytes; 2]>,
+    playlists: Cache<PlaylistKey, Arc<StoredPlaylist>>,
     span_turns: Arc<tokio::sync::Semaphore>,
     thumbnails: Cache<RoomId, Bytes>,
     /// By room and live broadcast.
     statuses: Cache<(RoomId, Option<u64>), Status>,
 }
 
-/// Identifies a playlist, which is cached plain and compressed; a replay also by its span.
+/// Identifies a playlist; a replay also by its span.
 type PlaylistKey = (RoomId, Resource, Form, Option<Range<u64>>);
 
 /// The store's share of `recording.json`.
@@ -500,27 +500,21 @@ impl Request<'_> {
         render: impl Future<Output = Result<String>> + Send + 'static,
     ) -> Result<Reply> {
         let load = async move {
-            let text = Bytes::from(render.await?);
-            let plain = text.clone();
-            let gzip = match text.len() > LARGE_PLAYLIST_BYTES {
-                true => tokio::task::spawn_blocking(move || gzip_once(&plain))
-                    .await
-                    .map_err(Error::unavailable)?,
-                false => gzip_once(&plain),
-            };
-            Ok(([text.clone(), gzip], Keep { bytes: text.len(), ttl: PLAYLIST_TTL }))
+            let playlist = Arc::new(StoredPlaylist::new(render.await?));
+            // With its compressed form and its template.
+            let keep = Keep { bytes: 4 * playlist.len(), ttl: PLAYLIST_TTL };
+            Ok((playlist, keep))
         };
-        let [plain, gzip] =
+        let playlist =
             self.recorded.playlists.get((self.room.clone(), resource, form, span_ms), load).await?;
         let coding =
             if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
-        let reply = if let Some(query) = self.viewer.file_query() {
+        let (query, is_large) = (self.viewer.file_query(), playlist.len() > LARGE_PLAYLIST_BYTES);
+        let respond = move || playlist.reply(coding, query.as_deref());
+        let reply = match is_large {
             // Megabytes for a long replay: not on a thread that serves live viewers.
-            let sign = move || hls::playlist::with_credentials(&plain, coding, &query);
-            tokio::task::spawn_blocking(sign).await.map_err(Error::unavailable)?
-        } else {
-            let text = if coding == Coding::Gzip { gzip } else { plain };
-            hls::playlist::coded(text, coding, ONE_SECOND)
+            true => tokio::task::spawn_blocking(respond).await.map_err(Error::unavailable)?,
+            false => respond(),
         };
         Ok(reply.map(|body| body.counted(self.app.metrics.sent_bytes(Protocol::HLS))))
     }

@@ -20,6 +20,7 @@ use super::dated::Dated;
 use super::ready::Ready;
 use super::sendfile::SendfileCache;
 use crate::gzip::gzip;
+use crate::gzip::template::{PLACEHOLDER, Template};
 use crate::room::{Room, tracks_of};
 
 /// Content coding of a playlist.
@@ -61,6 +62,7 @@ pub(crate) struct Rendering {
     /// Time of the first request for it: with waiting requests, of its publication.
     since: Instant,
     media: [OnceLock<Result<Bytes, Error>>; 6],
+    templates: [OnceLock<Result<Template, Error>>; 3],
     multivariant: OnceLock<Result<Bytes, Error>>,
     /// Answers with the media playlists, for the path without hyper.
     answers: [Dated<Ready>; 6],
@@ -94,6 +96,7 @@ impl Playlists {
             manifest,
             since: Instant::now(),
             media: Default::default(),
+            templates: Default::default(),
             multivariant: OnceLock::new(),
             answers: Default::default(),
         });
@@ -168,6 +171,12 @@ impl Rendering {
             .clone()
     }
 
+    /// The same for viewers with credentials.
+    pub(crate) fn template(&self, form: Form, renderings: &IntCounter) -> Result<&Template, Error> {
+        let render = || Ok(template(&self.media(form, Coding::Identity, renderings)?));
+        self.templates[form as usize].get_or_init(render).as_ref().map_err(Error::clone)
+    }
+
     /// The place for answers with this form.
     pub(crate) fn answer(&self, form: Form, coding: Coding) -> &Dated<Ready> {
         &self.answers[index(form, coding)]
@@ -176,6 +185,11 @@ impl Rendering {
     pub(crate) fn since(&self) -> Instant {
         self.since
     }
+}
+
+/// A media playlist with a place for a query behind each URI.
+pub(crate) fn template(text: &[u8]) -> Template {
+    Template::new(playlist::query::with_query(&String::from_utf8_lossy(text), PLACEHOLDER))
 }
 
 fn index(form: Form, coding: Coding) -> usize {

@@ -8,7 +8,8 @@ use std::mem::MaybeUninit;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
-use crate::http::accept;
+use crate::http::request_body::RequestBody;
+use crate::http::{accept, client_info};
 use crate::server::RequestHead;
 
 /// Headers of a request; more are hyper's to refuse.
@@ -35,6 +36,7 @@ pub(super) struct PlainGet<'a> {
     pub(super) path: &'a str,
     pub(super) query: Option<&'a str>,
     pub(super) agent: Option<&'a [u8]>,
+    pub(super) watch_token: Option<&'a str>,
     pub(super) gzip: bool,
     /// Whether it asks for a part of the document.
     pub(super) ranged: bool,
@@ -70,8 +72,7 @@ impl FullRequest {
             path: &self.path,
             query: self.query.as_deref(),
             headers: &self.headers,
-            has_body: false,
-            body: None,
+            body: RequestBody::Empty,
         }
     }
 }
@@ -113,7 +114,8 @@ fn plain<'a>(head: &'a [u8], request: &httparse::Request<'_, 'a>) -> Option<Plai
     if !is_path || !is_hls || !path.starts_with('/') || !query.is_none_or(is_query) {
         return None;
     }
-    let mut plain = PlainGet { head, path, query, agent: None, gzip: false, ranged: false };
+    let mut plain =
+        PlainGet { head, path, query, agent: None, watch_token: None, gzip: false, ranged: false };
     let mut codes = false;
     for header in request.headers.iter() {
         // Literals, unlike the names of `http`, are ruled out by their length without a call.
@@ -124,6 +126,10 @@ fn plain<'a>(head: &'a [u8], request: &httparse::Request<'_, 'a>) -> Option<Plai
         }
         if is("user-agent") {
             plain.agent = plain.agent.or(Some(header.value));
+        }
+        if is("cookie") {
+            plain.watch_token =
+                plain.watch_token.or_else(|| client_info::watch_token(header.value));
         }
         plain.ranged |= is("range");
         codes |= is("accept-encoding");

@@ -6,10 +6,11 @@
 //!
 //! What needs more than one `send` goes back to the connection's task: an answer that the socket did not take
 //! whole, a room that has moved, a node that shuts down, a wait that took too long.
+//!
+//! An HTTP/2 connection owns its socket, so it is handed the documents and woken once for all of them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,9 +22,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::socket::Transport;
 
-use super::fast_path::{Document, Requested};
+use super::fast_path::{Admitted, Document, Missing, Requested};
 use crate::http::connection::Conn;
 use crate::http::progress::InFlight;
+use crate::http::reply::Reply;
+use crate::protocols::hls;
 use crate::protocols::hls::ready::Ready;
 use crate::protocols::hls::rendering::target_s;
 use crate::room::Viewing;
@@ -38,10 +41,15 @@ const YIELD_AFTER: Duration = Duration::from_millis(20);
 const SWEEP: Duration = Duration::from_secs(1);
 /// Time for which a task without waiting requests stays.
 const IDLE: Duration = Duration::from_secs(5);
+/// Documents whose look-up a turn remembers; others are looked up for each request.
+const MAX_REMEMBERED: usize = 8;
 
-/// The waiters of one room. Bounded by the node's connections, of which each is here once at most.
+/// The results of a turn's look-ups.
+type Memo = Vec<(Requested, Result<Arc<Document>, Missing>)>;
+
+/// The waiters of one room. Bounded by the node's connections and their streams; cancelled ones leave with the next turn.
 #[derive(Debug, Default)]
-struct BlockedRequests(Mutex<Queues>);
+struct BlockedRequests([Mutex<Queues>; 2]);
 
 #[derive(Debug, Default)]
 struct Queues {
@@ -67,9 +75,6 @@ struct List {
 /// One request that waits.
 #[derive(Debug)]
 struct BlockedRequest {
-    requested: Requested,
-    since: Instant,
-    deadline: Instant,
     state: Mutex<State>,
     /// The connection's.
     task: AtomicWaker,
@@ -79,19 +84,30 @@ struct BlockedRequest {
 enum State {
     Waiting(Seat),
     /// Unless it is answered the request is still in progress.
-    Ended(BlockEnd, Option<InFlight>),
+    Ended(BlockEnd, Option<Seat>),
 }
 
 const ANSWERED: State = State::Ended(BlockEnd::Answered, None);
 
 /// State of a request while it waits.
 #[derive(Debug)]
-struct Seat {
-    stream: Arc<Transport>,
-    room: Viewing,
-    in_flight: InFlight,
+pub(super) struct Seat {
+    pub(super) request: Admitted,
+    pub(super) in_flight: InFlight,
+    /// The socket to which the response is written; none on HTTP/2.
+    socket: Option<Arc<Transport>>,
+    timeout: Duration,
     /// The connection has read a further request, so its socket will not wake it.
     is_pipelined: bool,
+}
+
+impl Seat {
+    /// The response after [`BlockEnd::TimedOut`], counted.
+    pub(super) fn timed_out(&self, app: &Server) -> Reply {
+        let reply = app.refusal(&hls::nothing_new(self.timeout));
+        app.metrics.count_error(self.request.requested.request_kind(), reply.status().as_u16());
+        reply
+    }
 }
 
 /// Ends of a wait.
@@ -101,10 +117,12 @@ pub(super) enum BlockEnd {
     Answered,
     /// With so many bytes of the answer.
     Partial(Ready, usize),
+    /// With the document, for a request without a socket.
+    Published(Arc<Document>),
     /// The handlers are to be asked.
     Fallback,
-    /// Nothing came in this time.
-    TimedOut(Duration),
+    /// Nothing came in time.
+    TimedOut,
 }
 
 /// A connection's place in a crowd. Dropping it gives the place up.
@@ -112,31 +130,27 @@ pub(super) enum BlockEnd {
 pub(super) struct PendingResponse(Arc<BlockedRequest>);
 
 impl PendingResponse {
-    pub(super) fn requested(&self) -> Requested {
-        self.0.requested
-    }
-
     /// The end of the wait. The task is woken only for what it has to do itself: for an answer it looks
     /// again when the viewer has sent something, unless a request `is_pipelined` behind this one. `last` gives the
     /// place up.
     pub(super) fn poll(
         &self,
         cx: &Context<'_>,
-        last: &AtomicBool,
+        last: bool,
         is_pipelined: bool,
-    ) -> Poll<(BlockEnd, Option<InFlight>)> {
+    ) -> Poll<(BlockEnd, Option<Seat>)> {
         self.0.task.register(cx.waker());
         // Waits for a send in progress: the holder of this lock alone writes to the socket.
         let mut state = self.0.state.lock();
         if let State::Waiting(seat) = &mut *state
-            && !last.load(Ordering::Relaxed)
+            && !last
         {
             seat.is_pipelined = is_pipelined;
             return Poll::Pending;
         }
         Poll::Ready(match std::mem::replace(&mut *state, ANSWERED) {
-            State::Waiting(seat) => (BlockEnd::Fallback, Some(seat.in_flight)),
-            State::Ended(over, in_flight) => (over, in_flight),
+            State::Waiting(seat) => (BlockEnd::Fallback, Some(seat)),
+            State::Ended(over, seat) => (over, seat),
         })
     }
 }
@@ -147,28 +161,23 @@ impl Drop for PendingResponse {
     }
 }
 
-/// Has `requested`, which `seen` does not have yet, sent to `stream` once it is there.
+/// Blocks a request for a document that `seen` does not have yet.
 pub(super) fn join(
     app: &Arc<Server>,
-    room: Viewing,
     conn: &Arc<Conn>,
-    stream: &Arc<Transport>,
-    requested: Requested,
+    socket: Option<Arc<Transport>>,
+    request: Admitted,
     seen: &Arc<Manifest>,
 ) -> PendingResponse {
-    let since = Instant::now();
-    let deadline = since + longest(seen);
-    let queue = room.state(BlockedRequests::default).pick(app, &room);
-    let feed = room.feed().clone();
-    let seat = Seat {
-        stream: Arc::clone(stream),
-        room,
-        in_flight: InFlight::begin(conn),
-        is_pipelined: false,
-    };
+    let room = &request.room;
+    // Without writes there is little work to spread, and one queue keeps the requests of a connection together.
+    let tasks = if socket.is_some() { app.flv.cpus() } else { 1 };
+    let BlockedRequests(queues) = room.state(BlockedRequests::default);
+    let queue = queues[usize::from(socket.is_some())].lock().pick(app, room, tasks);
+    let (feed, in_flight) = (room.feed().clone(), InFlight::begin(conn));
+    let seat = Seat { request, in_flight, socket, timeout: longest(seen), is_pipelined: false };
     let state = Mutex::new(State::Waiting(seat));
-    let request =
-        Arc::new(BlockedRequest { requested, since, deadline, state, task: AtomicWaker::new() });
+    let request = Arc::new(BlockedRequest { state, task: AtomicWaker::new() });
     let mut list = queue.list.lock();
     if list.over {
         request.release(BlockEnd::Fallback);
@@ -187,13 +196,12 @@ fn longest(manifest: &Manifest) -> Duration {
     Duration::from_secs(3 * target_s(manifest))
 }
 
-impl BlockedRequests {
+impl Queues {
     /// The walk that the next waiter joins.
-    fn pick(&self, app: &Arc<Server>, room: &Viewing) -> Arc<Queue> {
-        let mut queues = self.0.lock();
-        let Queues { all, next } = &mut *queues;
+    fn pick(&mut self, app: &Arc<Server>, room: &Viewing, max_tasks: usize) -> Arc<Queue> {
+        let Self { all, next } = self;
         *next = (*next + 1) % all.len().max(1);
-        let may_grow = all.len() < app.flv.cpus();
+        let may_grow = all.len() < max_tasks;
         if let Some(queue) = all.get_mut(*next) {
             let list = queue.list.lock();
             let (over, full) = (list.over, list.requests.len() >= PER_WALK);
@@ -228,7 +236,7 @@ impl BlockedRequest {
 
     fn end(&self, mut state: MutexGuard<'_, State>, over: BlockEnd) {
         match std::mem::replace(&mut *state, ANSWERED) {
-            State::Waiting(seat) => *state = State::Ended(over, Some(seat.in_flight)),
+            State::Waiting(seat) => *state = State::Ended(over, Some(seat)),
             other => {
                 *state = other;
                 return;
@@ -238,24 +246,20 @@ impl BlockedRequest {
         self.task.wake();
     }
 
-    /// Whether it goes on waiting. `memo` is what was found for the one before.
-    fn serve(&self, app: &Server, now: Instant, memo: &mut Option<(Requested, Document)>) -> bool {
+    /// Whether it goes on waiting.
+    fn serve(&self, app: &Server, now: Instant, memo: &mut Memo) -> bool {
         let mut state = self.state.lock();
         let State::Waiting(seat) = &*state else { return false };
-        let found = match memo {
-            Some((requested, found)) if *requested == self.requested => found,
-            _ => &mut memo.insert((self.requested, self.requested.look(app, &seat.room))).1,
-        };
-        let over = match found {
-            Document::Pending if now < self.deadline => return true,
-            Document::Pending => BlockEnd::TimedOut(self.deadline - self.since),
-            Document::Unknown => BlockEnd::Fallback,
-            Document::Ready(ready) => {
-                self.requested.note(app, ready, self.since);
+        let over = match (look(memo, &seat.request), &seat.socket) {
+            (Err(Missing::Pending), _) if now < seat.request.since + seat.timeout => return true,
+            (Err(Missing::Pending), _) => BlockEnd::TimedOut,
+            (Ok(document), None) => BlockEnd::Published(Arc::clone(document)),
+            (Ok(document), Some(socket)) if let Some(ready) = seat.request.ready(app, document) => {
                 // An error is found by the connection's task itself.
-                let sent = ready.begin(&seat.stream).unwrap_or(0);
+                let sent = ready.begin(socket).unwrap_or(0);
+                document.count_wake(app);
                 if sent < ready.len() {
-                    BlockEnd::Partial(ready.clone(), sent)
+                    BlockEnd::Partial(ready, sent)
                 } else if seat.is_pipelined {
                     BlockEnd::Answered
                 } else {
@@ -263,11 +267,22 @@ impl BlockedRequest {
                     return false;
                 }
             }
+            _ => BlockEnd::Fallback,
         };
         // Still behind the lock: nothing else is sent in between.
         self.end(state, over);
         false
     }
+}
+
+fn look<'a>(memo: &'a mut Memo, request: &Admitted) -> &'a Result<Arc<Document>, Missing> {
+    let known = memo.iter().position(|(requested, _)| *requested == request.requested);
+    let index = known.unwrap_or_else(|| {
+        memo.truncate(MAX_REMEMBERED);
+        memo.push((request.requested, request.requested.look(&request.room).map(Arc::new)));
+        memo.len() - 1
+    });
+    &memo[index].1
 }
 
 /// The task of one walk.
@@ -289,7 +304,7 @@ impl Worker {
         let drain = self.app.drain.clone();
         let mut busy = Instant::now();
         loop {
-            let news = tokio::select! {
+            tokio::select! {
                 biased;
                 () = drain.cancelled() => return,
                 () = retired.cancelled() => return,
@@ -297,12 +312,11 @@ impl Worker {
                     if changed.is_err() {
                         return;
                     }
-                    true
                 }
-                () = self.queue.again.notified() => false,
-                () = tokio::time::sleep(SWEEP) => false,
-            };
-            if self.turn(news).await {
+                () = self.queue.again.notified() => {}
+                () = tokio::time::sleep(SWEEP) => {}
+            }
+            if self.turn().await {
                 busy = Instant::now();
             } else if busy.elapsed() >= IDLE && self.queue.end_if_empty() {
                 return;
@@ -311,23 +325,18 @@ impl Worker {
     }
 
     /// Looks at every waiter once; says whether there was any.
-    async fn turn(&mut self, news: bool) -> bool {
+    async fn turn(&mut self) -> bool {
         std::mem::swap(&mut self.ahead, &mut self.queue.list.lock().requests);
         let any = !self.ahead.is_empty();
-        let published = Instant::now();
-        let (mut now, mut memo) = (published, None);
+        let (mut now, mut memo) = (Instant::now(), Memo::new());
         while let Some(request) = self.ahead.pop_front() {
             if request.serve(&self.app, now, &mut memo) {
                 self.behind.push_back(request);
                 continue;
             }
-            let served = Instant::now();
-            if news && matches!(request.requested, Requested::Playlist(..)) {
-                self.app.metrics.wake_seconds.observe((served - published).as_secs_f64());
-            }
-            if served - now >= YIELD_AFTER {
+            if now.elapsed() >= YIELD_AFTER {
                 tokio::task::yield_now().await;
-                (now, memo) = (Instant::now(), None);
+                (now, memo) = (Instant::now(), Memo::new());
             }
         }
         if !self.behind.is_empty() {
