@@ -109,6 +109,9 @@ sections! {
         /// Networks of load balancers that [send the publisher's address in a PROXY header](players.md#balancers), such
         /// as `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
+        /// Interval at which publishers are read while the node has more than 16 RTMP connections per CPU. It reduces
+        /// CPU usage on origins and edges, and adds up to this much latency. `0s` reads every message on arrival.
+        read_interval: DurationMs<0, 100> = "30ms",
     }
 
     /// HTTP listener for viewers. Used by edges.

@@ -6,6 +6,7 @@
 
 mod connection;
 pub mod listener;
+mod pacing;
 mod players;
 mod server;
 mod tls;

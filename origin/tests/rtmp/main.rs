@@ -506,3 +506,19 @@ async fn shutdown_does_not_wait_for_a_slow_room() {
     push.await.unwrap();
     assert_eq!(Received::all_of(&mut intake).await.end, Some(End::ShuttingDown));
 }
+
+#[tokio::test]
+async fn busy_origin_delivers_every_frame_after_its_pauses() {
+    let mut server = Server::start().await;
+    server.metrics.rtmp_connections.add(100_000);
+    let mut pusher = Pusher::publish(server.address, "live", "x").await;
+    let (_, mut intake) = server.opened().await;
+    for (timestamp_ms, bytes) in (0..).zip([100_000, 10, 10, 20_000, 100_000, 10]) {
+        pusher.video(timestamp_ms, [FRAME, &vec![0; bytes]].concat().into()).await;
+        let message = timeout(PATIENCE, intake.recv()).await.unwrap();
+        let Some(IngestMessage::Packet(Packet::Frame { timing, .. })) = message else { panic!() };
+        assert_eq!(timing.dts_ms(), timestamp_ms);
+    }
+    drop(pusher);
+    assert_eq!(Received::all_of(&mut intake).await.end, Some(End::Disconnected));
+}

@@ -34,6 +34,7 @@ use transport::socket::Transport;
 use wire::RoomId;
 
 use self::input::Input;
+use super::pacing::Pacing;
 use super::{End, PlayerSocket, Players, Publication, PublishRequest, Publishes, ServePlayer};
 use crate::ingest::Undelivered;
 use crate::metrics::{Counted, Metrics};
@@ -70,6 +71,7 @@ pub(super) struct Connection<P> {
     pub(super) draining: watch::Receiver<bool>,
     /// For lines about refused peers.
     pub(super) log_limit: Arc<LogLimit>,
+    pub(super) pacing: Pacing,
 }
 
 /// The connection while it runs.
@@ -141,6 +143,14 @@ impl<P: Publishes> Actor<P> {
             }
             self.flush().await?;
             let connection = &mut self.connection;
+            let is_under_way = self.live.as_ref().is_some_and(|live| live.bytes >= HURRIED_BYTES);
+            let pause = |bytes| {
+                let connections = connection.metrics.rtmp_connections.get() as usize;
+                connection
+                    .pacing
+                    .next_read(Instant::now(), connections, bytes)
+                    .filter(|_| is_under_way)
+            };
             tokio::select! {
                 biased;
                 () = &mut shutdown => {
@@ -155,7 +165,7 @@ impl<P: Publishes> Actor<P> {
                     info!(is_asked, "publisher asked to reconnect elsewhere");
                 }
                 () = timer.as_mut() => self.on_timer(timer.as_mut())?,
-                read = self.input.read(&mut connection.stream) => {
+                read = self.input.read_paced(&mut connection.stream, pause) => {
                     let bytes = read?;
                     if bytes == 0 {
                         return Ok(Done::Closed);

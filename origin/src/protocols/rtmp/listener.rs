@@ -29,7 +29,7 @@ use transport::proxy_header;
 use wire::control::Network;
 
 pub use super::connection::OPEN_TIME;
-use super::{Players, Publishes, connection::Connection, tls, tls::Port};
+use super::{Players, Publishes, connection::Connection, pacing::Pacing, tls, tls::Port};
 use crate::{error::Error, metrics::Metrics};
 
 /// Pause after a failed accept, doubled up to the second value: it fails when the process or the system is out of
@@ -55,6 +55,8 @@ pub struct Config {
     pub max_connections_per_ip: usize,
     /// Networks of balancers whose connections begin with a PROXY header, which names the encoder.
     pub proxy_protocol: Vec<Network>,
+    /// Interval at which publishers are read while there are many; zero for none.
+    pub read_interval: Duration,
     /// With it, RTMPS is taken too.
     pub tls: Option<Tls>,
     /// Keeps the reserve of file descriptors.
@@ -77,6 +79,7 @@ impl From<&config::sections::Rtmp> for Config {
             max_connections: *rtmp.max_connections as usize,
             max_connections_per_ip: *rtmp.max_connections_per_address as usize,
             proxy_protocol: rtmp.proxy_protocol.to_vec(),
+            read_interval: *rtmp.read_interval,
             tls: None,
             admission: overload::Admission::default(),
         }
@@ -106,6 +109,7 @@ struct Admission<P> {
     log_limit: Arc<LogLimit>,
     draining: watch::Sender<bool>,
     players: Players,
+    pacing: Pacing,
 }
 
 /// A connection that was just accepted.
@@ -137,7 +141,9 @@ impl<P: Publishes> Listener<P> {
         let (limits, addresses) = (Arc::default(), ConcurrencyLimits::new(most));
         let turned = Arc::new(Semaphore::new(MAX_TOLD));
         let (log_limit, draining) = (Arc::new(LogLimit::new(LOG_PERIOD)), watch::Sender::default());
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let admission = Admission {
+            pacing: Pacing::new(Instant::now(), config.read_interval, cpus),
             config,
             publishes,
             metrics,
@@ -303,6 +309,7 @@ impl<P: Publishes> Admission<P> {
         let certificate = self.config.tls.as_ref().map(|tls| Arc::clone(&tls.certificate));
         // Both are given back with the task, also when it panics.
         let held = (share, turned);
+        let pacing = self.pacing.of(number);
         let run = async move {
             let _held = held;
             let accepted = tls::accept(tcp, certificate.as_deref(), port);
@@ -323,6 +330,7 @@ impl<P: Publishes> Admission<P> {
                 shutdown,
                 draining,
                 log_limit,
+                pacing,
             };
             connection.run().await;
         };

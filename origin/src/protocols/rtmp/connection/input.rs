@@ -2,7 +2,9 @@
 
 use std::io;
 
+use futures_util::FutureExt as _;
 use tokio::io::AsyncReadExt;
+use tokio::time::{Instant, sleep_until};
 use transport::socket::Transport;
 
 /// Size of one read.
@@ -15,11 +17,13 @@ pub(super) struct Input {
     buffer: Box<[u8]>,
     start: usize,
     end: usize,
+    /// Bytes read since the socket was last empty.
+    burst: usize,
 }
 
 impl Input {
     pub(super) fn new() -> Self {
-        Self { buffer: vec![0; READ_BYTES].into(), start: 0, end: 0 }
+        Self { buffer: vec![0; READ_BYTES].into(), start: 0, end: 0, burst: 0 }
     }
 
     /// Bytes that the session has not taken yet.
@@ -44,7 +48,23 @@ impl Input {
         self.start = 0;
         let bytes = stream.read(&mut self.buffer[self.end..]).await?;
         self.end += bytes;
+        self.burst += bytes;
         Ok(bytes)
+    }
+
+    /// As [`Self::read`]. If the socket is empty, `pause` gets the bytes read since it last was, and may defer the read.
+    pub(super) async fn read_paced(
+        &mut self,
+        stream: &mut Transport,
+        pause: impl FnOnce(usize) -> Option<Instant>,
+    ) -> io::Result<usize> {
+        if let Some(read) = self.read(stream).now_or_never() {
+            return read;
+        }
+        if let Some(end) = pause(std::mem::take(&mut self.burst)) {
+            sleep_until(end).await;
+        }
+        self.read(stream).await
     }
 
     /// Reads and throws away until the end of the connection or [`LINGER_BYTES`]: closing a socket with
