@@ -10,6 +10,8 @@ pub mod stderr;
 pub mod traces;
 pub mod version;
 
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{collections::BTreeMap, io::IsTerminal, sync::Arc};
 
 use meter::Meter as _;
@@ -73,11 +75,16 @@ impl Logs {
     }
 }
 
-/// Logs a panic in the form of the other lines.
+/// Logs a panic in the form of the other lines. Only the first has a backtrace, which is slow to resolve, unless
+/// `RUST_BACKTRACE` is set.
 fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
     let what = panic.payload_as_str().unwrap_or("no text");
-    tracing::error!(at, what, "panic");
+    static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+    let is_first = !HAS_PANICKED.swap(true, Ordering::Relaxed);
+    let trace = if is_first { Backtrace::force_capture() } else { Backtrace::capture() };
+    let backtrace = (trace.status() == BacktraceStatus::Captured).then(|| trace.to_string());
+    tracing::error!(at, what, backtrace, "panic");
     stderr::flush_panic();
 }
 
@@ -241,6 +248,20 @@ mod tests {
     fn metrics() -> Metrics {
         let versions = Versions { version: "1.2.3".into(), wire: 1, log: 2, render: 3 };
         Metrics::new(&versions).unwrap()
+    }
+
+    #[test]
+    fn first_panic_is_logged_with_a_backtrace() {
+        let (reader, writer) = std::io::pipe().unwrap();
+        let log = std::thread::spawn(|| std::io::read_to_string(reader).unwrap());
+        let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(writer)).finish();
+        std::panic::set_hook(Box::new(log_panic));
+        tracing::subscriber::with_default(subscriber, || {
+            std::panic::catch_unwind(|| panic!("bug")).unwrap_err();
+        });
+        drop(std::panic::take_hook());
+        let log = log.join().unwrap();
+        assert!(log.contains("first_panic_is_logged_with_a_backtrace"), "{log}");
     }
 
     #[test]
