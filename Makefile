@@ -65,19 +65,19 @@ check-web:
 
 .PHONY: package
 package: ## a .deb and a tarball in target/package, each tried in a clean Debian
-	$(CARGO) build --locked --release -p tidewater
-	@scripts/package.sh target/package "$${CARGO_TARGET_DIR:-target}/release/tidewater"
+	$(CARGO) build --locked --profile dist -p tidewater
+	@scripts/package.sh target/package "$${CARGO_TARGET_DIR:-target}/dist/tidewater"
 	@scripts/try-packages.sh target/package
 
 .PHONY: package-dev
 package-dev: ## the same with the development build
-	@LEVEL=1 MAX_MB=500 scripts/package.sh target/package-dev "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
+	@LEVEL=1 scripts/package.sh target/package-dev "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
 	@scripts/try-packages.sh target/package-dev
 
 .PHONY: systemd
 systemd: setup ## follow docs/production.md with the .deb on Debian containers that boot systemd (root; 3 minutes)
 	$(CARGO) build --locked -p tidewater
-	@LEVEL=1 MAX_MB=500 scripts/package.sh target/package-systemd "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
+	@LEVEL=1 scripts/package.sh target/package-systemd "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
 	@scripts/try-systemd.sh target/package-systemd
 
 .PHONY: check

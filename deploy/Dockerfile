@@ -8,8 +8,8 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --locked --release -p tidewater \
-    && install -D target/release/tidewater /out/tidewater
+    cargo build --locked --profile dist -p tidewater \
+    && install -D target/dist/tidewater /out/tidewater
 
 FROM debian:bookworm-slim
 # The role transcode needs --build-arg PACKAGES=ffmpeg.

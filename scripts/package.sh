@@ -3,8 +3,7 @@
 #
 #   scripts/package.sh FOLDER BINARY
 #
-# The packages land in FOLDER, the binary without its symbols. For tests of a development build LEVEL=1
-# packs quickly and MAX_MB raises the limit of the binary's size.
+# The packages land in FOLDER. The binary keeps its symbols, for backtraces. LEVEL=1 packs quickly, for tests.
 set -euo pipefail
 umask 022
 cd "$(dirname "$0")/.."
@@ -47,16 +46,11 @@ stage() {
   install -m 644 deploy/README.md "$doc/deploy.md"
   # All pages are in one folder here.
   sed -i -E 's#\]\((\.\./)?deploy/README\.md#](deploy.md#g; s#\]\((\.\./)?docs/#](#g' "$doc"/*.md
-  install -D -m 644 -t "$doc/examples" deploy/config/*.toml deploy/nginx/tidewater.conf deploy/caddy/Caddyfile
+  install -D -m 644 -t "$doc/examples" deploy/config/*.toml deploy/nginx/*.conf deploy/caddy/Caddyfile
   install -m 644 web/dist/assets/licenses.txt "$doc/web-licenses.txt"
 }
 
-strip -o "$work/tidewater" "$binary"
-size_mb=$(($(stat --format %s "$work/tidewater") / 1000000))
-if [ "$size_mb" -ge "${MAX_MB:-40}" ]; then
-  echo "package: the binary has $size_mb MB; it must stay under ${MAX_MB:-40}" >&2
-  exit 1
-fi
+strip --strip-debug -o "$work/tidewater" "$binary"
 
 archive=$folder/tidewater-$version-$(uname -m)-linux.tar.gz
 stage "$work/tidewater-$version" /usr/local/bin
@@ -67,6 +61,10 @@ root=$work/deb
 stage "$root/usr" /usr/bin
 install -D -m 644 -t "$root/etc/tidewater" deploy/config/solo.toml
 cat deploy/debian/copyright deploy/NOTICE >"$root/usr/share/doc/tidewater/copyright"
+install -D -m 644 /dev/stdin "$root/usr/share/lintian/overrides/tidewater" <<END
+# Backtraces need the symbol table.
+tidewater: unstripped-binary-or-object [usr/bin/tidewater]
+END
 maintainer='The Tidewater authors <tidewater@example.org>'
 changed=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 gzip -9n >"$root/usr/share/doc/tidewater/changelog.gz" <<END
