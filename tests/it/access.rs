@@ -2,6 +2,7 @@
 
 mod api_tokens;
 mod auth_matrix;
+mod caches;
 mod credentials;
 mod issuers;
 mod private_rooms;

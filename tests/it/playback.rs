@@ -8,7 +8,7 @@ mod listings;
 mod load;
 mod pages;
 mod players;
-mod proxies;
+pub(crate) mod proxies;
 mod renditions;
 mod smoke;
 mod steering;

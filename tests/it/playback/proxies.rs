@@ -33,9 +33,13 @@ fn around(dir: &Path) -> String {
 }
 
 /// nginx in front of `edge`, by the example with other addresses and another folder.
-async fn nginx(dir: &Path, edge: SocketAddr) -> Result<(Child, SocketAddr)> {
+pub(crate) async fn nginx(
+    example: &str,
+    dir: &Path,
+    edge: SocketAddr,
+) -> Result<(Child, SocketAddr)> {
     let listen = SocketAddr::from((addr::fresh(), 8000));
-    let mut example = EXAMPLE.to_owned();
+    let mut example = example.to_owned();
     for (from, to) in [
         ("listen 80;", format!("listen {listen};")),
         ("server 127.0.0.1:8080;", format!("server {edge};")),
@@ -109,7 +113,7 @@ async fn players_watch_through_the_nginx_example() -> Result<()> {
     let data = tempfile::tempdir()?;
     let proxies = format!("http.trusted_proxies={}/8", Ipv4Addr::LOCALHOST);
     let (node, ready) = Tidewater::dev(data.path(), &["--set", &proxies]).await?;
-    let (_nginx, front) = nginx(data.path(), ready.http[0]).await?;
+    let (_nginx, front) = nginx(EXAMPLE, data.path(), ready.http[0]).await?;
     let mut publisher = Publisher::connect(ready.rtmp, "live", "c").await?;
     let pushing = tokio::spawn(async move { publisher.send(Duration::from_secs(60)).await });
 
