@@ -6,6 +6,8 @@
 //! key-frame interval by repeating or passing over key frames, after which the pictures no longer
 //! decode cleanly, which no relay notices.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use media::codec::avc;
@@ -105,6 +107,14 @@ impl Card {
         let count = self.frames.len() as u64;
         let frame = &self.frames[(index % count) as usize];
         (frame, index / count * self.loop_ms + frame.at_ms)
+    }
+
+    /// The start of publisher `index` within a keyframe interval. Multiples of the golden ratio spread any number of
+    /// publishers evenly over GOPs, parts and frames alike; equal steps can coincide with the frame interval.
+    pub(crate) fn phase(&self, index: u32) -> Duration {
+        let keyframes = self.frames.iter().filter(|frame| frame.key).count().max(1);
+        let gop = Duration::from_millis(self.loop_ms / keyframes as u64);
+        gop.mul_f64((f64::from(index) * std::f64::consts::GOLDEN_RATIO).fract())
     }
 
     /// The bit rate of media, in bits per second.
@@ -211,6 +221,21 @@ mod tests {
 
     fn video(card: &Card) -> Vec<&Frame> {
         card.frames.iter().filter(|f| f.kind == TagKind::Video).collect()
+    }
+
+    #[test]
+    fn phases_cover_the_gop_and_the_frame_interval() {
+        let card =
+            Card::read(crate::run::CARD, Shape { gop: Some(30), ..Shape::default() }).unwrap();
+        for period_micros in [1_000_000, 200_000, 33_333] {
+            let mut fifths = [0; 5];
+            for index in 0..100 {
+                fifths
+                    [card.phase(index).as_micros() as usize % period_micros * 5 / period_micros] +=
+                    1;
+            }
+            assert!(fifths.iter().all(|count| (12..=28).contains(count)), "{fifths:?}");
+        }
     }
 
     #[test]

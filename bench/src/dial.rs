@@ -2,6 +2,8 @@
 //!
 //! Clients offer one cipher suite and one key exchange, so that servers of all makes do the same work.
 
+mod buffered;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -15,16 +17,22 @@ use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use transport::socket::Transport;
 
 use crate::net;
+use buffered::Buffered;
 
 /// Flow control windows of HTTP/2, as Chromium sets them.
 const STREAM_WINDOW_BYTES: u32 = 6 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 15 << 20;
+/// Chromium's other HTTP/2 settings.
+const HEADER_TABLE_BYTES: u32 = 64 << 10;
+const HEADER_LIST_BYTES: u32 = 256 << 10;
 /// Size of a client's store of sessions; a smaller one of rustls keeps none.
 const SESSIONS: usize = 32;
 
@@ -38,11 +46,13 @@ pub(crate) struct Target {
     pub(crate) roots: Option<Arc<RootCertStore>>,
     /// Whether requests use HTTP/2. WebSockets never do.
     pub(crate) http2: bool,
+    /// Whether clients imitate Chromium.
+    pub(crate) browser: bool,
 }
 
 impl From<SocketAddr> for Target {
     fn from(address: SocketAddr) -> Self {
-        Self { address, authority: address.to_string(), roots: None, http2: false }
+        Self { address, authority: address.to_string(), roots: None, http2: false, browser: false }
     }
 }
 
@@ -72,9 +82,18 @@ pub(crate) struct Dialer {
 impl Dialer {
     /// For the client with this number.
     pub(crate) fn new(target: &Target, number: u32) -> Arc<Self> {
+        Self::from_source(target, net::source(target.address, number))
+    }
+
+    /// For another user at the same address, without connections or TLS sessions.
+    pub(crate) fn successor(&self) -> Arc<Self> {
+        Self::from_source(&self.target, self.source)
+    }
+
+    fn from_source(target: &Target, source: Option<IpAddr>) -> Arc<Self> {
         Arc::new(Self {
             target: target.clone(),
-            source: net::source(target.address, number),
+            source,
             tls: target.roots.clone().map(client_config),
             has_resumed: AtomicBool::new(false),
             http2: Mutex::default(),
@@ -88,7 +107,7 @@ impl Dialer {
 
     /// A new connection for HTTP/1.1.
     pub(crate) async fn http1(&self) -> io::Result<Transport> {
-        Box::pin(self.connect(b"http/1.1")).await
+        Box::pin(self.open_http1()).await
     }
 
     /// The HTTP/2 connection, ready for a request.
@@ -103,33 +122,58 @@ impl Dialer {
         Ok(kept.insert(sender).clone())
     }
 
+    async fn open_http1(&self) -> io::Result<Transport> {
+        let tcp = net::connect(self.target.address, self.source).await?;
+        let Some(config) = self.tls.clone() else { return Ok(tcp.into()) };
+        let (tcp, connection) = self.start_tls(config, tcp, b"http/1.1").await?.into_inner();
+        Ok(Transport::with_tls(tcp, connection.into()))
+    }
+
     async fn open_http2(&self) -> io::Result<SendRequest<Bytes>> {
-        let stream = self.connect(b"h2").await?;
-        if self.tls.is_some() && !stream.has_negotiated(b"h2") {
+        let tcp = Buffered::new(net::connect(self.target.address, self.source).await?);
+        let Some(config) = self.tls.clone() else { return self.start_http2(tcp).await };
+        let stream = self.start_tls(config, tcp, b"h2").await?;
+        if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the server does not offer HTTP/2; leave out --http2"));
         }
-        let handshake = h2::client::Builder::new()
+        self.start_http2(stream).await
+    }
+
+    async fn start_http2(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> io::Result<SendRequest<Bytes>> {
+        let mut settings = h2::client::Builder::new();
+        settings
             .initial_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .handshake(stream);
-        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        if self.target.browser {
+            settings
+                .header_table_size(HEADER_TABLE_BYTES)
+                .max_header_list_size(HEADER_LIST_BYTES)
+                .enable_push(false);
+        }
+        let (sender, connection) = settings.handshake(stream).await.map_err(io::Error::other)?;
         // Ends with its last sender; requests report its errors.
         tokio::spawn(connection);
         Ok(sender)
     }
 
-    async fn connect(&self, protocol: &[u8]) -> io::Result<Transport> {
-        let tcp = net::connect(self.target.address, self.source).await?;
-        let Some(config) = self.tls.clone() else { return Ok(tcp.into()) };
+    async fn start_tls<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        config: Arc<ClientConfig>,
+        tcp: S,
+        protocol: &[u8],
+    ) -> io::Result<TlsStream<S>> {
         let host = self.target.authority.rsplit_once(':').unwrap_or_default().0;
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(io::Error::other)?;
         let handshake =
             TlsConnector::from(config).with_alpn(vec![protocol.to_vec()]).connect(name, tcp);
-        let (tcp, connection) = timeout(net::CONNECT_TIMEOUT, handshake).await??.into_inner();
-        self.has_resumed
-            .store(connection.handshake_kind() == Some(HandshakeKind::Resumed), Relaxed);
-        Ok(Transport::with_tls(tcp, connection.into()))
+        let stream = timeout(net::CONNECT_TIMEOUT, handshake).await??;
+        let kind = stream.get_ref().1.handshake_kind();
+        self.has_resumed.store(kind == Some(HandshakeKind::Resumed), Relaxed);
+        Ok(stream)
     }
 }
 

@@ -3,6 +3,8 @@
 //! In: paths. Out: response heads and bodies; for endless bodies, the bytes as they come. One request
 //! at a time on one kept connection, which is what a viewer's player does.
 
+mod chunked;
+mod headers;
 mod http2;
 
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use transport::socket::Transport;
 
 use crate::dial::Dialer;
 use crate::net;
+use chunked::Chunked;
 use http2::Body;
 
 /// The longest head taken.
@@ -52,6 +55,16 @@ pub(crate) enum Error {
     #[error("HTTP {0}")]
     Status(u16),
 }
+
+/// A request, without its path and the headers that all requests have.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) method: &'static str,
+    pub(crate) headers: &'static [(&'static str, &'static str)],
+    pub(crate) body: &'a str,
+}
+
+const GET: Request<'_> = Request { method: "GET", headers: &[], body: "" };
 
 /// Ends of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -149,10 +162,7 @@ impl Client {
     pub(crate) async fn get(&mut self, path: &str) -> Result<Bytes, Error> {
         if self.dialer.target.http2 {
             let mut body = BytesMut::new();
-            Body::request(&self.dialer, path)
-                .await?
-                .read(|bytes| body.extend_from_slice(bytes))
-                .await?;
+            http2::fetch(&self.dialer, path, GET, |bytes| body.extend_from_slice(bytes)).await?;
             return Ok(body.freeze());
         }
         let head = self.request(path).await?;
@@ -166,7 +176,7 @@ impl Client {
     /// As [`Self::get`].
     pub(crate) async fn count(&mut self, path: &str) -> Result<usize, Error> {
         if self.dialer.target.http2 {
-            return Body::request(&self.dialer, path).await?.read(|_| {}).await;
+            return http2::fetch(&self.dialer, path, GET, |_| {}).await;
         }
         let head = self.request(path).await?;
         let Framing::Length(length) = head.framing else {
@@ -174,6 +184,24 @@ impl Client {
         };
         let body = timeout(RESPONSE_TIMEOUT, self.count_body(length)).await;
         self.finish(head, body)
+    }
+
+    /// Sends a request whose response has no content of interest.
+    ///
+    /// # Errors
+    /// As [`Self::get`], except that status 204 is a success too.
+    pub(crate) async fn submit(&mut self, path: &str, request: Request<'_>) -> Result<(), Error> {
+        let result = if self.dialer.target.http2 {
+            http2::fetch(&self.dialer, path, request, |_| {}).await.map(drop)
+        } else {
+            let mut lines = format!("Content-Length: {}\r\n", request.body.len());
+            lines.extend(
+                request.headers.iter().flat_map(|(name, value)| [*name, ": ", value, "\r\n"]),
+            );
+            let head = self.request_with(path, request, &lines).await?;
+            self.read_whole(head).await.map(drop)
+        };
+        if matches!(result, Err(Error::Status(204))) { Ok(()) } else { result }
     }
 
     /// Requests `path` for a body without end.
@@ -201,7 +229,7 @@ impl Client {
         lines: &str,
         wanted: u16,
     ) -> Result<SocketStream, Error> {
-        let head = self.request_with(path, lines).await?;
+        let head = self.request_with(path, GET, lines).await?;
         if head.status != wanted {
             return Err(Error::Status(head.status));
         }
@@ -211,23 +239,29 @@ impl Client {
     }
 
     async fn request(&mut self, path: &str) -> Result<Head, Error> {
-        self.request_with(path, "").await
+        let lines = if self.dialer.target.browser { "Connection: keep-alive\r\n" } else { "" };
+        self.request_with(path, GET, lines).await
     }
 
-    async fn request_with(&mut self, path: &str, lines: &str) -> Result<Head, Error> {
+    async fn request_with(
+        &mut self,
+        path: &str,
+        request: Request<'_>,
+        lines: &str,
+    ) -> Result<Head, Error> {
         let kept = self.socket.is_some();
-        match self.ask(path, lines).await {
+        match self.ask(path, request, lines).await {
             // A kept connection may have ended for age; a new one is the server's answer.
             Err(Error::Broken(_) | Error::Closed) if kept => {
                 self.socket = None;
-                self.ask(path, lines).await
+                self.ask(path, request, lines).await
             }
             other => other,
         }
         .inspect_err(|_| self.socket = None)
     }
 
-    async fn ask(&mut self, path: &str, lines: &str) -> Result<Head, Error> {
+    async fn ask(&mut self, path: &str, request: Request<'_>, lines: &str) -> Result<Head, Error> {
         let socket = match &mut self.socket {
             Some(socket) => socket,
             none => {
@@ -240,8 +274,10 @@ impl Client {
             }
         };
         let host = &self.dialer.target.authority;
+        let (Request { method, body, .. }, common) =
+            (request, headers::lines(self.dialer.target.browser));
         let request =
-            format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: bench\r\n{lines}\r\n");
+            format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\n{common}{lines}\r\n{body}");
         socket.write_all(request.as_bytes()).await?;
         let head =
             timeout(RESPONSE_TIMEOUT, read_head(socket, &mut self.ahead, &mut self.arrival)).await;
@@ -388,45 +424,6 @@ impl SocketStream {
             return Ok(count);
         }
         Ok(net::discard(self.socket.tcp(), usize::MAX).await?)
-    }
-}
-
-/// Takes the chunked coding apart (RFC 9112, 7.1).
-#[derive(Debug, Default)]
-struct Chunked {
-    /// Bytes of the chunk still to come, its line end included.
-    left: usize,
-    last: bool,
-}
-
-impl Chunked {
-    /// Moves what is there of the body from `from` to `into`; says whether it was the end.
-    fn take(&mut self, from: &mut BytesMut, into: &mut BytesMut) -> Result<bool, Error> {
-        loop {
-            if self.left > 2 {
-                let data = (self.left - 2).min(from.len());
-                into.extend_from_slice(&from.split_to(data));
-                self.left -= data;
-            }
-            if self.left > 2 || from.len() < self.left {
-                return Ok(false);
-            }
-            from.advance(self.left);
-            self.left = 0;
-            if self.last {
-                return Ok(true);
-            }
-            match httparse::parse_chunk_size(from) {
-                Ok(httparse::Status::Partial) => return Ok(false),
-                Ok(httparse::Status::Complete((line, size))) => {
-                    from.advance(line);
-                    self.last = size == 0;
-                    let size = usize::try_from(size).unwrap_or(usize::MAX);
-                    self.left = size.saturating_add(2);
-                }
-                Err(_) => return Err(Error::Malformed("chunk size")),
-            }
-        }
     }
 }
 

@@ -36,3 +36,4 @@ mod tail;
 mod team;
 mod trace;
 mod viewer;
+mod visit;

@@ -28,6 +28,7 @@ use crate::dial::Dialer;
 use crate::scenario::{Form, Talk};
 use crate::stats::{RoomTally, Tally};
 use crate::viewer::Trouble;
+use crate::visit::{self, Visits};
 
 /// Time for which a disconnected member waits before it returns: half of it to all of it.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
@@ -99,6 +100,8 @@ pub(crate) struct Member {
     pub(crate) timed: bool,
     /// Its way to the server.
     pub(crate) dialer: Arc<Dialer>,
+    /// The users that it represents in turn.
+    pub(crate) visits: Visits,
     /// Its room.
     pub(crate) stage: Arc<Stage>,
     /// Time of its arrival.
@@ -135,18 +138,30 @@ impl Member {
         stop.run_until_cancelled(self.take_part()).await;
     }
 
-    async fn take_part(&self) {
+    async fn take_part(mut self) {
         let stage = &self.stage;
         let schedule = |rate| Schedule::new(stage.talk_from, rate, self.rank, stage.members);
+        let chat_rate = stage.talk.chat_every_s.map(|every| f64::from(stage.members) / every);
         let mut memory = Memory {
-            chats: schedule(stage.talk.chat_rate),
+            chats: schedule(chat_rate.unwrap_or(stage.talk.chat_rate)),
             likes: schedule(stage.talk.like_rate),
             gifts: schedule(stage.talk.gift_rate),
             ..Memory::default()
         };
         sleep_until(self.arrives).await;
         loop {
-            let pause = match self.connected(&mut memory).await {
+            let duration = self.visits.begin();
+            visit::stay(duration, Box::pin(self.visit(&mut memory))).await;
+            self.dialer = self.dialer.successor();
+            memory = Memory { follower: Follower::default(), position: None, ..memory };
+        }
+    }
+
+    /// Stays in the room, and resumes after every disconnect.
+    async fn visit(&self, memory: &mut Memory) {
+        let stage = &self.stage;
+        loop {
+            let pause = match self.connected(memory).await {
                 Ok(Left::Lost) => Duration::ZERO,
                 Ok(Left::Storm) => {
                     memory.stormed = true;

@@ -28,6 +28,8 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Behaviour of pushes.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Habits {
+    /// Delay before the first push.
+    pub phase: Duration,
     /// Frames are sent up to this much later than they are due, in order.
     pub jitter: Duration,
     /// The connection is dropped without a word every so often; zero never.
@@ -75,6 +77,7 @@ impl Publisher {
     pub async fn run(self, stop: CancellationToken) {
         let mut sequence = 0;
         let mut told = false;
+        stop.run_until_cancelled(sleep(self.habits.phase)).await;
         while !stop.is_cancelled() {
             let pushed = self.push(&mut sequence, &stop).await;
             if let Err(error) = pushed {

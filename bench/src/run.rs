@@ -4,6 +4,7 @@
 //! and timed viewers have a thread of their own, so that the crowd's work does not add to what they
 //! measure; both threads are meant to share one core.
 
+mod audience;
 pub(crate) mod found;
 pub(crate) mod link;
 pub(crate) mod progress;
@@ -20,15 +21,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::card::{Card, Shape};
-use crate::dial::{self, Dialer, Target};
-use crate::member::{self, Member};
 use crate::process::{self, OwnUsage, Usage};
 use crate::publisher::{Habits, Publisher, Pushes};
 use crate::report::{self, Own, Report};
 use crate::rtmp_client::PUBLISH_TIMEOUT;
-use crate::scenario::{Protocol, Room, Scenario};
+use crate::scenario::{Protocol, Scenario};
 use crate::stats::{Tally, Window};
-use crate::viewer::{Completed, Stage, Viewer};
 use crate::{limits, net};
 use found::{Found, FoundRow};
 use progress::{Now, Progress};
@@ -39,8 +37,6 @@ pub(crate) const CARD: &[u8] = include_bytes!("../../crates/node/assets/testcard
 pub(crate) const SETTLE: Duration = Duration::from_secs(2);
 /// Time for viewers and publishers to leave.
 pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Share of the warm-up after which members begin to talk: all are there, and what that starts is over.
-const TALK_WITHIN_WARMUP: f64 = 0.5;
 /// Time for which the crowd's thread pauses before it waits for its sockets. What came meanwhile is taken together
 /// and caused no wake-up: on loopback the sender's CPU pays for waking a reader, over a network it does not.
 const GATHER: Duration = Duration::from_micros(500);
@@ -61,7 +57,9 @@ pub fn run(scenario: &Scenario, show: Show) -> Result<Report> {
 /// # Errors
 /// As [`run`].
 pub(crate) fn part(scenario: &Scenario, show: Show, cue: &Cue) -> Result<Found> {
-    let viewers: u64 = scenario.viewers.iter().map(|(p, n)| sockets(*p) * u64::from(*n)).sum();
+    let reports = u64::from(scenario.options.qoe && !scenario.options.http2);
+    let viewers: u64 =
+        scenario.viewers.iter().map(|(p, n)| (sockets(*p) + reports) * u64::from(*n)).sum();
     limits::allow_sockets(viewers + u64::from(scenario.publishers))?;
     let crowd = Builder::new_current_thread().enable_all().on_thread_park(look_away).build()?;
     let timed = Builder::new_current_thread().enable_all().build()?;
@@ -259,18 +257,20 @@ impl Run<'_> {
         let card = Arc::new(Card::read(flv, shape).context("the card")?);
         let seconds = |value: Option<f64>| Duration::from_secs_f64(value.unwrap_or(0.0).max(0.0));
         let habits = Habits {
+            phase: Duration::ZERO,
             jitter: Duration::from_millis(options.jitter.unwrap_or(0)),
             flap_every: seconds(options.flap_every),
             flap_gap: seconds(options.flap_gap),
         };
         for (index, room) in (0..self.scenario.publishers).zip(&self.scenario.rooms) {
+            let phase = if options.stagger { card.phase(index) } else { Duration::ZERO };
             let publisher = Publisher {
                 to,
                 source: net::source(to, index),
                 app: room.app.clone(),
                 key: room.path("{name}", options.publish_query.as_deref().unwrap_or("")),
                 card: Arc::clone(&card),
-                habits,
+                habits: Habits { phase, ..habits },
                 pushes: Arc::clone(pushes),
                 window: Arc::clone(window),
             };
@@ -287,127 +287,6 @@ impl Run<'_> {
         ensure!(came.is_ok(), "only {live} of {wanted} publishers were accepted at {rtmp}");
         sleep(SETTLE).await;
         Ok(set)
-    }
-
-    /// Sends the viewers in.
-    async fn watch(&self, tallies: &[Arc<Tally>], begin: Instant) -> Result<JoinSet<()>> {
-        let scenario = self.scenario;
-        let options = &scenario.options;
-        let mut targets = Vec::new();
-        let roots = scenario.is_tls.then(|| dial::roots(options.ca.as_deref())).transpose()?;
-        for host in &scenario.targets {
-            let (address, authority) = (net::resolve(host).await?, host.clone());
-            targets.push(Target { address, authority, roots: roots.clone(), http2: options.http2 });
-        }
-        let play = match &scenario.play {
-            Some(host) => Some(Target::from(net::resolve(host).await?)),
-            None => None,
-        };
-        let stages: Vec<_> = scenario.rooms.iter().map(|room| Arc::new(self.stage(room))).collect();
-        let mut set = JoinSet::new();
-        let mut number = 0;
-        for tally in tallies {
-            if tally.protocol == Protocol::Ws {
-                number = self.join(tally, begin, &targets, number, &mut set);
-                continue;
-            }
-            for index in 0..tally.wanted {
-                let target = match &play {
-                    Some(play) if tally.protocol == Protocol::Rtmp => play,
-                    _ => &targets[number as usize % targets.len()],
-                };
-                let room = options.popularity.unwrap_or_default();
-                let room = room.room(index, tally.wanted, stages.len());
-                let share = options.arrivals.unwrap_or_default().share(index, tally.wanted);
-                let viewer = Viewer {
-                    index,
-                    timed: scenario.is_timed(index),
-                    dialer: Dialer::new(target, number),
-                    stage: Arc::clone(&stages[room]),
-                    arrives: begin + scenario.ramp.mul_f64(share),
-                    parts: options.parts.unwrap_or_default(),
-                    strict: !options.lenient,
-                    tally: Arc::clone(tally),
-                    trace: None,
-                };
-                number += 1;
-                if viewer.timed {
-                    set.spawn(viewer.run(self.stop.clone()));
-                } else {
-                    set.spawn_on(viewer.run(self.stop.clone()), &self.crowd);
-                }
-            }
-        }
-        Ok(set)
-    }
-
-    /// Sends the members in; returns the number of the next viewer.
-    fn join(
-        &self,
-        tally: &Arc<Tally>,
-        begin: Instant,
-        targets: &[Target],
-        mut number: u32,
-        set: &mut JoinSet<()>,
-    ) -> u32 {
-        let scenario = self.scenario;
-        let popularity = scenario.options.popularity.unwrap_or_default();
-        let arrivals = scenario.options.arrivals.unwrap_or_default();
-        let chosen: Vec<usize> = (0..tally.wanted)
-            .map(|index| popularity.room(index, tally.wanted, scenario.rooms.len()))
-            .collect();
-        let opens = begin + scenario.ramp + scenario.warmup;
-        let talk_from = begin + scenario.ramp + scenario.warmup.mul_f64(TALK_WITHIN_WARMUP);
-        let times = member::StageTimes { begin, opens, talk_from };
-        let run = rand::random();
-        let in_room = |room: usize| (0..).zip(&chosen).filter(move |(_, r)| **r == room);
-        let stages: Vec<_> = (0..scenario.rooms.len())
-            .map(|room| {
-                let timed = in_room(room).filter(|(index, _)| scenario.is_timed(*index)).count();
-                let members = in_room(room).count() as u32;
-                let name = scenario.rooms[room].path("{app}/{name}", "");
-                let talk = scenario.talk.clone();
-                Arc::new(member::Stage::new(name, run, talk, members, timed as u32, times))
-            })
-            .collect();
-        let mut ranks = vec![0; stages.len()];
-        for (index, room) in (0..).zip(chosen) {
-            let target = &targets[number as usize % targets.len()];
-            let member = Member {
-                index,
-                rank: ranks[room],
-                timed: scenario.is_timed(index),
-                dialer: Dialer::new(target, number),
-                stage: Arc::clone(&stages[room]),
-                arrives: begin + scenario.ramp.mul_f64(arrivals.share(index, tally.wanted)),
-                tally: Arc::clone(tally),
-            };
-            ranks[room] += 1;
-            number += 1;
-            if member.timed {
-                set.spawn(member.run(self.stop.clone()));
-            } else {
-                set.spawn_on(member.run(self.stop.clone()), &self.crowd);
-            }
-        }
-        for stage in stages {
-            let stop = self.stop.clone();
-            set.spawn(async move {
-                let _ = stop.run_until_cancelled(stage.start()).await;
-            });
-        }
-        number
-    }
-
-    fn stage(&self, room: &Room) -> Stage {
-        let options = &self.scenario.options;
-        let query = options.view_query.as_deref().unwrap_or("");
-        Stage {
-            flv: room.path(options.flv_path.as_deref().unwrap_or(FLV_PATH), query),
-            hls: room.path(options.hls_path.as_deref().unwrap_or(HLS_PATH), query),
-            rtmp: (room.app.clone(), room.path("{name}", query)),
-            completed: Completed::default(),
-        }
     }
 
     fn read(&self, tallies: &[Arc<Tally>]) -> Result<Reading> {

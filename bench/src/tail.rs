@@ -34,6 +34,7 @@ impl<'a> Tail<'a> {
         }
         let mut tail = Self::default();
         let mut is_media = false;
+        let mut last_part = "";
         for line in text.lines() {
             let Some(tag) = line.strip_prefix("#EXT") else {
                 if !line.is_empty() && !line.starts_with('#') {
@@ -43,7 +44,7 @@ impl<'a> Tail<'a> {
                 continue;
             };
             if let Some(rest) = tag.strip_prefix("-X-PART:") {
-                tail.part = attribute(rest, "URI").or(tail.part);
+                last_part = rest;
                 tail.next.1 += 1;
             } else if let Some(rest) = tag.strip_prefix("-X-PRELOAD-HINT:TYPE=PART") {
                 tail.hint = attribute(rest, "URI");
@@ -63,6 +64,7 @@ impl<'a> Tail<'a> {
                 tail.ended = true;
             }
         }
+        tail.part = attribute(last_part, "URI");
         is_media.then_some(tail)
     }
 }
@@ -85,6 +87,26 @@ pub(crate) fn segments(text: &str) -> impl Iterator<Item = (u64, &str)> {
 /// The parts that a playlist lists.
 pub(crate) fn parts(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter_map(|line| attribute(line.strip_prefix("#EXT-X-PART:")?, "URI"))
+}
+
+/// A listed part.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Part<'a> {
+    pub(crate) uri: &'a str,
+    /// Its duration.
+    pub(crate) micros: u64,
+}
+
+/// The parts that a playlist lists, newest first.
+pub(crate) fn newest_parts(text: &str) -> impl Iterator<Item = Part<'_>> {
+    text.lines().rev().filter_map(|line| {
+        let list = line.strip_prefix("#EXT-X-PART:")?;
+        let seconds: f32 = attribute(list, "DURATION")?.parse().ok()?;
+        Some(Part {
+            uri: attribute(list, "URI")?,
+            micros: u64::from((seconds * 1e6).round() as u32),
+        })
+    })
 }
 
 /// The first URI of a playlist: the variant of a multivariant one.

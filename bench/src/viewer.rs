@@ -5,8 +5,11 @@
 //! Each protocol is a file of its own below.
 
 mod flv;
+mod gzip;
 mod hls;
 mod llhls;
+mod playhead;
+mod qoe;
 mod rtmp;
 mod stamps;
 mod ws;
@@ -24,6 +27,7 @@ use crate::scenario::{Parts, Protocol};
 use crate::stamp::{Stamp, now_micros};
 use crate::stats::Tally;
 use crate::trace::Trace;
+use crate::visit::{self, Visits};
 pub(crate) use flv::BUFFER_MICROS as FLV_BUFFER_MICROS;
 pub(crate) use llhls::{Completed, DEFAULT_HOLD_BACK_S};
 
@@ -39,6 +43,8 @@ pub(crate) struct Stage {
     pub(crate) hls: String,
     /// App and name for RTMP, query included.
     pub(crate) rtmp: (String, String),
+    /// Path of player reports, if viewers send them.
+    pub(crate) qoe: Option<String>,
     /// Times at which parts were complete, found by timed viewers.
     pub(crate) completed: Completed,
 }
@@ -52,6 +58,8 @@ pub(crate) struct Viewer {
     pub(crate) timed: bool,
     /// Its way to the server.
     pub(crate) dialer: Arc<Dialer>,
+    /// The users that it represents in turn.
+    pub(crate) visits: Visits,
     /// The room it watches.
     pub(crate) stage: Arc<Stage>,
     /// Time of its arrival.
@@ -91,26 +99,50 @@ impl From<media::Error> for Trouble {
 
 impl Viewer {
     /// Watches until `stop`.
-    pub(crate) async fn run(self, stop: CancellationToken) {
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
         let watch = async {
             sleep_until(self.arrives).await;
             let mut began = false;
             loop {
-                let watched = match self.tally.protocol {
-                    Protocol::Flv | Protocol::WsFlv => flv::watch(&self, &mut began).await,
-                    Protocol::Hls => hls::watch(&self, &mut began).await,
-                    Protocol::LlHls => llhls::watch(&self, &mut began).await,
-                    Protocol::Rtmp => rtmp::watch(&self, &mut began).await,
-                    // Members are no viewers: see `crate::member`.
-                    Protocol::Ws => Err(Trouble::Ended),
-                };
-                if let Err(trouble) = watched {
-                    self.tally.error(&trouble.to_string());
-                }
-                sleep(RETURN_AFTER).await;
+                let duration = self.visits.begin();
+                self.visit(duration, &mut began).await;
+                self.dialer = self.dialer.successor();
             }
         };
         stop.run_until_cancelled(watch).await;
+    }
+
+    async fn visit(&self, duration: Option<Duration>, began: &mut bool) {
+        let watch = Box::pin(self.watch(began));
+        let Some(path) = self.stage.qoe.as_ref().filter(|_| self.tally.protocol != Protocol::Rtmp)
+        else {
+            return visit::stay(duration, watch).await;
+        };
+        let mut reporter = qoe::Reporter::new(self, path);
+        visit::stay(duration, futures_util::future::join(watch, Box::pin(reporter.run()))).await;
+        Box::pin(reporter.quit()).await;
+    }
+
+    /// Watches, and reconnects after every failure.
+    async fn watch(&self, began: &mut bool) {
+        loop {
+            let watched = match self.tally.protocol {
+                Protocol::Flv | Protocol::WsFlv => flv::watch(self, began).await,
+                Protocol::Hls => hls::watch(self, began).await,
+                Protocol::LlHls => llhls::watch(self, began).await,
+                Protocol::Rtmp => rtmp::watch(self, began).await,
+                // Members are no viewers: see `crate::member`.
+                Protocol::Ws => Err(Trouble::Ended),
+            };
+            if let Err(trouble) = watched {
+                self.tally.error(&trouble.to_string());
+            }
+            sleep(RETURN_AFTER).await;
+        }
+    }
+
+    fn is_browser(&self) -> bool {
+        self.dialer.target.browser
     }
 
     fn client(&self) -> http::Client {

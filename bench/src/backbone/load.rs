@@ -24,6 +24,7 @@ use crate::stamp::Stamp;
 use crate::stats::{Tally, Window};
 use crate::trace::{Span, Trace};
 use crate::viewer::{Completed, Stage, Viewer};
+use crate::visit::Visits;
 use crate::{limits, net};
 
 /// Properties of the test card.
@@ -109,6 +110,7 @@ impl Load {
         limits::allow_sockets(u64::from(self.viewers * 3 + MEMBERS))?;
         let room = room(number);
         let stage = Stage {
+            qoe: None,
             flv: room.path(FLV_PATH, ""),
             hls: room.path(HLS_PATH, ""),
             rtmp: (room.app, room.name),
@@ -116,6 +118,7 @@ impl Load {
         };
         let address = if protocol == Protocol::Rtmp { RTMP } else { HTTP };
         let viewer = Viewer {
+            visits: Visits::default(),
             index: 0,
             timed: trace.is_some(),
             dialer: Dialer::new(&address.into(), self.viewers),
@@ -141,6 +144,7 @@ impl Load {
         let stage = Arc::new(member::Stage::new(name, 0, talk, MEMBERS, 1, times));
         for index in 0..MEMBERS {
             let member = Member {
+                visits: Visits::default(),
                 index,
                 rank: index,
                 timed: index == 0,

@@ -98,10 +98,13 @@ impl Connection {
         from: Option<&Position>,
     ) -> Result<(Welcome, Vec<Vec<u8>>), Trouble> {
         let stage = &member.stage;
+        let (token, run) =
+            (member.visits.token.clone(), stage.run ^ u64::from(member.visits.count));
         let hello = Client::Hello(Hello {
             v: 1,
             room: stage.room.clone(),
-            guest: Some(format!("bench {:016x} {:08}", stage.run, member.index)),
+            guest: token.is_none().then(|| format!("bench {run:016x} {:08}", member.index)),
+            token,
             n: Some(format!("m{}", member.index)),
             pos: from.cloned(),
             ..Hello::default()

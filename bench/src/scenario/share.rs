@@ -38,6 +38,7 @@ impl Options {
                 Some(publishers @ 1..) if !is_first => Some(publishers),
                 _ => self.rooms,
             },
+            seed: Some(self.seed.unwrap_or(0).wrapping_add(index.into())),
             pid: if is_first { self.pid.clone() } else { Vec::new() },
             ramp: self
                 .ramp

@@ -13,6 +13,8 @@ use super::Options;
 
 /// Messages a second one user may say for long: five in ten seconds.
 const CHATS_PER_USER: f64 = 0.5;
+/// Intervals between a member's messages: from a user's rate limit to a day.
+const CHAT_EVERY_S: std::ops::RangeInclusive<f64> = 1.0 / CHATS_PER_USER..=86_400.0;
 /// Frames of likes a second one user may send.
 const LIKES_PER_USER: f64 = 1.0;
 /// Gifts a second one user may give.
@@ -50,6 +52,8 @@ pub struct Talk {
     pub path: String,
     /// Messages a second in a room.
     pub chat_rate: f64,
+    /// Seconds between two messages of a member, in place of the room's rate.
+    pub chat_every_s: Option<f64>,
     /// Messages on their way at a time in a room; 0 where the rate decides.
     pub chat_window: u32,
     /// Bytes of a message's text.
@@ -99,6 +103,16 @@ impl Talk {
             f64::from(chat_window) <= members,
             "--chat-window {chat_window}: there are not so many members in a room"
         );
+        if let Some(every) = options.chat_every {
+            ensure!(
+                CHAT_EVERY_S.contains(&every),
+                "--chat-every {every}: must be in {CHAT_EVERY_S:?}"
+            );
+            ensure!(
+                chat_window == 0 && chat_rate == 0.0,
+                "--chat-every cannot be combined with --chat-rate or --chat-window"
+            );
+        }
         let seconds = |name: &str, value: Option<f64>| {
             let span = |v| Duration::try_from_secs_f64(v).with_context(|| format!("--{name} {v}"));
             value.map(span).transpose()
@@ -108,6 +122,7 @@ impl Talk {
             form,
             path: options.ws_path.clone().unwrap_or_else(|| "/ws".to_owned()),
             chat_rate,
+            chat_every_s: options.chat_every,
             chat_window,
             chat_bytes,
             like_rate: rate("like-rate", options.like_rate, LIKES_PER_USER)?,
@@ -117,7 +132,7 @@ impl Talk {
         })
     }
 
-    /// Whether there are messages that can be timed.
+    /// Whether every room, however small, has a steady flow of messages.
     #[must_use]
     pub fn chats(&self) -> bool {
         self.chat_rate > 0.0 || self.chat_window > 0
@@ -139,6 +154,7 @@ mod tests {
         assert!(refused("members = 9\nchat_rate = 1\nchat_window = 1").contains("--chat-window"));
         assert!(refused("members = 9\nchat_window = 10").contains("--chat-window 10"));
         assert!(refused("members = 9\nchat_bytes = 201").contains("40 to 200"));
+        assert!(refused("members = 9\nchat_every = 1").contains("--chat-every 1"));
         assert!(refused("members = 9\nlike_rate = -1").contains("--like-rate"));
         assert!(refused("members = 9\nresume_every = -1").contains("--resume-every"));
     }

@@ -19,7 +19,7 @@ pub(crate) const BUFFER_MICROS: u64 = 500_000;
 
 pub(super) async fn watch(viewer: &Viewer, began: &mut bool) -> Result<(), Trouble> {
     let is_ws = viewer.tally.protocol == Protocol::WsFlv;
-    let (client, path) = (viewer.client(), &viewer.stage.flv);
+    let (client, path) = (viewer.client(), &viewer.visits.authorize(&viewer.stage.flv));
     let mut stream = match is_ws {
         true => Stream::Http1(client.upgrade(path, ws::UPGRADE).await?),
         false => client.stream(path).await?,

@@ -10,7 +10,7 @@ use media::playlist::check::Checker;
 use tokio::time::{Instant, sleep_until};
 
 use super::stamps::{Order, Sequence};
-use super::{Trouble, Viewer, now};
+use super::{Trouble, Viewer, gzip, now};
 use crate::http::Client;
 use crate::player::Player;
 use crate::stamp;
@@ -65,10 +65,10 @@ pub(super) async fn media_playlist(
     client: &mut Client,
     began: &mut bool,
 ) -> Result<String, Trouble> {
-    let path = &viewer.stage.hls;
+    let path = &viewer.visits.authorize(&viewer.stage.hls);
     let body = client.get(path).await?;
     viewer.received(body.len(), began);
-    let text = std::str::from_utf8(&body).map_err(|_| not_a_playlist(path))?;
+    let text = &gzip::text(body).ok_or_else(|| not_a_playlist(path))?;
     if Tail::read(text).is_some() {
         return Ok(path.clone());
     }
@@ -84,6 +84,8 @@ pub(super) async fn media_playlist(
 }
 
 pub(super) fn not_a_playlist(path: &str) -> Trouble {
+    // The query may hold credentials.
+    let path = path.split('?').next().unwrap_or_default();
     Trouble::Media(format!("{path} is no playlist"))
 }
 
@@ -116,7 +118,7 @@ impl<'a> Reader<'a> {
         self.viewer.received(body.len(), began);
         let tally = &self.viewer.tally;
         tally.count(&tally.requests, 1);
-        let text = String::from_utf8(body.into()).map_err(|_| not_a_playlist(path))?;
+        let text = gzip::text(body).ok_or_else(|| not_a_playlist(path))?;
         if self.viewer.timed
             && self.viewer.strict
             && let Err(violations) = self.checker.observe(&text)

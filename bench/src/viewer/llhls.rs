@@ -8,7 +8,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
+use bytes::Bytes;
+
 use super::hls::{Reader, media_playlist, not_a_playlist};
+use super::playhead::Playhead;
 use super::{Trouble, Viewer, now};
 use crate::http::Client;
 use crate::scenario::Parts;
@@ -59,7 +62,17 @@ pub(super) async fn watch(viewer: &Viewer, began: &mut bool) -> Result<(), Troub
     }
     let parts =
         if viewer.timed && viewer.parts == Parts::None { Parts::Hint } else { viewer.parts };
+    let mut playhead = None;
+    if viewer.is_browser() && parts != Parts::None {
+        let (started, buffer) = Playhead::start(&text, (hold_back * 1e6) as u64);
+        // Not timed: these parts are older than the visit.
+        for part in buffer {
+            viewer.received(lists.count(&tail::resolve(&path, part.uri)).await?, began);
+        }
+        playhead = Some(started);
+    }
     let session = Session {
+        playhead,
         viewer,
         next: tail.next,
         hint: tail.hint.map(|uri| tail::resolve(&path, uri)),
@@ -79,6 +92,8 @@ struct Session<'a> {
     path: String,
     next: Position,
     hint: Option<String>,
+    /// Present if the viewer plays every part; others skip to the newest.
+    playhead: Option<Playhead>,
     lists: Waits,
     /// Those of the parts asked for ahead.
     parts: Waits,
@@ -125,18 +140,21 @@ impl Session<'_> {
             }
             let part = tail.part.map(|uri| tail::resolve(&self.path, uri));
             let missed = fetched_at.is_some() && part != asked;
-            if missed && self.viewer.trace.is_some() {
-                // A link that recovers delivers several parts at once; a trace must not count them as lost.
-                let listed = tail::parts(&text).map(|uri| tail::resolve(&self.path, uri));
-                let later = listed.skip_while(|uri| Some(uri) != asked.as_ref()).skip(1);
-                for uri in later.filter(|uri| Some(uri) != part.as_ref()).collect::<Vec<_>>() {
-                    reader.fetch(lists, &uri, began).await?;
-                }
-            }
-            if parts != Parts::None
+            if self.playhead.is_some() {
+                let hinted = asked.as_deref().filter(|_| fetched_at.is_some());
+                body = self.catch_up(&text, hinted, reader, lists, began).await?.or(body);
+            } else if parts != Parts::None
                 && (fetched_at.is_none() || missed)
                 && let Some(part) = &part
             {
+                if missed && self.viewer.trace.is_some() {
+                    // A link that recovers delivers several parts at once; a trace must not count them as lost.
+                    let listed = tail::parts(&text).map(|uri| tail::resolve(&self.path, uri));
+                    let later = listed.skip_while(|uri| Some(uri) != asked.as_ref()).skip(1);
+                    for uri in later.filter(|uri| uri != part).collect::<Vec<_>>() {
+                        reader.fetch(lists, &uri, began).await?;
+                    }
+                }
                 let tally = &self.viewer.tally;
                 tally.count(&tally.skipped, u64::from(missed));
                 body = reader.fetch(lists, part, began).await?;
@@ -154,6 +172,30 @@ impl Session<'_> {
             self.next = tail.next;
             self.hint = tail.hint.map(|uri| tail::resolve(&self.path, uri));
         }
+    }
+
+    /// Fetches the new parts of `playlist` except `hinted`, which has arrived. A timed viewer gets the first body.
+    async fn catch_up(
+        &mut self,
+        playlist: &str,
+        hinted: Option<&str>,
+        reader: &mut Reader<'_>,
+        client: &mut Client,
+        began: &mut bool,
+    ) -> Result<Option<Bytes>, Trouble> {
+        let Some(playhead) = &mut self.playhead else { return Ok(None) };
+        let mut first = None;
+        for part in playhead.missing(playlist) {
+            let path = tail::resolve(&self.path, part.uri);
+            if hinted != Some(&path) {
+                first = first.or(reader.fetch(client, &path, began).await?);
+            }
+            // The reader of a timed viewer counts its stalls.
+            if playhead.received(part, now()) && !self.viewer.timed {
+                self.viewer.tally.count(&self.viewer.tally.stalls, 1);
+            }
+        }
+        Ok(first)
     }
 
     fn reload_path(&self) -> String {

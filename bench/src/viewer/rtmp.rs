@@ -8,6 +8,7 @@ use crate::rtmp_client::Player;
 
 pub(super) async fn watch(viewer: &Viewer, began: &mut bool) -> Result<(), Trouble> {
     let (app, name) = &viewer.stage.rtmp;
+    let name = &viewer.visits.authorize(name);
     let play = Player::connect(viewer.dialer.target.address, viewer.dialer.source, app, name).await;
     let mut play = play.map_err(|error| Trouble::Rtmp(format!("{error:#}")))?;
     let ended = |error: anyhow::Error| Trouble::Rtmp(format!("{error:#}"));
