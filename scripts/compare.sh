@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Fetches the servers that `make compare` holds Tidewater against into target/compare: nginx and its RTMP module
-# and nchan from Debian's packages, node-media-server and ws from npm, picows from PyPI. Packages are unpacked there, not installed: nothing else
-# on the machine changes and no root is needed. What cannot be had is said and left out of the comparison.
+# Fetches the servers that `make compare` compares Tidewater with into target/compare: nginx, its RTMP module and nchan
+# from Debian, MediaMTX from conda-forge, node-media-server and ws from npm, picows from PyPI. Packages are unpacked
+# there, so no root is needed. A server that is unavailable is reported and left out of the comparison.
 # Never part of `make test`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 folder=target/compare
 # The versions that RESULTS.md was taken with; its figures are theirs.
+mediamtx=1.17.1
 node_media_server=4.4.3
 ws=8.23.0
 picows=2.3.1
@@ -31,6 +32,15 @@ nginx() {
     dpkg-deb -f "$package" Package Version | sed 's/^[A-Za-z]*: //' | paste -sd ' ' >>debian-versions
   done
   usr/sbin/nginx -v 2>/dev/null
+}
+
+mediamtx() {
+  [ -x mediamtx/bin/mediamtx ] && grep -qsxF "MediaMTX $mediamtx" conda-versions && return
+  command -v micromamba >/dev/null || return 1
+  say "fetching MediaMTX $mediamtx from conda-forge"
+  micromamba create --yes --quiet --prefix "$PWD/mediamtx" --channel conda-forge "mediamtx=$mediamtx" || return 1
+  # This build of MediaMTX reports v0.0.0.
+  echo "MediaMTX $mediamtx" >conda-versions
 }
 
 node_media_server() {
@@ -58,6 +68,7 @@ picows() {
 
 nginx || say "nginx with its modules cannot be had here; it is left out"
 [ -d /var/lib/nginx ] || say "nchan is left out unless there is a folder /var/lib/nginx, which nginx wants with it"
+mediamtx || say "MediaMTX is unavailable (it needs micromamba); it is left out"
 node_media_server || say "node-media-server cannot be had here; it is left out"
 npm_ws || say "npm ws cannot be had here; it is left out"
 picows || say "picows cannot be had here; it is left out"

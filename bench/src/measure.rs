@@ -1,19 +1,24 @@
 //! The named measurements: a cluster of separate processes, a scenario, three runs, medians.
 //!
 //! In: the server's binary and which measurements to make. Out: rows of `RESULTS.md`. Server and load
-//! generator have a core each; home and edge share the server's. Where a figure is a ratio, both sides
+//! generator have a core each; home and edge share the server's, except in `production`. Both sides of a ratio
 //! run one after the other, alternating, so that a busy machine disturbs them alike.
 
+mod browsers;
 pub(crate) mod builds;
 mod cases;
 pub(crate) mod child;
+mod density;
 mod documents;
 mod list;
+mod mediamtx;
 mod outputs;
 pub(crate) mod peers;
+mod production;
 mod results;
 mod rooms;
 pub(crate) mod servers;
+mod steady;
 
 use std::path::PathBuf;
 
@@ -49,6 +54,15 @@ pub(crate) struct MeasureArgs {
     /// Second set of CPU cores for the server, compared in the same way as --against
     #[arg(long, value_name = "CORES", conflicts_with_all = ["out", "peers"])]
     against_core: Option<Cores>,
+    /// Released server binary that `rooms` compares with
+    #[arg(long, value_name = "FILE", conflicts_with = "against")]
+    released: Option<PathBuf>,
+    /// Viewers in `llhls-h2` and in the first step of `production`; by default, as in their presets
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    viewers: Option<u32>,
+    /// Rooms in `rooms` and `production`; by default, as in their presets
+    #[arg(long, value_name = "N", conflicts_with = "out", value_parser = clap::value_parser!(u32).range(1..))]
+    rooms: Option<u32>,
     /// Number of runs per benchmark; the median is reported
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     runs: u32,
@@ -58,13 +72,16 @@ pub(crate) struct MeasureArgs {
     /// CPU core for the load generator
     #[arg(long, value_name = "CORE", default_value_t = 1)]
     core: usize,
+    /// CPU core for the origin in `production`; by default, an unused one, or else the load generator's
+    #[arg(long, value_name = "CORE")]
+    origin_core: Option<usize>,
     /// Update the rows of the measured benchmarks in this results file
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Run only the comparisons with third-party servers
     #[arg(long)]
     peers: bool,
-    /// Directory into which scripts/compare.sh installs npm packages
+    /// Directory into which scripts/compare.sh installs third-party servers
     #[arg(long, value_name = "FOLDER", default_value = "target/compare")]
     installed: PathBuf,
     /// List the available benchmarks
@@ -81,7 +98,9 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<bool> {
         return Ok(true);
     }
     let cases = chosen(args)?;
-    for server in [Some(&args.server), args.against.as_ref()].into_iter().flatten() {
+    for server in
+        [Some(&args.server), args.against.as_ref(), args.released.as_ref()].into_iter().flatten()
+    {
         ensure!(server.exists(), "{} is not there: cargo build --release", server.display());
     }
     ensure!(args.server_core != args.core.into(), "server and load generator need a core each");
@@ -180,8 +199,11 @@ impl Outcome {
     }
 }
 
+/// The figures of a run, and the reasons why they are doubtful.
+type Measured = (Vec<Figure>, Vec<String>);
+
 /// One run of a measurement, then of each of `peers`; the figures and what is wrong with them.
-fn once(case: &Case, peers: &[Peer], args: &MeasureArgs) -> Result<(Vec<Figure>, Vec<String>)> {
+fn once(case: &Case, peers: &[Peer], args: &MeasureArgs) -> Result<Measured> {
     let options: Options =
         toml::from_str(case.preset).with_context(|| format!("the preset of {}", case.name))?;
     let options = Options { http2: case.scheme == Scheme::Http2, ..options };
@@ -189,6 +211,9 @@ fn once(case: &Case, peers: &[Peer], args: &MeasureArgs) -> Result<(Vec<Figure>,
         Setting::Requests(document, pattern) => {
             documents::measure(case, options.clone(), document, pattern, args)?
         }
+        Setting::Production => return production::measure(case, options, args),
+        Setting::Browsers => return browsers::measure(case, options, args),
+        Setting::Density => return density::measure(case, options, args),
         Setting::Output(output) => outputs::measure(case, options.clone(), output, args)?,
         Setting::Cluster | Setting::Beside(_) => watch(case, options.clone(), args)?,
     };
@@ -218,14 +243,7 @@ fn watch(case: &Case, options: Options, args: &MeasureArgs) -> Result<Outcome> {
 
 /// Runs a scenario against `cluster`.
 fn load(cluster: &Cluster, options: Options) -> Result<Report> {
-    let own = Options {
-        target: vec![cluster.edge_url()],
-        rtmp: Some(cluster.rtmp_url()),
-        ca: Some(cluster.ca()),
-        pid: cluster.pids(),
-        ..Options::default()
-    };
-    run::run(&Scenario::new(own.over(options))?, Show::Nothing)
+    run::run(&Scenario::new(cluster.options().over(options))?, Show::Nothing)
 }
 
 /// Another server under the same load; none if it is not installed.

@@ -3,6 +3,7 @@
 //! In: process ids. Out: CPU-seconds, resident bytes, and how long our own threads waited for a core. Linux only,
 //! as is the server's own accounting.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
@@ -80,6 +81,23 @@ pub(crate) fn own_usage() -> OwnUsage {
     own
 }
 
+/// The idle time of each core since boot, in seconds.
+pub(crate) fn idle_times() -> BTreeMap<usize, f64> {
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let ticks_per_second = rustix::param::clock_ticks_per_second() as f64;
+    stat.lines()
+        .filter_map(idle_ticks)
+        .map(|(core, ticks)| (core, ticks as f64 / ticks_per_second))
+        .collect()
+}
+
+/// The core of a line of `/proc/stat`, and the sum of its `idle` and `iowait` (proc(5)).
+fn idle_ticks(line: &str) -> Option<(usize, u64)> {
+    let mut fields = line.strip_prefix("cpu")?.split(' ');
+    let core = fields.next()?.parse().ok()?;
+    Some((core, fields.skip(3).take(2).flat_map(str::parse::<u64>).sum()))
+}
+
 /// The one-minute load of the machine.
 #[must_use]
 pub(crate) fn load() -> Option<f64> {
@@ -95,6 +113,12 @@ fn resident_bytes(status: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_time_is_read_for_single_cores() {
+        assert_eq!(idle_ticks("cpu12 1 2 4 8 16 32 64"), Some((12, 24)));
+        assert_eq!(idle_ticks("cpu  1 2 4 8 16 32 64"), None);
+    }
 
     #[test]
     fn resident_memory_is_in_bytes() {

@@ -3,6 +3,7 @@
 //! In: tallies and usages at both ends of the window. Out: text. Latencies are milliseconds, sizes bytes; megabytes
 //! are 10^6 bytes.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -81,7 +82,7 @@ pub struct Row {
     /// Everything that went wrong.
     pub errors: u64,
     /// Number of errors of each kind.
-    pub reasons: std::collections::BTreeMap<String, u64>,
+    pub reasons: BTreeMap<String, u64>,
     /// CPU-seconds of the server within the window: all of it, also where protocols are mixed.
     pub cpu_s: Option<f64>,
     /// Further results of room members.
@@ -218,6 +219,8 @@ pub struct Report {
     pub servers: Vec<Server>,
     /// Our own share.
     pub own: Own,
+    /// Utilisation of each core by all programs; empty for a run of several processes.
+    pub cores_busy: BTreeMap<usize, f64>,
     /// Number of pushes intended, live at the end, and lost.
     pub publishers: (u32, u64, u64),
     /// Lateness of sent frames.
@@ -459,6 +462,7 @@ mod tests {
                 &[Usage { cpu: Duration::from_millis(500), rss: 5000 }],
             ),
             own: Own { cpu_s: busy, busy, waited: 0.0 },
+            cores_busy: BTreeMap::new(),
             publishers: (1, 1, 0),
             late_ms: None,
             samples: Vec::new(),

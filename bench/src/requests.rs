@@ -53,7 +53,8 @@ pub(crate) enum Pattern {
         /// Whether it resumes the TLS session of the one before.
         resumed: bool,
     },
-    /// Each makes one request in the first half of the measurement, and stays open.
+    /// Each makes one request and stays open. A quarter do so during the warm-up, which keeps the server's fixed
+    /// costs out of the measurement.
     Once,
 }
 
@@ -230,7 +231,12 @@ async fn client(number: u32, load: &Load, counts: &Counts) -> Result<()> {
             }
         }
         Pattern::Once => {
-            sleep(load.warmup + load.measure * (number + 1) / (2 * load.connections)).await;
+            let (start, span) = match number % 4 {
+                0 => (Duration::ZERO, load.warmup),
+                _ => (load.warmup, load.measure),
+            };
+            // The last third of each phase lets the server settle.
+            sleep(start + span * 2 * (number + 1) / (3 * load.connections)).await;
             let mut client = Client::new(&dialer);
             counts.time(client.count(&load.path).err_into()).await?;
             std::future::pending().await

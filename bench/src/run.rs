@@ -9,6 +9,7 @@ pub(crate) mod found;
 pub(crate) mod link;
 pub(crate) mod progress;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
@@ -185,6 +186,7 @@ struct Reading {
     bytes: Vec<u64>,
     server: Vec<Usage>,
     own: OwnUsage,
+    idle_s: BTreeMap<usize, f64>,
 }
 
 impl Run<'_> {
@@ -226,11 +228,15 @@ impl Run<'_> {
             counted: tally.counted(),
         };
         let wall = after.at - before.at;
+        let busy = |(core, idle_s): (&usize, &f64)| {
+            Some((*core, 1.0 - (idle_s - before.idle_s.get(core)?) / wall.as_secs_f64()))
+        };
         Ok(Found {
             rows: tallies.iter().zip(ends).map(row).collect(),
             window_s: wall.as_secs_f64(),
             servers: report::servers(&scenario.options.pid, &first, &before.server, &after.server),
             own: Own::between(before.own, after.own, wall),
+            cores_busy: after.idle_s.iter().filter_map(busy).collect(),
             pushes: (live, pushes.lost.load(Relaxed)),
             late: pushes.late.recorded(),
             samples,
@@ -295,6 +301,7 @@ impl Run<'_> {
             bytes: tallies.iter().map(|t| t.bytes().iter().sum()).collect(),
             server: self.usages()?,
             own: process::own_usage(),
+            idle_s: process::idle_times(),
         })
     }
 

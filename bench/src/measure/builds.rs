@@ -66,11 +66,12 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use super::super::cases::figure;
     use super::*;
 
     #[test]
     fn ratio_is_the_median_of_pairs() {
-        let figures = |value| vec![Figure { name: "home".into(), value, unit: "s", promise: None }];
+        let figures = |value| vec![figure("home", value, "s", None)];
         let pairs = [(1.0, 2.0), (4.0, 4.4), (2.0, 1.0)].map(|(a, b)| [figures(a), figures(b)]);
         let rows = table("ingest", &pairs).unwrap();
         assert_eq!(rows, ["| ingest | home | 2 s | 2 s | 1.1 | 2, 1.1, 0.5 |"]);

@@ -31,7 +31,7 @@ pub(crate) struct Case {
     pub(crate) setting: Setting,
     /// Most runs: what hardly varies need not be repeated.
     pub(crate) max_runs: u32,
-    /// The figures of a run; none when it gave too little data.
+    /// The figures of a run; none when it gave too little data. Settings of several runs compute their own.
     pub(crate) figures: fn(&Outcome) -> Option<Vec<Figure>>,
 }
 
@@ -45,6 +45,12 @@ pub(crate) enum Setting {
     Output(Output),
     /// Requests for a document of the cluster, and for the same bytes at nginx.
     Requests(Document, Pattern),
+    /// A search for the largest audience of one edge.
+    Production,
+    /// A cluster that requires tokens, one that admits guests, and MediaMTX.
+    Browsers,
+    /// Many rooms on this build, then on a released one.
+    Density,
 }
 
 /// Documents that are requested.
@@ -136,11 +142,11 @@ impl Case {
     /// Whether servers of other makes run in it.
     pub(crate) fn compares(&self) -> bool {
         match self.setting {
-            Setting::Cluster | Setting::Output(_) => false,
+            Setting::Cluster | Setting::Output(_) | Setting::Production | Setting::Density => false,
             Setting::Beside(peers) => peers
                 .iter()
                 .any(|peer| !matches!(peer, Peer::SendLoop { .. } | Peer::Repeater { .. })),
-            Setting::Requests(..) => true,
+            Setting::Requests(..) | Setting::Browsers => true,
         }
     }
 }
@@ -152,6 +158,8 @@ pub(crate) struct Figure {
     pub(crate) name: String,
     /// Its value.
     pub(crate) value: f64,
+    /// Whether the true value may be higher, because the measurement reached its own limit first.
+    pub(crate) is_lower_bound: bool,
     /// Of what.
     pub(crate) unit: &'static str,
     /// Its target.
@@ -182,7 +190,7 @@ pub(super) fn figure(
     unit: &'static str,
     promise: Option<Promise>,
 ) -> Figure {
-    Figure { name: name.into(), value, unit, promise }
+    Figure { name: name.into(), value, is_lower_bound: false, unit, promise }
 }
 
 /// Megabytes received for each CPU-second of one process.

@@ -26,6 +26,12 @@ pub(crate) struct Cores {
     last: usize,
 }
 
+impl Cores {
+    pub(super) fn all(self) -> std::ops::RangeInclusive<usize> {
+        self.first..=self.last
+    }
+}
+
 impl From<usize> for Cores {
     fn from(core: usize) -> Self {
         Self { first: core, last: core }

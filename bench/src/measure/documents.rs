@@ -19,8 +19,10 @@ use crate::tail::{self, Tail};
 
 /// Connections that keep asking.
 const ASKING: u32 = 64;
-/// Connections whose memory is measured.
-const IDLE: u32 = 3000;
+/// Idle connections; the memory of the last 3,000 is measured.
+const IDLE: u32 = 4000;
+/// Their warm-up and measurement: 500 handshakes a second, so that few are in progress at once.
+const IDLE_TIMES: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(9));
 /// Time for which documents are asked for; those of a live stream stay longer.
 const WARMUP: Duration = Duration::from_millis(500);
 const MEASURE: Duration = Duration::from_secs(3);
@@ -38,17 +40,13 @@ pub(super) fn measure(
     let cluster = Cluster::of(case, args)?;
     let edge = Target { http2: options.http2, ..cluster.edge_target()? };
     let warmup = (document != Document::Playlist).then_some(FIRST_SEGMENT_S);
+    // The stream's window fills meanwhile, and must not count as memory of connections.
+    let options =
+        Options { bitrate: options.bitrate.filter(|_| pattern != Pattern::Once), ..options };
     let own = Options { rtmp: Some(cluster.rtmp_url()), warmup, ..Options::default() };
-    let connections = if pattern == Pattern::Once { IDLE } else { ASKING };
-    let load = |to, path, pid| Load {
-        to,
-        pattern,
-        path,
-        connections,
-        warmup: WARMUP,
-        measure: MEASURE,
-        pid,
-    };
+    let (connections, (warmup, measure)) =
+        if pattern == Pattern::Once { (IDLE, IDLE_TIMES) } else { (ASKING, (WARMUP, MEASURE)) };
+    let load = |to, path, pid| Load { to, pattern, path, connections, warmup, measure, pid };
     let identity = edge.roots.is_some().then(|| cluster.edge_identity());
     let [ours, theirs] = run::while_publishing(&Scenario::new(own.over(options))?, || {
         let path = find(&edge, document)?;
@@ -100,10 +98,10 @@ pub(super) fn handshakes(outcome: &Outcome) -> Option<Vec<Figure>> {
 }
 
 /// Figures of [`Pattern::Once`].
-pub(super) fn memory(outcome: &Outcome) -> Option<Vec<Figure>> {
+pub(super) fn memory(outcome: &Outcome, ratio: Option<Promise>) -> Option<Vec<Figure>> {
     let (ours, theirs) = outcome.answered.as_ref()?;
     let each = |answered: &Answered| answered.grown / 1024.0 / answered.requests as f64;
-    Some(beside(each(ours), each(theirs), "KiB per connection", None))
+    Some(beside(each(ours), each(theirs), "KiB per connection", ratio))
 }
 
 fn rate(answered: &Answered) -> Option<f64> {

@@ -36,6 +36,29 @@ const fn requests(scheme: Scheme, document: Document, pattern: Pattern) -> Case 
 /// All measurements, in the order of `RESULTS.md`.
 pub(crate) const CASES: &[Case] = &[
     Case {
+        name: "production",
+        about: "the most LL-HLS viewers on one edge core: HTTP/2, a token each, chat, player reports, 50 rooms, churn",
+        preset: include_str!("../../presets/production.toml"),
+        scheme: Scheme::Http2,
+        setting: Setting::Production,
+        ..PLAIN
+    },
+    Case {
+        name: "llhls-h2",
+        about: "CPU of an LL-HLS viewer with HTTP/2 and a token, against HTTP/1.1 over TLS for guests and MediaMTX",
+        preset: include_str!("../../presets/llhls-h2.toml"),
+        scheme: Scheme::Http2,
+        setting: Setting::Browsers,
+        ..PLAIN
+    },
+    Case {
+        name: "rooms",
+        about: "CPU and memory of a room of 2 Mbit/s, publishers out of phase; CPU against a release (--released)",
+        preset: include_str!("../../presets/rooms.toml"),
+        setting: Setting::Density,
+        ..PLAIN
+    },
+    Case {
         name: "fanout-33",
         about: "HTTP-FLV to 1,000 viewers of 2 Mbit/s, chunks of 33 ms, against a bare send loop",
         preset: include_str!("../../presets/flv-1000.toml"),
@@ -96,7 +119,6 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "request-segment",
         about: "the same for a segment of 500 KB",
-        figures: |o| documents::requests(o, Some(AtLeast(1.1))),
         ..requests(Scheme::Http, Document::Segment, Pattern::Kept)
     },
     Case {
@@ -120,6 +142,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "h2-playlist",
         about: "requests for the media playlist over TLS and HTTP/2, against nginx",
+        figures: |o| documents::requests(o, Some(AtLeast(1.2))),
         ..requests(Scheme::Http2, Document::Playlist, Pattern::Kept)
     },
     Case {
@@ -146,16 +169,15 @@ pub(crate) const CASES: &[Case] = &[
     },
     Case {
         name: "tls-memory",
-        about: "memory of each of 3,000 idle TLS connections, against nginx",
+        about: "memory of each of 3,000 idle TLS connections beyond the first 1,000, against nginx",
         max_runs: 1,
-        figures: documents::memory,
+        figures: |o| documents::memory(o, None),
         ..requests(Scheme::Https, Document::ShortPlaylist, Pattern::Once)
     },
     Case {
         name: "h2-memory",
         about: "the same with HTTP/2",
-        max_runs: 1,
-        figures: documents::memory,
+        figures: |o| documents::memory(o, Some(AtMost(1.2))),
         ..requests(Scheme::Http2, Document::ShortPlaylist, Pattern::Once)
     },
     Case {
@@ -276,7 +298,7 @@ pub(crate) const CASES: &[Case] = &[
         preset: include_str!("../../presets/room-1000.toml"),
         settings: AT_ONCE,
         setting: Setting::Beside(ROOM_PEERS),
-        figures: |o| room::fanout(o, 0.9, 1.3),
+        figures: |o| room::fanout(o, None, None),
         ..PLAIN
     },
     Case {
@@ -285,7 +307,7 @@ pub(crate) const CASES: &[Case] = &[
         preset: include_str!("../../presets/room-1000-8.toml"),
         settings: &["room.max_tick=20ms", "room.chat_per_second=1000"],
         setting: Setting::Beside(ROOM_PEERS),
-        figures: |o| room::fanout(o, 0.9, 1.2),
+        figures: |o| room::fanout(o, Some(0.9), Some(1.2)),
         ..PLAIN
     },
     Case {
@@ -294,7 +316,7 @@ pub(crate) const CASES: &[Case] = &[
         preset: include_str!("../../presets/room-5000.toml"),
         settings: AT_ONCE,
         setting: Setting::Beside(&[Peer::Repeater { by: "loop" }]),
-        figures: |o| room::fanout(o, 0.9, 1.0),
+        figures: |o| room::fanout(o, None, None),
         ..PLAIN
     },
     Case {

@@ -59,8 +59,10 @@ pub(super) fn versions(folder: &Path) -> Vec<String> {
             versions.push(format!("{name} {version} on Node {}", node.trim_start_matches('v')));
         }
     }
-    let python = std::fs::read_to_string(folder.join("python-versions")).unwrap_or_default();
-    versions.extend(python.lines().map(str::to_owned));
+    for file in ["python-versions", "conda-versions"] {
+        let text = std::fs::read_to_string(folder.join(file)).unwrap_or_default();
+        versions.extend(text.lines().map(str::to_owned));
+    }
     if versions.is_empty() { vec!["No other servers".into()] } else { versions }
 }
 

@@ -188,7 +188,7 @@ mod tests {
 
     fn run(value: f64) -> Vec<Figure> {
         let promise = Some(Promise::AtMost(5.0));
-        vec![Figure { name: "p99".into(), value, unit: "ms", promise }]
+        vec![Figure { name: "p99".into(), value, is_lower_bound: false, unit: "ms", promise }]
     }
 
     #[test]

@@ -10,13 +10,15 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
 use super::MeasureArgs;
 use super::cases::{Case, Scheme};
-use super::child::{Cores, Folder, POLL, Process, fresh_address, get};
+use super::child::{Cores, Folder, POLL, Process, READY_TIMEOUT, fresh_address, get};
 use crate::dial::{self, Target};
+use crate::scenario::{Options, Secret};
 
 const EDGE_TLS: &str = "[http.tls]\ncert = 'certs/e1.pem'\nkey = 'certs/e1.key'\n";
 
@@ -27,6 +29,9 @@ pub(super) struct Identity {
     pub(super) key: String,
 }
 
+/// A node's cores, and its settings as `--set` takes them.
+type Placement<'a> = (Cores, &'a [&'a str]);
+
 /// A home and an edge.
 pub(super) struct Cluster {
     // Fields drop in order: the edge ends before its home.
@@ -35,6 +40,7 @@ pub(super) struct Cluster {
     edge_ip: Ipv4Addr,
     home_ip: Ipv4Addr,
     is_tls: bool,
+    token_secret: Option<Secret>,
     folder: Folder,
 }
 
@@ -42,6 +48,21 @@ impl Cluster {
     /// Starts the servers of a measurement.
     pub(super) fn of(case: &Case, args: &MeasureArgs) -> Result<Self> {
         Self::start(&args.server, args.server_core, case.settings, case.scheme)
+    }
+
+    /// Starts the servers of a measurement in which viewers need tokens.
+    pub(super) fn private(case: &Case, args: &MeasureArgs, home_core: Cores) -> Result<Self> {
+        let secret = format!("s{:032x}", rand::random::<u128>());
+        let setting = format!("auth.token_secret={secret}");
+        let edge = [case.settings, &["auth.allow_guests=false", &setting]].concat();
+        let mut home = edge.clone();
+        // A home that shares its core must not drop rooms because of its neighbour's load. 0.1 lacks the setting.
+        if !version(&args.server)?.starts_with("tidewater 0.1.") {
+            home.push("node.overload_protection=false");
+        }
+        let cluster =
+            Self::place(&args.server, (home_core, &home), (args.server_core, &edge), case.scheme)?;
+        Ok(Self { token_secret: Some(secret.as_str().into()), ..cluster })
     }
 
     /// Starts both and waits until they are ready.
@@ -53,6 +74,15 @@ impl Cluster {
         settings: &[&str],
         scheme: Scheme,
     ) -> Result<Self> {
+        Self::place(binary, (core, settings), (core, settings), scheme)
+    }
+
+    fn place(
+        binary: &Path,
+        home: Placement<'_>,
+        edge: Placement<'_>,
+        scheme: Scheme,
+    ) -> Result<Self> {
         let is_tls = scheme != Scheme::Http;
         let folder = Folder::new()?;
         let [home_ip, edge_ip] = [fresh_address(), fresh_address()];
@@ -61,7 +91,7 @@ impl Cluster {
         for (id, ip) in [("o1", home_ip), ("e1", edge_ip)] {
             command(binary, &["certs", "node", "--dir", &certs, id, "--host", &ip.to_string()])?;
         }
-        let start = |id: &str, ip: Ipv4Addr, roles: &str| {
+        let start = |id: &str, ip: Ipv4Addr, roles: &str, (core, settings): Placement<'_>| {
             let config = folder.path(&format!("{id}.toml"));
             let tls = if is_tls && ip == edge_ip { EDGE_TLS } else { "" };
             std::fs::write(&config, configuration(id, ip, roles, home_ip) + tls)?;
@@ -73,12 +103,35 @@ impl Cluster {
                 .with_context(|| folder.read(&format!("{id}.log")))?;
             Ok::<_, anyhow::Error>(process)
         };
-        let home = start("o1", home_ip, r#""control", "origin""#)?;
-        let edge = start("e1", edge_ip, r#""edge""#)?;
-        Ok(Self { edge, home, edge_ip, home_ip, is_tls, folder })
+        let home = start("o1", home_ip, r#""control", "origin""#, home)?;
+        let edge = start("e1", edge_ip, r#""edge""#, edge)?;
+        Ok(Self { edge, home, edge_ip, home_ip, is_tls, token_secret: None, folder })
     }
 
-    pub(super) fn edge_url(&self) -> String {
+    /// The options that direct a scenario at this cluster.
+    pub(super) fn options(&self) -> Options {
+        Options {
+            target: vec![self.edge_url()],
+            rtmp: Some(self.rtmp_url()),
+            ca: Some(self.ca()),
+            token_secret: self.token_secret.clone(),
+            pid: self.pids(),
+            ..Options::default()
+        }
+    }
+
+    /// Waits for the end of an overload that an earlier load caused.
+    pub(super) fn wait_until_edge_admits(&self) -> Result<()> {
+        let admin = SocketAddr::from((self.edge_ip, 8081));
+        let deadline = Instant::now() + 3 * READY_TIMEOUT;
+        while metric(admin, r#"tidewater_overload_active{resource="cpu"}"#) > Some(0.0) {
+            ensure!(Instant::now() < deadline, "the edge remains overloaded without viewers");
+            thread::park_timeout(POLL);
+        }
+        Ok(())
+    }
+
+    fn edge_url(&self) -> String {
         format!("{}://{}", if self.is_tls { "https" } else { "http" }, self.edge_address())
     }
 
@@ -188,10 +241,17 @@ impl SendLoop {
     }
 }
 
-/// The value of a metric without labels.
+/// The value of a metric; `name` includes its labels.
 fn metric(admin: SocketAddr, name: &str) -> Option<f64> {
     let text = String::from_utf8(get(admin, "/metrics").ok()?).ok()?;
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// What `--version` prints.
+pub(super) fn version(binary: &Path) -> Result<String> {
+    let output = Command::new(binary).arg("--version").output();
+    let output = output.with_context(|| binary.display().to_string())?;
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 pub(crate) fn command(binary: &Path, args: &[&str]) -> Result<()> {

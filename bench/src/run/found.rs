@@ -4,6 +4,7 @@
 //! added, histograms merged value by value: a percentile of the whole is of all values, never a mean of
 //! percentiles.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ pub(crate) struct Found {
     pub(crate) window_s: f64,
     pub(crate) servers: Vec<Server>,
     pub(crate) own: Own,
+    /// See [`Report::cores_busy`].
+    #[serde(skip)]
+    pub(crate) cores_busy: BTreeMap<usize, f64>,
     /// Pushes that were live at the end, and that were lost.
     pub(crate) pushes: (u64, u64),
     /// Lateness of sent frames.
@@ -63,6 +67,7 @@ pub(crate) fn report(scenario: &Scenario, parts: &[Found]) -> Report {
         window: Duration::from_secs_f64(parts.iter().map(|p| p.window_s).fold(0.0, f64::max)),
         servers,
         own: Own::of_all(parts.iter().map(|part| part.own)),
+        cores_busy: parts.first().map(|part| part.cores_busy.clone()).unwrap_or_default(),
         publishers: (scenario.publishers, sum(|p| p.pushes.0), sum(|p| p.pushes.1)),
         late_ms: Quantiles::of(&late.get()),
         samples: together(parts.iter().map(|part| &part.samples[..])),

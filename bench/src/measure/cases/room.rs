@@ -11,7 +11,11 @@ use crate::report::{Report, RoomRow};
 pub(crate) const UNIT: &str = "deliveries per CPU-s";
 
 /// Against the bare loop, and against each server beside it.
-pub(crate) fn fanout(outcome: &Outcome, loop_ratio: f64, ratio: f64) -> Option<Vec<Figure>> {
+pub(crate) fn fanout(
+    outcome: &Outcome,
+    loop_ratio: Option<f64>,
+    ratio: Option<f64>,
+) -> Option<Vec<Figure>> {
     let report = outcome.report.as_ref()?;
     let edge = per_cpu(report, EDGE)?;
     let both = row(report)?.deliveries_per_server_cpu_s?;
@@ -29,8 +33,8 @@ pub(crate) fn fanout(outcome: &Outcome, loop_ratio: f64, ratio: f64) -> Option<V
         let late = report.rows.first()?.latency_ms?.p50;
         figures.push(figure(format!("{}: latency p50", peer.name()), late, "ms", None));
         let is_loop = matches!(peer, Peer::Repeater { by: "loop" });
-        let promise = AtLeast(if is_loop { loop_ratio } else { ratio });
-        figures.push(figure(format!("edge ÷ {}", peer.name()), edge / other, "", Some(promise)));
+        let promise = if is_loop { loop_ratio } else { ratio }.map(AtLeast);
+        figures.push(figure(format!("edge ÷ {}", peer.name()), edge / other, "", promise));
     }
     Some(figures)
 }
