@@ -33,18 +33,23 @@ pub(crate) use cases::{Case, Figure, Peer, Scheme, Setting};
 use child::Cores;
 pub(crate) use list::CASES;
 use peers::{Nginx, NodeMediaServer};
-use results::{Results, Row};
+use results::{Record, Results, Setup, headline};
 use rooms::Repeater;
 use servers::{Cluster, SendLoop, Upstreams};
 
 /// Size of messages to other servers: as many bytes as ours have with the protocol's fields around them.
 const PLAIN_BYTES: usize = 200;
+/// Additional runs of a headline measurement that replace doubtful ones.
+const SPARE_RUNS: u32 = 2;
 
 /// The options of `bench measure`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MeasureArgs {
     /// Benchmarks to run; by default, all
     names: Vec<String>,
+    /// Run only the benchmarks in the headline of RESULTS.md
+    #[arg(long, conflicts_with_all = ["names", "peers"])]
+    headline: bool,
     /// Server binary
     #[arg(long, value_name = "FILE", default_value = "target/release/tidewater")]
     server: PathBuf,
@@ -75,9 +80,12 @@ pub(crate) struct MeasureArgs {
     /// CPU core for the origin in `production`; by default, an unused one, or else the load generator's
     #[arg(long, value_name = "CORE")]
     origin_core: Option<usize>,
-    /// Update the rows of the measured benchmarks in this results file
+    /// Update the rows of the measured benchmarks in this results page, and in the .jsonl, .svg and -all.md files beside it
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Regenerate the pages of --out from the recorded figures, without measuring
+    #[arg(long, requires = "out", conflicts_with_all = ["names", "headline", "peers"])]
+    render: bool,
     /// Run only the comparisons with third-party servers
     #[arg(long)]
     peers: bool,
@@ -97,6 +105,9 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<bool> {
         }
         return Ok(true);
     }
+    if let Some(path) = args.out.as_ref().filter(|_| args.render) {
+        return Results::read(path)?.write(path).map(|()| true);
+    }
     let cases = chosen(args)?;
     for server in
         [Some(&args.server), args.against.as_ref(), args.released.as_ref()].into_iter().flatten()
@@ -110,41 +121,50 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<bool> {
         let server_core = args.against_core.unwrap_or(args.server_core);
         return builds::compare(&cases, &MeasureArgs { server, server_core, ..args.clone() }, args);
     }
-    let mut results = match &args.out {
-        Some(path) => Results::read(path)?,
-        None => Results::default(),
-    };
-    results.taken_here(&peers::versions(&args.installed));
+    let mut recorded = args.out.as_deref().map(Results::read).transpose()?.unwrap_or_default();
+    let (setup, mut measured) = (Setup::here(args)?, Results::default());
     let mut believed = true;
     for case in cases {
-        let mut runs = Vec::new();
-        let mut problems = Vec::new();
-        let count = args.runs.min(case.max_runs);
-        for number in 1..=count {
-            eprintln!("{} {number}/{count}: {}", case.name, case.about);
-            let (figures, found) = once(case, case.peers(), args).with_context(|| case.name)?;
-            for figure in &figures {
-                eprintln!("  {}: {:.2} {}", figure.name, figure.value, figure.unit);
-            }
-            for problem in &found {
-                eprintln!("  {problem}");
-            }
-            problems.extend(found);
-            runs.push(figures);
-        }
-        believed &= problems.is_empty();
-        results.replace(case, Row::of(case, &runs, problems.len()));
+        let (runs, is_complete) = repeat(case, args)?;
+        setup.ensure_same_binary(&args.server)?;
+        believed &= is_complete;
+        let record = Record::new(case, &runs, setup.clone());
+        measured.replace(record.clone());
         if let Some(path) = &args.out {
-            results.write(path)?;
+            recorded.replace(record);
+            recorded.write(path)?;
         }
     }
-    print!("{}", results.text());
+    print!("{}", measured.tables());
     Ok(believed)
+}
+
+/// All runs of a measurement, and whether as many were sound as requested.
+fn repeat(case: &Case, args: &MeasureArgs) -> Result<(Vec<Measured>, bool)> {
+    let count = args.runs.min(case.max_runs);
+    let is_published = args.out.is_some() && headline::includes(case.name);
+    let (mut runs, mut sound) = (Vec::new(), 0);
+    for number in 1..=count + if is_published { SPARE_RUNS } else { 0 } {
+        eprintln!("{} {number}/{count}: {}", case.name, case.about);
+        let (figures, problems) = once(case, case.peers(), args).with_context(|| case.name)?;
+        for figure in &figures {
+            let bound = if figure.is_lower_bound { "at least " } else { "" };
+            eprintln!("  {}: {bound}{:.2} {}", figure.name, figure.value, figure.unit);
+        }
+        problems.iter().for_each(|problem| eprintln!("  {problem}"));
+        sound += u32::from(problems.is_empty());
+        runs.push((figures, problems));
+        if sound == count {
+            break;
+        }
+    }
+    Ok((runs, sound == count))
 }
 
 fn chosen(args: &MeasureArgs) -> Result<Vec<&'static Case>> {
     if args.names.is_empty() {
         let cases = CASES.iter().filter(|case| !args.peers || case.compares());
+        let cases = cases.filter(|case| !args.headline || headline::includes(case.name));
         return Ok(cases.filter(|case| is_possible(case, args)).collect());
     }
     let find = |name: &String| {

@@ -5,6 +5,8 @@
 pub(super) mod room;
 pub(super) mod viewers;
 
+use serde::{Deserialize, Serialize};
+
 use super::Outcome;
 use crate::report::Report;
 use crate::requests::Pattern;
@@ -167,7 +169,8 @@ pub(crate) struct Figure {
 }
 
 /// A bound on a figure.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Promise {
     /// No more than this.
     AtMost(f64),

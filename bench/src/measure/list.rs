@@ -33,7 +33,7 @@ const fn requests(scheme: Scheme, document: Document, pattern: Pattern) -> Case 
     }
 }
 
-/// All measurements, in the order of `RESULTS.md`.
+/// All measurements, in the order of `RESULTS-all.md`.
 pub(crate) const CASES: &[Case] = &[
     Case {
         name: "production",

@@ -1,217 +1,91 @@
-//! `RESULTS.md`: one table, a row for each figure, replaced measurement by measurement.
+//! The recorded results, and the pages that are generated from them.
 //!
-//! In: figures of several runs. Out: Markdown that says where and how they were taken. Rows of measurements
-//! not made this time are kept as they are.
+//! `RESULTS.jsonl` has the latest [`Record`] of each measurement, newest last. `RESULTS.md` (the headline),
+//! `RESULTS.svg` and `RESULTS-all.md` are functions of that file.
+
+pub(super) mod headline;
+mod plot;
+mod record;
+mod setup;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Write as _;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::cases::{Case, Figure, Promise};
 use super::list::CASES;
-use crate::process;
+pub(super) use record::{Record, short};
+pub(super) use setup::Setup;
 
-const HEADING: &str = "# Results\n\n\
-    Written by `make bench` (all rows) and `make compare` (those beside servers of other makes). What each\n\
-    measurement is stands in `bench measure --list`, its scenario in `presets/`; one alone is taken again by\n\
-    `make bench BENCH_ARGS=\"NAME --runs 5\"`. Medians; all runs stand beside them. Home and edge are separate\n\
-    processes on one core, the load generator is on another. Where servers are held against each other they\n\
-    run one after the other on that core, alternating, under the same drivers, and the figure is per\n\
-    CPU-second of the server's process, so that a busy machine disturbs both alike; absolute times it does\n\
-    disturb: see the load. MB are 10^6 bytes. A row is marked doubtful where the load generator's core was\n\
-    over 85 % busy or data was missing in some run. For requests and handshakes the turns last 150 ms.\n\n";
-/// Begin of the paragraph that names the machine.
-const TAKEN_ON: &str = "Taken on ";
-const TABLE: &str = "| measurement | figure | median | runs | wanted | kept | load |\n\
-    |---|---|---|---|---|---|---|\n";
-
-/// The rows of a measurement.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Row(Vec<String>);
-
-impl Row {
-    /// From the figures of each run, of which some had problems.
-    pub(crate) fn of(case: &Case, runs: &[Vec<Figure>], problems: usize) -> Self {
-        let Some(first) = runs.first() else { return Self(Vec::new()) };
-        let load = format!("{:.1}", process::load().unwrap_or_default());
-        let mark = if problems == 0 { "" } else { " (doubtful)" };
-        let line = |(index, figure): (usize, &Figure)| {
-            let mut values: Vec<f64> =
-                runs.iter().filter_map(|run| run.get(index)).map(|f| f.value).collect();
-            let all = values.iter().map(|v| short(*v)).collect::<Vec<_>>().join(", ");
-            values.sort_by(f64::total_cmp);
-            let median = values[values.len() / 2];
-            let (promised, kept) = match figure.promise {
-                None => (String::new(), ""),
-                Some(promise) => {
-                    let kept = if promise.holds(median) { "yes" } else { "**no**" };
-                    (said(promise), kept)
-                }
-            };
-            let (name, unit, value) = (&figure.name, figure.unit, short(median));
-            let case = case.name;
-            let value = format!("{value} {unit}");
-            let value = value.trim();
-            format!("| {case} | {name} | {value}{mark} | {all} | {promised} | {kept} | {load} |")
-        };
-        Self(first.iter().enumerate().map(line).collect())
-    }
-}
-
-/// The table.
 #[derive(Debug, Default)]
-pub(crate) struct Results {
-    rows: Vec<String>,
-    /// The machine of the newest rows.
-    taken_on: String,
-    /// Hand-written text behind the table.
-    notes: String,
-}
+pub(super) struct Results(Vec<Record>);
 
 impl Results {
-    /// Reads the table in `path`; an empty one if there is no such file.
-    pub(crate) fn read(path: &Path) -> Result<Self> {
-        match std::fs::read_to_string(path) {
-            Ok(text) => Ok(Self::parse(&text)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(error).with_context(|| path.display().to_string()),
-        }
-    }
-
-    fn parse(text: &str) -> Self {
-        let is_row = |line: &&str| line.starts_with("| ") && !line.starts_with("| measurement");
-        // Tables behind the first heading are people's.
-        let notes_at = text.find("\n## ").unwrap_or(text.len());
-        let (ours, notes) = text.split_at(notes_at);
-        let taken_on = ours
-            .split("\n\n")
-            .find(|paragraph| paragraph.starts_with(TAKEN_ON))
-            .unwrap_or_default();
-        let rows = ours.lines().filter(is_row).map(str::to_owned).collect();
-        Self { rows, taken_on: taken_on.to_owned(), notes: notes.to_owned() }
-    }
-
-    /// Puts new rows in the place of a measurement's old ones.
-    pub(crate) fn replace(&mut self, case: &Case, row: Row) {
-        let starts = format!("| {} |", case.name);
-        self.rows.retain(|line| !line.starts_with(&starts));
-        self.rows.extend(row.0);
-        let place = |line: &str| {
-            let name = line.split('|').nth(1).unwrap_or_default().trim();
-            CASES.iter().position(|case| case.name == name)
+    /// Reads the records that belong to `page`, if there are any.
+    pub(super) fn read(page: &Path) -> Result<Self> {
+        let path = page.with_extension("jsonl");
+        let text = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+            read => read.with_context(|| path.display().to_string())?,
         };
-        self.rows.sort_by_key(|line| place(line));
+        let records: Result<_, _> = serde_json::Deserializer::from_str(&text).into_iter().collect();
+        records.map(Self).with_context(|| path.display().to_string())
     }
 
-    /// Notes where, and with which versions, rows are taken.
-    pub(crate) fn taken_here(&mut self, versions: &[String]) {
-        self.taken_on = format!("{TAKEN_ON}{}.\n{}.", machine(), versions.join(",\n"));
+    /// Replaces the earlier record of the same measurement.
+    pub(super) fn replace(&mut self, record: Record) {
+        self.0.retain(|old| old.name != record.name);
+        self.0.push(record);
     }
 
-    /// The whole file.
-    pub(crate) fn text(&self) -> String {
-        let mut out = HEADING.to_owned();
-        if !self.taken_on.is_empty() {
-            let _ = writeln!(out, "{}\n", self.taken_on);
+    /// Writes `page` and the files beside it.
+    pub(super) fn write(&self, page: &Path) -> Result<()> {
+        for (path, text) in self.files(page)? {
+            std::fs::write(&path, text).with_context(|| path.display().to_string())?;
         }
-        out += TABLE;
-        for row in &self.rows {
-            let _ = writeln!(out, "{row}");
+        Ok(())
+    }
+
+    fn files(&self, page: &Path) -> Result<[(std::path::PathBuf, String); 4]> {
+        let stem = page.file_stem().context("--out needs a file name")?.to_string_lossy();
+        let mut records = String::new();
+        for record in &self.0 {
+            writeln!(records, "{}", serde_json::to_string(record)?)?;
         }
-        out + &self.notes
-    }
-
-    pub(crate) fn write(&self, path: &Path) -> Result<()> {
-        std::fs::write(path, self.text()).with_context(|| path.display().to_string())
-    }
-}
-
-fn said(promise: Promise) -> String {
-    match promise {
-        Promise::AtMost(bound) => format!("≤ {}", short(bound)),
-        Promise::AtLeast(bound) => format!("≥ {}", short(bound)),
-    }
-}
-
-/// Three digits that matter.
-pub(super) fn short(value: f64) -> String {
-    let digits = match value.abs() {
-        v if v == 0.0 || v >= 100.0 => 0,
-        v if v >= 10.0 => 1,
-        v if v >= 1.0 => 2,
-        _ => 3,
-    };
-    let text = format!("{value:.digits$}");
-    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').into() } else { text }
-}
-
-/// The machine: processor, kernel, compiler.
-fn machine() -> String {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let cpuinfo = read("/proc/cpuinfo");
-    let field = |name: &str| {
-        let line = cpuinfo.lines().find(|line| line.starts_with(name))?;
-        Some(line.split_once(':')?.1.trim().to_owned())
-    };
-    let cpu = field("model name").unwrap_or_default();
-    let cores = cpuinfo.lines().filter(|line| line.starts_with("processor")).count();
-    let kernel = read("/proc/sys/kernel/osrelease");
-    let kernel = kernel.split('-').next().unwrap_or_default().trim();
-    let rustc = Command::new("rustc").arg("-V").output().ok();
-    let rustc = rustc.map(|o| String::from_utf8_lossy(&o.stdout).into_owned()).unwrap_or_default();
-    let rustc = rustc.split(' ').nth(1).unwrap_or("?");
-    let read_ns = random_read_ns();
-    format!(
-        "{cores} × {cpu}, a random read of memory {read_ns:.0} ns, Linux {kernel}, rustc {rustc}"
-    )
-}
-
-/// Time for which the processor waits for memory that is in no cache. A server of thousands waits for it more than
-/// for anything else, and on shared machines it differs by the hour.
-fn random_read_ns() -> f64 {
-    const CELLS: u32 = 1 << 24; // 64 MiB: more than a core's share of any cache
-    const READS: u32 = 1 << 20;
-    // Each cell names the next; by this rule all are visited before one is again (Hull and Dobell, 1962).
-    let next = |cell: u32| cell.wrapping_mul(1_664_525).wrapping_add(1_013_904_223) % CELLS;
-    let cells: Vec<u32> = (0..CELLS).map(next).collect();
-    let began = std::time::Instant::now();
-    let last = (0..READS).fold(0, |at: u32, _| cells[at as usize]);
-    std::hint::black_box(last);
-    began.elapsed().as_nanos() as f64 / f64::from(READS)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn run(value: f64) -> Vec<Figure> {
-        let promise = Some(Promise::AtMost(5.0));
-        vec![Figure { name: "p99".into(), value, is_lower_bound: false, unit: "ms", promise }]
-    }
-
-    #[test]
-    fn results_rows_hold_medians() {
-        let (one, two) = (&CASES[0], &CASES[1]);
-        let mut results = Results::default();
-        results.replace(two, Row::of(two, &[run(1.0), run(9.0), run(4.0)], 0));
-        results.replace(one, Row::of(one, &[run(6.0)], 1));
-        let text = results.text() + "\n## By hand\n\n| not | ours |\n";
-        let again = Results::parse(&text);
-        assert_eq!(
-            (again.rows.len(), again.text()),
-            (2, text.clone()),
-            "what is written by hand stays there"
+        let all = format!(
+            include_str!("../../pages/all.md"),
+            stem = stem,
+            tables = self.tables().trim_end()
         );
-        assert!(text.contains("| p99 | 4 ms | 1, 9, 4 | ≤ 5 | yes |"), "{text}");
-        assert!(text.contains("| p99 | 6 ms (doubtful) | 6 | ≤ 5 | **no** |"), "{text}");
-        assert!(text.find(one.name).unwrap() < text.find(two.name).unwrap());
+        Ok([
+            (page.with_extension("jsonl"), records),
+            (page.to_owned(), headline::page(&self.0, &stem)),
+            (page.with_extension("svg"), plot::svg(&headline::bars(&self.0))),
+            (page.with_file_name(format!("{stem}-all.md")), all),
+        ])
     }
 
-    #[test]
-    fn numbers_keep_three_digits() {
-        let all = [0.0, 0.0512, 1.0, 12.345, 99.94, 1234.5].map(short);
-        assert_eq!(all, ["0", "0.051", "1", "12.3", "99.9", "1234"]);
+    /// All figures, in a section for each set-up, newest first.
+    pub(super) fn tables(&self) -> String {
+        let mut remaining: Vec<&Record> = self.0.iter().collect();
+        let mut out = String::new();
+        while let Some(setup) = remaining.last().map(|record| &record.setup) {
+            let mut section: Vec<_> =
+                remaining.extract_if(.., |record| record.setup == *setup).collect();
+            section.sort_by_key(|record| CASES.iter().position(|case| case.name == record.name));
+            let _ = writeln!(out, "## {}\n\n{}", setup.build, setup.table());
+            out += "| measurement | figure | median | runs | target | met | load |\n|---|---|---|---|---|---|---|\n";
+            for record in section {
+                for row in &record.rows {
+                    let (name, cells) = (&record.name, record.cells(row));
+                    let _ =
+                        writeln!(out, "| {name} | {} | {cells} | {:.1} |", row.figure, record.load);
+                }
+            }
+            out.push('\n');
+        }
+        out
     }
 }

@@ -1,0 +1,115 @@
+//! The result of one measurement: each figure's runs and median, and the set-up that they come from.
+
+use serde::{Deserialize, Serialize};
+
+use super::Setup;
+use crate::measure::Measured;
+use crate::measure::cases::{Case, Figure, Promise, Setting};
+use crate::process;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(super) name: String,
+    /// Whether the rows come from doubtful runs, because there was no sound one.
+    pub(super) is_doubtful: bool,
+    /// Doubtful runs that are not in the rows.
+    pub(super) discarded: usize,
+    /// The machine's load average at the end.
+    pub(super) load: f64,
+    pub(super) rows: Vec<Row>,
+    pub(super) setup: Setup,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Row {
+    pub(super) figure: String,
+    pub(super) median: f64,
+    pub(super) unit: String,
+    pub(super) runs: Vec<f64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_lower_bound: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) target: Option<Promise>,
+}
+
+impl Record {
+    pub(crate) fn new(case: &Case, all: &[Measured], setup: Setup) -> Self {
+        let is_doubtful = all.iter().all(|(_, problems)| !problems.is_empty());
+        let kept = all.iter().filter(|(figures, problems)| {
+            !figures.is_empty() && (is_doubtful || problems.is_empty())
+        });
+        let runs: Vec<&[Figure]> = kept.map(|(figures, _)| &figures[..]).collect();
+        let mut ranked = runs.clone();
+        ranked.sort_by(|a, b| a[0].value.total_cmp(&b[0].value));
+        let middle = ranked.get(ranked.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+        let row = |figure: &Figure| {
+            let same = || {
+                runs.iter()
+                    .copied()
+                    .flatten()
+                    .filter(|other| other.name == figure.name && other.value.is_finite())
+            };
+            let values: Vec<f64> = same().map(|figure| rounded(figure.value)).collect();
+            // The figures of a search describe one audience, so they all come from the run with the median one.
+            let is_search = matches!(case.setting, Setting::Production);
+            Row {
+                figure: figure.name.clone(),
+                median: rounded(if is_search { figure.value } else { median(values.clone()) }),
+                unit: figure.unit.to_owned(),
+                runs: values,
+                is_lower_bound: same().any(|figure| figure.is_lower_bound),
+                target: figure.promise,
+            }
+        };
+        Self {
+            name: case.name.to_owned(),
+            is_doubtful,
+            discarded: all.len() - runs.len(),
+            load: process::load().unwrap_or_default(),
+            rows: middle.iter().filter(|figure| figure.value.is_finite()).map(row).collect(),
+            setup,
+        }
+    }
+
+    /// The table cells of one of its rows: median, runs, target, and whether that is met.
+    pub(super) fn cells(&self, row: &Row) -> String {
+        let bound = if row.is_lower_bound { "at least " } else { "" };
+        let median = format!("{bound}{} {}", short(row.median), row.unit);
+        let mark = if self.is_doubtful { " (doubtful)" } else { "" };
+        let mut runs = row.runs.iter().map(|value| short(*value)).collect::<Vec<_>>().join(", ");
+        if self.discarded > 0 {
+            runs += &format!("; {} discarded", self.discarded);
+        }
+        let target = match row.target {
+            Some(Promise::AtMost(bound)) => format!("≤ {}", short(bound)),
+            Some(Promise::AtLeast(bound)) => format!("≥ {}", short(bound)),
+            None => String::new(),
+        };
+        let met =
+            row.target.map_or("", |target| if target.holds(row.median) { "yes" } else { "**no**" });
+        format!("{}{mark} | {runs} | {target} | {met}", median.trim_end())
+    }
+}
+
+/// The median of at least one value.
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+}
+
+/// Few enough digits to survive a round trip through JSON exactly.
+fn rounded(value: f64) -> f64 {
+    (value * 1e4).round() / 1e4
+}
+
+/// Three digits that matter.
+pub(crate) fn short(value: f64) -> String {
+    let digits = match value.abs() {
+        v if v == 0.0 || v >= 100.0 => 0,
+        v if v >= 10.0 => 1,
+        v if v >= 1.0 => 2,
+        _ => 3,
+    };
+    let text = format!("{value:.digits$}");
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').into() } else { text }
+}
