@@ -132,18 +132,18 @@ fuzz: ## run every fuzz target for FUZZ_SECONDS (60) each
 	@scripts/fuzz.sh $(FUZZ_SECONDS)
 
 .PHONY: bench
-bench: ## make every named measurement, optimised, and write bench/RESULTS.md (22 minutes; BENCH_ARGS="--runs 3" for medians)
+bench: ## take every measurement once and record it in bench/ (half an hour; BENCH_ARGS=--headline for RESULTS.md)
 	@scripts/compare.sh
-	$(CARGO) build --locked --release -p tidewater -p bench
-	@"$${CARGO_TARGET_DIR:-target}/release/bench" measure \
-	  --server "$${CARGO_TARGET_DIR:-target}/release/tidewater" --out bench/RESULTS.md $(BENCH_ARGS)
+	$(CARGO) build --locked --profile dist -p tidewater -p bench
+	@"$${CARGO_TARGET_DIR:-target}/dist/bench" measure \
+	  --server "$${CARGO_TARGET_DIR:-target}/dist/tidewater" --out bench/RESULTS.md $(BENCH_ARGS)
 
 .PHONY: compare
 compare: ## the same load for Tidewater, nginx and others, alternating; prints the ratios (15 minutes)
 	@scripts/compare.sh
-	$(CARGO) build --locked --release -p tidewater -p bench
-	@"$${CARGO_TARGET_DIR:-target}/release/bench" measure --peers \
-	  --server "$${CARGO_TARGET_DIR:-target}/release/tidewater" $(COMPARE_ARGS)
+	$(CARGO) build --locked --profile dist -p tidewater -p bench
+	@"$${CARGO_TARGET_DIR:-target}/dist/bench" measure --peers \
+	  --server "$${CARGO_TARGET_DIR:-target}/dist/tidewater" $(COMPARE_ARGS)
 
 .PHONY: bench-micro
 bench-micro: ## time the pure functions
@@ -212,9 +212,9 @@ bad-networks: ## lose, limit and delay packets on each link (root); prints stall
 .PHONY: backbone
 backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 35 minutes a seed; ROWS=loss)
 	@scripts/compare.sh
-	$(CARGO) build --locked --release -p tidewater -p bench
-	@"$${CARGO_TARGET_DIR:-target}/release/bench" backbone \
-	  --server "$${CARGO_TARGET_DIR:-target}/release/tidewater" --rows '$(ROWS)' $(BACKBONE_ARGS)
+	$(CARGO) build --locked --profile dist -p tidewater -p bench
+	@"$${CARGO_TARGET_DIR:-target}/dist/bench" backbone \
+	  --server "$${CARGO_TARGET_DIR:-target}/dist/tidewater" --rows '$(ROWS)' $(BACKBONE_ARGS)
 
 .PHONY: players
 players: ## codecs and mid-stream changes × players (root); prints what plays (about 30 minutes; ROWS=Opus)
