@@ -15,9 +15,11 @@ pub(crate) const PLACEHOLDER: &str = "\0";
 /// Bytes by which matches are found, and so the shortest one.
 const KEY_BYTES: usize = 4;
 const TABLE_BITS: u32 = 11;
-/// Placeholders that a match may reach back over. With values of up to 1,900 bytes it then stays within the window of
-/// DEFLATE; longer ones compress less.
-const MAX_REACH: usize = 16;
+/// Placeholders that a match may reach back over, for short and for long values. It must stay within the 32 KiB window
+/// of DEFLATE, or the value would be stored again.
+const REACH: [usize; 2] = [16, 1];
+/// Length from which a value is long.
+const LONG_BYTES: usize = 1_536;
 
 /// A text with placeholders.
 #[derive(Debug)]
@@ -25,7 +27,8 @@ pub(crate) struct Template {
     text: Vec<u8>,
     /// Offsets of the placeholders.
     places: Vec<usize>,
-    matches: OnceLock<Vec<Match>>,
+    /// For each [`REACH`].
+    matches: [OnceLock<Vec<Match>>; 2],
 }
 
 /// The text from `start` to `end` repeats that at `source`.
@@ -46,7 +49,7 @@ struct Position {
 impl Template {
     pub(crate) fn new(text: String) -> Self {
         let places = memchr::memchr_iter(PLACEHOLDER.as_bytes()[0], text.as_bytes()).collect();
-        Self { text: text.into_bytes(), places, matches: OnceLock::new() }
+        Self { text: text.into_bytes(), places, matches: Default::default() }
     }
 
     /// The text with `value` in every place.
@@ -67,20 +70,21 @@ impl Template {
         let filled = self.fill(value);
         let offset = |at: Position| at.bytes + at.placeholders * value.len();
         let mut encoder = Encoder::new(&filled, self.text.len() / 2 + value.len());
-        for found in self.matches.get_or_init(|| self.search()) {
+        let class = usize::from(value.len() >= LONG_BYTES);
+        for found in self.matches[class].get_or_init(|| self.search(REACH[class])) {
             encoder.repeat(offset(found.source), offset(found.start)..offset(found.end));
         }
         encoder.finish().into()
     }
 
     /// Greedy LZ77 with one candidate for each position: the lines of a playlist resemble those just before them.
-    fn search(&self) -> Vec<Match> {
+    fn search(&self, reach: usize) -> Vec<Match> {
         let (mut latest, mut matches, mut done) = (vec![0; 1 << TABLE_BITS], Vec::new(), 0);
         for (at, key) in self.text.array_windows::<KEY_BYTES>().enumerate() {
             let hash = u32::from_le_bytes(*key).wrapping_mul(0x9e37_79b1) >> (32 - TABLE_BITS);
             let candidate = std::mem::replace(&mut latest[hash as usize], at);
             if at >= done
-                && let Some(found) = self.match_at(at, candidate)
+                && let Some(found) = self.match_at(at, candidate, reach)
             {
                 done = found.end.bytes + found.end.placeholders;
                 matches.push(found);
@@ -89,11 +93,11 @@ impl Template {
         matches
     }
 
-    fn match_at(&self, at: usize, candidate: usize) -> Option<Match> {
+    fn match_at(&self, at: usize, candidate: usize, reach: usize) -> Option<Match> {
         let start = self.position(at);
         let is_repeated = candidate < at
             && self.text[candidate..].starts_with(&self.text[at..at + KEY_BYTES])
-            && start.placeholders - self.position(candidate).placeholders <= MAX_REACH;
+            && start.placeholders - self.position(candidate).placeholders <= reach;
         let source = match self.places.get(start.placeholders) {
             _ if is_repeated => candidate,
             Some(place) if *place == at => self.places[start.placeholders.checked_sub(1)?],
@@ -142,6 +146,15 @@ mod tests {
     fn value_is_stored_once_in_a_long_playlist() {
         let compressed = Template::new(playlist(36_000)).gzip(&token(300));
         assert!(compressed.len() < 12 * 36_000, "{}", compressed.len());
+    }
+
+    #[test]
+    fn long_value_is_stored_once() {
+        let template = Template::new(playlist(150));
+        for length in [LONG_BYTES - 1, LONG_BYTES, 3_300, 4_096, 16_000] {
+            let compressed = template.gzip(&token(length)).len();
+            assert!(compressed < 4 * length, "{compressed} bytes for a value of {length}");
+        }
     }
 
     proptest! {
