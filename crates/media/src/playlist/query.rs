@@ -24,7 +24,9 @@ pub fn to_playlist(query: &str) -> String {
 #[must_use]
 pub fn credentials(query: &str) -> String {
     let first = |name: &&str| {
-        query.split('&').find(|pair| pair.split_once('=').is_some_and(|(key, _)| key == *name))
+        query
+            .split('&')
+            .find(|pair| pair.strip_prefix(name).is_some_and(|rest| rest.starts_with('=')))
     };
     joined(CREDENTIALS.iter().filter_map(first))
 }

@@ -82,7 +82,7 @@ impl NalCodec {
     /// The bodies of the script tags in an access unit, and the unit without them; none if it has none.
     pub(crate) fn split_amf(self, payload: &[u8]) -> Option<(Vec<Vec<u8>>, Bytes)> {
         let body = |nal: &[u8]| {
-            let sei = self.sei(nal).filter(|sei| sei.first() == Some(&(USER_DATA as u8)))?;
+            let sei = self.sei(nal).filter(|sei| is_amf(sei))?;
             Some(messages(sei).first()?.payload.strip_prefix(AMF_UUID)?.to_vec())
         };
         let bodies: Vec<_> = self.before_slices(payload).filter_map(body).collect();
@@ -102,6 +102,11 @@ impl NalCodec {
         let units = nal_units(payload, 4).map_while(Result::ok);
         units.take_while(move |nal| !self.nal_type(nal).is_some_and(is_slice))
     }
+}
+
+/// Whether the first message of an SEI unit is AMF data. Its header and UUID need no escapes, so this reads nothing else.
+fn is_amf(mut sei: &[u8]) -> bool {
+    number(&mut sei) == Some(USER_DATA) && number(&mut sei).is_some() && sei.starts_with(AMF_UUID)
 }
 
 /// The complete messages of an SEI unit after its header (H.264, 7.3.2.3).

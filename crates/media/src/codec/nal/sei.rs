@@ -54,7 +54,7 @@ impl NalCodec {
 
 /// The three-byte packets of `cc_data` (CEA-708, 4.4).
 fn caption_packets(sei: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
-    let start = sei.windows(CAPTION_DATA.len()).position(|bytes| bytes == CAPTION_DATA)?;
+    let start = memchr::memmem::find(sei, CAPTION_DATA)?;
     let [flags, _, packets @ ..] = &sei[start + CAPTION_DATA.len()..] else { return None };
     Some(packets.chunks_exact(3).take(usize::from(flags & 0x1f)))
 }
