@@ -68,12 +68,9 @@ fn part(manifest: &Manifest, epoch: Epoch, number: PartNumber) -> Absent {
     }
     let header = manifest.header();
     let next = manifest.next_part().unwrap_or_default();
-    if epoch > header.epoch {
-        return Absent::Ahead; // another edge has met the new home already
-    }
     let open = manifest.last().filter(|s| s.duration.is_none());
     if epoch != open.map_or(header.epoch, |s| s.open.epoch) || number < next {
-        return Absent::Gone;
+        return if is_of_later_home(manifest, epoch) { Absent::Ahead } else { Absent::Gone };
     }
     let limit = header.constants.map_or(3, |c| reload::advance_part_limit(&c));
     match number.0 - next.0 {
@@ -94,5 +91,79 @@ fn segment(manifest: &Manifest, epoch: Epoch, msn: Msn) -> Absent {
     let last = manifest.segments().iter().rev().find(|s| s.duration.is_some());
     let last = last.map_or(manifest.window().first.0, |s| s.open.msn.0);
     let ahead = msn.0 > last && msn.0 - last <= ADVANCE_SEGMENT_LIMIT;
-    if epoch > header.epoch || (known && ahead) { Absent::Ahead } else { Absent::Gone }
+    if is_of_later_home(manifest, epoch) || (known && ahead) { Absent::Ahead } else { Absent::Gone }
+}
+
+/// Whether no segment of this epoch or a later one has arrived. The header is no evidence: a new home sends it first, and
+/// replaces the previous home's last segments only when it opens its own.
+fn is_of_later_home(manifest: &Manifest, epoch: Epoch) -> bool {
+    epoch > manifest.last().map_or(manifest.header().epoch, |newest| newest.name_epoch())
+}
+
+#[cfg(test)]
+mod tests {
+    use media::manifest::{
+        Config, Entry, Header, PartEnd, RENDER_VERSION, SegmentClose, SegmentOpen, TrackTimes,
+    };
+
+    use super::*;
+
+    fn header(epoch: u64) -> Header {
+        Header {
+            epoch: Epoch(epoch),
+            generation: 0,
+            render_version: RENDER_VERSION,
+            constants: None,
+            bandwidth_bps: 0,
+            average_bandwidth_bps: 0,
+            frame_rate_milli: None,
+        }
+    }
+
+    /// Segment `number` consists of part `number`.
+    fn segment_entries(epoch: u64, number: u64) -> [Entry; 3] {
+        let (msn, part, duration) = (Msn(number), PartNumber(number), 90_000);
+        let times = TrackTimes::default();
+        [
+            Entry::Open(SegmentOpen {
+                msn,
+                epoch: Epoch(epoch),
+                config: 1,
+                discontinuity: false,
+                pdt_ms: 0,
+                start: times,
+                first_part: part,
+            }),
+            Entry::Part(PartEnd {
+                msn,
+                part,
+                frames_end: 1,
+                duration,
+                independent: true,
+                end: times,
+            }),
+            Entry::Close(SegmentClose { msn, duration }),
+        ]
+    }
+
+    #[test]
+    fn first_files_of_a_new_home_are_awaited() {
+        // The previous home got this far with segment 1, which the new home does not know.
+        for known in 1..=3 {
+            let mut manifest = Manifest::new(header(5));
+            let config = Entry::Config(Config { id: 1, tracks: Vec::new() });
+            let previous = [&[config][..], &segment_entries(5, 0), &segment_entries(5, 1)[..known]];
+            for entry in previous.concat().iter().chain([&Entry::Header(header(7))]) {
+                manifest.apply(entry).unwrap();
+            }
+            assert_eq!(part(&manifest, Epoch(7), PartNumber(1)), Absent::Ahead, "{known}");
+            assert_eq!(segment(&manifest, Epoch(7), Msn(1)), Absent::Ahead, "{known}");
+            assert_eq!(part(&manifest, Epoch(4), PartNumber(1)), Absent::Gone, "{known}");
+
+            manifest.apply(&segment_entries(7, 1)[0]).unwrap();
+            assert_eq!(part(&manifest, Epoch(7), PartNumber(1)), Absent::Next, "{known}");
+            assert_eq!(part(&manifest, Epoch(7), PartNumber(0)), Absent::Gone, "{known}");
+            assert_eq!(segment(&manifest, Epoch(7), Msn(0)), Absent::Gone, "{known}");
+        }
+    }
 }
