@@ -268,6 +268,12 @@ impl Request<'_> {
                 let longest = Duration::from_secs(3 * target_s(&manifest));
                 let deadline = Instant::now() + longest;
                 let decided = in_time(self.room.wait_for(deadline, |m| decide(m)).await)?;
+                let newest = self.room.feed().manifest();
+                let decided = decided.or_else(|| match reload::block(&newest, query) {
+                    // The stream has advanced, so this edge is not behind.
+                    Decision::BadRequest(bad) if newest.head() != manifest.head() => Some(Err(bad)),
+                    _ => None,
+                });
                 (decided.ok_or_else(|| nothing_new(longest))?, true)
             }
         };

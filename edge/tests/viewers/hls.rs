@@ -192,6 +192,18 @@ async fn bad_directives_are_refused_by_name() {
 }
 
 #[tokio::test]
+async fn distant_directive_is_refused_once_a_new_room_has_advanced() {
+    let house = House::open();
+    let mut reel = Reel::running(3);
+    house.source.put(demo(), reel.feed.clone());
+    let ahead = under_way!(house, format!("{MAIN}?_HLS_msn={}", reel.msn() + 9));
+    held(&house, 1.0, &ahead).await;
+    reel.segment();
+    let answer = soon(ahead).await.unwrap();
+    assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{}", answer.text());
+}
+
+#[tokio::test]
 async fn stalled_edge_waits_for_parts_listed_elsewhere() {
     let house = House::open();
     let mut reel = Reel::running(4);
