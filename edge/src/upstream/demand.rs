@@ -68,7 +68,11 @@ impl Upstreams {
 
     async fn pull(&self, room: &RoomId) -> Option<()> {
         let client = &self.inner.client;
-        let grant = match client.locate(room).await.ok()?.placement {
+        let (lacks_source, location) = tokio::join!(client.lacks_source(room), client.locate(room));
+        if lacks_source {
+            return None;
+        }
+        let grant = match location.ok()?.placement {
             Some(grant) => grant,
             None => client.claim(room, client.node()).await.ok()?,
         };

@@ -70,7 +70,11 @@ pub(crate) async fn keep_open(rooms: Arc<Registry>) {
             let due: Vec<RoomId> = due.map(|(id, _)| id.clone()).collect();
             let (rooms, node) = (&rooms, client.node());
             // A refusal is logged by the registry, and tried again in the next round.
-            let open = |id: RoomId| async move { drop(rooms.activate(&id, Some(node)).await) };
+            let open = |id: RoomId| async move {
+                if !client.lacks_source(&id).await {
+                    let _ = rooms.activate(&id, Some(node)).await;
+                }
+            };
             stream::iter(due).for_each_concurrent(MAX_OPENING, open).await;
         }
     };

@@ -74,8 +74,32 @@ async fn pull_on_demand_follows_its_viewers() -> Result<()> {
     // The first request of the next viewer is answered with the stream.
     let mut viewer = hls::Viewer::new(&here.http, "live/c");
     viewer.watch(|tally, _| tally.segments >= 2).await?;
-    ensure!(http::request(here.admin, "DELETE", API, &[]).await?.status == 204);
-    viewer.watch(|_, list| list.ended).await?;
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removed_source_leaves_an_ended_playlist() -> Result<()> {
+    let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let (_node, here) = Tidewater::dev(data.path(), &SETTINGS).await?;
+    let (_elsewhere, there) = Tidewater::dev(other.path(), &[]).await?;
+    let pushing = keep_pushing(Publisher::connect(there.rtmp, "live", "a").await?);
+    for mode in ["on_demand", "always"] {
+        set(here.admin, &format!("rtmp://{}/live/a", there.rtmp), mode).await?;
+        flv::Viewer::when_live(here.http[0], "/live/c.flv").await?;
+        let mut viewer = hls::Viewer::new(&here.http, "live/c");
+        viewer.watch(|tally, _| tally.segments >= 2).await?;
+        ensure!(http::request(here.admin, "DELETE", API, &[]).await?.status == 204);
+        viewer.watch(|_, list| list.ended).await?;
+
+        // Slower players find the end too, for as long as the other stream takes for three segments.
+        let mut clock = hls::Viewer::new(&there.http, "live/a");
+        while clock.tally.segments < 3 {
+            let playlist = http::get(here.http[0], "/live/c/main.m3u8").await?;
+            ensure!(playlist.text().contains("#EXT-X-ENDLIST"), "{mode}: {}", playlist.text());
+            clock.step().await?;
+        }
+    }
     pushing.abort();
     Ok(())
 }
