@@ -180,7 +180,9 @@ impl Access {
         credentials: Credentials<'_>,
         now_s: u64,
     ) -> Result<Claims, AuthError> {
-        if let (Some(keys), Some(signed)) = (signed, TxSigned::find(credentials.query)) {
+        if let Some(keys) = signed
+            && let Some(signed) = TxSigned::find(credentials.query)
+        {
             // A signature of the whole name is valid everywhere, so that a back-end can switch first.
             match keys.check_name(room.as_str(), &signed, now_s) {
                 Err(AuthError::BadSignature) => {
