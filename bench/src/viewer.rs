@@ -15,7 +15,7 @@ mod stamps;
 mod ws;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
@@ -72,6 +72,8 @@ pub(crate) struct Viewer {
     pub(crate) tally: Arc<Tally>,
     /// Record of every frame, where a timed viewer keeps one.
     pub(crate) trace: Option<Arc<Trace>>,
+    /// Whether it has received anything since its last failure.
+    pub(crate) is_playing: AtomicBool,
 }
 
 /// Reasons why a viewer could not go on.
@@ -107,6 +109,7 @@ impl Viewer {
                 let duration = self.visits.begin();
                 self.visit(duration, &mut began).await;
                 self.dialer = self.dialer.successor();
+                self.is_playing = false.into();
             }
         };
         stop.run_until_cancelled(watch).await;
@@ -136,6 +139,9 @@ impl Viewer {
             };
             if let Err(trouble) = watched {
                 self.tally.error(&trouble.to_string());
+                // The next attempt starts with a new buffer, and would not notice this interruption.
+                let was_playing = self.is_playing.swap(false, Relaxed);
+                self.tally.count(&self.tally.stalls, was_playing.into());
             }
             sleep(RETURN_AFTER).await;
         }
@@ -155,6 +161,9 @@ impl Viewer {
             *began = true;
             self.tally.started.fetch_add(1, Relaxed);
             self.tally.first_byte.record(self.arrives.elapsed().as_micros() as u64);
+        }
+        if bytes > 0 {
+            self.is_playing.store(true, Relaxed);
         }
         self.tally.received(self.index, bytes);
     }

@@ -128,6 +128,7 @@ impl Load {
             strict: true,
             tally: Arc::clone(tally),
             trace,
+            is_playing: false.into(),
         };
         let runtime = if viewer.timed { &self.timed } else { &self.crowd };
         runtime.spawn(viewer.run(CancellationToken::new()));

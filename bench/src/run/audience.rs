@@ -70,6 +70,7 @@ impl Run<'_> {
                     strict: !options.lenient,
                     tally: Arc::clone(tally),
                     trace: None,
+                    is_playing: false.into(),
                 };
                 number += 1;
                 if viewer.timed {

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use bench::run::{Show, run};
 use bench::scenario::{Options, Scenario};
 use testkit::publisher::Publisher;
-use testkit::{flv, http};
+use testkit::{flv, hls, http};
 
 use crate::fixtures::crowd::keep_pushing;
 use crate::fixtures::places::lay_out;
@@ -93,6 +93,30 @@ async fn browsers_with_tokens_play_chat_and_report() -> Result<()> {
     let starts = r#"tidewater_qoe_startup_seconds_count{protocol="llhls""#;
     let is_counted = |line: &str| line.starts_with(starts) && !line.ends_with(" 0");
     ensure!(metrics.lines().any(is_counted), "no player report was counted: {metrics}");
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outage_is_one_stall_for_each_viewer() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;
+    let (_origin, edge) = tokio::try_join!(o1.start(), e1.start())?;
+    let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "c").await?);
+    flv::Viewer::when_live(e1.at(8080), "/live/c.flv").await?.watch(|seen| seen.video > 70).await?;
+    let scenario = Scenario::new(Options {
+        target: vec![format!("http://{}/live/c", e1.at(8080))],
+        hls: Some(3),
+        ramp: Some(0.0),
+        warmup: Some(0.0),
+        secs: Some(10.0),
+        ..Options::default()
+    })?;
+    let running = tokio::task::spawn_blocking(move || run(&scenario, Show::Nothing));
+    hls::Viewer::new(&[e1.at(8080)], "live/c").watch(|tally, _| tally.parts >= 15).await?;
+    edge.kill().await?;
+    let row = running.await??.rows.remove(0);
+    ensure!(row.started == 3 && row.stalls == 3 && row.errors > 3, "{row:?}");
     pushing.abort();
     Ok(())
 }
