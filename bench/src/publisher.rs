@@ -83,7 +83,9 @@ impl Publisher {
             if let Err(error) = pushed {
                 self.pushes.lost.fetch_add(1, Relaxed);
                 if !told && !self.window.is_over() {
-                    eprintln!("bench: push of {}/{}: {error:#}", self.app, self.key);
+                    // The query holds the publish key.
+                    let name = self.key.split('?').next().unwrap_or_default();
+                    eprintln!("bench: push of {}/{name}: {error:#}", self.app);
                     told = true;
                 }
             }
