@@ -136,9 +136,9 @@ impl Card {
         let have = self.bits_per_second();
         ensure!(
             bits_per_second >= have,
-            "the card has {} kbit/s already; it cannot be sent at {}",
-            have / 1000,
-            bits_per_second / 1000
+            "--bitrate {} is below the test card's own {} kbit/s",
+            bits_per_second / 1000,
+            have.div_ceil(1000)
         );
         let missing = ((bits_per_second - have) * self.loop_ms / 8000) as usize;
         let weight = |f: &Frame| if f.key { KEY_WEIGHT } else { 1 };
@@ -283,7 +283,10 @@ mod tests {
     fn impossible_cards_are_rejected() {
         let too_few = Shape { bits_per_second: Some(100_000), gop: None };
         assert!(
-            Card::read(FLV, too_few).unwrap_err().to_string().contains("cannot be sent at 100")
+            Card::read(FLV, too_few)
+                .unwrap_err()
+                .to_string()
+                .contains("100 is below the test card's own 276")
         );
         let odd = Shape { bits_per_second: None, gop: Some(7) };
         assert!(Card::read(FLV, odd).unwrap_err().to_string().contains("480 frames"));

@@ -193,6 +193,13 @@ impl Options {
     #[must_use]
     pub fn over(self, preset: Self) -> Self {
         let either = |own: Vec<_>, other| if own.is_empty() { other } else { own };
+        // The three ways to pace chat exclude each other, so any of them overrides all.
+        let paces_chat =
+            self.chat_every.is_some() || self.chat_rate.is_some() || self.chat_window.is_some();
+        let preset = match paces_chat {
+            true => Self { chat_every: None, chat_rate: None, chat_window: None, ..preset },
+            false => preset,
+        };
         Self {
             target: either(self.target, preset.target),
             ca: self.ca.or(preset.ca),

@@ -160,6 +160,14 @@ mod tests {
     }
 
     #[test]
+    fn chat_rate_overrides_the_interval_of_a_preset() {
+        let own = Options { chat_rate: Some(2.0), ..Options::default() };
+        let options = own.over(toml::from_str("members = 9\nchat_every = 120").unwrap());
+        let talk = Talk::new(&options, 1).unwrap();
+        assert_eq!((talk.chat_rate, talk.chat_every_s), (2.0, None));
+    }
+
+    #[test]
     fn nothing_said_is_nothing_done() {
         let quiet = talk("members = 9\nresume_every = 0").unwrap();
         assert!(!quiet.chats() && quiet.storm.is_none() && quiet.resume_every.is_none());
