@@ -10,6 +10,7 @@ use testkit::{http, json_server};
 
 use super::{last_segment, publish, responds, set_visibility, token};
 use crate::chat::members::SECRET;
+use crate::fixtures::places::lay_out;
 use crate::playback::proxies::nginx;
 
 const EXAMPLE: &str = include_str!("../../../deploy/nginx/protected.conf");
@@ -59,6 +60,31 @@ async fn nginx_caches_protected_media_and_checks_every_request() -> Result<()> {
     testkit::eventually("a shared part", async || shares_hinted_part(front, &ann).await.ok())
         .await?;
     node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nginx_caches_from_an_edge_with_tls() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;
+    e1.append("[http.tls]\ncert = 'certs/e1.pem'\nkey = 'certs/e1.key'\n")?;
+    let _nodes = tokio::try_join!(o1.start(), e1.start())?;
+    let ca = dir.path().join("certs/ca.pem");
+    let example = EXAMPLE
+        .replace("proxy_pass http:", "proxy_pass https:")
+        .replace("#proxy_ssl", "proxy_ssl")
+        .replace("/etc/ssl/certs/ca-certificates.crt", &ca.to_string_lossy())
+        .replace("live.example.org", "e1");
+    let (_nginx, front) = nginx(&example, dir.path(), e1.at(8080)).await?;
+    let _push = publish(o1.at(1935), "live", "c").await?;
+
+    let playlist = responds(front, "/live/c/main.m3u8", 200).await?;
+    let segment = format!("/live/c/{}", last_segment(&playlist)?);
+    for cache in ["MISS", "HIT"] {
+        let response = http::get(front, &segment).await?;
+        ensure!(response.status == 200, "{}", response.text());
+        ensure!(response.header("x-cache-status") == cache, "{:?}", response.headers);
+    }
+    Ok(())
 }
 
 /// Viewers that wait for the same part cause one transfer from the edge.
