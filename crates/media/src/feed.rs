@@ -13,6 +13,7 @@
 //! The lock is held for short synchronous sections only; no reader holds it while rendering.
 
 mod cursor;
+mod packing;
 mod part;
 mod starvation;
 mod store;

@@ -44,6 +44,10 @@ impl Part {
         Self { epoch, meta, start, config, frames, fmp4, audio, ts, is_compact: false }
     }
 
+    pub(super) fn is_rendered(&self) -> bool {
+        self.fmp4.get().is_some()
+    }
+
     /// An equal part that holds its media once, if this one holds it both as frames and rendered.
     pub(super) fn compacted(&self) -> Option<Self> {
         let rendered = self.fmp4.get().filter(|_| !self.is_compact)?.as_ref().ok()?;

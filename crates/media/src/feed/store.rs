@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{Counters, Cursor, Error, Part, Read, SegmentFrames, Start, Timed};
+use super::{Counters, Cursor, Error, Part, Read, SegmentFrames, Start, Timed, packing};
 use crate::frame::Frame;
 use crate::manifest::{
     Config, Epoch, Msn, PartEnd, PartNumber, SegmentOpen, SegmentSeal, Status, TrackTimes,
@@ -23,6 +23,10 @@ const MAX_VOID_PARTS: usize = 64;
 
 /// The same of whole segments.
 const MAX_VOID_SEGMENTS: usize = 4;
+
+/// Age of a segment, in 90 kHz ticks, from which its frames are packed. Younger frames are also held for a failover, so
+/// a copy would double them.
+const PACK_AFTER_TICKS: u64 = 8 * 90_000;
 
 #[derive(Debug)]
 pub(super) struct Store {
@@ -45,6 +49,7 @@ struct Stored {
     parts: Vec<Arc<Part>>,
     close: Option<Closed>,
     is_abandoned: bool,
+    is_packed: bool,
 }
 
 /// The end of a segment.
@@ -97,6 +102,20 @@ impl Stored {
         }
     }
 
+    /// Packs the frames of a whole segment, unless they lie in rendered parts.
+    fn pack(&mut self) {
+        if self.is_packed || !self.has_all_parts() || self.parts.iter().any(|p| p.is_rendered()) {
+            return;
+        }
+        self.is_packed = true;
+        packing::pack(self.frames.iter_mut().map(|frame| &mut frame.payload).collect());
+        for part in &mut self.parts {
+            let end = part.meta.frames_end as usize;
+            let frames = &self.frames[end - part.frames.len()..end];
+            Arc::make_mut(part).frames.clone_from_slice(frames);
+        }
+    }
+
     /// Whether every part of the closed segment is here.
     fn has_all_parts(&self) -> bool {
         self.close.is_some() && self.parts.last().map(|p| p.meta.frames_end) == self.total()
@@ -143,7 +162,14 @@ impl Store {
     }
 
     pub(super) fn open(&mut self, open: SegmentOpen, config: Arc<Config>) {
-        self.segments.iter_mut().for_each(Stored::compact);
+        let mut age = 0;
+        for segment in self.segments.iter_mut().rev() {
+            segment.compact();
+            if age >= PACK_AFTER_TICKS {
+                segment.pack();
+            }
+            age += segment.duration();
+        }
         self.segments.push_back(Stored {
             open,
             config,
@@ -153,6 +179,7 @@ impl Store {
             parts: Vec::new(),
             close: None,
             is_abandoned: false,
+            is_packed: false,
         });
     }
 

@@ -126,6 +126,28 @@ fn rendered_media_is_held_once() {
 }
 
 #[test]
+fn old_frames_are_packed() {
+    let feed = feed();
+    let large = |i| Frame { payload: vec![i as u8; 4096].into(), ..frame(i * FRAME, i == 0) };
+    let frames: Vec<_> = (0..4).map(large).collect();
+    feed.apply(vec![open(10, 1, 0)]).unwrap();
+    for frame in &frames {
+        assert!(feed.push_next(Msn(10), frame.clone()).unwrap());
+    }
+    feed.apply(vec![part(10, 1, 2, 2 * FRAME), part(10, 2, 4, 4 * FRAME), close(10)]).unwrap();
+    let released = || frames.iter().filter(|frame| frame.payload.is_unique()).count();
+
+    // Sixty segments last 8 s.
+    (11..=70).for_each(|msn| say_segment(&feed, msn));
+    assert_eq!(released(), 0);
+    say_segment(&feed, 71);
+    assert_eq!(released(), 4);
+    assert_eq!(feed.segment_frames(Msn(10), 0).unwrap().frames, frames);
+    let Lookup::Ready(parts) = feed.segment(Epoch(7), Msn(10)) else { panic!("no segment") };
+    assert_eq!([&parts[0].frames[..], &parts[1].frames].concat(), frames);
+}
+
+#[test]
 fn part_is_published_with_entry_plus_bytes() {
     let feed = feed();
     feed.apply(vec![open(10, 1, 0)]).unwrap();
