@@ -1,7 +1,7 @@
 //! The named measurements: a cluster of separate processes, a scenario, three runs, medians.
 //!
 //! In: the server's binary and which measurements to make. Out: rows of `RESULTS.md`. Server and load
-//! generator have a core each; home and edge share the server's, except in `production`. Both sides of a ratio
+//! generator have a core each; home and edge share the server's, unless `production` finds a third. Both sides of a ratio
 //! run one after the other, alternating, so that a busy machine disturbs them alike.
 
 mod browsers;
@@ -77,7 +77,7 @@ pub(crate) struct MeasureArgs {
     /// CPU core for the load generator
     #[arg(long, value_name = "CORE", default_value_t = 1)]
     core: usize,
-    /// CPU core for the origin in `production`; by default, an unused one, or else the load generator's
+    /// CPU core for the origin in `production`; by default, an unused one, or else the edge's
     #[arg(long, value_name = "CORE")]
     origin_core: Option<usize>,
     /// Update the rows of the measured benchmarks in this results page, and in the .jsonl, .svg and -all.md files beside it

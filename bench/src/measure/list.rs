@@ -37,7 +37,7 @@ const fn requests(scheme: Scheme, document: Document, pattern: Pattern) -> Case 
 pub(crate) const CASES: &[Case] = &[
     Case {
         name: "production",
-        about: "the most LL-HLS viewers on one edge core: HTTP/2, a token each, chat, player reports, 50 rooms, churn",
+        about: "the most LL-HLS viewers on one core: HTTP/2, a token each, chat, player reports, 50 rooms, churn",
         preset: include_str!("../../presets/production.toml"),
         scheme: Scheme::Http2,
         setting: Setting::Production,

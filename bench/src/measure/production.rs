@@ -1,7 +1,7 @@
 //! The most browser-like viewers that one edge serves without a stall, an error or a refusal.
 //!
 //! The cluster and its publishers run throughout; each step of the [`search`] brings a new audience. The origin runs
-//! off the edge's core, as it does in a deployment.
+//! on a third core. Without one it shares the edge's: the load generator needs a whole core to saturate an edge.
 
 mod search;
 
@@ -27,11 +27,19 @@ pub(super) fn measure(case: &Case, preset: Options, args: &MeasureArgs) -> Resul
     steady::publishing(std::slice::from_ref(&options), &|| find_limit(&cluster, &options, args))
 }
 
-/// The origin's core: as given, or else an unused one, or else the load generator's.
+/// The origin's core: as given, or else an unused one, or else the edge's.
 pub(super) fn origin_core(args: &MeasureArgs) -> Cores {
     let is_unused = |core: &usize| *core != args.core && !args.server_core.all().contains(core);
     let unused = || process::idle_times().into_keys().find(is_unused);
-    args.origin_core.or_else(unused).unwrap_or(args.core).into()
+    args.origin_core.or_else(unused).map_or(args.server_core, Cores::from)
+}
+
+/// Share of the edge's cores that the cluster used.
+fn edge_busy(report: &Report, args: &MeasureArgs) -> f64 {
+    let cores = args.server_core.all();
+    let is_shared = origin_core(args).all().any(|core| cores.contains(&core));
+    let origin = if is_shared { steady::cores(report, HOME) } else { 0.0 };
+    (steady::cores(report, EDGE) + origin) / cores.count() as f64
 }
 
 fn find_limit(cluster: &Cluster, options: &Options, args: &MeasureArgs) -> Result<Measured> {
@@ -71,11 +79,11 @@ fn judge(viewers: u32, report: &Report, options: &Options, args: &MeasureArgs) -
     let step = Step {
         viewers,
         is_faultless: faults.is_empty(),
-        edge_busy: steady::cores(report, EDGE) / args.server_core.all().count() as f64,
+        edge_busy: edge_busy(report, args),
         generator_busy: steady::generator_busy(report, args.core),
     };
     eprintln!(
-        "  {viewers} viewers: edge {:.0} %, origin {:.0} %, generator's core {:.0} %: {}",
+        "  {viewers} viewers: edge's core {:.0} %, origin {:.0} %, generator's core {:.0} %: {}",
         step.edge_busy * 100.0,
         steady::cores(report, HOME) * 100.0,
         step.generator_busy * 100.0,
@@ -88,9 +96,7 @@ fn judge(viewers: u32, report: &Report, options: &Options, args: &MeasureArgs) -
 fn foreign_load(report: &Report, args: &MeasureArgs) -> f64 {
     let cores = args.server_core.all();
     let busy: f64 = report.cores_busy.range(cores.clone()).map(|(_, busy)| busy).sum();
-    let is_shared = args.origin_core.is_some_and(|core| cores.contains(&core));
-    let origin = if is_shared { steady::cores(report, HOME) } else { 0.0 };
-    (busy - steady::cores(report, EDGE) - origin) / cores.count() as f64
+    busy / cores.count() as f64 - edge_busy(report, args)
 }
 
 fn figures(step: Step, report: &Report, options: &Options, is_lower_bound: bool) -> Vec<Figure> {

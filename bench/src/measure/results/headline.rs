@@ -13,8 +13,9 @@ use super::{Record, Setup};
 type Line = (&'static str, &'static str, &'static str);
 
 const CAPACITY: &[Line] = &[
-    ("production", "viewers", "**LL-HLS viewers with chat on one edge core, without stalls**"),
-    ("production", "edge's core used", "CPU of the edge with that audience"),
+    ("production", "viewers", "**LL-HLS viewers with chat on one core, without stalls**"),
+    ("production", "edge's core used", "CPU use of that core"),
+    ("production", "origin's CPU", "CPU use of the origin alone, with its 50 rooms"),
     ("production", "edge: memory", "Memory of the edge with that audience"),
     ("production", "video latency p99", "Publisher to viewer, p99, before the player's buffer"),
     ("production", "chat latency p99", "Chat delivery, p99"),
