@@ -202,6 +202,8 @@ impl Core {
                 self.apply_entered(epoch, head, floor, lineage);
                 self.apply_state(state);
             }
+            // A broadcast can overtake this edge's admission, which repeats its items.
+            FromHome::Items(_) if self.epoch.is_none() => {}
             FromHome::Items(items) => {
                 for item in backlog::decode(&items) {
                     if self.ring.push(now_ms, &item) {
@@ -662,6 +664,16 @@ mod tests {
 
     fn welcome(core: &Core, from: Option<Position>) -> (Welcome, ResumeOutcome) {
         core.welcome(100, 1000, "s".into(), &user("u"), from.as_ref(), Vec::new())
+    }
+
+    #[test]
+    fn item_that_overtakes_the_admission_is_shown_once() {
+        let mut core = Core::new(SmallRng::seed_from_u64(1), RoomPace::default());
+        core.apply(0, FromHome::Items(vec![chat(1)]));
+        core.apply(0, entered(5, 1, 0, &[]));
+        core.apply(0, FromHome::Items(vec![chat(1)]));
+        let shown: Vec<_> = core.tick(1000, false).batch.m.iter().map(|item| item.o).collect();
+        assert_eq!(shown, [Some(1)]);
     }
 
     #[test]
