@@ -94,8 +94,8 @@ fn segment(manifest: &Manifest, epoch: Epoch, msn: Msn) -> Absent {
     if is_of_later_home(manifest, epoch) || (known && ahead) { Absent::Ahead } else { Absent::Gone }
 }
 
-/// Whether no segment of this epoch or a later one has arrived. The header is no evidence: a new home sends it first, and
-/// replaces the previous home's last segments only when it opens its own.
+/// Whether no segment of this epoch or a later one has arrived. The header is no evidence: a new home sends it first,
+/// and replaces the previous home's last segments only when it opens its own.
 fn is_of_later_home(manifest: &Manifest, epoch: Epoch) -> bool {
     epoch > manifest.last().map_or(manifest.header().epoch, |newest| newest.name_epoch())
 }
