@@ -104,7 +104,7 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let wan = Wan::between(&places, |_, _| 0).await?;
     let _origin = o1.start().await?;
     let (_other, edge) = (e2.start().await?, e1.start().await?);
-    let (mut pushes, mut viewers) = (Vec::new(), Vec::new());
+    let (mut pushes, mut viewers, started) = (Vec::new(), Vec::new(), Instant::now());
     for name in ROOMS {
         pushes.push(keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?));
         viewers.push(flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await?);
@@ -119,8 +119,10 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     relays(e2, 0.0).await?;
     warns(e1, "suspended for lack of link capacity").await?;
     ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
-    // The attempt may have cost it media. From now on it plays beside no detour.
-    watch(top, 4).await?;
+    // The attempt may cost it media until the home has measured the link again. Frames that the viewer has buffered
+    // meanwhile say nothing about that, so it must reach media that is published later.
+    let settled_ms = started.elapsed().as_millis() as u32 + 6_000;
+    ensure!(!top.watch(|seen| seen.last_ms >= settled_ms).await?.ended);
     let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/a.flv").await?;
     watch(&mut newcomer, 10).await?;
     println!("the attempt cost {} ms", top.seen().largest_gap_ms);
