@@ -34,4 +34,5 @@ protocols! {
     FLV = 2 "flv",
     WSFLV = 3 "wsflv",
     RTMP = 4 "rtmp",
+    WEBRTC = 5 "webrtc",
 }

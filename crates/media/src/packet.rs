@@ -49,6 +49,24 @@ pub enum Packet {
     },
     /// The audio that follows is silence, because its conversion has failed for this reason.
     Unconverted(String),
+    /// Statistics of the publisher's connection.
+    Uplink(Uplink),
+}
+
+/// The audio track on which a push repeats the Opus that was converted to AAC, for WebRTC viewers.
+pub const ORIGINAL_OPUS_TRACK: u8 = u8::MAX;
+
+/// Quality of a publisher's connection, from protocols that measure it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Uplink {
+    /// Round-trip time, once it is measured.
+    pub rtt_ms: Option<u32>,
+    /// Packets of 1,000 that were lost in the last seconds, before retransmission.
+    pub loss_permille: u16,
+    /// Losses of this push that retransmission did not repair in time.
+    pub unrecovered: u64,
+    /// Time for which the receiver waits for retransmissions, if it is fixed.
+    pub latency_ms: Option<u32>,
 }
 
 /// Timestamps of a frame on the publisher's clock, which may start anywhere but must be common to all tracks.
@@ -99,7 +117,7 @@ impl Packet {
             Self::EndOfSequence { kind, track } | Self::Unusable { kind, track, .. } => {
                 Some((kind, track))
             }
-            Self::Hints(_) | Self::Data { .. } | Self::Unconverted(_) => None,
+            Self::Hints(_) | Self::Data { .. } | Self::Unconverted(_) | Self::Uplink(_) => None,
         }
     }
 

@@ -4,6 +4,7 @@
 //! all edges render the same bytes; a test holds their hash. Continuity counters still run on from one segment to the
 //! next: each stream fills a multiple of 16 packets, and the tables count by the media sequence number.
 
+pub mod demux;
 mod packets;
 mod tables;
 #[cfg(test)]

@@ -78,6 +78,8 @@ pub enum Warning {
     OpenGop,
     /// Timestamps have jumped lately.
     TimestampJump,
+    /// Packets were lost lately and not retransmitted in time.
+    PacketLoss,
 }
 
 impl Warning {
@@ -111,6 +113,7 @@ impl Warning {
             Self::Reconnects(_) => "reconnects",
             Self::OpenGop => "open_gop",
             Self::TimestampJump => "timestamp_jump",
+            Self::PacketLoss => "packet_loss",
         }
     }
 }
@@ -210,6 +213,7 @@ impl std::fmt::Display for Warning {
             Self::TimestampJump => {
                 f.write_str("timestamps jump: check the encoder's source and clock")
             }
+            Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
         }
     }
 }

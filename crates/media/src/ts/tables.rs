@@ -41,7 +41,7 @@ fn section(table: u8, version: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// CRC-32/MPEG-2 (annex A).
-fn crc(bytes: &[u8]) -> u32 {
+pub(super) fn crc(bytes: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc << 1) ^ if crc >> 31 == 1 { 0x04c1_1db7 } else { 0 };
     bytes.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ (u32::from(*byte) << 24), shift))
 }

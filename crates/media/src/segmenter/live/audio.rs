@@ -116,6 +116,15 @@ impl Clock {
 }
 
 impl Segmenter {
+    /// Position in the room of a publisher's timestamp near that of its last audio frame, in 90 kHz ticks.
+    #[must_use]
+    pub fn audio_position(&self, timestamp_ms: u32) -> Option<u64> {
+        let last = self.audio_state.last?;
+        let later_ms = i64::from(timestamp_ms.wrapping_sub(last.stamp_ms).cast_signed());
+        let is_near = later_ms.unsigned_abs() <= MAX_LATENESS_MS;
+        u64::try_from(last.position + later_ms * 90).ok().filter(|_| is_near)
+    }
+
     /// Inserts silence where sound lags a video frame at `dts` for longer than it should. `message_number` is
     /// the publisher's message that shows it; with `all` set, silence reaches up to the frame.
     pub(super) fn follow_with_silence(
