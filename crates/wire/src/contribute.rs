@@ -33,6 +33,9 @@ pub const PACKETS_SINCE: u16 = 5;
 /// The first wire version with packets of timed data and of failed audio conversion.
 pub const DATA_SINCE: u16 = 9;
 
+/// The first wire version with statistics of the publisher's connection, and with the original of converted Opus.
+pub const UPLINK_SINCE: u16 = 11;
+
 /// Kind and timestamp.
 const MEDIA_HEADER_BYTES: usize = 5;
 

@@ -29,6 +29,19 @@ impl Severity {
     }
 }
 
+/// Quality of a publisher's connection, where its protocol measures it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Uplink {
+    /// Round-trip time, once it is measured.
+    pub rtt_ms: Option<u32>,
+    /// Packets of 1,000 that were lost in the last seconds, before retransmission.
+    pub loss_permille: u16,
+    /// Losses of the push that retransmission did not repair in time.
+    pub unrecovered: u64,
+    /// Time for which the receiver waits for retransmissions, if it is fixed.
+    pub latency_ms: Option<u32>,
+}
+
 /// Status of a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -28,7 +28,8 @@ pub const ALPN: &[u8] = b"tidewater/1";
 /// * 8: the catalog of recordings.
 /// * 9: titles of rooms; conversion of audio; renditions that continue at a new home or transcoder; AMF data.
 /// * 10: renewal of certificates; self-checks of nodes.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 10 };
+/// * 11: WebRTC signalling and Opus; statistics of publishers' connections.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 11 };
 /// The first version whose ledger has the catalog of recordings.
 pub const CATALOG_SINCE: u16 = 8;
 /// The first wire version with values of gifts from the API, updates of counters, erasure from rooms and attendance.

@@ -44,6 +44,7 @@ pub mod sessions;
 pub mod stream;
 mod stream_kind;
 pub mod transcode;
+pub mod webrtc;
 
 pub use base::{
     ClusterId, Epoch, FeedId, Generation, IdError, MAX_RENDITION_BYTES, NodeId, Region, Rendition,

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::audience::Count;
-use crate::contribute::Admission;
+use crate::contribute::{Admission, UPLINK_SINCE};
 use crate::control::RecordKind;
-use crate::health::{Health, Severity};
+use crate::health::{Health, Severity, Uplink};
 use crate::room::model::Mode;
 use crate::room::relay::{MessageContent, ModerationAction, Verdict};
 use crate::{Epoch, LinkStats, NodeId, Region, RoomId};
@@ -158,6 +158,11 @@ pub enum NodeRequest {
         /// Key for the fingerprints of secrets.
         salt: u64,
     },
+    /// As [`Self::Reports`], with [`RoomReport::uplink`]. Of homes that speak wire version [`UPLINK_SINCE`].
+    UplinkReports {
+        /// At most [`MAX_ROOMS`].
+        rooms: Vec<RoomId>,
+    },
 }
 
 /// The wire version from which nodes respond to [`NodeRequest::Checkup`].
@@ -265,6 +270,37 @@ pub enum NodeResponse {
         /// The `NodeCheckup` of the HTTP API.
         json: String,
     },
+    /// To [`NodeRequest::UplinkReports`].
+    UplinkReports {
+        /// One for each room asked for.
+        rooms: Vec<Option<(RoomReport, Option<Uplink>)>>,
+    },
+}
+
+impl NodeRequest {
+    /// The request for the fullest reports that a home of this wire version has; [`RoomReport::SINCE`] or later.
+    #[must_use]
+    pub fn reports(version: u16, rooms: Vec<RoomId>) -> Self {
+        match version {
+            UPLINK_SINCE.. => Self::UplinkReports { rooms },
+            _ => Self::Reports { rooms },
+        }
+    }
+}
+
+impl NodeResponse {
+    /// The reports in a response to [`NodeRequest::reports`].
+    #[must_use]
+    pub fn into_reports(self) -> Option<Vec<Option<RoomReport>>> {
+        let join = |(report, uplink)| RoomReport { uplink, ..report };
+        match self {
+            Self::Reports { rooms } => Some(rooms),
+            Self::UplinkReports { rooms } => {
+                Some(rooms.into_iter().map(|it| it.map(join)).collect())
+            }
+            _ => None,
+        }
+    }
 }
 
 /// Status of a task of a room's home: a push to another server, a pull from one, or a transcoded rendition.
@@ -310,6 +346,9 @@ pub struct RoomReport {
     pub lag_ms: Option<u64>,
     /// The key or user that let the present push in.
     pub admission: Admission,
+    /// Quality of the publisher's connection. It is sent beside the report, whose encoding is older.
+    #[serde(skip)]
+    pub uplink: Option<Uplink>,
 }
 
 impl RoomReport {
@@ -587,7 +626,7 @@ mod tests {
         }];
         let admission = Admission { key: Some(KeyId(5)), user: None };
         let lag_ms = Some(300);
-        let report = RoomReport { facts, stream: None, warnings, lag_ms, admission };
+        let report = RoomReport { facts, stream: None, warnings, lag_ms, admission, uplink: None };
         let found = NodeResponse::Reports { rooms: vec![Some(report), None] };
         assert_eq!(
             hex(&found),
@@ -692,7 +731,8 @@ mod tests {
         let warnings =
             vec![Warning { code: "c".repeat(32), text, severity: Severity::Error }; MAX_WARNINGS];
         let (stream, lag_ms) = (Some(stream(u64::MAX)), Some(u64::MAX));
-        let report = RoomReport { facts: longest(), stream, warnings, lag_ms, admission };
+        let report =
+            RoomReport { facts: longest(), stream, warnings, lag_ms, admission, uplink: None };
         let reports = NodeResponse::Reports { rooms: vec![Some(report); MAX_ROOMS] };
         assert!(postcard::to_allocvec(&reports).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
         let count = Count { protocol: Protocol(9), client: ClientKind(9), viewers: u32::MAX };

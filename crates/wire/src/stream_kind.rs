@@ -22,6 +22,9 @@
 /// | 14 LedgerCopy | next ledger node | both | a request to seal the SQLite ledger, then a copy of it |
 /// | 15 ConvertAudio | ingest | both | a push's audio to a transcoder, and AAC back |
 /// | 16 Credentials | any | both | a request for a certificate to a control node, and its response |
+/// | 17 EncodeOpus | home | both | a room's audio to a transcoder, and Opus back |
+/// | 18 Opus | edge | both | a request, then a room's audio as Opus, for WebRTC viewers |
+/// | 19 Signal | edge | both | a WHIP or WHEP request to the node with the media port, and its response |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -43,11 +46,14 @@ pub enum StreamKind {
     LedgerCopy = 14,
     ConvertAudio = 15,
     Credentials = 16,
+    EncodeOpus = 17,
+    Opus = 18,
+    Signal = 19,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 20] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -65,6 +71,9 @@ impl StreamKind {
         Self::LedgerCopy,
         Self::ConvertAudio,
         Self::Credentials,
+        Self::EncodeOpus,
+        Self::Opus,
+        Self::Signal,
     ];
 
     /// The byte on the wire.
@@ -106,6 +115,9 @@ impl StreamKind {
             Self::LedgerCopy => "ledger_copy",
             Self::ConvertAudio => "convert_audio",
             Self::Credentials => "credentials",
+            Self::EncodeOpus => "encode_opus",
+            Self::Opus => "opus",
+            Self::Signal => "signal",
         }
     }
 }
@@ -126,7 +138,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(17), None);
+        assert_eq!(StreamKind::from_byte(20), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

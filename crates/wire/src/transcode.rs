@@ -5,6 +5,7 @@
 //! the stream is the end of the job.
 //!
 //! An ingest has audio converted in the same way, with `StreamKind::ConvertAudio` and an [`AudioJob`].
+//! With `StreamKind::EncodeOpus`, the result is Opus in Ogg.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -42,7 +43,7 @@ pub struct Preroll {
 /// The first wire version with [`AudioJob`].
 pub const AUDIO_SINCE: u16 = 9;
 
-/// An audio track to convert to AAC-LC in stereo at 48 kHz.
+/// An audio track to convert to AAC-LC or Opus, in stereo at 48 kHz.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AudioJob {
     /// The room, for logs.
