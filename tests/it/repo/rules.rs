@@ -118,7 +118,7 @@ const LAYERS: [&[&str]; 11] = [
     &["wire"],
     &["audience", "auth", "events", "replication", "transcode"],
     &["cluster", "transport"],
-    &["hooks", "store"],
+    &["hooks", "rtc", "store"],
     &["chat", "export", "recording"],
     &["config"],
     &["credentials", "edge", "ledger", "origin", "telemetry"],
