@@ -25,10 +25,10 @@ use crate::Error;
 use crate::exchange::{TIMEOUT, accepted, read_output, write_input};
 
 /// Frames that ffmpeg may keep without any output.
-const MAX_BUFFERED_FRAMES: u32 = 25;
+pub(crate) const MAX_BUFFERED_FRAMES: u32 = 25;
 
 /// Time in which it must then have some.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Header of an FLV file with audio alone (FLV, E.2).
 const FLV_HEADER: &[u8] = b"FLV\x01\x04\0\0\0\x09\0\0\0\0";
@@ -130,7 +130,7 @@ impl AudioJob {
                     return Ok((timestamp_ms, payload));
                 }
             }
-            read_output(&mut self.receiver, &mut self.output, self.deadline).await?;
+            self.output.push(&read_output(&mut self.receiver, self.deadline).await?);
         }
     }
 }

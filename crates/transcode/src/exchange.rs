@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use media::flv::reader::Reader;
 use tokio::time::{Instant, sleep_until};
 use wire::transcode::{MAX_FRAME_BYTES, Reply};
 use wire::{Receiver, Sender};
@@ -29,19 +28,15 @@ pub(crate) async fn write_input(sender: &mut Sender, bytes: Bytes) -> Result<(),
     }
 }
 
-/// Appends ffmpeg's next bytes to `output`. Fails if none have arrived by `deadline`. Cancel-safe.
+/// The next bytes of ffmpeg's output. Fails if none have arrived by `deadline`. Cancel-safe.
 pub(crate) async fn read_output(
     receiver: &mut Receiver,
-    output: &mut Reader,
     deadline: Option<Instant>,
-) -> Result<(), Error> {
+) -> Result<Bytes, Error> {
     tokio::select! {
         biased;
         reply = receiver.read_message(MAX_FRAME_BYTES) => match reply? {
-            Some(Reply::Output(bytes)) => {
-                output.push(&bytes);
-                Ok(())
-            }
+            Some(Reply::Output(bytes)) => Ok(bytes),
             Some(Reply::Failed(why)) => Err(Error::Transcoder(why)),
             Some(Reply::Accepted) | None => Err(wire::Error::StreamClosed.into()),
         },

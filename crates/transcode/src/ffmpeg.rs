@@ -25,7 +25,14 @@ const OUTPUT: &str = "-fps_mode passthrough -enc_time_base 1:90000 -pix_fmt yuv4
 /// One format for all sources, so that the stream's configuration outlasts a process.
 const AUDIO_OUTPUT: &str = "-ar 48000 -ac 2 -c:a aac -aac_coder fast";
 
-const MUXER: &str = "-flush_packets 1 -f flv -flvflags no_duration_filesize pipe:1";
+/// Frames of 20 ms without the look-ahead of the speech modes.
+const OPUS_OUTPUT: &str =
+    "-ar 48000 -ac 2 -c:a libopus -application lowdelay -frame_duration 20 -compression_level 5";
+
+const FLV: &str = "-flush_packets 1 -f flv -flvflags no_duration_filesize pipe:1";
+
+/// A page for each packet.
+const OGG: &str = "-flush_packets 1 -f ogg -page_duration 1 pipe:1";
 
 /// Settings of the processes on a transcoder.
 #[derive(Debug, Clone)]
@@ -46,12 +53,13 @@ impl Ffmpeg {
     /// # Errors
     /// If the program is missing, too old or without x264, or does not take the settings.
     pub async fn check(&self) -> Result<(), Error> {
-        let mut command = self.video_command("-f lavfi -i color=size=64x64:duration=0.04", "");
-        let mut child = command.stdout(Stdio::null()).spawn()?;
-        match ended(&mut child).await {
-            Error::Exit { status, .. } if status.success() => Ok(()),
-            error => Err(error),
-        }
+        succeeds(self.video_command("-f lavfi -i color=size=64x64:duration=0.04", "")).await
+    }
+
+    /// Encodes a moment of Opus as a job would. Every ffmpeg has the AAC encoder.
+    pub(crate) async fn check_audio(&self) -> Result<(), Error> {
+        let options = format!("-f lavfi -i anullsrc=duration=0.04 {OPUS_OUTPUT}");
+        succeeds(self.command(options.split_whitespace(), OGG)).await
     }
 
     /// Starts the process of a job, with all three pipes. It is killed when dropped.
@@ -66,23 +74,31 @@ impl Ffmpeg {
     }
 
     /// As [`Self::spawn`], for audio.
-    pub(crate) fn spawn_audio(&self, job: &AudioJob) -> Result<Child, Error> {
+    pub(crate) fn spawn_audio(&self, job: &AudioJob, is_opus: bool) -> Result<Child, Error> {
+        let (output, muxer) = if is_opus { (OPUS_OUTPUT, OGG) } else { (AUDIO_OUTPUT, FLV) };
         let (format, kbps) = (if job.is_flv { "flv" } else { "mp4" }, job.kbps);
-        let options = format!("{INPUT} -f {format} -i pipe:0 {AUDIO_OUTPUT} -b:a {kbps}k");
-        Ok(self.command(options.split_whitespace()).spawn()?)
+        let options = format!("{INPUT} -f {format} -i pipe:0 {output} -b:a {kbps}k");
+        Ok(self.command(options.split_whitespace(), muxer).spawn()?)
     }
 
     fn video_command(&self, input: &str, options: &str) -> Command {
         let options = [input, OUTPUT, options].into_iter().flat_map(str::split_whitespace);
-        self.command(options.chain(["-preset", &self.preset]))
+        self.command(options.chain(["-preset", &self.preset]), FLV)
     }
 
-    fn command<'a>(&self, options: impl Iterator<Item = &'a str>) -> Command {
+    fn command<'a>(&self, options: impl Iterator<Item = &'a str>, muxer: &str) -> Command {
         let mut command = sandbox::command(&self.program, self.memory_bytes, self.allows_files);
-        command.args(GENERAL.split_whitespace()).args(options).args(MUXER.split_whitespace());
+        command.args(GENERAL.split_whitespace()).args(options).args(muxer.split_whitespace());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.kill_on_drop(true);
         command
+    }
+}
+
+async fn succeeds(mut command: Command) -> Result<(), Error> {
+    match ended(&mut command.stdout(Stdio::null()).spawn()?).await {
+        Error::Exit { status, .. } if status.success() => Ok(()),
+        error => Err(error),
     }
 }
 

@@ -133,8 +133,11 @@ impl Job {
                 }
             }
             if let Some(Change { flushed_by, .. }) = self.change {
-                match read_output(&mut self.receiver, &mut self.output, Some(flushed_by)).await {
-                    Ok(()) => continue,
+                match read_output(&mut self.receiver, Some(flushed_by)).await {
+                    Ok(bytes) => {
+                        self.output.push(&bytes);
+                        continue;
+                    }
                     Err(_) => return Ok(None),
                 }
             }
@@ -168,7 +171,7 @@ impl Job {
             let deadline = self.pending.deadline();
             tokio::select! {
                 biased;
-                read = read_output(&mut self.receiver, &mut self.output, deadline) => read?,
+                read = read_output(&mut self.receiver, deadline) => self.output.push(&read?),
                 _ = activity.changed() => {}
             }
         }

@@ -7,7 +7,8 @@
 //!
 //! A [`Job`] runs at a room's home and a [`Worker`] on a node with the role `transcode`; there is one job and one
 //! process for each rendition. Which rooms are transcoded, and where, is not decided here. An [`AudioJob`]
-//! runs where a push arrives, and has its audio converted to AAC by the same workers.
+//! runs where a push arrives, and has its audio converted to AAC by the same workers; an [`OpusJob`] runs at the home,
+//! for WebRTC viewers.
 
 mod audio;
 mod error;
@@ -16,6 +17,7 @@ mod ffmpeg;
 mod input;
 mod job;
 mod ladder;
+mod opus;
 mod pending;
 pub mod sandbox;
 mod start;
@@ -26,5 +28,6 @@ pub use error::Error;
 pub use ffmpeg::Ffmpeg;
 pub use job::Job;
 pub use ladder::Rung;
+pub use opus::OpusJob;
 pub use start::{Incomplete, Start};
 pub use worker::Worker;

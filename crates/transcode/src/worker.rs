@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin, ChildStdout};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 use wire::service::Serving;
 use wire::transcode::{AudioJob, Job, MAX_FRAME_BYTES, PREROLL_SINCE, Preroll, Reply};
 use wire::{Peer, Receiver, Sender, Service, Stream, StreamKind};
@@ -36,6 +36,8 @@ const AUDIO_JOBS_PER_JOB: usize = 4;
 #[derive(Debug)]
 pub struct Worker {
     ffmpeg: Ffmpeg,
+    /// The settings with which audio can be converted, if there are any. Found on first use.
+    for_audio: OnceCell<Option<Ffmpeg>>,
     slots: Semaphore,
     audio_slots: Semaphore,
     pids: Mutex<BTreeSet<u32>>,
@@ -56,13 +58,54 @@ impl Worker {
             "Maximum number of renditions that this node transcodes concurrently.",
         )?;
         limit.set(max_jobs.into());
-        let audio_jobs = registry.gauge(
-            "tidewater_transcode_audio_jobs",
-            "Audio tracks that this node is converting.",
-        )?;
-        let slots = Semaphore::new(max_jobs as usize);
-        let audio_slots = Semaphore::new(max_jobs as usize * AUDIO_JOBS_PER_JOB);
-        Ok(Self { ffmpeg, slots, audio_slots, pids: Mutex::default(), jobs, audio_jobs })
+        let (slots, for_audio) = (Semaphore::new(max_jobs as usize), Some(ffmpeg.clone()));
+        let audio = Self::audio_only(ffmpeg, max_jobs, registry)?;
+        Ok(Self { slots, jobs, for_audio: OnceCell::from(for_audio), ..audio })
+    }
+
+    /// A worker for the audio of as many jobs, and no renditions. Its ffmpeg need not exist.
+    ///
+    /// # Errors
+    /// If a metric is registered already.
+    pub fn audio_only(
+        ffmpeg: Ffmpeg,
+        max_jobs: u32,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
+        Ok(Self {
+            ffmpeg,
+            for_audio: OnceCell::new(),
+            slots: Semaphore::new(0),
+            audio_slots: Semaphore::new(max_jobs as usize * AUDIO_JOBS_PER_JOB),
+            pids: Mutex::default(),
+            jobs: IntGauge::new("unregistered", "No rendition is made.")?,
+            audio_jobs: registry.gauge(
+                "tidewater_transcode_audio_jobs",
+                "Audio tracks that this node is converting.",
+            )?,
+        })
+    }
+
+    /// Whether its ffmpeg works for audio. The first call tries it.
+    pub async fn converts_audio(&self) -> bool {
+        self.for_audio().await.is_some()
+    }
+
+    async fn for_audio(&self) -> Option<&Ffmpeg> {
+        let find = || async {
+            let Err(reason) = self.ffmpeg.check_audio().await else {
+                return Some(self.ffmpeg.clone());
+            };
+            // Older kernels cannot restrict its files.
+            let unconfined = Ffmpeg { allows_files: true, ..self.ffmpeg.clone() };
+            if unconfined.check_audio().await.is_ok() {
+                warn!(%reason, "ffmpeg can read the node's files; see docs/transcoding.md");
+                return Some(unconfined);
+            }
+            warn!(%reason, "audio is not converted for WebRTC; install ffmpeg with libopus, and restart");
+            None
+        };
+        self.for_audio.get_or_init(find).await.as_ref()
     }
 
     /// CPU time of the running processes so far.
@@ -73,11 +116,13 @@ impl Worker {
     }
 
     async fn answer(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {
-        let is_audio = stream.kind == StreamKind::ConvertAudio;
+        let kind = stream.kind;
         let (mut sender, mut receiver) = stream.both()?;
-        let result = match is_audio {
-            true => self.convert_audio(&mut sender, &mut receiver).await,
-            false => self.make_rendition(peer, &mut sender, &mut receiver).await,
+        let result = match kind {
+            StreamKind::Transcode => self.make_rendition(peer, &mut sender, &mut receiver).await,
+            _ => {
+                self.convert_audio(kind == StreamKind::EncodeOpus, &mut sender, &mut receiver).await
+            }
         };
         match result {
             Ok(()) | Err(Error::Wire(_)) => return Ok(()),
@@ -106,12 +151,13 @@ impl Worker {
 
     async fn convert_audio(
         &self,
+        is_opus: bool,
         sender: &mut Sender,
         receiver: &mut Receiver,
     ) -> Result<(), Error> {
         let job: AudioJob = receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await?;
         let _slot = self.audio_slots.try_acquire().or(Err(Error::Full))?;
-        let child = self.ffmpeg.spawn_audio(&job)?;
+        let child = self.for_audio().await.unwrap_or(&self.ffmpeg).spawn_audio(&job, is_opus)?;
         info!(room = %job.room, pid = child.id(), "ffmpeg started for audio");
         self.run(child, &self.audio_jobs, sender, receiver).await
     }
@@ -147,7 +193,7 @@ impl Worker {
 
 impl Service for Worker {
     fn kinds(&self) -> &'static [StreamKind] {
-        &[StreamKind::Transcode, StreamKind::ConvertAudio]
+        &[StreamKind::Transcode, StreamKind::ConvertAudio, StreamKind::EncodeOpus]
     }
 
     fn serve(self: Arc<Self>, peer: Arc<Peer>, stream: Stream) -> Serving {
