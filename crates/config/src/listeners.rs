@@ -25,3 +25,12 @@ pub fn certificate(section: &str, tls: &Tls) -> anyhow::Result<Arc<Certificate>>
     let cannot = || format!("{section}.tls.cert and {section}.tls.key cannot be used");
     Ok(Arc::new(Certificate::load(files, &[]).with_context(cannot)?))
 }
+
+/// The parts of `host` or `host:port`. An IPv6 address needs brackets only before a port.
+#[must_use]
+pub fn host_and_port(address: &str) -> Option<(&str, Option<u16>)> {
+    match address.parse::<std::net::Ipv6Addr>() {
+        Ok(_) => Some((address, None)),
+        Err(_) => base::authority::split(address),
+    }
+}

@@ -103,6 +103,12 @@ impl Config {
         self.acme.listen.filter(|_| is_public && !self.acme.domains.is_empty())
     }
 
+    /// The address of this node's WebRTC port, if it has one.
+    #[must_use]
+    pub fn webrtc_listener(&self) -> Option<SocketAddr> {
+        self.webrtc.listen.filter(|_| self.has(Role::Origin) || self.has(Role::Edge))
+    }
+
     /// The sum of the connection limits of this node's listeners.
     #[must_use]
     pub fn max_connections(&self) -> u64 {
@@ -179,6 +185,7 @@ impl Config {
             ("rtmp.listen", serves_rtmp.then_some(*self.rtmp.listen)),
             ("rtmp.tls.listen", self.rtmp.tls_listen.filter(|_| serves_rtmp)),
             ("http.listen", self.has(Role::Edge).then_some(*self.http.listen)),
+            ("webrtc.listen", self.webrtc_listener()),
             ("acme.listen", self.challenge_listener()),
             ("admin.listen", admin),
             ("api.listen", *self.api.listen),

@@ -30,6 +30,8 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.backup_secrets();
     rules.urls();
     rules.listeners();
+    rules.srt();
+    rules.webrtc();
     rules.hls();
     rules.auth();
     rules.traces();
@@ -72,6 +74,30 @@ impl Rules<'_> {
                 "transcode.ladder",
                 format!("must have at most {MAX_RENDITIONS} renditions, each of a different size"),
             );
+        }
+    }
+
+    fn srt(&mut self) {
+        let srt = &self.config.srt;
+        if srt.listen.is_some_and(|listen| listen.is_ipv6()) {
+            self.report(
+                "srt.listen",
+                "is an IPv6 address; SRT supports only IPv4, such as 0.0.0.0:9000",
+            );
+        }
+        if srt.passphrase.as_ref().is_some_and(|it| !(10..80).contains(&it.reveal().len())) {
+            self.report("srt.passphrase", "must have 10 to 79 characters");
+        }
+        if let Some(Err(error)) = srt.default_room.as_deref().map(wire::RoomId::parse) {
+            self.report("srt.default_room", format!("is not a room: {error}"));
+        }
+    }
+
+    fn webrtc(&mut self) {
+        for address in self.config.webrtc.advertise.iter() {
+            if crate::listeners::host_and_port(address).is_none() {
+                self.report("webrtc.advertise", format!("has {address:?}; use host or host:port"));
+            }
         }
     }
 

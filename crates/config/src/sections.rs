@@ -114,6 +114,33 @@ sections! {
         read_interval: DurationMs<0, 100> = "30ms",
     }
 
+    /// [SRT listener](srt.md) for publishers. Used by origins.
+    srt: Srt {
+        /// UDP listen address, such as `0.0.0.0:9000`. IPv4 only.
+        listen: OptionalListen = "off",
+        /// Passphrase of 10 to 79 characters. If set, publishers must encrypt with it.
+        passphrase: Option<Secret> = "",
+        /// Time to wait for retransmissions; a larger value of the encoder overrides it. Use at least four times the
+        /// round-trip time.
+        latency: DurationMs<20, { 30 * SECOND }> = "400ms",
+        /// Room for encoders whose stream ID is empty or only a publish key, such as `live/main`.
+        default_room: Option<String> = "",
+        /// Maximum number of SRT connections; additional connections are closed.
+        max_connections: Number<1, 1_000_000> = "1024",
+    }
+
+    /// Media port for [WebRTC](webrtc.md): WHIP on origins, WHEP on edges. Signalling uses `http.listen`.
+    webrtc: Webrtc {
+        /// UDP and TCP listen address, such as `[::]:8189`.
+        listen: OptionalListen = "off",
+        /// Addresses at which clients reach this node's media port, each as `host` or `host:port`. Default: the address
+        /// of `webrtc.listen`; for a wildcard, the hosts of `http.advertise`, `public.host` and `cluster.advertise`.
+        advertise: List<String> = "",
+        /// Lets this origin convert WebRTC audio with its own `transcode.ffmpeg` while no node with the `transcode` role
+        /// is up.
+        convert_audio: bool = "false",
+    }
+
     /// HTTP listener for viewers. Used by edges.
     ///
     /// `http.tls.cert` and `http.tls.key` must be set together.
@@ -572,6 +599,9 @@ pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("cluster.listen", "127.0.0.1:7400"),
     ("rtmp.listen", "127.0.0.1:1935"),
     ("rtmp.play", "true"),
+    ("srt.listen", "127.0.0.1:9000"),
+    ("webrtc.listen", "127.0.0.1:8189"),
+    ("webrtc.convert_audio", "true"),
     ("http.listen", "127.0.0.1:8080"),
     ("http.drain_delay", "0s"),
     ("auth.publish", "open"),

@@ -23,6 +23,9 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("rtmp.tls.cert", NONE),
     ("rtmp.tls.key", NONE),
     ("rtmp.", MEDIA),
+    ("srt.", ORIGIN),
+    ("webrtc.advertise", NONE),
+    ("webrtc.", MEDIA),
     ("http.tls.", NONE),
     ("http.advertise", NONE),
     ("http.", MEDIA),
@@ -114,6 +117,8 @@ fn is_portable(config: &Config, key: &str) -> bool {
         "rtmp.tls.listen" => {
             config.rtmp.tls_listen.is_none_or(is_wildcard) && !config.is_set("rtmp.tls.cert")
         }
+        "srt.listen" => config.srt.listen.is_none_or(is_wildcard),
+        "webrtc.listen" => config.webrtc.listen.is_none_or(is_wildcard),
         "acme.listen" => config.acme.listen.is_none_or(is_wildcard),
         "public.host" => {
             let own = config.cluster.advertise.as_ref().and_then(|own| own.rsplit_once(':'));
