@@ -193,3 +193,35 @@ pub(crate) fn ingest(mut data: &[u8]) {
         }
     }
 }
+
+/// MPEG-TS. The first byte is the size of the pieces in which the rest arrives, which must not matter.
+pub(crate) fn transport_stream(data: &[u8]) {
+    let [step, stream @ ..] = data else { return };
+    let demux = |step: usize| {
+        let (mut demuxer, mut packets) = (media::ts::demux::Demuxer::default(), Vec::new());
+        stream.chunks(step).for_each(|piece| demuxer.push(piece, &mut packets));
+        demuxer.finish(&mut packets);
+        packets
+    };
+    let whole = demux(stream.len().max(1));
+    assert_eq!(whole, demux(usize::from(*step) + 1));
+    let bytes: usize = whole.iter().filter_map(Packet::data).map(|data| data.len()).sum();
+    assert!(bytes <= 2 * stream.len());
+}
+
+/// An SRT stream ID. A refusal is logged, so it must be one of the fixed texts.
+pub(crate) fn stream_id(data: &[u8]) {
+    match origin::protocols::srt::stream_id::StreamId::parse(&String::from_utf8_lossy(data), None) {
+        Ok(id) => assert!(id.token.is_none_or(|token| !token.is_empty())),
+        Err(refusal) => assert!(refusal.description.is_ascii() && refusal.description.len() < 100),
+    }
+}
+
+/// An SDP offer in both directions. One that is accepted has a track.
+pub(crate) fn offer(data: &[u8]) {
+    for direction in [rtc::Direction::Publish, rtc::Direction::Play] {
+        if let Ok(offer) = rtc::Offer::parse(&String::from_utf8_lossy(data), direction) {
+            assert!(offer.has(rtc::Kind::Video) || offer.has(rtc::Kind::Audio));
+        }
+    }
+}

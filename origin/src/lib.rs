@@ -22,6 +22,7 @@ mod room;
 mod tasks;
 mod transcoders;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -56,6 +57,7 @@ use crate::chat_host::ChatHost;
 use crate::ingest::conversion::Converters;
 use crate::metrics::Metrics;
 use crate::protocols::rtmp::{Listener, Server};
+use crate::protocols::{srt, whip::Whip};
 use crate::registry::Registry;
 use crate::replicate::Replicate;
 use crate::tasks::RoomTasks;
@@ -89,6 +91,8 @@ pub struct Config {
     pub tracer: Tracer,
     /// Admission of new pushes by the resources of the process.
     pub admission: overload::Admission,
+    /// Converts the audio of WebRTC while the cluster has no transcoder.
+    pub audio_worker: Option<Arc<transcode::Worker>>,
 }
 
 /// A room at home here, as the API shows it.
@@ -116,6 +120,8 @@ pub struct Origin {
     sequencers: Arc<Sequencers>,
     publisher: Arc<Publisher>,
     rtmp: Server,
+    srt: Option<srt::Server>,
+    whip: Arc<Whip>,
     /// Opens the rooms that are pulled permanently.
     opener: AbortOnDropHandle<()>,
 }
@@ -135,8 +141,9 @@ impl Origin {
     ) -> Result<Self, Error> {
         let metrics = Arc::new(Metrics::register(registry, refused)?);
         let room_metrics = Arc::new(room::Metrics::register(registry)?);
+        let (settings, worker) = (config.settings.clone(), config.audio_worker);
         let converters =
-            Converters::new(config.settings.clone(), client.clone(), links.clone(), registry)?;
+            Converters::new(settings, client.clone(), links.clone(), worker, registry)?;
         let tasks = RoomTasks::new(&config.settings, &client, &links, &converters, registry)?;
         let settings = Arc::clone(&config.settings.borrow());
         let room_config = room::Config {
@@ -185,7 +192,29 @@ impl Origin {
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
         let opener =
             AbortOnDropHandle::new(tokio::spawn(registry::pulled::keep_open(Arc::clone(&rooms))));
-        Ok(Self { rooms, replicate, sequencers, publisher, rtmp, opener })
+        let whip = Whip::new(Arc::clone(&publisher));
+        Ok(Self { rooms, replicate, sequencers, publisher, rtmp, srt: None, whip, opener })
+    }
+
+    /// Opens the SRT listener, with the settings of `[srt]`.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub async fn listen_srt(&mut self, address: SocketAddr) -> std::io::Result<()> {
+        self.srt = Some(srt::Server::start(address, Arc::clone(&self.publisher)).await?);
+        Ok(())
+    }
+
+    /// The address of the SRT listener, if there is one.
+    #[must_use]
+    pub fn srt_addr(&self) -> Option<SocketAddr> {
+        self.srt.as_ref().map(srt::Server::local_addr)
+    }
+
+    /// The entry for WHIP publishers.
+    #[must_use]
+    pub fn whip(&self) -> Arc<dyn rtc::signal::Publishers> {
+        Arc::clone(&self.whip) as _
     }
 
     /// The entry for publishers: all that a further ingest protocol needs.
@@ -227,7 +256,8 @@ impl Origin {
     /// Stops accepting, ends every push and gives the rooms back. Edges keep what they have.
     pub async fn shutdown(self) {
         self.opener.abort();
-        self.rtmp.shutdown().await;
+        let srt = futures_util::future::OptionFuture::from(self.srt.map(srt::Server::shutdown));
+        tokio::join!(self.rtmp.shutdown(), srt, self.whip.shutdown());
         self.rooms.leave().await;
     }
 }

@@ -10,6 +10,12 @@ pub struct Metrics {
     pub publishers: IntGauge,
     /// Open RTMP connections, publishing or not.
     pub rtmp_connections: IntGauge,
+    /// Open SRT connections, publishing or not.
+    pub srt_connections: IntGauge,
+    /// Open WHIP sessions, connected or not.
+    pub whip_sessions: IntGauge,
+    /// Losses on SRT and WHIP connections that retransmission did not repair.
+    pub unrecovered: IntCounter,
     /// Bytes read from encoders.
     pub received_bytes: IntCounter,
     /// RTMP messages passed over: of unknown kinds, unreadable metadata, media outside a publish.
@@ -37,9 +43,19 @@ impl Metrics {
                 "tidewater_origin_rtmp_connections",
                 "Open RTMP connections, publishing or not.",
             )?,
+            srt_connections: registry.gauge(
+                "tidewater_origin_srt_connections",
+                "Open SRT connections, publishing or not.",
+            )?,
+            whip_sessions: registry
+                .gauge("tidewater_origin_whip_sessions", "Open WHIP sessions, connected or not.")?,
+            unrecovered: registry.counter(
+                "tidewater_origin_unrecovered_losses_total",
+                "Losses on SRT and WHIP connections that retransmission did not repair in time.",
+            )?,
             received_bytes: registry.counter(
                 "tidewater_origin_received_bytes_total",
-                "Bytes received from encoders over RTMP.",
+                "Bytes received from encoders.",
             )?,
             skipped_messages: registry.counter(
                 "tidewater_origin_skipped_messages_total",

@@ -2,3 +2,5 @@
 
 pub(crate) mod pull;
 pub mod rtmp;
+pub mod srt;
+pub(crate) mod whip;

@@ -1,6 +1,6 @@
 //! Services of a home for other nodes: replication out to edges, and pushes taken from ingests.
 //!
-//! In: `Subscribe`, `Fetch` and `Contribute` streams from the cluster's QUIC endpoint. Out: each subscription is
+//! In: `Subscribe`, `Fetch`, `Opus` and `Contribute` streams from the cluster's QUIC endpoint. Out: each subscription is
 //! served by [`replication::serve`]; a fetch is answered from the room's feed; a contribution is an ordinary push into
 //! the room. The [`crate::registry`] knows the rooms of this node; nothing here decides it.
 
@@ -78,6 +78,17 @@ impl Replicate {
         Ok(replication::serve(source, asked, peer, sender, receiver).await?)
     }
 
+    async fn opus(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
+        let room = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
+        let room = self.rooms.get(&room).ok_or(Error::NotHome)?;
+        tokio::select! {
+            () = room.closed().cancelled() => Ok(()),
+            // The edge sends nothing more, and ends its side when it has no viewers.
+            _ = receiver.read_frame(0) => Ok(()),
+            served = room.opus().serve(&mut sender) => Ok(served?),
+        }
+    }
+
     async fn fetch(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
         let fetch: Fetch = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
         let feed = self.rooms.get(&fetch.feed.room).and_then(|room| match fetch.feed.rendition {
@@ -103,7 +114,7 @@ impl Replicate {
 
 impl Service for Replicate {
     fn kinds(&self) -> &'static [StreamKind] {
-        &[StreamKind::Subscribe, StreamKind::Fetch, StreamKind::Contribute]
+        &[StreamKind::Subscribe, StreamKind::Fetch, StreamKind::Contribute, StreamKind::Opus]
     }
 
     fn serve(self: Arc<Self>, peer: Arc<Peer>, stream: Stream) -> Serving {
@@ -118,6 +129,7 @@ impl Service for Replicate {
                     (StreamKind::Contribute, Ok((sender, receiver))) => {
                         contribute::receive(&self.rooms, &peer, sender, receiver).await
                     }
+                    (StreamKind::Opus, Ok((sender, receiver))) => self.opus(sender, receiver).await,
                     (_, Ok((sender, receiver))) => self.fetch(sender, receiver).await,
                     (_, Err(e)) => Err(e.into()),
                 };

@@ -12,6 +12,7 @@ mod lent_core;
 mod life;
 mod lifecycle_events;
 mod metrics;
+pub(crate) mod opus;
 mod pace;
 pub(crate) mod renditions;
 #[cfg(test)]
@@ -49,6 +50,7 @@ pub(crate) use self::core::Past;
 pub use self::health::describe_warnings;
 use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
+use self::opus::OpusFeed;
 use self::renditions::RenditionFeeds;
 use self::task::Task;
 use self::task_status::{Demand, Statuses};
@@ -126,6 +128,8 @@ pub struct Facts {
     pub admission: Admission,
     /// Advice for the streamer.
     pub warnings: Vec<media::Warning>,
+    /// Quality of the publisher's connection, where its protocol measures it.
+    pub uplink: Option<media::packet::Uplink>,
 }
 
 impl Facts {
@@ -142,6 +146,7 @@ pub(crate) struct Room {
     grant: Grant,
     feed: Feed,
     renditions: Arc<RenditionFeeds>,
+    opus: Arc<OpusFeed>,
     commands: mpsc::Sender<Command>,
     facts: watch::Receiver<Facts>,
     closed: CancellationToken,
@@ -196,6 +201,7 @@ impl Room {
         let room = Arc::new(Self {
             feed: core.feed().clone(),
             renditions: Arc::clone(core.rendition_feeds()),
+            opus: Arc::clone(core.opus()),
             grant,
             commands,
             facts,
@@ -233,6 +239,11 @@ impl Room {
     /// The feeds of its renditions.
     pub(crate) fn renditions(&self) -> &Arc<RenditionFeeds> {
         &self.renditions
+    }
+
+    /// Its audio for WebRTC viewers.
+    pub(crate) fn opus(&self) -> &OpusFeed {
+        &self.opus
     }
 
     pub(crate) fn title(&self) -> &Title {

@@ -3,6 +3,7 @@
 //! In: the records, as they change. Out: a status of each task for the API. No task can hold up the room, and the
 //! next home starts the same tasks from the same records.
 
+mod opus;
 pub(crate) mod restream;
 pub mod transcode;
 
@@ -34,6 +35,7 @@ pub(crate) struct RoomTasks {
     forwarder: Arc<Forwarder>,
     puller: Puller,
     transcoding: Transcoding,
+    converters: Arc<Converters>,
 }
 
 impl RoomTasks {
@@ -50,6 +52,7 @@ impl RoomTasks {
         Ok(Arc::new(Self {
             client: client.clone(),
             settings: settings.clone(),
+            converters: Arc::clone(converters),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
             puller: Puller::new(
                 client.clone(),
@@ -76,6 +79,7 @@ impl RoomTasks {
             () = self.forwarder.follow(&room, records.subscribe()) => {}
             () = self.puller.follow(&room, records.subscribe()) => {}
             () = self.transcoding.follow(&room, records.subscribe()) => {}
+            () = opus::follow(&self.converters, &room) => {}
         }
     }
 

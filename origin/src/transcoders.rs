@@ -61,9 +61,12 @@ pub(crate) async fn back_off(client: &Client, pause: Duration) {
     let _ = tokio::time::timeout(pause, has_new).await;
 }
 
-/// Resolves when `node` is down or drained.
+/// Resolves when `node` is down or drained. An origin that only stands in for a transcoder never leaves.
 pub(crate) async fn left(client: &Client, node: &NodeId) {
-    let has_left =
-        |table: &NodeTable| table.get(node).is_some_and(|row| row.state != NodeState::Up);
+    let has_left = |table: &NodeTable| {
+        table
+            .get(node)
+            .is_some_and(|row| row.state != NodeState::Up && row.spec.roles.has(Roles::TRANSCODE))
+    };
     let _ = client.nodes().wait_for(|table| has_left(table)).await;
 }

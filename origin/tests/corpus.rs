@@ -38,3 +38,18 @@ fn amf0() {
 fn ingest() {
     replay("ingest", bodies::ingest);
 }
+
+#[test]
+fn transport_stream() {
+    replay("transport_stream", bodies::transport_stream);
+}
+
+#[test]
+fn stream_id() {
+    replay("stream_id", bodies::stream_id);
+}
+
+#[test]
+fn offer() {
+    replay("offer", bodies::offer);
+}

@@ -146,7 +146,7 @@ pub struct Event {
     pub address: Option<SocketAddr>,
     /// The user, as tokens name users; empty for none.
     pub user: String,
-    /// Protocol of the client: `rtmp`, `hls`, `flv`, `wsflv`, `chat`; empty for none.
+    /// Protocol of the client: `rtmp`, `srt`, `webrtc`, `hls`, `flv`, `wsflv`, `chat`; empty for none.
     pub protocol: &'static str,
     /// Names the session, so that its beginning and end belong together; empty for none.
     pub session: String,

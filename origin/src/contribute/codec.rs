@@ -4,11 +4,14 @@
 //! number, which is what a `Mark` records, so a push can move between homes of both kinds.
 
 use bytes::Bytes;
+use media::codec::Codec;
 use media::flv::reader::Tag;
 use media::flv::{self, TagKind};
-use media::packet::{Packet, Unusable};
+use media::packet::{ORIGINAL_OPUS_TRACK, Packet, Unusable};
 use media::track::TrackId;
-use wire::contribute::{DATA_SINCE, MediaKind, MediaMessage, MediaMessageError, PACKETS_SINCE};
+use wire::contribute::{
+    DATA_SINCE, MediaKind, MediaMessage, MediaMessageError, PACKETS_SINCE, UPLINK_SINCE,
+};
 
 use crate::ingest::IngestMessage;
 
@@ -29,9 +32,7 @@ impl Encoder {
     pub(crate) fn encode(&mut self, message: &IngestMessage) -> [Bytes; 2] {
         let message = match message {
             IngestMessage::Numbered { next } => MediaMessage::number(*next),
-            IngestMessage::Packet(Packet::Data { .. } | Packet::Unconverted(_))
-                if self.version < DATA_SINCE =>
-            {
+            IngestMessage::Packet(packet) if self.version < since(packet) => {
                 // Its place in the numbering.
                 let reason = Unusable::Ignored("a message of a later release".into());
                 let ignored = Packet::Unusable { kind: TrackId::Audio, track: 0, reason };
@@ -57,6 +58,16 @@ impl Encoder {
             }
         };
         [message.header(), message.payload]
+    }
+}
+
+/// The first wire version whose homes know `packet`.
+fn since(packet: &Packet) -> u16 {
+    match packet {
+        Packet::Data { .. } | Packet::Unconverted(_) => DATA_SINCE,
+        Packet::Uplink(_)
+        | Packet::Frame { track: ORIGINAL_OPUS_TRACK, codec: Codec::Opus, .. } => UPLINK_SINCE,
+        _ => 0,
     }
 }
 
@@ -115,8 +126,7 @@ fn packet(payload: &Bytes) -> Result<Packet, MediaMessageError> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use media::codec::Codec;
-    use media::packet::{Hints, Timing, Unusable};
+    use media::packet::{Hints, Timing, Unusable, Uplink};
     use media::track::TrackId;
     use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 
@@ -158,6 +168,23 @@ pub(crate) mod tests {
             let frame = Encoder::new(PACKETS_SINCE).encode(&message).concat();
             assert_eq!(frame, [b"\x05\0\0\0\0", bytes].concat());
             assert_eq!(carried(&message, PACKETS_SINCE), message);
+        }
+    }
+
+    #[test]
+    fn older_homes_ignore_what_webrtc_and_srt_add() {
+        let (track, timing, data) =
+            (ORIGINAL_OPUS_TRACK, Timing::from_ms(1, 0), Bytes::from_static(b"x"));
+        let original = Packet::Frame { track, codec: Codec::Opus, timing, key: true, data };
+        for message in [original, Packet::Uplink(Uplink::default())].map(IngestMessage::from) {
+            assert_eq!(carried(&message, UPLINK_SINCE), message);
+            for version in [3, UPLINK_SINCE - 1] {
+                let IngestMessage::Packet(packet) = carried(&message, version) else { panic!() };
+                assert!(
+                    matches!(packet, Packet::Unusable { reason: Unusable::Ignored(_), .. }),
+                    "{packet:?}"
+                );
+            }
         }
     }
 

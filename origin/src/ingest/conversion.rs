@@ -2,6 +2,8 @@
 //!
 //! In: the packets of a push. Out: the same, with AAC for the codecs of `transcode.audio`. The home takes an ordinary
 //! push, so its failover, recordings and renditions need nothing further. Video is never held up.
+//!
+//! The Opus of a WebRTC publisher is always converted, and also passed on, for viewers over WebRTC.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use bytes::Bytes;
 use cluster::Client;
 use media::codec::Codec;
 use media::codec::aac::AudioConfig;
-use media::packet::{Packet, Timing};
+use media::packet::{ORIGINAL_OPUS_TRACK, Packet, Timing};
 use media::track::{Params, Track, TrackId};
 use meter::Meter as _;
 use prometheus::{IntCounter, Registry};
@@ -18,8 +20,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument as _, info, info_span, warn};
-use transcode::AudioJob;
-use wire::{Links, NodeId, RoomId};
+use transcode::{AudioJob, Worker};
+use wire::{Links, NodeId, Peer, RoomId};
 
 use super::{Arrival, Event, Ingest};
 use crate::transcoders::{self, Failure};
@@ -31,15 +33,17 @@ const QUEUE_PACKETS: usize = 1024;
 const MAX_PACKET_BYTES: usize = 64 << 10;
 
 /// Longest pause between attempts. A job that has run for as long is replaced at once.
-const MAX_PAUSE: Duration = Duration::from_secs(8);
+pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(8);
 
 /// The means of an origin to have audio converted.
 #[derive(Debug)]
 pub(crate) struct Converters {
     settings: crate::LiveSettings,
-    client: Client,
+    pub(crate) client: Client,
     links: Links,
-    failures: IntCounter,
+    /// This node's own worker for WebRTC.
+    own: Option<Arc<Worker>>,
+    pub(crate) failures: IntCounter,
 }
 
 impl Converters {
@@ -47,15 +51,48 @@ impl Converters {
         settings: crate::LiveSettings,
         client: Client,
         links: Links,
+        own: Option<Arc<Worker>>,
         registry: &Registry,
     ) -> prometheus::Result<Arc<Self>> {
         let help = "Failed or interrupted audio conversions for this node's publishers.";
         let failures = registry.counter("tidewater_transcode_audio_failures_total", help)?;
-        Ok(Arc::new(Self { settings, client, links, failures }))
+        Ok(Arc::new(Self { settings, client, links, own, failures }))
     }
 
     pub(crate) fn for_push(self: &Arc<Self>, room: &RoomId) -> Conversion {
-        Conversion { converters: Arc::clone(self), room: room.clone(), codec: None, running: None }
+        let (converters, room) = (Arc::clone(self), room.clone());
+        Conversion { converters, room, is_webrtc: false, codec: None, running: None }
+    }
+
+    /// Whether audio can be converted for WebRTC now.
+    pub(crate) async fn serve_webrtc(&self) -> bool {
+        match &self.own {
+            _ if self.has_transcoder() => true,
+            Some(own) => own.converts_audio().await,
+            None => false,
+        }
+    }
+
+    fn has_transcoder(&self) -> bool {
+        transcoders::up(&self.client.nodes().borrow()).next().is_some()
+    }
+
+    /// Opens a job, at `last` only if no other transcoder takes it. For WebRTC, this node stands in where there is none.
+    pub(crate) async fn offer<T, F: Future<Output = Result<T, transcode::Error>>>(
+        &self,
+        room: &RoomId,
+        is_webrtc: bool,
+        last: Option<&NodeId>,
+        open: impl Fn(Arc<Peer>) -> F,
+    ) -> Result<(NodeId, T), Failure> {
+        if !is_webrtc || self.own.is_none() || self.has_transcoder() {
+            return transcoders::offer(&self.client, &self.links, room, last, open).await;
+        }
+        let node = self.client.node().clone();
+        let address = self.client.nodes().borrow().get(&node).map(|row| row.spec.addr);
+        let address = address.ok_or(Failure::NoTranscoder)?;
+        let opened = async { open(self.links.get(&node, address).await?).await }.await;
+        opened.map(|job| (node.clone(), job)).map_err(|error| Failure::Job(node, error))
     }
 }
 
@@ -64,6 +101,8 @@ impl Converters {
 pub(crate) struct Conversion {
     converters: Arc<Converters>,
     room: RoomId,
+    /// Whether the push is from a WebRTC publisher, and its audio can be converted.
+    is_webrtc: bool,
     /// The codec of the push's audio.
     codec: Option<Codec>,
     running: Option<Running>,
@@ -77,6 +116,20 @@ struct Running {
 }
 
 impl Conversion {
+    /// Has the Opus of a WebRTC publisher converted, if that is possible now. The codec of a running stream stays.
+    pub(super) async fn enable_for_webrtc(&mut self) {
+        self.is_webrtc = self.converters.serve_webrtc().await;
+    }
+
+    /// The copy of a taken packet that the home keeps for WebRTC viewers.
+    pub(super) fn original(&self, packet: &Packet) -> Option<Packet> {
+        let Packet::Frame { codec: Codec::Opus, timing, ref data, .. } = *packet else {
+            return None;
+        };
+        let (track, codec, data) = (ORIGINAL_OPUS_TRACK, Codec::Opus, data.clone());
+        self.is_webrtc.then_some(Packet::Frame { track, codec, timing, key: true, data })
+    }
+
     /// Whether it takes `packet`, for which [`Self::output`] later has others.
     pub(super) fn take(&mut self, packet: &Packet) -> bool {
         let (Packet::Config { track: 0, codec, data }
@@ -103,12 +156,18 @@ impl Conversion {
     }
 
     fn start(&self, codec: Codec) -> Option<Running> {
-        self.converters.settings.borrow().transcode.audio.iter().find(|it| it.includes(codec))?;
+        let is_listed = || {
+            self.converters.settings.borrow().transcode.audio.iter().any(|it| it.includes(codec))
+        };
+        if !self.is_webrtc && !is_listed() {
+            return None;
+        }
         let ((input, packets), (results, output)) =
             (mpsc::channel(QUEUE_PACKETS), mpsc::channel(QUEUE_PACKETS));
         let task = Task {
             converters: Arc::clone(&self.converters),
             room: self.room.clone(),
+            is_webrtc: self.is_webrtc,
             source: Source::new(codec, packets),
             results,
             silence: Silence::default(),
@@ -200,6 +259,7 @@ impl Silence {
 struct Task {
     converters: Arc<Converters>,
     room: RoomId,
+    is_webrtc: bool,
     source: Source,
     results: mpsc::Sender<Packet>,
     silence: Silence,
@@ -211,7 +271,9 @@ impl Task {
         let has_transcoder = async {
             let _ = nodes.wait_for(|table| transcoders::up(table).next().is_some()).await;
         };
-        self.forward_until(has_transcoder, |_, packet| vec![packet]).await;
+        if !self.is_webrtc {
+            self.forward_until(has_transcoder, |_, packet| vec![packet]).await;
+        }
         // At once, so that the stream does not begin without an audio track.
         let config = Packet::Config { track: 0, codec: Codec::Aac, data: AudioJob::CONFIG.into() };
         let _ = self.results.send(config).await;
@@ -291,15 +353,13 @@ impl Task {
         Ok(())
     }
 
-    /// Opens the job, at `last` only if no other transcoder takes it.
     async fn open(
         &self,
         track: &Track,
         last: Option<&NodeId>,
     ) -> Result<(NodeId, AudioJob), Failure> {
-        let Converters { client, links, .. } = &*self.converters;
         let open =
             |peer: Arc<_>| async move { AudioJob::open(&peer, &self.room, track.clone()).await };
-        transcoders::offer(client, links, &self.room, last, open).await
+        self.converters.offer(&self.room, self.is_webrtc, last, open).await
     }
 }

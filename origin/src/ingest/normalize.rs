@@ -185,6 +185,7 @@ fn usable(
         Packet::EndOfSequence { .. }
         | Packet::Hints(_)
         | Packet::Data { .. }
+        | Packet::Uplink(_)
         | Packet::Unconverted(_) => return Ok(Some(packet)),
     };
     out.push(Event::Ignored(ignored));

@@ -76,6 +76,19 @@ pub enum End {
     ShuttingDown,
 }
 
+impl Undelivered {
+    /// The end of the publish, and what its publisher is told.
+    pub(crate) fn into_end(self) -> (End, Refusal) {
+        match self {
+            Self::Kicked(refusal) => (End::Kicked, refusal),
+            Self::TimedOut => (
+                End::RoomStalled,
+                Refusal::unavailable("the room is not accepting media; reconnect"),
+            ),
+        }
+    }
+}
+
 /// The connection's end.
 #[derive(Debug)]
 pub struct Publication {
@@ -140,6 +153,13 @@ impl Publication {
         self.conversion = Some(conversion);
     }
 
+    /// Has Opus converted to AAC where a transcoder runs, and also kept for WebRTC viewers. Call it before any audio.
+    pub(crate) async fn convert_webrtc_audio(&mut self) {
+        if let Some(conversion) = &mut self.conversion {
+            conversion.enable_for_webrtc().await;
+        }
+    }
+
     /// The way past the queue.
     pub(crate) fn shortcut(&self) -> &Shortcut {
         &self.shortcut
@@ -160,7 +180,8 @@ impl Publication {
         if let (Some(conversion), IngestMessage::Packet(packet)) = (&mut self.conversion, &message)
             && conversion.take(packet)
         {
-            return Ok(());
+            let Some(original) = conversion.original(packet) else { return Ok(()) };
+            return self.deliver(original.into(), within).await;
         }
         self.deliver(message, within).await
     }

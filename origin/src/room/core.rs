@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use cluster::Grant;
 use media::Warning;
+use media::codec::Codec;
 use media::feed::{Feed, Limits};
 use media::manifest::{Entry, Epoch, Manifest, Status};
-use media::packet::Packet;
+use media::packet::{ORIGINAL_OPUS_TRACK, Packet, Uplink};
 use media::rendition::{RenditionSet, Transcoded};
 use media::segmenter::{ABSENCE_MS, Identity, Now, Output, Segmenter};
 use media::track::TrackId;
@@ -20,6 +21,7 @@ use wire::{Rendition, RoomId};
 
 use super::health::Monitor;
 use super::life::{Life, Phase, PublishId, Verdict};
+use super::opus::OpusFeed;
 use super::pace::Pace;
 use super::renditions::RenditionFeeds;
 use super::{Config, Metrics, State};
@@ -78,6 +80,7 @@ pub(super) struct Core {
     other_tracks: OtherTracks,
     renditions: RenditionSet,
     rendition_feeds: Arc<RenditionFeeds>,
+    opus: Arc<OpusFeed>,
     limits: Limits,
     metrics: Arc<Metrics>,
     next_id: PublishId,
@@ -191,6 +194,7 @@ impl Core {
             other_tracks: OtherTracks::default(),
             renditions: RenditionSet::new(&feed.announced()),
             rendition_feeds: Arc::default(),
+            opus: Arc::default(),
             limits: config.feed,
             feed,
             segmenter,
@@ -226,6 +230,15 @@ impl Core {
 
     pub(super) fn rendition_feeds(&self) -> &Arc<RenditionFeeds> {
         &self.rendition_feeds
+    }
+
+    pub(super) fn opus(&self) -> &Arc<OpusFeed> {
+        &self.opus
+    }
+
+    /// The last statistics of the publisher's connection.
+    pub(super) fn uplink(&self) -> Option<Uplink> {
+        self.health.uplink().filter(|_| self.state() == State::Live)
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -325,9 +338,21 @@ impl Core {
                 return Ok(());
             }
         };
-        self.health.heard(now_ms);
         let at = Arrival { now_ms, message_number: self.push.next };
         self.push.next += 1;
+        // Statistics are no sign of life: they continue while an encoder sends nothing.
+        if let Packet::Uplink(uplink) = packet {
+            self.health.note_uplink(now_ms, uplink);
+            return Ok(());
+        }
+        self.health.heard(now_ms);
+        if let Packet::Frame {
+            track: ORIGINAL_OPUS_TRACK, codec: Codec::Opus, timing, data, ..
+        } = packet
+        {
+            self.opus.send_original(self.segmenter.audio_position(timing.dts_ms()), data);
+            return Ok(());
+        }
         if let Some((_, id @ 1..)) = packet.track() {
             self.take_other_track(at, id, packet);
             return Ok(());
@@ -495,6 +520,7 @@ impl Core {
                     self.ingest = Ingest::new(self.render_version);
                     self.other_tracks = OtherTracks::default();
                     self.renditions.begin();
+                    self.opus.begin_push();
                     self.flush_ms = None;
                     self.pace = Pace::default();
                     let named = self.names.iter().find(|(named, _)| *named == id);

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 
 use media::Warning;
 use media::codec::nal::nal_units;
+use media::packet::Uplink;
 use media::segmenter::Sample;
 use media::track::TrackId;
 use wire::health::Severity;
@@ -94,6 +95,7 @@ pub(super) struct Monitor {
     /// Timestamp and composition offset of the last key frame.
     key_frame: Option<(u32, i32)>,
     faults: Lingering,
+    uplink: Option<Uplink>,
 }
 
 impl Monitor {
@@ -126,6 +128,17 @@ impl Monitor {
         if now_ms >= self.connected_ms + RECONNECT_MS {
             self.reconnects = 0;
         }
+    }
+
+    /// Takes statistics of the publisher's connection.
+    pub(super) fn note_uplink(&mut self, now_ms: u64, uplink: Uplink) {
+        if self.uplink.replace(uplink).is_some_and(|last| uplink.unrecovered > last.unrecovered) {
+            self.faults.raise(Warning::PacketLoss, now_ms + FRAME_FAULT_MS);
+        }
+    }
+
+    pub(super) fn uplink(&self) -> Option<Uplink> {
+        self.uplink
     }
 
     /// Looks at a frame.
@@ -223,6 +236,21 @@ mod tests {
         assert_eq!(gop(110), ["key_frame_interval"]);
         assert!(judge([(0, Video, 0, 40), (40, Video, 40, 80), (80, Video, 80, 0)]).is_empty());
         assert_eq!(judge([(0, Video, 0, 80), (40, Video, 40, 0)]), ["open_gop"]);
+    }
+
+    #[test]
+    fn only_new_unrecovered_losses_are_warned_of() {
+        let mut monitor = Monitor::default();
+        for (now_ms, unrecovered, is_warned) in
+            [(0, 7, false), (1, 7, false), (2, 8, true), (FRAME_FAULT_MS + 2, 8, false)]
+        {
+            monitor.heard(now_ms);
+            monitor.note_uplink(
+                now_ms,
+                Uplink { loss_permille: 100, unrecovered, ..Uplink::default() },
+            );
+            assert_eq!(codes(&monitor) == ["packet_loss"], is_warned, "{now_ms}");
+        }
     }
 
     #[test]

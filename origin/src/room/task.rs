@@ -300,11 +300,13 @@ impl Task {
     fn tell(&self) {
         let pushed = self.incumbent.as_ref().map(|(_, pushed)| &pushed.publisher);
         let state = self.core.state();
-        let warnings = self.core.warnings();
+        let (warnings, uplink) = (self.core.warnings(), self.core.uplink());
         self.facts.send_if_modified(|facts| {
             let since = pushed.map(|p| p.since_unix_ms);
             let changed =
                 facts.state != state || facts.since_unix_ms != since || facts.warnings != warnings;
+            // Statistics wake no watcher.
+            facts.uplink = uplink;
             if changed {
                 for warning in warnings.iter().filter(|found| !facts.warnings.contains(found)) {
                     info!(code = warning.code(), advice = %warning, "push served with a warning");
@@ -317,6 +319,7 @@ impl Task {
                     since_unix_ms: since,
                     admission: pushed.map(|p| p.admission.clone()).unwrap_or_default(),
                     warnings,
+                    uplink,
                 };
             }
             changed

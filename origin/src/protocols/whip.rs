@@ -1,0 +1,202 @@
+//! WHIP (RFC 9725): admits WebRTC publishers and owns the tasks of their sessions.
+//!
+//! In: offers that edges have received, and then frames at this node's media port. Out: answers, and packets for the
+//! room. `frames` turns one into the other.
+
+mod frames;
+mod sync;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::limits::LogLimit;
+use base::{Reason, Refusal};
+use futures_util::future::BoxFuture;
+use media::packet::Packet;
+use rtc::{Connection, Direction, Event, Offer, Port};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{Instrument as _, Span, field, info, info_span};
+use wire::webrtc::{Publish, Response};
+
+use self::frames::Frames;
+use crate::Publisher;
+use crate::ingest::{End, Publication, PublishRequest, Publishes as _};
+use crate::metrics::Counted;
+
+/// Time limits for admission, and for the room to take a packet.
+const OPEN_TIME: Duration = Duration::from_secs(10);
+const ROOM_TIME: Duration = Duration::from_secs(10);
+/// Time for which a connected publisher may send no media. A shared screen that stands still sends few frames.
+const SILENT_TIME: Duration = Duration::from_secs(30);
+/// Longest name of an encoder.
+const MAX_ENCODER_CHARS: usize = 64;
+/// Period of the limit on lines about refused publishers.
+const LOG_PERIOD: Duration = Duration::from_secs(1);
+
+/// The WHIP sessions of an origin.
+#[derive(Debug)]
+pub(crate) struct Whip {
+    publisher: Arc<Publisher>,
+    log_limit: LogLimit,
+    tasks: TaskTracker,
+    shutdown: CancellationToken,
+}
+
+impl Whip {
+    pub(crate) fn new(publisher: Arc<Publisher>) -> Arc<Self> {
+        let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
+        Arc::new(Self { publisher, log_limit: LogLimit::new(LOG_PERIOD), tasks, shutdown })
+    }
+
+    /// Closes all sessions.
+    pub(crate) async fn shutdown(&self) {
+        self.shutdown.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    /// The offer is checked first, so that a bad one costs no single-use key.
+    async fn admit(&self, port: &Port, request: Publish) -> Result<Response, (u16, Refusal)> {
+        let Publish { room, offer, token, query, peer, agent } = request;
+        let answered = Offer::parse(&offer, Direction::Publish)
+            .and_then(|offer| port.answer(offer, &room, peer.ip()));
+        let (mut connection, response) = answered.map_err(|error| {
+            (error.status(), Refusal::new(Reason::Connection(error.label()), error.to_string()))
+        })?;
+        let has_credentials = token.is_some() || !query.is_empty();
+        let encoder = encoder_name(&agent);
+        let request =
+            PublishRequest { protocol: "webrtc", room: room.clone(), token, query, peer, encoder };
+        let opened = self
+            .shutdown
+            .run_until_cancelled(timeout(OPEN_TIME, self.publisher.open(request)))
+            .await;
+        let opened = opened.unwrap_or_else(|| Ok(Err(Refusal::shutting_down())));
+        let opened =
+            opened.unwrap_or_else(|_| Err(Refusal::unavailable("admission timed out; try again")));
+        let publication =
+            opened.map_err(|refusal| (status(refusal.reason, has_credentials), refusal))?;
+        info!(%room, "push accepted");
+        connection.restart_timeout();
+        let session = Session { publisher: Arc::clone(&self.publisher), connection, publication };
+        self.tasks.spawn(session.run(self.shutdown.clone()).instrument(Span::current()));
+        Ok(response)
+    }
+}
+
+impl rtc::signal::Publishers for Whip {
+    fn publish<'a>(&'a self, port: &'a Port, request: Publish) -> BoxFuture<'a, Response> {
+        let (key, user) = (field::Empty, field::Empty);
+        let span = info_span!("whip", peer = %request.peer, key, user);
+        let respond = async move {
+            self.admit(port, request).await.unwrap_or_else(|(status, refusal)| {
+                self.publisher.count_refusal(&refusal);
+                if let Some(omitted) = self.log_limit.admit(Instant::now()) {
+                    info!(
+                        reason = refusal.reason.label(),
+                        description = refusal.description,
+                        omitted,
+                        "push refused"
+                    );
+                }
+                Response::new(status, refusal.description)
+            })
+        };
+        Box::pin(respond.instrument(span))
+    }
+}
+
+fn status(reason: Reason, has_credentials: bool) -> u16 {
+    match reason {
+        Reason::Denied if !has_credentials => 401,
+        Reason::Denied | Reason::Forbidden | Reason::Kicked => 403,
+        Reason::Busy | Reason::Replaced => 409,
+        Reason::RateLimited(_) => 429,
+        _ => 503,
+    }
+}
+
+/// The start of `User-Agent` says nothing about a browser.
+fn encoder_name(agent: &str) -> String {
+    let products = agent.rsplit_once(") ").map_or(agent, |(_, products)| products);
+    format!("WHIP {products}")
+        .trim()
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(MAX_ENCODER_CHARS)
+        .collect()
+}
+
+struct Session {
+    publisher: Arc<Publisher>,
+    connection: Box<Connection>,
+    publication: Publication,
+}
+
+impl Session {
+    async fn run(mut self, shutdown: CancellationToken) {
+        let _counted = Counted::new(&self.publisher.metrics.whip_sessions);
+        let started = Instant::now();
+        let (end, refusal) =
+            shutdown.run_until_cancelled(self.carry()).await.unwrap_or((End::ShuttingDown, None));
+        self.connection.close();
+        self.publication.end(end);
+        if let Some(refusal) = refusal {
+            self.publisher.count_refusal(&refusal);
+            info!(
+                reason = refusal.reason.label(),
+                description = refusal.description,
+                "push ended by the server"
+            );
+        }
+        info!(?end, seconds = started.elapsed().as_secs(), "push ended");
+    }
+
+    /// Returns the end of the push, with the reason if it is the server's decision.
+    async fn carry(&mut self) -> (End, Option<Refusal>) {
+        self.publication.convert_webrtc_audio().await;
+        let (mut frames, mut packets) = (Frames::default(), Vec::<Packet>::new());
+        let mut last_media = Instant::now();
+        loop {
+            let event = tokio::select! {
+                biased;
+                refusal = self.publication.kicked() => return (End::Kicked, Some(refusal)),
+                event = self.connection.next() => event,
+            };
+            let metrics = &self.publisher.metrics;
+            match event {
+                Ok(Event::Connected) => {}
+                Ok(Event::Frame(frame)) => {
+                    last_media = Instant::now();
+                    metrics.received_bytes.inc_by(frame.data.len() as u64);
+                    metrics.unrecovered.inc_by(frames.take(frame, &mut packets).into());
+                }
+                Ok(Event::Quality { .. }) if last_media.elapsed() > SILENT_TIME => {
+                    return (
+                        End::Silent,
+                        Some(Refusal::bad_media("no video or audio received for 30 s")),
+                    );
+                }
+                Ok(Event::Quality { rtt, loss }) => packets.push(frames.uplink(rtt, loss)),
+                Err(rtc::End::Closed) => return (End::Unpublished, None),
+                Err(end) => {
+                    let refusal = end
+                        .label()
+                        .map(|label| Refusal::new(Reason::Connection(label), end.to_string()));
+                    return (End::Disconnected, refusal);
+                }
+            }
+            if frames.wants_key_frame(Instant::now().into_std()) {
+                self.connection.request_key_frame();
+            }
+            for packet in packets.drain(..) {
+                if let Err(undelivered) = self.publication.send(packet.into(), ROOM_TIME).await {
+                    let (end, refusal) = undelivered.into_end();
+                    return (end, Some(refusal));
+                }
+            }
+        }
+    }
+}

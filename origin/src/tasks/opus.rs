@@ -1,0 +1,156 @@
+//! Converts a room's audio to Opus, once for all edges, while any has WebRTC viewers.
+//!
+//! In: the room's feed. Out: packets and a status for its [`OpusFeed`](crate::room::opus::OpusFeed).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use media::Warning;
+use media::feed::{Cursor, Feed, Read, Start};
+use media::frame::Frame;
+use media::track::{Track, TrackId};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+use transcode::OpusJob;
+use wire::NodeId;
+use wire::webrtc::Opus;
+
+use crate::ingest::conversion::{Converters, MAX_PAUSE};
+use crate::room::Room;
+use crate::transcoders::{self, Failure};
+
+/// Interval of checks for a transcoder while there is none.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Shortest time between the starts of two jobs, whatever the stream does.
+const MIN_JOB_TIME: Duration = Duration::from_millis(500);
+
+/// Runs as long as the room.
+pub(super) async fn follow(converters: &Converters, room: &Room) {
+    let (opus, mut demand) = (room.opus(), room.opus().demand());
+    loop {
+        let now = *demand.borrow_and_update();
+        let mode = (now.edges > 0, now.has_original);
+        let changed =
+            async { demand.wait_for(|it| (it.edges > 0, it.has_original) != mode).await.is_ok() };
+        opus.set_status(now.has_original.then_some(Opus::Available));
+        let is_open = match mode {
+            (true, false) => tokio::select! {
+                is_open = changed => is_open,
+                // Boxed: most rooms never need it.
+                () = Box::pin(keep_converting(converters, room)) => false,
+            },
+            _ => changed.await,
+        };
+        if !is_open {
+            return;
+        }
+    }
+}
+
+async fn keep_converting(converters: &Converters, room: &Room) {
+    let (mut last, mut pause) = (None, Duration::ZERO);
+    loop {
+        if !converters.serve_webrtc().await {
+            let why =
+                "converting it to Opus needs a transcoder, or webrtc.convert_audio and ffmpeg";
+            // Nobody misses the silence that stands in for absent audio.
+            let is_silent = room.facts().warnings.contains(&Warning::NoSound);
+            room.opus().set_status(Some(if is_silent {
+                Opus::Available
+            } else {
+                Opus::Unavailable(why.to_owned())
+            }));
+            sleep(CHECK_INTERVAL).await;
+            continue;
+        }
+        let started = Instant::now();
+        let Err(failure) = convert(converters, room, &mut last).await else {
+            sleep(MIN_JOB_TIME.saturating_sub(started.elapsed())).await;
+            continue;
+        };
+        converters.failures.inc();
+        warn!(room = %room.id(), reason = %failure, "conversion to Opus failed");
+        room.opus().set_status(Some(Opus::Unavailable(format!(
+            "its conversion to Opus failed: {failure}"
+        ))));
+        pause = match started.elapsed() < MAX_PAUSE {
+            true => (pause * 2).clamp(MIN_JOB_TIME, MAX_PAUSE),
+            false => Duration::ZERO,
+        };
+        transcoders::back_off(&converters.client, pause).await;
+    }
+}
+
+/// Runs one job, until the audio has a gap or another configuration. `last` is the transcoder of the previous one.
+async fn convert(
+    converters: &Converters,
+    room: &Room,
+    last: &mut Option<NodeId>,
+) -> Result<(), Failure> {
+    let config = room.feed().announced().config().cloned();
+    let known = config.and_then(|config| config.track(TrackId::Audio).cloned());
+    let track = match known {
+        Some(track) => track,
+        None => Audio::new(room.feed()).next().await.0,
+    };
+    let track = &track;
+    let open = |peer: Arc<_>| async move { OpusJob::open(&peer, room.id(), track.clone()).await };
+    let (node, mut job) = converters.offer(room.id(), true, last.as_ref(), open).await?;
+    info!(room = %room.id(), transcoder = %node, "conversion to Opus started");
+    room.opus().set_status(Some(Opus::Available));
+    let node = last.insert(node);
+    let failed = |error| Failure::Job(node.clone(), error);
+    let (mut audio, mut left) =
+        (Audio::new(room.feed()), std::pin::pin!(transcoders::left(&converters.client, node)));
+    loop {
+        tokio::select! {
+            biased;
+            packet = job.next() => {
+                let (time, data) = packet.map_err(failed)?;
+                room.opus().send(time, data);
+            }
+            (track, frame) = audio.next() => match job.is_continued_by(&track, &frame) {
+                true => job.send(&frame).await.map_err(failed)?,
+                false => return Ok(()),
+            },
+            () = &mut left => return Err(Failure::Left(node.clone())),
+        }
+    }
+}
+
+/// The audio frames that enter a feed from now on.
+struct Audio<'a> {
+    feed: &'a Feed,
+    cursor: Option<Cursor>,
+    activity: watch::Receiver<u64>,
+}
+
+impl<'a> Audio<'a> {
+    fn new(feed: &'a Feed) -> Self {
+        Self { feed, cursor: feed.cursor(Start::NextKey), activity: feed.activity() }
+    }
+
+    /// Cancel-safe.
+    async fn next(&mut self) -> (Track, Frame) {
+        loop {
+            self.cursor = self.cursor.or_else(|| self.feed.cursor(Start::NextKey));
+            match self.cursor.as_mut().map(|cursor| self.feed.read(cursor, 1)) {
+                Some(Read::Frames(frames)) => {
+                    let mut audio =
+                        frames.into_iter().filter(|timed| timed.frame.track == TrackId::Audio);
+                    if let Some(found) = audio
+                        .find_map(|it| Some((it.config.track(TrackId::Audio)?.clone(), it.frame)))
+                    {
+                        return found;
+                    }
+                    continue;
+                }
+                Some(Read::Behind | Read::Stalled) => self.cursor = None,
+                Some(Read::Waiting | Read::Ended) | None => {}
+            }
+            // The room keeps the feed, and so the sender.
+            let _ = self.activity.changed().await;
+        }
+    }
+}
