@@ -49,6 +49,11 @@ pub(crate) fn health() -> File {
     page("health.html")
 }
 
+/// The page that publishes from a browser.
+pub(crate) fn studio() -> File {
+    page("studio.html")
+}
+
 /// The operator's console, which the admin listener serves.
 #[must_use]
 pub fn console() -> File {

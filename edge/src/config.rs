@@ -70,6 +70,8 @@ pub struct Config {
     pub admission: overload::Admission,
     /// The state of other edges; without it refused viewers are not redirected.
     pub router: Option<cluster::Router>,
+    /// The media port for WebRTC viewers, if there is one.
+    pub webrtc: Option<rtc::Port>,
 }
 
 /// Address for publishers.
@@ -115,6 +117,7 @@ impl Config {
             library: None,
             admission: overload::Admission::default(),
             router: None,
+            webrtc: None,
             settings: Arc::new(settings),
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod reply;
 pub(crate) mod request_body;
 pub(crate) mod route;
 pub(crate) mod stream_health;
+pub(crate) mod webrtc_session;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

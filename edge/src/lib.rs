@@ -1,7 +1,7 @@
 //! The edge: serves streams to nearby viewers, from one subscription per room.
 //!
 //! The path through this crate: a [`room::Source`] fills a [`media::feed::Feed`] → [`room`] keeps it while it has
-//! viewers → [`session`] admits them → `protocols` serve HLS, FLV and RTMP from it. `server` owns the viewer port
+//! viewers → [`session`] admits them → `protocols` serve HLS, FLV, RTMP and WebRTC from it. `server` owns the viewer port
 //! and routes its requests, to those protocols, to the handlers in `http`, and to [`chat::edge`].
 //!
 //! [`Edge::start`] opens the viewer port and begins everything; [`Edge::shutdown`] ends it in three steps: stop
@@ -165,7 +165,7 @@ impl Edge {
             permits: ending.capacity.permits(),
             addresses: Arc::clone(&sessions.addresses),
             turned: Turned::new(tasks.clone(), config.tls.is_some()),
-            app: Arc::new(Server { app, flv, recorded }),
+            app: Arc::new(Server { app, flv, recorded, tasks: tasks.clone() }),
             ending: ending.clone(),
             tasks: tasks.clone(),
         };

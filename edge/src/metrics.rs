@@ -33,7 +33,7 @@ pub(crate) struct Metrics {
     /// For lines about refused viewers, all of which are counted here.
     pub(crate) log_limit: Arc<LogLimit>,
     /// 500 and 503, by what was asked for.
-    errors: [[IntCounter; 2]; 7],
+    errors: [[IntCounter; 2]; RequestKind::ALL.len()],
     flv_closed: [IntCounter; Close::ALL.len()],
     /// From the moment a part was published to the moment a held playlist request has its answer.
     pub(crate) wake_seconds: Histogram,
@@ -62,7 +62,9 @@ const WAKE_BUCKETS: &[f64] =
     &[0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0];
 
 /// Counters of 500 and 503 for each kind of request.
-fn errors(registry: &Registry) -> Result<[[IntCounter; 2]; 7], prometheus::Error> {
+fn errors(
+    registry: &Registry,
+) -> Result<[[IntCounter; 2]; RequestKind::ALL.len()], prometheus::Error> {
     let errors = registry.counters(
         "tidewater_edge_http_errors_total",
         "Responses with a 5xx status. 500 is an internal error; 503 is temporary and has Retry-After.",

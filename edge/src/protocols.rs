@@ -3,3 +3,4 @@
 pub mod flv;
 pub(crate) mod hls;
 pub(crate) mod rtmp;
+pub(crate) mod webrtc;

@@ -28,13 +28,14 @@ use media::manifest::{Epoch, Manifest, Msn, Status};
 use media::playlist::Playlist;
 use media::track::Tracks;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use wire::audience::{Count, total};
 use wire::events::ClientKind;
 use wire::node_api::RoomReport;
+use wire::webrtc::{Opus, Response, Signal};
 use wire::{FeedId, NodeId, Region, RoomId};
 
 pub(crate) use self::audience::RoomAudience;
@@ -86,6 +87,18 @@ pub trait Source: Send + Sync + 'static {
     /// The thumbnail of a room as JPEG, if its home has one.
     fn thumbnail<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
         Box::pin(async { None })
+    }
+
+    /// Sends a WebRTC request to `node`, or an offer to publish to an origin that takes it.
+    fn signal(&self, _node: Option<NodeId>, _signal: Signal) -> BoxFuture<'_, Response> {
+        Box::pin(async { rtc::signal::disabled() })
+    }
+
+    /// Receives a room's audio as Opus from its home, wherever that moves, until the future is dropped.
+    fn opus(&self, _room: RoomId, out: mpsc::Sender<Opus>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            drop(out.send(Opus::Unavailable("the room has no home".to_owned())).await);
+        })
     }
 
     /// The best edges for a viewer of `room` in `region` (none: this edge's own), best first.

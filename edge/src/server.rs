@@ -4,7 +4,7 @@
 //! [`crate::protocols`]. A path is parsed into a [`Route`] here and nowhere else; a new route is a variant, a line in
 //! [`Route::parse`], one in [`respond`], and a row in the access matrix of `docs/paid-rooms.md`, which tests hold it to.
 //!
-//! GET, HEAD and OPTIONS only, except for chat and player reports: the bodies of other requests are not read.
+//! GET, HEAD and OPTIONS only, except for chat, player reports and WebRTC: the bodies of other requests are not read.
 
 mod blocked;
 mod connection;
@@ -25,6 +25,7 @@ use http::header::CONNECTION;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, request};
 use media::manifest::{Epoch, Msn, PartNumber};
 use media::playlist::TS_NAME;
+use tokio_util::task::TaskTracker;
 use wire::{FeedId, Rendition, RoomId};
 
 use crate::http::connection::Conn;
@@ -37,6 +38,7 @@ use crate::metrics::{Refusal, RequestKind};
 use crate::protocols::flv::{self, FlvContext};
 use crate::protocols::hls::recorded::{self, Recorded};
 use crate::protocols::hls::{Asset, steering};
+use crate::protocols::webrtc;
 use crate::query::canonical;
 use crate::session::{Content, ViewError};
 
@@ -45,6 +47,8 @@ pub(crate) struct Server {
     pub(crate) app: App,
     pub(crate) flv: Arc<FlvContext>,
     pub(crate) recorded: Recorded,
+    /// Runs the sessions of WebRTC viewers.
+    pub(crate) tasks: TaskTracker,
 }
 
 impl std::ops::Deref for Server {
@@ -81,6 +85,10 @@ enum Route<'a> {
     Watch,
     /// `/watch/{app}/{name}/`
     WatchFolder(RoomId),
+    /// `/studio/{app}/{name}`
+    Studio,
+    /// `/whip/{app}/{name}`, `/whep/{app}/{name}`, and their sessions.
+    WebRtc(webrtc::Resource<'a>),
     /// `/assets/{path}`
     File(&'a str),
     /// `/healthz`
@@ -114,12 +122,24 @@ enum Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    /// The route of a request, unless the path does not allow its method. `qoe` is not a reserved app, so only the
-    /// method tells a report from a file of a room.
+    /// The route of a request, unless the path does not allow its method. `qoe`, `whip`, `whep` and `studio` are not
+    /// reserved apps, so the files of a room come first.
     fn find(method: &Method, path: &'a str) -> Option<Self> {
         let qoe = path.strip_prefix("/qoe/").and_then(|room| room.split_once('/'));
+        let webrtc = || webrtc::Resource::parse(path).map(Self::WebRtc);
         match (method, qoe) {
-            (&Method::GET | &Method::HEAD, _) => Some(Self::parse(path)),
+            (&Method::GET | &Method::HEAD, _) => Some(match Self::parse(path) {
+                Self::None(_)
+                    if path
+                        .strip_prefix("/studio/")
+                        .is_some_and(|room| RoomId::parse(room).is_ok()) =>
+                {
+                    Self::Studio
+                }
+                Self::None(why) => webrtc().unwrap_or(Self::None(why)),
+                route => route,
+            }),
+            _ if let Some(route) = webrtc() => Some(route),
             (&Method::POST, Some((app, name))) => Some(room(app, name, Self::Qoe)),
             (&Method::POST, None) => {
                 Some(Self::parse(path)).filter(|route| matches!(route, Self::Events(_)))
@@ -210,7 +230,8 @@ impl<'a> Route<'a> {
             Self::Hls(_, asset) => asset.request_kind(),
             Self::Steering(_) => RequestKind::Playlist,
             Self::Flv(_) => RequestKind::Flv,
-            Self::Recorded(..) | Self::ReplayPage => RequestKind::Page,
+            Self::WebRtc(_) => RequestKind::WebRtc,
+            Self::Recorded(..) | Self::ReplayPage | Self::Studio => RequestKind::Page,
             Self::HealthPage | Self::Health(_) | Self::Qoe(_) => RequestKind::Page,
             Self::Talk | Self::Events(_) => RequestKind::Chat,
             Self::Healthz | Self::Readyz => RequestKind::Health,
@@ -267,7 +288,7 @@ async fn respond_isolated(
 async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply {
     let method = request.method;
     if method == Method::OPTIONS {
-        return reply::options(request.headers);
+        return webrtc::with_methods(reply::options(request.headers), request.path);
     }
     let Some(route) = Route::find(method, request.path) else {
         app.refuse(Refusal::Method);
@@ -282,7 +303,9 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         conn,
         has_body: !request.body.is_empty(),
     };
-    let (viewer, path, kind) = (caller.peer, request.path, route.request_kind());
+    let (viewer, kind) = (caller.peer, route.request_kind());
+    // The rest of a session's URL is a secret.
+    let path = if let Route::WebRtc(resource) = &route { resource.endpoint } else { request.path };
     let reply = match route {
         Route::Hls(FeedId { ref room, .. }, _)
         | Route::Steering(ref room)
@@ -291,6 +314,10 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
             Ok(reply) => reply,
             Err(error) => refusal::refuse(app, &caller, path, room, &error).await,
         },
+        Route::WebRtc(resource) => {
+            Box::pin(webrtc::answer(app, &app.tasks, &caller, &resource, request.body)).await
+        }
+        Route::Studio => pages::studio(),
         Route::Where(room) => route::answer(app, &caller, &room),
         Route::Events(room) if method == Method::POST => {
             chat_events::post(app, &caller, &room, request.body).await
@@ -410,6 +437,20 @@ mod tests {
         ] {
             assert_eq!(Route::parse(path), route, "{path}");
         }
+    }
+
+    #[test]
+    fn rooms_of_apps_named_like_webrtc_keep_their_files() {
+        let find = |method: &str, path| Route::find(&method.parse().unwrap(), path);
+        assert!(matches!(find("GET", "/whep/a/main.m3u8"), Some(Route::Hls(..))));
+        assert_eq!(find("GET", "/studio/a/health"), Some(Route::HealthPage));
+        assert_eq!(find("GET", "/studio/live/a"), Some(Route::Studio));
+        for (method, path) in
+            [("POST", "/whip/a/health"), ("GET", "/whep/live/a"), ("DELETE", "/whep/a/main/x.e1")]
+        {
+            assert!(matches!(find(method, path), Some(Route::WebRtc(_))), "{method} {path}");
+        }
+        assert_eq!(find("DELETE", "/live/a/b"), None);
     }
 
     /// `tests/it/access/routes.rs` sends every kind of credentials to each row of this table.

@@ -18,6 +18,7 @@ mod registrar;
 mod session;
 mod sink;
 mod viewers;
+mod webrtc;
 mod withdrawal;
 
 use std::collections::BTreeMap;
@@ -31,12 +32,13 @@ use futures_util::future::BoxFuture;
 use media::feed::{Feed, Limits};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::audience::Count;
 use wire::control::NodeInfo;
 use wire::node_api::RoomReport;
+use wire::webrtc::{Opus, Response, Signal};
 use wire::{FeedId, NodeId, Region, RoomId};
 
 use choice::{RelayRole, Target};
@@ -366,6 +368,14 @@ impl Source for Upstreams {
 
     fn thumbnail<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
         Box::pin(self.inner.directory.thumbnail(room))
+    }
+
+    fn signal(&self, node: Option<NodeId>, signal: Signal) -> BoxFuture<'_, Response> {
+        Box::pin(webrtc::signal(&self.inner, node, signal))
+    }
+
+    fn opus(&self, room: RoomId, out: mpsc::Sender<Opus>) -> BoxFuture<'static, ()> {
+        Box::pin(webrtc::opus(Arc::clone(&self.inner), room, out))
     }
 
     fn route(&self, room: &RoomId, region: Option<&Region>) -> Vec<Offer> {

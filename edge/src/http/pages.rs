@@ -82,6 +82,11 @@ pub(crate) fn health() -> Reply {
     page(assets::health())
 }
 
+/// `/studio/{app}/{name}`
+pub(crate) fn studio() -> Reply {
+    page(assets::studio())
+}
+
 /// `/watch/{app}/{name}/`: the page's relative URLs need the address without the slash. The way there is
 /// relative too, since a proxy may serve this edge below a path of its own.
 pub(crate) fn without_slash(room: &RoomId, query: Option<&str>) -> Reply {

@@ -9,10 +9,11 @@ use http::{HeaderValue, StatusCode};
 use serde_json::json;
 use wire::RoomId;
 use wire::health::Health;
+use wire::webrtc::Change;
 
 use super::body::Body;
 use super::reply::{self, NO_STORE, Reply};
-use super::{App, Caller};
+use super::{App, Caller, webrtc_session};
 use crate::metrics::Refusal;
 use crate::query::Query;
 use crate::room::OpenError;
@@ -36,6 +37,7 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Rep
             "health": report.health(),
             "warnings": report.warnings,
             "stream": report.stream,
+            "uplink": report.uplink,
             "encoder": report.facts.encoder,
             "since_unix_ms": report.facts.since_unix_ms,
             "viewers": report.facts.viewers,
@@ -53,6 +55,12 @@ pub(crate) async fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Rep
 }
 
 async fn admit(app: &App, caller: &Caller<'_>, room: &RoomId) -> Result<(), AuthError> {
+    // Only the origin can check a publish key, and it has done so for a WHIP session.
+    if let Some(id) = Query::new(caller.query).get("session")
+        && webrtc_session::change(app, room, id, Change::CheckPublisher).await.status == 204
+    {
+        return Ok(());
+    }
     let credentials = Credentials {
         token: chat::edge::bearer(caller.headers).or(Query::new(caller.query).get("token")),
         query: caller.query.unwrap_or_default(),

@@ -42,10 +42,12 @@ pub(crate) enum RequestKind {
     Page,
     /// `/healthz` and `/readyz`, where 503 is an answer and no fault.
     Health,
+    /// WHIP and WHEP.
+    WebRtc,
 }
 
 impl RequestKind {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Playlist,
         Self::Segment,
         Self::Part,
@@ -53,6 +55,7 @@ impl RequestKind {
         Self::Chat,
         Self::Page,
         Self::Health,
+        Self::WebRtc,
     ];
 
     pub(super) fn label(self) -> &'static str {
@@ -64,6 +67,7 @@ impl RequestKind {
             Self::Chat => "chat",
             Self::Page => "page",
             Self::Health => "health",
+            Self::WebRtc => "webrtc",
         }
     }
 }
@@ -156,10 +160,16 @@ pub(crate) enum Refusal {
     Overloaded,
     /// The link to this edge has no capacity for the room.
     Starved,
+    /// A stream that WebRTC cannot carry.
+    Unplayable,
+    /// A WebRTC viewer whose packets did not arrive.
+    Ice,
+    /// A WebRTC viewer whose handshake failed.
+    Dtls,
 }
 
 impl Refusal {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::Address,
         Self::Tls,
         Self::Malformed,
@@ -175,6 +185,9 @@ impl Refusal {
         Self::ProxyHeader,
         Self::Overloaded,
         Self::Starved,
+        Self::Unplayable,
+        Self::Ice,
+        Self::Dtls,
     ];
 
     pub(crate) fn label(self) -> &'static str {
@@ -194,6 +207,9 @@ impl Refusal {
             Self::ProxyHeader => "proxy_header",
             Self::Overloaded => "overloaded",
             Self::Starved => "starved",
+            Self::Unplayable => "unplayable",
+            Self::Ice => "ice",
+            Self::Dtls => "dtls",
         }
     }
 }

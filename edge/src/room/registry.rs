@@ -147,6 +147,10 @@ impl Rooms {
         });
     }
 
+    pub(crate) fn source(&self) -> &Arc<dyn Source> {
+        &self.source
+    }
+
     pub(crate) async fn report(&self, room: &RoomId) -> Result<RoomReport, OpenError> {
         self.source.report(room).await
     }

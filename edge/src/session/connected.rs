@@ -175,7 +175,7 @@ impl Viewer<'_> {
 }
 
 impl ViewerSession {
-    pub(super) fn holding(self, connection: ConnectionGuard) -> Self {
+    pub(crate) fn holding(self, connection: ConnectionGuard) -> Self {
         Self { _connection: Some(Box::new(connection)), ..self }
     }
 

@@ -45,6 +45,9 @@ pub enum ViewError {
     /// The stream cannot be written in this format.
     #[error("stream cannot be served as {0}")]
     Unwritable(&'static str),
+    /// The protocol cannot carry this stream, for this reason.
+    #[error("{0}")]
+    Unplayable(String),
     /// A temporary condition.
     #[error("{detail}")]
     Unavailable {
@@ -78,6 +81,7 @@ impl ViewError {
             Self::Unauthorized(_) => 401,
             Self::Denied(_) | Self::SessionLimit(_) => 403,
             Self::NoStream(_) | Self::Ended => 404,
+            Self::Unplayable(_) => 422,
             Self::RateLimited(_) => 429,
             Self::Unwritable(_) => 500,
             Self::AddressLimit
@@ -102,6 +106,7 @@ impl ViewError {
             Self::Unavailable { .. } => Refusal::Unavailable,
             Self::Overloaded(_) => Refusal::Overloaded,
             Self::Starved(_) => Refusal::Starved,
+            Self::Unplayable(_) => Refusal::Unplayable,
         });
     }
 }

@@ -73,7 +73,7 @@ impl Directory {
     /// The thumbnail of a room, from its home: this edge need not receive the stream for it.
     pub(super) async fn thumbnail(&self, room: &RoomId) -> Option<bytes::Bytes> {
         match self
-            .ask_home(room, NodeRequest::Thumbnail { room: room.clone() }, THUMBNAIL_TIMEOUT)
+            .ask_home(room, |_| NodeRequest::Thumbnail { room: room.clone() }, THUMBNAIL_TIMEOUT)
             .await
         {
             Ok(NodeResponse::Thumbnail { jpeg }) => jpeg,
@@ -83,18 +83,16 @@ impl Directory {
 
     /// Asks a room's home for its report.
     pub(super) async fn report(&self, room: &RoomId) -> Result<node_api::RoomReport, OpenError> {
-        let question = NodeRequest::Reports { rooms: vec![room.clone()] };
-        match self.ask_home(room, question, PLACEMENT_TIMEOUT + ANSWER_TIMEOUT).await? {
-            NodeResponse::Reports { mut rooms } => rooms.pop().flatten().ok_or(OpenError::Unknown),
-            _ => Err(UNAVAILABLE),
-        }
+        let question = |version| NodeRequest::reports(version, vec![room.clone()]);
+        let response = self.ask_home(room, question, PLACEMENT_TIMEOUT + ANSWER_TIMEOUT).await?;
+        response.into_reports().ok_or(UNAVAILABLE)?.pop().flatten().ok_or(OpenError::Unknown)
     }
 
-    /// Sends a request of wire version 3 to a room's home.
+    /// Sends a room's home the request for its wire version, which is 3 or later.
     async fn ask_home(
         &self,
         room: &RoomId,
-        question: NodeRequest,
+        question: impl FnOnce(u16) -> NodeRequest,
         limit: Duration,
     ) -> Result<NodeResponse, OpenError> {
         let asked = async {
@@ -104,7 +102,7 @@ impl Directory {
             let peer = peer
                 .filter(|peer| peer.version() >= node_api::RoomReport::SINCE)
                 .ok_or(UNAVAILABLE)?;
-            request(&peer, question, limit).await.or(Err(UNAVAILABLE))
+            request(&peer, question(peer.version()), limit).await.or(Err(UNAVAILABLE))
         };
         timeout(limit, asked).await.unwrap_or(Err(UNAVAILABLE))
     }
