@@ -37,12 +37,22 @@ pub struct Facts {
     not_ready: Arc<RwLock<Vec<NotReady>>>,
     warnings: Arc<RwLock<Vec<Warnings>>>,
     process: Arc<OnceLock<Process>>,
+    srt: Arc<OnceLock<SocketAddr>>,
 }
 
 impl Facts {
     /// Sets the origin of this process, which has at most one.
     pub fn add_origin(&self, rooms: origin::Rooms) {
         self.origin.get_or_init(|| rooms);
+    }
+
+    /// Sets the address of this process's SRT listener.
+    pub fn set_srt(&self, address: SocketAddr) {
+        self.srt.get_or_init(|| address);
+    }
+
+    pub(crate) fn srt(&self) -> Option<SocketAddr> {
+        self.srt.get().copied()
     }
 
     pub(crate) fn set_process(&self, process: Process) {

@@ -143,18 +143,19 @@ impl NodeApi {
                 Ok(..RoomReport::SINCE) => {
                     self.request(home, addr, NodeRequest::Streams { rooms }).await
                 }
-                Ok(_) => self.request(home, addr, NodeRequest::Reports { rooms }).await,
+                Ok(version) => self.request(home, addr, NodeRequest::reports(version, rooms)).await,
                 Err(error) => Err(error),
             };
             match response {
-                Ok(NodeResponse::Reports { rooms }) => places.into_iter().zip(rooms).collect(),
                 Ok(NodeResponse::Streams { rooms }) => {
                     let reports = rooms.into_iter().map(|known| {
                         known.map(|(facts, stream)| report_from_version_2(facts, stream))
                     });
                     places.into_iter().zip(reports).collect()
                 }
-                Ok(_) => Vec::new(),
+                Ok(other) => {
+                    places.into_iter().zip(other.into_reports().unwrap_or_default()).collect()
+                }
                 Err(error) => {
                     tracing::debug!(%home, %error, "no room reports from home");
                     Vec::new()
@@ -436,7 +437,7 @@ fn report_from_version_2(facts: RoomInfo, stream: Option<StreamInfo>) -> RoomRep
         severity: Severity::Warning,
     });
     let (lag_ms, admission) = (None, Admission::default());
-    RoomReport { warnings: warnings.collect(), facts, stream, lag_ms, admission }
+    RoomReport { warnings: warnings.collect(), facts, stream, lag_ms, admission, uplink: None }
 }
 
 fn unexpected(node: &NodeId, response: &NodeResponse) -> Error {
@@ -477,6 +478,7 @@ impl Inner {
             NodeRequest::Rooms { rooms }
             | NodeRequest::Streams { rooms }
             | NodeRequest::Reports { rooms }
+            | NodeRequest::UplinkReports { rooms }
             | NodeRequest::TitledRooms { rooms }
                 if rooms.len() > MAX_ROOMS =>
             {
@@ -498,6 +500,10 @@ impl Inner {
             NodeRequest::Reports { rooms } => NodeResponse::Reports {
                 rooms: rooms.iter().map(|room| self.report(room)).collect(),
             },
+            NodeRequest::UplinkReports { rooms } => {
+                let known = |room| self.report(room).map(|report| (report.clone(), report.uplink));
+                NodeResponse::UplinkReports { rooms: rooms.iter().map(known).collect() }
+            }
             NodeRequest::Viewers { room } => NodeResponse::Viewers { viewers: self.viewers(&room) },
             NodeRequest::Tasks { room, kind } => {
                 NodeResponse::Tasks { tasks: self.tasks(&room, kind) }
@@ -625,6 +631,11 @@ impl Inner {
         let (facts, lag_ms) = (report.facts, report.lag_ms);
         let warnings = origin::describe_warnings(&facts.warnings);
         let admission = facts.admission;
+        let uplink = facts.uplink.map(
+            |media::packet::Uplink { rtt_ms, loss_permille, unrecovered, latency_ms }| {
+                wire::health::Uplink { rtt_ms, loss_permille, unrecovered, latency_ms }
+            },
+        );
         let facts = RoomInfo {
             epoch: report.epoch,
             state: match facts.state {
@@ -641,7 +652,7 @@ impl Inner {
             subscribers: report.subscribers,
         };
         let stream = self.facts.origin()?.stream_info(room);
-        Some(RoomReport { facts, stream, warnings, lag_ms, admission })
+        Some(RoomReport { facts, stream, warnings, lag_ms, admission, uplink })
     }
 }
 

@@ -240,8 +240,9 @@ fn refusal(error: &::cluster::Error) -> Problem {
 
 fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
     let health = report.as_ref().map(RoomReport::health);
+    let uplink = report.as_ref().and_then(|report| report.uplink).map(view::Uplink::from);
     let report = report.map(|report| {
-        let RoomReport { facts, stream, warnings, lag_ms, admission } = report;
+        let RoomReport { facts, stream, warnings, lag_ms, admission, .. } = report;
         (Some(facts), stream, warnings, lag_ms, admission)
     });
     let (facts, stream, warnings, lag_ms, admission) = report.unwrap_or_default();
@@ -268,6 +269,7 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
         since_unix_ms,
         uptime_s: since_unix_ms.map(|since| clock::unix_ms().saturating_sub(since) / 1000),
         stream: stream.map(watching::stream_view),
+        uplink,
         health,
         advice: facts.and_then(|f| f.advice.clone()),
         warnings: warnings.into_iter().map(warning).collect(),

@@ -37,7 +37,7 @@ pub use self::tasks::{
     TaskStatus, Transcoding,
 };
 pub use self::watching::{
-    Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Video, Viewers,
+    Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Uplink, Video, Viewers,
 };
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
@@ -319,6 +319,9 @@ pub struct Room {
     /// Properties of the stream, once known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<Stream>,
+    /// Quality of the publisher's connection, over SRT or WHIP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uplink: Option<Uplink>,
     /// Overall health, derived from the most severe warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<format::Health>)]

@@ -21,6 +21,7 @@ pub(crate) mod record_store;
 mod settings;
 mod stores;
 mod transcode_role;
+mod webrtc;
 
 pub(crate) use self::settings::RELOAD_FAULT;
 
@@ -105,6 +106,8 @@ pub struct Plan {
     pub rtmp_listen: Option<SocketAddr>,
     /// The port that publishers push to, if another node of this process takes them.
     pub push_port: Option<u16>,
+    /// The WebRTC port of another node of this process, to use instead of its own.
+    pub webrtc: Option<rtc::Port>,
     /// Whether it is a node of `tidewater dev`, which remembers no cluster and may share stores with another.
     pub is_dev: bool,
 }
@@ -118,6 +121,11 @@ impl Plan {
         own.node.roles = self.roles.iter().copied().collect();
         own.cluster.control = self.control.iter().cloned().collect();
         own
+    }
+
+    /// Whether a listener that could not be opened may take a free port: only a default of `dev` does.
+    fn may_move(&self, config: &Config, key: &str, error: &std::io::Error) -> bool {
+        self.is_dev && !config.is_set(key) && error.kind() == std::io::ErrorKind::AddrInUse
     }
 }
 
@@ -164,6 +172,9 @@ struct RoleParts<'a> {
     metrics: &'a NodeMetrics,
     admission: &'a Admission,
     settings: &'a watch::Sender<Arc<Config>>,
+    webrtc: Option<&'a rtc::Port>,
+    /// The origin's own worker for the audio of WebRTC.
+    audio_worker: Option<&'a Arc<transcode::Worker>>,
 }
 
 /// A running node.
@@ -177,6 +188,7 @@ pub struct Node {
     edge: Option<(Edge, Arc<Upstreams>)>,
     /// Ports for RTMP players of an edge without an origin.
     players: Option<Server>,
+    webrtc: Option<rtc::Port>,
     ledger: Ledger,
     analytics: Analytics,
     recording: record::Recording,
@@ -219,6 +231,10 @@ impl Node {
         let bound = endpoint.local_addr()?;
         let (voters, address) = address::find(&plan, bound).await?;
 
+        let (webrtc, advertising) = webrtc::start(&plan, &own, address).await?.unzip();
+        let audio_worker =
+            transcode_role::audio_worker(&plan, &own, transcoder.as_ref(), &metrics)?;
+
         let spec = spec(&plan, &own, address);
         let (control, client) =
             membership::join(&plan, &own, spec, voters.clone(), &links, &metrics)?;
@@ -244,9 +260,12 @@ impl Node {
             metrics: &metrics,
             admission,
             settings: &settings,
+            webrtc: webrtc.as_ref(),
+            audio_worker: audio_worker.as_ref(),
         };
         let origin = origin_role::start(&plan, config, parts).await?;
         let origin = origin.inspect(|origin| facts.add_origin(origin.rooms()));
+        origin.iter().filter_map(Origin::srt_addr).for_each(|address| facts.set_srt(address));
         let stores = Stores::new(&plan, own, origin.as_ref(), control.as_ref(), parts, facts)?;
         let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
@@ -260,12 +279,16 @@ impl Node {
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
         services.extend(ledger.services().into_iter().chain([node_api.service()]));
-        services.extend(transcoder.clone().map(|worker| worker as _));
+        services.extend(transcoder.clone().or(audio_worker).map(|worker| worker as _));
+        let publishers = origin.as_ref().map(Origin::whip);
+        services.push(Arc::new(rtc::signal::Signalling { port: webrtc.clone(), publishers }));
         services.push(Arc::clone(&issuer) as _);
         endpoint.serve(services)?;
         let mut upkeep = certificates::start(&plan, config, bound, (issuer, links), &metrics)?;
         upkeep.extend(membership::request_vote(&plan, address, control.as_ref(), &client));
-        upkeep.extend(address::watch_own(&plan, address, &client));
+        upkeep.extend(
+            address::watch_own(&plan, address, &client).into_iter().chain(advertising.flatten()),
+        );
         let load = report_load(config, roles, transcoder, &endpoint, &client, admission);
         let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
@@ -286,6 +309,7 @@ impl Node {
             origin,
             edge,
             players,
+            webrtc,
             ledger,
             analytics,
             recording,
@@ -337,6 +361,12 @@ impl Node {
     #[must_use]
     pub fn rtmps(&self) -> Option<SocketAddr> {
         self.origin.as_ref().and_then(|origin| origin.rtmp().rtmps_addr())
+    }
+
+    /// Its WebRTC port, if it has one.
+    #[must_use]
+    pub fn webrtc(&self) -> Option<&rtc::Port> {
+        self.webrtc.as_ref()
     }
 
     /// Has the edge of another node of this process serve the players that connect to this origin.

@@ -138,7 +138,7 @@ impl Dev {
 
         let origin = &nodes[0];
         let rtmp = origin.rtmp().context("the origin has an RTMP listener")?;
-        let stop = CancellationToken::new();
+        let (stop, admin_closed) = (CancellationToken::new(), CancellationToken::new());
         let state = AdminState {
             config: origin.settings(),
             client: origin.client().clone(),
@@ -154,7 +154,6 @@ impl Dev {
             warn_open_access: false,
             stop: stop.clone(),
         };
-        let admin_closed = CancellationToken::new();
         let (admin, api) = sockets.serve(&state, &admin_closed)?;
         let http = nodes.iter().filter_map(Node::http).collect();
         let ports = Ports {
@@ -163,6 +162,8 @@ impl Dev {
             admin: admin.address,
             cluster: origin.address(),
             rtmps: origin.rtmps(),
+            srt: origin.origin().and_then(origin::Origin::srt_addr),
+            webrtc: origin.webrtc().map(rtc::Port::local_addr),
         };
         let publish_open = origin.settings().borrow().auth.publish == PublishPolicy::Open;
         let demo = match options.demo {
@@ -322,6 +323,7 @@ async fn launch_nodes(
         edge.cluster_listen.set_port(0);
         edge.control.push(control.clone());
         edge.push_port = push_port;
+        edge.webrtc = nodes[0].webrtc().cloned();
         if number > 1 {
             edge.http_listen.set_port(0);
         }
@@ -349,6 +351,7 @@ fn plan(config: &Config, id: &str, roles: &[Role], authority: &Authority) -> any
         http_listen: *config.http.listen,
         rtmp_listen: None,
         push_port: None,
+        webrtc: None,
         is_dev: true,
         id,
     })

@@ -4,6 +4,7 @@
 //! [`Finding`]s, each with its remedy.
 
 pub(crate) mod cluster;
+mod media_ports;
 pub(crate) mod nodes;
 pub(crate) mod stream;
 

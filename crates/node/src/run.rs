@@ -308,6 +308,7 @@ fn plan(config: &Config, sources: &Sources) -> anyhow::Result<Plan> {
         http_listen: *config.http.listen,
         rtmp_listen: Some(*config.rtmp.listen),
         push_port: None,
+        webrtc: None,
         is_dev: false,
         id,
     })

@@ -77,7 +77,7 @@ fn dev_prints_ready_line() {
     let dev = Dev::start(&["--edges", "2"]);
     let mut keys: Vec<_> = dev.ports.as_object().unwrap().keys().cloned().collect();
     keys.sort();
-    assert_eq!(keys, ["admin", "cluster", "http", "rtmp"]);
+    assert_eq!(keys, ["admin", "cluster", "http", "rtmp", "srt", "webrtc"]);
     assert_eq!(dev.ports["http"].as_array().unwrap().len(), 2);
 
     let admin = dev.admin();

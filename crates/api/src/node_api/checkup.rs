@@ -57,8 +57,13 @@ impl Inner {
         let facts = self.facts.clone();
         let report = tokio::task::spawn_blocking(move || {
             let report = facts.process()?.read(salt);
-            let report =
-                NodeCheckup { not_ready: facts.not_ready(), warnings: facts.warnings(), ..report };
+            let srt_listen = facts.srt().map(|address| address.to_string());
+            let report = NodeCheckup {
+                not_ready: facts.not_ready(),
+                warnings: facts.warnings(),
+                srt_listen,
+                ..report
+            };
             serde_json::to_string(&report).ok()
         });
         match report.await {
@@ -100,6 +105,7 @@ impl Process {
             ledger_backup_unix_s: time("tidewater_events_backup_timestamp_seconds"),
             rtmp_listen: self.rtmp.map(|address| address.to_string()),
             http_listen: self.http.map(|address| address.to_string()),
+            webrtc: config.webrtc_listener().is_some(),
             http_tls: config.http.tls().is_some(),
             http_advertise: config.http.advertise.as_ref().map(|url| url.to_string()),
             ..NodeCheckup::default()

@@ -4,6 +4,8 @@
 //! user in. Keeps nothing: asked again, the answer is as good, with tokens of its own. With `open` the room gets
 //! its home at once.
 
+use std::net::SocketAddr;
+
 use auth::AdminScope::Rooms;
 use auth::{Capability, Denylist, Role, Scope, signed_name};
 use axum::{
@@ -30,6 +32,8 @@ use config::{Config, PublishPolicy};
 const PUSH_TTL_S: u64 = 86_400;
 /// Lifetime of the token and the play URLs, unless the caller says.
 const TTL_S: u64 = 4 * 3600;
+/// Longest SRT stream ID.
+const MAX_STREAM_ID_BYTES: usize = 512;
 
 pub(super) fn routes() -> Routes {
     router!("Rooms": open)
@@ -66,11 +70,15 @@ async fn open(
     if wanted.role.as_deref() == Some("host") || wanted.push_ttl_s.is_some() {
         let push = format!("{}/{room}", push_server(&state, &headers).await?);
         add_push(&mut opened, &config, &room, &push, &base, &wanted, push_until_s)?;
+        add_srt_and_whip(&mut opened, &config, &base, state.facts.srt());
     } else {
         let what = "no push_url: for a streamer, send \"role\":\"host\" with a user, or push_ttl_s";
         opened.advice.push(what.to_owned());
     }
     add_play(&mut opened, &config, &denylist, &room, &base, wanted.clone(), until_s)?;
+    if let (Some(url), Some(token)) = (&mut opened.studio_url, &opened.token) {
+        *url = format!("{url}{}chat={token}", if url.contains('#') { '&' } else { '#' });
+    }
     opened.home = home(&state, &room, wanted.open).await?;
     Ok(Json(opened))
 }
@@ -82,6 +90,9 @@ fn blank(room: &RoomId, ws: String) -> view::RoomOpened {
         push_url: None,
         push_url_tx: None,
         obs: None,
+        srt_url: None,
+        whip_url: None,
+        studio_url: None,
         health_url: None,
         push_expires_unix_s: None,
         play: None,
@@ -92,6 +103,29 @@ fn blank(room: &RoomId, ws: String) -> view::RoomOpened {
         expires_unix_s: None,
         forbidden: None,
         advice: Vec::new(),
+    }
+}
+
+/// Repeats `push_url` for the other protocols.
+fn add_srt_and_whip(
+    opened: &mut view::RoomOpened,
+    config: &Config,
+    base: &str,
+    srt: Option<SocketAddr>,
+) {
+    let Some((_, url)) = opened.push_url.as_ref().and_then(|url| url.split_once("://")) else {
+        return;
+    };
+    let Some((authority, resource)) = url.split_once('/') else { return };
+    let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
+    // ffmpeg cuts a stream ID at `&`.
+    let id = Some(resource.replace('&', "%26")).filter(|id| id.len() <= MAX_STREAM_ID_BYTES);
+    opened.srt_url =
+        srt.zip(id).map(|(srt, id)| format!("srt://{host}:{}?streamid={id}", srt.port()));
+    if config.webrtc.listen.is_some() {
+        opened.whip_url = Some(format!("{base}/whip/{resource}"));
+        opened.studio_url =
+            Some(format!("{base}/studio/{}", resource.replacen("?token=", "#token=", 1)));
     }
 }
 
@@ -156,8 +190,9 @@ fn add_play(
     // A signed URL has every viewing right and no limit, so it would void the terms of the token.
     let terms = &wanted.terms;
     let has_terms = terms.caps.is_some() || terms.max_sessions.is_some() || terms.end_at_expiry;
-    let sign =
-        |keys: auth::TxKeys| play(base, room, &format!("?{}", keys.sign_name(signed, until_s)));
+    let sign = |keys: auth::TxKeys| {
+        play(config, base, room, &format!("?{}", keys.sign_name(signed, until_s)))
+    };
     opened.play_tx = signs.filter(|_| !has_terms).map(sign);
     let is_public = denylist.is_public(room).unwrap_or(auth.allow_guests);
     // `on_play` learns the user from the token.
@@ -186,10 +221,10 @@ fn add_play(
         } else {
             format!("?token={}", made.token)
         };
-        opened.play = Some(play(base, room, &query));
+        opened.play = Some(play(config, base, room, &query));
         (opened.token, opened.token_id) = (Some(made.token), Some(made.id));
     } else if is_public {
-        opened.play = Some(play(base, room, ""));
+        opened.play = Some(play(config, base, room, ""));
         opened.expires_unix_s = None;
     } else {
         opened.play.clone_from(&opened.play_tx);
@@ -205,11 +240,12 @@ fn add_play(
     Ok(())
 }
 
-fn play(base: &str, room: &RoomId, query: &str) -> view::Play {
+fn play(config: &Config, base: &str, room: &RoomId, query: &str) -> view::Play {
     view::Play {
         hls: format!("{base}/{room}.m3u8{query}"),
         flv: format!("{base}/{room}.flv{query}"),
         wsflv: format!("{}/{room}.flv{query}", websocket(base)),
+        whep: config.webrtc.listen.map(|_| format!("{base}/whep/{room}{query}")),
     }
 }
 

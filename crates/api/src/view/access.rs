@@ -274,6 +274,15 @@ pub struct RoomOpened {
     /// `push_url` as OBS settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obs: Option<Obs>,
+    /// SRT URL with the credentials of `push_url`, if this node has an SRT listener. It lacks `srt.passphrase`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub srt_url: Option<String>,
+    /// WHIP URL with the credentials of `push_url`, if `webrtc.listen` is set on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub whip_url: Option<String>,
+    /// URL of the page that publishes from a browser, with the same credentials, and `token` for its chat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub studio_url: Option<String>,
     /// URL of the stream health page. It contains a token with permission to publish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_url: Option<String>,
@@ -327,6 +336,9 @@ pub struct Play {
     pub flv: String,
     /// FLV over WebSocket.
     pub wsflv: String,
+    /// WebRTC (WHEP), if `webrtc.listen` is set on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub whep: Option<String>,
 }
 
 /// The publishing status of a room.

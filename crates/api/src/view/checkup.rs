@@ -46,6 +46,12 @@ pub struct NodeCheckup {
     pub ledger_backup_unix_s: Option<u64>,
     /// Address of the RTMP listener.
     pub rtmp_listen: Option<String>,
+    /// Address of the SRT listener.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub srt_listen: Option<String>,
+    /// Whether the node has a WebRTC port.
+    #[serde(default)]
+    pub webrtc: bool,
     /// Address of the HTTP listener for viewers.
     pub http_listen: Option<String>,
     /// Whether the HTTP listener uses TLS.

@@ -56,6 +56,28 @@ pub struct Audio {
     pub bitrate_bps: Option<u64>,
 }
 
+/// The quality of a publisher's connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Uplink {
+    /// Round-trip time, in milliseconds. Absent if the publisher does not support its measurement.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rtt_ms: Option<u32>,
+    /// Packets lost in the last two seconds before retransmission, per 1,000.
+    pub loss_permille: u16,
+    /// Losses in this session that retransmission did not repair in time: packets for SRT, video gaps for WHIP.
+    pub unrecovered: u64,
+    /// Negotiated SRT latency, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latency_ms: Option<u32>,
+}
+
+impl From<wire::health::Uplink> for Uplink {
+    fn from(uplink: wire::health::Uplink) -> Self {
+        let wire::health::Uplink { rtt_ms, loss_permille, unrecovered, latency_ms } = uplink;
+        Self { rtt_ms, loss_permille, unrecovered, latency_ms }
+    }
+}
+
 /// The current viewers of a room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Viewers {
@@ -63,7 +85,7 @@ pub struct Viewers {
     pub room: String,
     /// Number of viewers.
     pub viewers: u64,
-    /// Viewers by protocol, such as `hls`, `llhls`, `flv`, `wsflv` or `rtmp`.
+    /// Viewers by protocol, such as `hls`, `llhls`, `flv`, `wsflv`, `rtmp` or `webrtc`.
     pub by_protocol: BTreeMap<String, u64>,
     /// Viewers by the region of their edge.
     pub by_region: BTreeMap<String, u64>,

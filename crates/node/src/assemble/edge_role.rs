@@ -61,6 +61,7 @@ pub(super) fn start(
         library: library.cloned(),
         admission: admission.clone(),
         router: Some(router),
+        webrtc: parts.webrtc.cloned(),
         allow_guests: rules.guests.clone(),
         ..edge::Config::new(config.clone())
     };

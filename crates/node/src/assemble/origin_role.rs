@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use anyhow::Context as _;
 use origin::{
     Origin,
     rtmp_server::{self, Tls},
@@ -38,12 +39,23 @@ pub(super) async fn start(
         hooks: rules.hooks.clone(),
         tracer: tracer.clone(),
         admission: admission.clone(),
+        audio_worker: parts.audio_worker.cloned(),
     };
     let (registry, refused) = (&metrics.registry, metrics.refused.clone());
-    Origin::start(origin, plan.id.clone(), client.clone(), links.clone(), registry, refused)
-        .await
-        .map(Some)
-        .map_err(|error| named(error, config))
+    let started =
+        Origin::start(origin, plan.id.clone(), client.clone(), links.clone(), registry, refused)
+            .await;
+    let mut origin = started.map_err(|error| named(error, config))?;
+    if let Some(listen) = *config.srt.listen {
+        let opened = match origin.listen_srt(listen).await {
+            Err(error) if plan.may_move(config, "srt.listen", &error) => {
+                origin.listen_srt((listen.ip(), 0).into()).await
+            }
+            opened => opened,
+        };
+        opened.with_context(|| in_use("srt.listen", &listen))?;
+    }
+    Ok(Some(origin))
 }
 
 /// The RTMP ports by the configuration, the plain one at `listen`.

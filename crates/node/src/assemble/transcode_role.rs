@@ -24,12 +24,7 @@ pub(super) async fn start(
         return Ok(None);
     }
     let settings = &config.transcode;
-    let mut ffmpeg = Ffmpeg {
-        program: settings.ffmpeg.clone(),
-        preset: settings.preset.clone(),
-        memory_bytes: *settings.memory as u64,
-        allows_files: false,
-    };
+    let mut ffmpeg = ffmpeg(config);
     let unusable = || {
         format!(
             "transcode.ffmpeg: {:?} cannot encode; install ffmpeg 5.1 or later with x264, and check transcode.preset \
@@ -46,9 +41,35 @@ pub(super) async fn start(
         check(&ffmpeg).await?.with_context(unusable)?;
         tracing::warn!(%reason, "ffmpeg can read the node's files; see docs/transcoding.md");
     }
-    let jobs = match *settings.jobs {
+    Ok(Some(Arc::new(Worker::new(ffmpeg, jobs(config), &metrics.registry)?)))
+}
+
+/// The worker with which an origin converts the audio of WebRTC while the cluster has no transcoder.
+pub(super) fn audio_worker(
+    plan: &Plan,
+    config: &Config,
+    transcoder: Option<&Arc<Worker>>,
+    metrics: &NodeMetrics,
+) -> anyhow::Result<Option<Arc<Worker>>> {
+    if transcoder.is_some() || !config.webrtc.convert_audio || !plan.roles.contains(&Role::Origin) {
+        return Ok(None);
+    }
+    Ok(Some(Arc::new(Worker::audio_only(ffmpeg(config), jobs(config), &metrics.registry)?)))
+}
+
+fn ffmpeg(config: &Config) -> Ffmpeg {
+    let settings = &config.transcode;
+    Ffmpeg {
+        program: settings.ffmpeg.clone(),
+        preset: settings.preset.clone(),
+        memory_bytes: *settings.memory as u64,
+        allows_files: false,
+    }
+}
+
+fn jobs(config: &Config) -> u32 {
+    match *config.transcode.jobs {
         0 => std::thread::available_parallelism().map_or(0, |cpus| cpus.get() as u32).max(2),
         jobs => jobs,
-    };
-    Ok(Some(Arc::new(Worker::new(ffmpeg, jobs, &metrics.registry)?)))
+    }
 }

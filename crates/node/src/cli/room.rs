@@ -231,9 +231,13 @@ fn show_opened(opened: &view::RoomOpened, ask: &Ask) -> anyhow::Result<()> {
     line("push to (tx)", opened.push_url_tx.as_ref());
     line("OBS server", opened.obs.as_ref().map(|obs| &obs.server));
     line("OBS stream key", opened.obs.as_ref().map(|obs| &obs.key));
+    line("SRT", opened.srt_url.as_ref());
+    line("WHIP", opened.whip_url.as_ref());
+    line("studio", opened.studio_url.as_ref());
     line("HLS", opened.play.as_ref().map(|play| &play.hls));
     line("FLV", opened.play.as_ref().map(|play| &play.flv));
     line("FLV, WebSocket", opened.play.as_ref().map(|play| &play.wsflv));
+    line("WHEP", opened.play.as_ref().and_then(|play| play.whep.as_ref()));
     line("talk at", Some(&opened.ws));
     line("token", opened.token.as_ref());
     opened.advice.iter().for_each(|advice| line("note", Some(advice)));
@@ -326,6 +330,11 @@ fn show(room: &RoomId, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     println!("lag      {}", lag(&room));
     if let Some(stream) = &room.stream {
         show_stream(stream);
+    }
+    if let Some(view::Uplink { rtt_ms, loss_permille, unrecovered, .. }) = room.uplink {
+        let (rtt, loss) =
+            (or_dash(rtt_ms.map(|ms| format!("{ms} ms"))), f64::from(loss_permille) / 10.0);
+        println!("uplink   round trip {rtt}, loss {loss} %, {unrecovered} unrecovered");
     }
     let publisher = [
         ("source", room.source),

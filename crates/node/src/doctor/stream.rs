@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use transport::{http_client::HttpClient, http_url::HttpUrl, outbound::Outbound};
 use wire::RoomId;
 
-use super::{Check, Finding, Status};
+use super::{Check, Finding, Status, media_ports};
 use crate::{
     admin::view::{Checkup, Cluster},
     demo::{self, Target, TestCard},
@@ -48,6 +48,8 @@ struct Place {
     base: String,
     /// The address to connect to, instead of those of the URL's host.
     address: Option<SocketAddr>,
+    /// Whether it is an edge with a WebRTC port.
+    has_webrtc: bool,
 }
 
 impl Test {
@@ -62,7 +64,7 @@ impl Test {
         let places = stream::iter(self.places(cluster, checkup)).map(|place| self.check(place));
         let played = async {
             // Playback that fails at once must not hide a push that fails.
-            let findings = places.buffered(MAX_EDGES).collect::<Vec<_>>().await;
+            let findings = places.buffered(MAX_EDGES).concat().await;
             if findings.iter().all(|finding| finding.status != Status::Ok) {
                 sleep(CONNECT_TIMEOUT).await;
             }
@@ -75,7 +77,9 @@ impl Test {
         let why = match result {
             Ok(findings) if is_accepted => {
                 let published = vec![Check::Stream.ok(format!("published to {server}"))];
-                return [published, closed_addresses(server).await, findings].concat();
+                let srt =
+                    media_ports::srt(host_and_port(server).map(|(host, _)| host), checkup).await;
+                return [published, closed_addresses(server).await, srt, findings].concat();
             }
             Ok(_) => "no response".to_owned(),
             Err(why) => why,
@@ -97,7 +101,12 @@ impl Test {
     }
 
     fn places(&self, cluster: &Cluster, checkup: &Checkup) -> Vec<Place> {
-        let public = self.base.clone().map(|base| Place { node: None, base, address: None });
+        let public = self.base.clone().map(|base| Place {
+            node: None,
+            base,
+            address: None,
+            has_webrtc: false,
+        });
         let public_url = self.base.as_ref().and_then(|base| HttpUrl::parse(base).ok()?.uri().ok());
         let edges = cluster.nodes.iter().filter(|row| row.roles.iter().any(|role| role == "edge"));
         let edges = edges.filter_map(|row| {
@@ -108,6 +117,7 @@ impl Test {
                     node,
                     base: url.trim_end_matches('/').to_owned(),
                     address: None,
+                    has_webrtc: report.webrtc,
                 });
             }
             let mut address: SocketAddr = report.http_listen.as_ref()?.parse().ok()?;
@@ -121,12 +131,12 @@ impl Test {
                         format!("{}://{address}", if report.http_tls { "https" } else { "http" })
                     }
                 };
-            Some(Place { node, base, address: Some(address) })
+            Some(Place { node, base, address: Some(address), has_webrtc: report.webrtc })
         });
         public.into_iter().chain(edges).collect()
     }
 
-    async fn check(&self, Place { node, base, address }: Place) -> Finding {
+    async fn check(&self, Place { node, base, address, has_webrtc }: Place) -> Vec<Finding> {
         let outbound = Outbound::new(true, self.ca.clone());
         let outbound = address.into_iter().fold(outbound, Outbound::pinned_to);
         let place = address.map_or(base.clone(), |address| address.to_string());
@@ -158,7 +168,16 @@ impl Test {
                 Check::Stream.error(format!("cannot play from {place}: {error:#}"), remedy)
             }
         };
-        Finding { node, ..finding }
+        let url = format!("{base}/whep/{}{}", self.room, self.query);
+        let webrtc = match has_webrtc && finding.status == Status::Ok {
+            true => Some(media_ports::whep(&client, &url).await),
+            false => None,
+        };
+        [finding]
+            .into_iter()
+            .chain(webrtc)
+            .map(|finding| Finding { node: node.clone(), ..finding })
+            .collect()
     }
 
     /// Fetches the newest segment, once the playlist lists one. `last` describes the latest attempt.

@@ -15,6 +15,8 @@ const LIFETIME_DAYS: u64 = 30;
 #[derive(Debug, Serialize)]
 pub(crate) struct Urls {
     push_url: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    studio_url: Option<String>,
     watch_url: String,
     hls_url: String,
     expires_unix_s: u64,
@@ -53,12 +55,13 @@ impl Urls {
                 .map(|token| format!("?token={token}"))
         };
         let viewer = if config.auth.allow_guests { String::new() } else { query(Role::Guest)? };
+        let publisher = query(Role::Publisher)?;
         Ok(Some(Self {
-            push_url: format!(
-                "{}://{push}/{room}{}",
-                config.push_scheme(),
-                query(Role::Publisher)?
-            ),
+            push_url: format!("{}://{push}/{room}{publisher}", config.push_scheme()),
+            studio_url: config
+                .webrtc
+                .listen
+                .map(|_| format!("{base}/studio/{room}{}", publisher.replace('?', "#"))),
             watch_url: format!("{base}/watch/{room}{}", viewer.replace('?', "#")),
             hls_url: format!("{base}/{room}.m3u8{viewer}"),
             expires_unix_s,
@@ -80,10 +83,11 @@ impl Urls {
 impl fmt::Display for Urls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { push_url, watch_url, hls_url, console_url, .. } = self;
-        writeln!(
-            f,
-            "push     {push_url}\nwatch    {watch_url}\nHLS      {hls_url}\nconsole  {console_url}"
-        )?;
+        writeln!(f, "push     {push_url}")?;
+        if let Some(studio_url) = &self.studio_url {
+            writeln!(f, "studio   {studio_url}")?;
+        }
+        writeln!(f, "watch    {watch_url}\nHLS      {hls_url}\nconsole  {console_url}")?;
         if let Some(file) = &self.admin_token_file {
             writeln!(f, "         sign in with the token in {}", file.display())?;
         }

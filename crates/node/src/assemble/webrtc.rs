@@ -1,0 +1,98 @@
+//! The WebRTC port of a node, and the addresses at which clients are told to reach it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use config::listeners::host_and_port;
+use rtc::Port;
+use tokio::net::lookup_host;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Plan, in_use};
+use crate::config::Config;
+
+/// Interval at which names are resolved again, and the time limit for each.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Addresses in an answer; further ones only delay a client's checks.
+const MAX_ADDRESSES: usize = 8;
+
+/// Opens the port if the node has one. Returns it, and the task that follows the advertised names. `own` is the
+/// node's address in the cluster.
+pub(super) async fn start(
+    plan: &Plan,
+    config: &Config,
+    own: SocketAddr,
+) -> anyhow::Result<Option<(Port, Option<AbortOnDropHandle<()>>)>> {
+    let Some(listen) = config.webrtc_listener() else { return Ok(None) };
+    if let Some(shared) = &plan.webrtc {
+        return Ok(Some((shared.clone(), None)));
+    }
+    let opened = match Port::bind(listen) {
+        Err(error) if plan.may_move(config, "webrtc.listen", &error) => {
+            Port::bind((listen.ip(), 0).into())
+        }
+        opened => opened,
+    };
+    let port = opened.with_context(|| in_use("webrtc.listen", &listen))?;
+    let (hosts, mut known) = (hosts(config, port.local_addr(), own), Vec::new());
+    advertise(&port, &hosts, &mut known).await;
+    let followed = port.clone();
+    let task = tokio::spawn(async move {
+        loop {
+            sleep(RESOLVE_INTERVAL).await;
+            advertise(&followed, &hosts, &mut known).await;
+        }
+    });
+    Ok(Some((port, Some(AbortOnDropHandle::new(task)))))
+}
+
+/// An address that does not lead here costs a client nothing but a check, so the default names all likely ones.
+fn hosts(config: &Config, listen: SocketAddr, own: SocketAddr) -> Vec<(String, u16)> {
+    let named = config.webrtc.advertise.iter().filter_map(|address| host_and_port(address));
+    let named =
+        Vec::from_iter(named.map(|(host, port)| (host.to_owned(), port.unwrap_or(listen.port()))));
+    if !named.is_empty() {
+        return named;
+    }
+    let hosts = match listen.ip().is_unspecified() {
+        false => vec![listen.ip().to_string()],
+        true => {
+            let edge = config
+                .http
+                .advertise
+                .as_ref()
+                .and_then(|url| Some(url.uri().ok()?.host()?.to_owned()));
+            edge.into_iter().chain(config.public_host()).chain([own.ip().to_string()]).collect()
+        }
+    };
+    hosts.iter().map(|host| (host.trim_matches(['[', ']']).to_owned(), listen.port())).collect()
+}
+
+/// Browsers do not resolve names in candidates. A name that fails keeps the addresses in `known`.
+async fn advertise(port: &Port, hosts: &[(String, u16)], known: &mut Vec<SocketAddr>) {
+    let (mut addresses, mut is_complete) = (Vec::new(), true);
+    for (host, number) in hosts {
+        match timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), *number))).await {
+            Ok(Ok(found)) => addresses.extend(found),
+            _ => is_complete = false,
+        }
+    }
+    addresses.extend(known.iter().filter(|_| !is_complete));
+    // An IPv4 socket receives nothing at the IPv6 addresses of its host.
+    addresses.retain(|address| address.is_ipv4() || port.local_addr().is_ipv6());
+    addresses.sort();
+    addresses.dedup();
+    addresses.truncate(MAX_ADDRESSES);
+    if port.advertise(&addresses) == 0 {
+        tracing::warn!(
+            ?hosts,
+            "WebRTC clients cannot connect: no usable address; set webrtc.advertise"
+        );
+    } else if addresses != *known {
+        tracing::info!(address = %port.local_addr(), advertised = ?addresses, "listening for WebRTC");
+    }
+    *known = addresses;
+}
