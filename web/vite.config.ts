@@ -5,6 +5,7 @@
  * pages at its root, everything else content-hashed below `/assets/` (a reserved app name, so it can
  * never be a room). The content security policy of the built pages is written here and nowhere else.
  */
+import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { defineConfig, type Plugin } from 'vite';
 
@@ -50,12 +51,21 @@ function watchDepth(): Plugin {
     apply: 'build',
     enforce: 'post',
     generateBundle: (_options, bundle) => {
-      for (const name of ['watch.html', 'replay.html', 'health.html']) {
+      for (const name of ['watch.html', 'replay.html', 'health.html', 'studio.html']) {
         const page = bundle[name];
         if (page?.type !== 'asset') throw new Error(`${name} is not in the build`);
         page.source = String(page.source).replaceAll('"./assets/', '"../../assets/');
       }
     },
+  };
+}
+
+/** Copies the player page's elements of one tag to `<!-- from watch.html: tag -->`, so that the chat's markup exists once. */
+function sharedMarkup(): Plugin {
+  const elements = (tag: string): string[] => readFileSync('watch.html', 'utf8').match(new RegExp(`<${tag} class=.*?</${tag}>`, 'gs')) ?? [];
+  return {
+    name: 'tidewater-shared-markup',
+    transformIndexHtml: (html) => html.replace(/<!-- from watch\.html: (\w+) -->/g, (_, tag: string) => elements(tag).join('\n')),
   };
 }
 
@@ -67,6 +77,7 @@ function watchPage(): Plugin {
     configureServer(server) {
       server.middlewares.use((request, _response, next) => {
         if (request.url?.startsWith('/watch/')) request.url = '/watch.html';
+        else if (request.url?.startsWith('/studio/')) request.url = '/studio.html';
         else if (/\/replay(\?|$)/.test(request.url ?? '')) request.url = '/replay.html';
         else if (/\/health(\?|$)/.test(request.url ?? '')) request.url = '/health.html';
         next();
@@ -84,10 +95,11 @@ export default defineConfig({
   appType: 'mpa',
   // Pages and their files are found below whatever path a proxy gives the edge.
   base: './',
-  plugins: [contentSecurityPolicy(), watchDepth(), watchPage()],
+  plugins: [contentSecurityPolicy(), sharedMarkup(), watchDepth(), watchPage()],
   server: {
     proxy: {
       '^/[^/]+/.+\\.(m3u8|m4s|mp4|flv|jpg|json)(\\?.*)?$': { target: EDGE, ws: true },
+      '^/wh[ie]p/': { target: EDGE },
       '/healthz': { target: EDGE },
       '^/$': { target: EDGE, bypass: (request) => (wantsJson(request) ? undefined : '/index.html') },
     },
@@ -99,7 +111,7 @@ export default defineConfig({
     // Served with the pages: the licences of the libraries ask for it.
     license: { fileName: 'assets/licenses.txt' },
     rolldownOptions: {
-      input: { index: 'index.html', watch: 'watch.html', replay: 'replay.html', health: 'health.html', console: 'console.html' },
+      input: { index: 'index.html', watch: 'watch.html', replay: 'replay.html', health: 'health.html', studio: 'studio.html', console: 'console.html' },
       output: {
         // The libraries change less often than the pages: a file of their own stays in the viewer's cache.
         codeSplitting: { groups: [{ name: 'hls', test: /node_modules\/hls\.js/ }] },

@@ -17,6 +17,8 @@ const FLAGS = [
   '--disable-component-update',
   '--disable-sync',
 ];
+/** A test pattern and beeps as camera and microphone, and WebRTC over loopback. */
+const CAMERA_FLAGS = ['--use-fake-device-for-media-stream', '--use-fake-ui-for-media-stream', '--allow-loopback-in-peer-connection'];
 const DESKTOP = { viewport: { width: 1280, height: 800 } };
 const PHONE = { viewport: { width: 390, height: 844 }, deviceScaleFactor: 2, isMobile: true, hasTouch: true };
 /** Complaints kept of each kind. */
@@ -26,14 +28,14 @@ const MAX_COMPLAINTS = 50;
  * Opens a browser with one page. `autoplay`: sound without a tap, which people's browsers mostly forbid.
  * `complaints` gathers what the console and the network said against the page.
  */
-export async function openBrowser({ phone = false, autoplay = true } = {}) {
+export async function openBrowser({ phone = false, autoplay = true, camera = false } = {}) {
   const profile = await mkdtemp(join(tmpdir(), 'tidewater-e2e-'));
   const policy = autoplay ? 'no-user-gesture-required' : 'document-user-activation-required';
   const context = await chromium
     .launchPersistentContext(profile, {
       executablePath: BROWSER,
       headless: true,
-      args: [...FLAGS, `--autoplay-policy=${policy}`],
+      args: [...FLAGS, ...(camera ? CAMERA_FLAGS : []), `--autoplay-policy=${policy}`],
       ...(phone ? PHONE : DESKTOP),
     })
     .catch(async (error) => {

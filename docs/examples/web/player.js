@@ -357,7 +357,8 @@ function endpoints(room, server, token = null) {
 	return {
 		hls: `${server}${path}.m3u8${query}`,
 		flv: `${server}${path}.flv${query}`,
-		wsflv: `${socketServer}${path}.flv${query}`
+		wsflv: `${socketServer}${path}.flv${query}`,
+		whep: `${server}/whep${path}${query}`
 	};
 }
 /** `url` with another token. A URL without one stays as it is, so the token reaches no further hosts. */
@@ -725,7 +726,7 @@ var HlsEngine = class {
 	}
 	onError(data) {
 		const refusal = this.access.refusalOf(data);
-		if (data.fatal || refusal !== null) this.fail(refusal ?? faultOf(data, this.access.isStale(data)));
+		if (data.fatal || refusal !== null) this.fail(refusal ?? faultOf$1(data, this.access.isStale(data)));
 	}
 	fail(fault) {
 		if (this.over) return;
@@ -775,7 +776,7 @@ function config(lowLatency, errorRetry) {
 		} }
 	};
 }
-function faultOf(data, hadOldToken) {
+function faultOf$1(data, hadOldToken) {
 	const status = data.response?.code;
 	const detail = `${data.details}${status ? ` (HTTP ${status})` : ""}: ${data.error.message}`;
 	if (CODEC_ERRORS.has(data.details)) return {
@@ -877,8 +878,13 @@ function detectAbilities(video) {
 	return {
 		hlsJs: HlsEngine.isSupported(),
 		nativeHls: NativeEngine.isSupported(video),
-		mpegtsJs: canStream && (mediaSourceKind()?.isTypeSupported(BASELINE) ?? false)
+		mpegtsJs: canStream && (mediaSourceKind()?.isTypeSupported(BASELINE) ?? false),
+		webrtc: hasWebRtc()
 	};
+}
+function hasWebRtc() {
+	if (typeof RTCPeerConnection !== "function") return false;
+	return RTCRtpReceiver.getCapabilities?.("video")?.codecs.some(({ mimeType }) => mimeType === "video/H264") ?? false;
 }
 // src/base/handler.ts
 /** Calls into the application. Uses no global that mini programs lack. */
@@ -1504,6 +1510,7 @@ async function probe(playlistUrl, signal) {
 var DEFAULT_PROTOCOL = "llhls";
 /** Why `protocol` cannot be played here; null if it can. */
 function unavailable(protocol, abilities) {
+	if (protocol === "webrtc") return abilities.webrtc === true ? null : "This browser cannot play WebRTC";
 	if (protocol === "flv" || protocol === "wsflv") return abilities.mpegtsJs ? null : "This browser cannot play FLV";
 	return abilities.hlsJs || abilities.nativeHls ? null : "This browser cannot play HLS";
 }
@@ -1513,6 +1520,7 @@ function unavailable(protocol, abilities) {
 */
 function engineFor(protocol, abilities) {
 	if (unavailable(protocol, abilities) !== null) return null;
+	if (protocol === "webrtc") return "webrtc";
 	if (protocol === "flv" || protocol === "wsflv") return "mpegts.js";
 	return abilities.hlsJs ? "hls.js" : "native";
 }
@@ -1968,6 +1976,300 @@ var Supervisor = class {
 		return (nowMs - this.enteredMs < 6e4 ? OFFLINE_POLL_MS : PATIENT_POLL_MS) * (.9 + this.random() * .2);
 	}
 };
+// src/rtc/session.ts
+/** One WHIP or WHEP session: the exchange of offer and answer over HTTP, ICE restarts, and its end. */
+/** The server holds a request for up to 12 s while a room starts or a webhook decides. */
+var REQUEST_TIMEOUT_MS = 15e3;
+/** The server refused a request, or did not respond: then `status` is 0. */
+var Refusal = class extends Error {
+	status;
+	detail;
+	constructor(status, detail) {
+		super(detail ?? (status === 0 ? "no response" : `HTTP ${status}`));
+		this.status = status;
+		this.detail = detail;
+	}
+};
+var Session = class {
+	peer = new RTCPeerConnection({ bundlePolicy: "max-bundle" });
+	url = null;
+	isClosed = false;
+	/** The server's name for the session, once it is open. */
+	get id() {
+		return this.url?.pathname.split("/").pop() ?? null;
+	}
+	/** Offers the transceivers of `peer`. `lost` is called when the server closes the session or ICE fails. */
+	async open(endpoint, lost) {
+		const { peer } = this;
+		const sdp = withStereo((await peer.createOffer()).sdp ?? "");
+		await peer.setLocalDescription({
+			type: "offer",
+			sdp
+		});
+		const response = await request(endpoint, {
+			method: "POST",
+			headers: { "content-type": "application/sdp" },
+			body: sdp
+		});
+		const location = response.headers.get("location");
+		this.url = location === null ? null : new URL(location, response.url);
+		if (this.isClosed) return this.close();
+		await peer.setRemoteDescription({
+			type: "answer",
+			sdp: await response.text()
+		});
+		const transport = peer.getReceivers()[0]?.transport;
+		const check = () => {
+			if (!this.isClosed && (peer.connectionState === "failed" || transport?.state === "closed")) lost();
+		};
+		peer.addEventListener("connectionstatechange", check);
+		transport?.addEventListener("statechange", check);
+	}
+	/** Continues the session from another network, such as mobile data after Wi-Fi. */
+	async restartIce() {
+		const { peer, url } = this;
+		const answer = peer.remoteDescription?.sdp;
+		if (url === null || answer === void 0) return;
+		const offer = await peer.createOffer({ iceRestart: true });
+		const body = `${attribute(offer.sdp ?? "", "ice-ufrag")}\r\n${attribute(offer.sdp ?? "", "ice-pwd")}\r\n`;
+		const fragment = await (await request(url.href, {
+			method: "PATCH",
+			headers: {
+				"content-type": "application/trickle-ice-sdpfrag",
+				"if-match": "\"*\""
+			},
+			body
+		})).text();
+		await peer.setLocalDescription(offer);
+		const sdp = answer.replace(/^a=(ice-ufrag|ice-pwd):.*/gm, (_, name) => attribute(fragment, name));
+		await peer.setRemoteDescription({
+			type: "answer",
+			sdp
+		});
+	}
+	/** Ends the session. May be called at any time, also repeatedly. */
+	close() {
+		this.isClosed = true;
+		if (this.url !== null) fetch(this.url, {
+			method: "DELETE",
+			keepalive: true
+		}).catch(() => void 0);
+		this.url = null;
+		this.peer.close();
+	}
+};
+/** Chromium mixes Opus down to mono unless its own description asks for stereo. */
+function withStereo(sdp) {
+	const type = /^a=rtpmap:(\d+) opus\//im.exec(sdp)?.[1];
+	return sdp.replace(new RegExp(`^a=fmtp:${type} (?!.*stereo=1)`, "m"), "$&stereo=1;");
+}
+function attribute(sdp, name) {
+	return new RegExp(`^a=${name}:.*`, "m").exec(sdp)?.[0] ?? "";
+}
+async function request(url, init) {
+	const abort = new AbortController();
+	const timer = setTimeout(() => abort.abort(), REQUEST_TIMEOUT_MS);
+	const response = await fetch(url, {
+		...init,
+		signal: abort.signal
+	}).catch(() => null);
+	clearTimeout(timer);
+	if (response === null) throw new Refusal(0, void 0);
+	if (!response.ok) throw new Refusal(response.status, await readDetail(response));
+	return response;
+}
+// src/player/webrtc-reception.ts
+/** What a WebRTC session has received, from the browser's statistics. */
+var WINDOW_MS = 2e3;
+var Reception = class {
+	lastPacketMs = -Infinity;
+	/** Recent time in the jitter buffer. */
+	bufferS = null;
+	codecs = null;
+	bytes = new CounterMeter(WINDOW_MS);
+	tracks = /* @__PURE__ */ new Map();
+	firstVideoMs = null;
+	get bitrateBps() {
+		const bytes = this.bytes.perSecond();
+		return bytes === null ? null : bytes * 8;
+	}
+	/** Whether there is a picture, or audio and no video. */
+	get isPlayable() {
+		return this.has("video") ? this.hasFrame : this.has("audio");
+	}
+	has(kind) {
+		return this.tracks.has(kind);
+	}
+	/** Time for which video has arrived without a first frame. */
+	undecodedMs(nowMs) {
+		return this.firstVideoMs === null || this.hasFrame ? 0 : nowMs - this.firstVideoMs;
+	}
+	read(report, nowMs) {
+		const entries = /* @__PURE__ */ new Map();
+		report.forEach((entry) => entries.set(entry.id, entry));
+		const tracks = [...entries.values()].filter(({ type, packetsReceived = 0 }) => type === "inbound-rtp" && packetsReceived > 0);
+		for (const track of tracks) {
+			const before = this.tracks.get(track.kind);
+			this.tracks.set(track.kind, track);
+			if (track.packetsReceived !== before?.packetsReceived) this.lastPacketMs = nowMs;
+			if (track.kind === "video") this.firstVideoMs ??= nowMs;
+			const emitted = (track.jitterBufferEmittedCount ?? 0) - (before?.jitterBufferEmittedCount ?? 0);
+			const delayS = (track.jitterBufferDelay ?? 0) - (before?.jitterBufferDelay ?? 0);
+			if (emitted > 0 && (track.kind === "video" || !this.has("video"))) this.bufferS = delayS / emitted;
+		}
+		this.bytes.read(nowMs, tracks.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0));
+		this.codecs = tracks.flatMap(({ codecId = "" }) => entries.get(codecId)?.mimeType?.split("/")[1] ?? []).join(", ") || null;
+	}
+	get hasFrame() {
+		return (this.tracks.get("video")?.framesDecoded ?? 0) > 0;
+	}
+};
+// src/player/webrtc-engine.ts
+/**
+* Playback over WebRTC (WHEP).
+*
+* The fault `unsupported` means that WebRTC cannot work here, with this stream, network or browser. The player then
+* falls back to LL-HLS.
+*/
+var POLL_MS = 250;
+/** Time for ICE and DTLS. Where UDP is blocked, TCP connects within it. */
+var CONNECT_LIMIT_MS = 4e3;
+/** Time for which video may arrive without a decoded frame. */
+var DECODE_LIMIT_MS = 5e3;
+/** Longer than a failover, during which the session stays open. */
+var SILENCE_LIMIT_MS = 1e4;
+var WebRtcEngine = class {
+	video;
+	url;
+	isAudioOnly;
+	events;
+	library = "webrtc";
+	stream = new MediaStream();
+	current = null;
+	/** The session with a newer token. It takes over once it has media. */
+	successor = null;
+	timer;
+	constructor(video, url, isAudioOnly, events) {
+		this.video = video;
+		this.url = url;
+		this.isAudioOnly = isAudioOnly;
+		this.events = events;
+	}
+	attach() {
+		this.current = this.open(this.url);
+		this.video.srcObject = this.stream;
+		this.timer = setInterval(() => void this.poll(), POLL_MS);
+	}
+	tick() {}
+	stalled() {}
+	goLive() {}
+	setQuality() {
+		return false;
+	}
+	setCeiling() {
+		return false;
+	}
+	setToken(token) {
+		this.successor?.session.close();
+		this.successor = this.open(withToken(this.url, token));
+		return true;
+	}
+	figures() {
+		const { bufferS = null, bitrateBps = null, codecs = null } = this.current?.reception ?? {};
+		return {
+			...NO_FIGURES,
+			latency: bufferS === null ? null : {
+				seconds: bufferS,
+				basis: "buffer"
+			},
+			edgeLatencyS: bufferS,
+			bitrateBps,
+			codecs
+		};
+	}
+	destroy() {
+		clearInterval(this.timer);
+		for (const source of [this.current, this.successor]) source?.session.close();
+		this.current = this.successor = null;
+		this.video.srcObject = null;
+	}
+	open(url) {
+		const source = {
+			session: new Session(),
+			reception: new Reception(),
+			answeredMs: null
+		};
+		for (const kind of this.isAudioOnly ? ["audio"] : ["video", "audio"]) {
+			const { track } = source.session.peer.addTransceiver(kind, { direction: "recvonly" }).receiver;
+			track.addEventListener("unmute", () => void this.poll());
+		}
+		source.session.open(url, () => this.fail(source, null)).then(() => source.answeredMs = performance.now(), (error) => this.fail(source, faultOf(error)));
+		return source;
+	}
+	async poll() {
+		for (const source of [this.current, this.successor]) {
+			if (source === null || source.answeredMs === null) continue;
+			const report = await source.session.peer.getStats().catch(() => null);
+			const nowMs = performance.now();
+			if (report !== null) source.reception.read(report, nowMs);
+			if (source === this.successor && source.reception.isPlayable) this.promote();
+			this.check(source, nowMs - source.answeredMs, nowMs);
+		}
+		this.showTracks();
+	}
+	check(source, ageMs, nowMs) {
+		const { session, reception } = source;
+		const { connectionState } = session.peer;
+		if ((connectionState === "new" || connectionState === "connecting") && ageMs > CONNECT_LIMIT_MS) this.fail(source, {
+			kind: "unsupported",
+			detail: "the server's WebRTC port cannot be reached"
+		});
+		else if (reception.undecodedMs(nowMs) > DECODE_LIMIT_MS) this.fail(source, {
+			kind: "unsupported",
+			detail: "video arrives, but no frame can be decoded"
+		});
+		else if (Math.min(ageMs, nowMs - reception.lastPacketMs) > SILENCE_LIMIT_MS) this.fail(source, null);
+	}
+	/** An element waits for the first frame of every video track, so it gets only the tracks that have media. */
+	showTracks() {
+		const { current, stream } = this;
+		const tracks = current?.session.peer.getReceivers().map(({ track }) => track).filter(({ kind }) => current.reception.has(kind)) ?? [];
+		for (const track of tracks) stream.addTrack(track);
+		for (const track of stream.getTracks()) if (!tracks.includes(track)) stream.removeTrack(track);
+	}
+	promote() {
+		const previous = this.current;
+		[this.current, this.successor] = [this.successor, null];
+		this.showTracks();
+		previous?.session.close();
+	}
+	/** Without a fault, the session has ended, and the server is asked why. */
+	fail(source, fault) {
+		if (source === this.successor) {
+			source.session.close();
+			this.successor = null;
+		} else if (source !== this.current) return;
+		else if (this.successor !== null) this.promote();
+		else if (fault === null) this.events.ended(false);
+		else this.events.fault(fault);
+	}
+};
+function faultOf(error) {
+	if (!(error instanceof Refusal)) return {
+		kind: "unsupported",
+		detail: String(error)
+	};
+	const { status, detail, message } = error;
+	if (status === 409) return {
+		kind: "not-found",
+		detail: message
+	};
+	const fault = faultOfStatus(status, `HTTP ${status}`, detail);
+	return fault.kind === "not-found" || fault.kind === "server" && status < 500 ? {
+		kind: "unsupported",
+		detail: message
+	} : fault;
+}
 // src/player/player.ts
 /**
 * The player: one video element, one room, one supervisor, and an engine at a time.
@@ -1998,6 +2300,8 @@ var Player = class {
 	steered = [];
 	adapter = new Adapter((name) => probe(playlistUrl(this.urls.hls, name), this.lifetime.signal), () => this.applyCeiling());
 	isSoundOnly = false;
+	/** Why WebRTC does not work with this broadcast. */
+	fallback = null;
 	/** What {@link decodable} was when the engine started. */
 	attachedQuality = null;
 	fps = new CounterMeter(FPS_WINDOW_MS);
@@ -2037,8 +2341,9 @@ var Player = class {
 	get state() {
 		return this.supervisor.state;
 	}
+	/** The protocol in use: LL-HLS after a fallback from WebRTC. */
 	get protocol() {
-		return this.chosen;
+		return this.fallback === null ? this.chosen : DEFAULT_PROTOCOL;
 	}
 	/** What the room offers, once that is known. */
 	get renditions() {
@@ -2096,8 +2401,10 @@ var Player = class {
 		if (state.name === "failed" && state.fault.status === 401 || needsReload && state.name !== "paused") this.run(this.supervisor.start(performance.now()));
 	}
 	setProtocol(protocol) {
-		if (protocol === this.chosen) return;
+		const before = this.protocol;
 		this.chosen = protocol;
+		this.fallback = null;
+		if (protocol === before) return;
 		this.startupMs = null;
 		this.run(this.supervisor.start(performance.now()));
 	}
@@ -2153,7 +2460,8 @@ var Player = class {
 		const quality = this.playback();
 		return {
 			room: roomLabel(this.room),
-			protocol: this.chosen,
+			protocol: this.protocol,
+			...this.fallback === null ? {} : { fallback: this.fallback },
 			engine: this.engine?.library ?? null,
 			state: state.name,
 			fault: fault === null ? null : `${fault.kind}: ${fault.detail}`,
@@ -2213,6 +2521,10 @@ var Player = class {
 	/** A decoder's failure is compared with the playlist first: another rendition may play. */
 	async onFault(fault) {
 		const { attachment } = this;
+		if (this.protocol === "webrtc" && (fault.kind === "unsupported" || fault.kind === "decode")) {
+			this.fallback = fault.detail;
+			return this.run(this.supervisor.start(performance.now()));
+		}
 		if (fault.kind === "codec" || fault.kind === "decode") await this.learnRenditions();
 		if (attachment === this.attachment) this.run(this.supervisor.fault(performance.now(), fault));
 	}
@@ -2289,7 +2601,10 @@ var Player = class {
 		this.shown = state;
 		this.reportState?.();
 		if (state.name === "paused") this.adapter.interrupt();
-		if (state.name === "ended" || state.name === "offline") this.adapter.reset();
+		if (state.name === "ended" || state.name === "offline") {
+			this.adapter.reset();
+			this.fallback = null;
+		}
 		if (state.name === "playing") {
 			this.startupMs ??= performance.now() - this.attachedMs;
 			this.learnRenditions();
@@ -2373,13 +2688,14 @@ var Player = class {
 	}
 	/** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
 	async loadEngine() {
-		const library = engineFor(this.chosen, this.abilities);
+		const library = engineFor(this.protocol, this.abilities);
 		const flv = library === "mpegts.js" ? await import("./flv-engine") : null;
 		return (events) => {
-			const { video, urls, chosen, wanted, adapter: { ceiling } } = this;
+			const { video, urls, protocol: chosen, wanted, adapter: { ceiling } } = this;
 			const quality = this.attachedQuality = this.decodable;
 			this.isSoundOnly = quality === AUDIO;
 			if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === "flv" ? urls.flv : urls.wsflv, quality), events);
+			if (library === "webrtc") return new WebRtcEngine(video, this.isSoundOnly ? urls.whep : flvUrl(urls.whep, quality), this.isSoundOnly, events);
 			if (library === "native") return new NativeEngine(video, quality === null || (wanted ?? ceiling) === null ? urls.hls : playlistUrl(urls.hls, quality), events);
 			if (library === "hls.js") return new HlsEngine(video, quality === "audio" ? playlistUrl(urls.hls, quality) : urls.hls, chosen === "llhls", wanted, ceiling, events);
 			events.fault({

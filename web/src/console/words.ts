@@ -62,7 +62,7 @@ export function picture(room: Pick<Room, 'stream'>): string {
 }
 
 /** Properties of a room's stream, each with its name. */
-export function streamFacts(room: Pick<Room, 'stream'>): [string, string][] {
+export function streamFacts(room: Pick<Room, 'stream' | 'uplink'>): [string, string][] {
   const { video, audio } = room.stream ?? {};
   const stream: [string, string][] = [];
   if (video !== undefined) {
@@ -70,6 +70,9 @@ export function streamFacts(room: Pick<Room, 'stream'>): [string, string][] {
     stream.push(['Key frames', `every ${seconds(video.key_interval_ms)}`]);
   }
   if (audio !== undefined) stream.push(['Audio', `${audio.codec} ${audio.sample_rate / 1000} kHz, ${audio.channels} channels, ${rate(audio.bitrate_bps)}`]);
+  const { uplink } = room;
+  if (uplink?.rtt_ms !== undefined) stream.push(['Round trip', `${uplink.rtt_ms} ms`]);
+  if (uplink !== undefined) stream.push(['Packet loss', `${uplink.loss_permille / 10} %, ${uplink.unrecovered} not recovered`]);
   return stream;
 }
 

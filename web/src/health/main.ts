@@ -18,7 +18,7 @@ const BARS = 90;
 const MAX_CHANGES = 20;
 const HEADLINES = { offline: 'No stream', good: 'The stream is healthy', degraded: 'The stream could be better', bad: 'Viewers have trouble', unknown: 'Health unknown' };
 
-type Report = Pick<Room, 'stream' | 'encoder' | 'viewers'> & Required<Pick<Room, 'health' | 'warnings'>>;
+type Report = Pick<Room, 'stream' | 'uplink' | 'encoder' | 'viewers'> & Required<Pick<Room, 'health' | 'warnings'>>;
 
 const [app = '', name = ''] = location.pathname.split('/').slice(-3);
 // Under a name of its own, so that the player page does not take it for a viewer's.

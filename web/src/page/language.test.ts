@@ -21,7 +21,7 @@ beforeEach(() => {
   sessionStorage.clear();
 });
 
-test.each(['watch', 'replay', 'index'])('%s.html has no English left in Chinese', (name) => {
+test.each(['watch', 'replay', 'index', 'studio'])('%s.html has no English left in Chinese', (name) => {
   document.documentElement.innerHTML = readFileSync(join(import.meta.dirname, `../../${name}.html`), 'utf8');
   for (const element of document.querySelectorAll('noscript')) element.remove();
   visit('?lang=zh');

@@ -122,10 +122,15 @@ export class TokenKeeper {
 /** The claim `exp` of a JWT in milliseconds, unverified. A token that cannot be read is renewed when it is rejected. */
 function expiryOf(token: string | null): number {
   if (token === null) return -Infinity;
+  const { exp } = claimsOf(token);
+  return typeof exp === 'number' ? exp * 1000 : Infinity;
+}
+
+/** The claims of a JWT, unverified; none if it is something else. */
+export function claimsOf(token: string | null): Record<string, unknown> {
   try {
-    const { exp } = JSON.parse(atob((token.split('.')[1] ?? '').replace(/-/g, '+').replace(/_/g, '/'))) as { exp?: unknown };
-    return typeof exp === 'number' ? exp * 1000 : Infinity;
+    return { ...(JSON.parse(atob((token?.split('.')[1] ?? '').replace(/-/g, '+').replace(/_/g, '/'))) as object) };
   } catch {
-    return Infinity;
+    return {};
   }
 }

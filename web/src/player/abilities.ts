@@ -15,5 +15,11 @@ export function detectAbilities(video: HTMLVideoElement): Abilities {
     hlsJs: HlsEngine.isSupported(),
     nativeHls: NativeEngine.isSupported(video),
     mpegtsJs: canStream && (mediaSourceKind()?.isTypeSupported(BASELINE) ?? false),
+    webrtc: hasWebRtc(),
   };
+}
+
+function hasWebRtc(): boolean {
+  if (typeof RTCPeerConnection !== 'function') return false;
+  return RTCRtpReceiver.getCapabilities?.('video')?.codecs.some(({ mimeType }) => mimeType === 'video/H264') ?? false;
 }

@@ -44,5 +44,6 @@ test('streams are asked for with the token', () => {
     hls: 'https://e/live/c.m3u8?token=a.b',
     flv: 'https://e/live/c.flv?token=a.b',
     wsflv: 'wss://e/live/c.flv?token=a.b',
+    whep: 'https://e/whep/live/c?token=a.b',
   });
 });

@@ -7,6 +7,7 @@
  */
 import type { CaptionSample } from './captions';
 import type { Fault } from './fault';
+import type { Library } from './protocol';
 import type { Quality } from './renditions';
 
 /** What a latency was measured against. */
@@ -56,7 +57,7 @@ export interface EngineEvents {
 }
 
 export interface Engine {
-  readonly library: 'hls.js' | 'mpegts.js' | 'native';
+  readonly library: Library;
   attach(): void;
   /** Every 100 ms while the page is visible and the viewer has not paused. */
   tick(nowMs: number): void;

@@ -40,13 +40,14 @@ describe('room names', () => {
       hls: 'http://h:8080/live/demo.m3u8',
       flv: 'http://h:8080/live/demo.flv',
       wsflv: 'ws://h:8080/live/demo.flv',
+      whep: 'http://h:8080/whep/live/demo',
     });
     expect(endpoints(room, 'https://h').wsflv).toBe('wss://h/live/demo.flv');
   });
 });
 
 describe('protocols', () => {
-  const modern = { hlsJs: true, nativeHls: true, mpegtsJs: true };
+  const modern = { hlsJs: true, nativeHls: true, mpegtsJs: true, webrtc: true };
   const oldPhone = { hlsJs: false, nativeHls: true, mpegtsJs: false };
   const nothing = { hlsJs: false, nativeHls: false, mpegtsJs: false };
 
@@ -56,8 +57,8 @@ describe('protocols', () => {
   });
 
   test('hls.js goes before the browser’s own HLS', () => {
-    expect(PROTOCOLS.map((protocol) => engineFor(protocol, modern))).toEqual(['hls.js', 'hls.js', 'mpegts.js', 'mpegts.js']);
-    expect(PROTOCOLS.map((protocol) => engineFor(protocol, oldPhone))).toEqual(['native', 'native', null, null]);
+    expect(PROTOCOLS.map((protocol) => engineFor(protocol, modern))).toEqual(['hls.js', 'hls.js', 'mpegts.js', 'mpegts.js', 'webrtc']);
+    expect(PROTOCOLS.map((protocol) => engineFor(protocol, oldPhone))).toEqual(['native', 'native', null, null, null]);
   });
 
   test('say why they cannot be had', () => {

@@ -20,11 +20,12 @@ import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { probe } from './probe';
-import { engineFor, type Abilities, type Protocol } from './protocol';
+import { DEFAULT_PROTOCOL, engineFor, type Abilities, type Protocol } from './protocol';
 import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
 import { endpoints, roomLabel, withToken, type Endpoints, type Room } from './room';
 import type { Stats } from './stats';
 import { Supervisor, type Action, type State } from './supervisor';
+import { WebRtcEngine } from './webrtc-engine';
 
 const FPS_WINDOW_MS = 2_000;
 /** Share of the target latency below which the buffer is about to run out. */
@@ -52,6 +53,8 @@ export class Player {
     () => this.applyCeiling(),
   );
   private isSoundOnly = false;
+  /** Why WebRTC does not work with this broadcast. */
+  private fallback: string | null = null;
   /** What {@link decodable} was when the engine started. */
   private attachedQuality: Quality = null;
   private readonly fps = new CounterMeter(FPS_WINDOW_MS);
@@ -91,8 +94,9 @@ export class Player {
   get state(): State {
     return this.supervisor.state;
   }
+  /** The protocol in use: LL-HLS after a fallback from WebRTC. */
   get protocol(): Protocol {
-    return this.chosen;
+    return this.fallback === null ? this.chosen : DEFAULT_PROTOCOL;
   }
   /** What the room offers, once that is known. */
   get renditions(): readonly Rendition[] {
@@ -154,8 +158,10 @@ export class Player {
   }
 
   setProtocol(protocol: Protocol): void {
-    if (protocol === this.chosen) return;
+    const before = this.protocol;
     this.chosen = protocol;
+    this.fallback = null;
+    if (protocol === before) return;
     this.startupMs = null;
     this.run(this.supervisor.start(performance.now()));
   }
@@ -221,7 +227,8 @@ export class Player {
     const quality = this.playback();
     return {
       room: roomLabel(this.room),
-      protocol: this.chosen,
+      protocol: this.protocol,
+      ...(this.fallback === null ? {} : { fallback: this.fallback }),
       engine: this.engine?.library ?? null,
       state: state.name,
       fault: fault === null ? null : `${fault.kind}: ${fault.detail}`,
@@ -284,6 +291,10 @@ export class Player {
   /** A decoder's failure is compared with the playlist first: another rendition may play. */
   private async onFault(fault: Fault): Promise<void> {
     const { attachment } = this;
+    if (this.protocol === 'webrtc' && (fault.kind === 'unsupported' || fault.kind === 'decode')) {
+      this.fallback = fault.detail;
+      return this.run(this.supervisor.start(performance.now()));
+    }
     if (fault.kind === 'codec' || fault.kind === 'decode') await this.learnRenditions();
     if (attachment === this.attachment) this.run(this.supervisor.fault(performance.now(), fault));
   }
@@ -372,8 +383,11 @@ export class Player {
     this.shown = state;
     this.reportState?.();
     if (state.name === 'paused') this.adapter.interrupt();
-    // The next broadcast may have other renditions.
-    if (state.name === 'ended' || state.name === 'offline') this.adapter.reset();
+    if (state.name === 'ended' || state.name === 'offline') {
+      // The next broadcast may have other renditions and codecs.
+      this.adapter.reset();
+      this.fallback = null;
+    }
     if (state.name === 'playing') {
       this.startupMs ??= performance.now() - this.attachedMs;
       void this.learnRenditions();
@@ -459,13 +473,14 @@ export class Player {
 
   /** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
   private async loadEngine(): Promise<(events: EngineEvents) => Engine | null> {
-    const library = engineFor(this.chosen, this.abilities);
+    const library = engineFor(this.protocol, this.abilities);
     const flv = library === 'mpegts.js' ? await import('./flv-engine') : null;
     return (events) => {
-      const { video, urls, chosen, wanted, adapter: { ceiling } } = this;
+      const { video, urls, protocol: chosen, wanted, adapter: { ceiling } } = this;
       const quality = (this.attachedQuality = this.decodable);
       this.isSoundOnly = quality === AUDIO;
       if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === 'flv' ? urls.flv : urls.wsflv, quality), events);
+      if (library === 'webrtc') return new WebRtcEngine(video, this.isSoundOnly ? urls.whep : flvUrl(urls.whep, quality), this.isSoundOnly, events);
       if (library === 'native') {
         const isAutomatic = quality === null || (wanted ?? ceiling) === null;
         return new NativeEngine(video, isAutomatic ? urls.hls : playlistUrl(urls.hls, quality), events);

@@ -4,10 +4,13 @@
  * In: a query parameter, the browser's abilities. Out: a {@link Protocol} and the words for it.
  */
 
-export const PROTOCOLS = ['llhls', 'hls', 'flv', 'wsflv'] as const;
+export const PROTOCOLS = ['llhls', 'hls', 'flv', 'wsflv', 'webrtc'] as const;
 export type Protocol = (typeof PROTOCOLS)[number];
 
 export const DEFAULT_PROTOCOL: Protocol = 'llhls';
+
+/** What plays a protocol. */
+export type Library = 'hls.js' | 'mpegts.js' | 'native' | 'webrtc';
 
 /** What the browser brings along. */
 export interface Abilities {
@@ -17,6 +20,8 @@ export interface Abilities {
   readonly nativeHls: boolean;
   /** mpegts.js can run: MediaSource and streaming fetch. */
   readonly mpegtsJs: boolean;
+  /** The browser receives H.264 over WebRTC. */
+  readonly webrtc?: boolean;
 }
 
 interface Wording {
@@ -29,6 +34,7 @@ const WORDING: Record<Protocol, Wording> = {
   hls: { label: 'HLS', detail: 'Classic: steady, seconds behind' },
   flv: { label: 'HTTP-FLV', detail: 'Lowest latency: one long download, in up to five tabs' },
   wsflv: { label: 'WS-FLV', detail: 'Lowest latency: over a WebSocket' },
+  webrtc: { label: 'WebRTC', detail: 'Real time: falls back to LL-HLS where it cannot play' },
 };
 
 const ALIASES: ReadonlyMap<string, Protocol> = new Map([
@@ -36,6 +42,7 @@ const ALIASES: ReadonlyMap<string, Protocol> = new Map([
   ['httpflv', 'flv'],
   ['http-flv', 'flv'],
   ['ws-flv', 'wsflv'],
+  ['whep', 'webrtc'],
 ]);
 
 /** The protocol that `text` names, null if none. */
@@ -54,6 +61,7 @@ export function protocolDetail(protocol: Protocol): string {
 
 /** Why `protocol` cannot be played here; null if it can. */
 export function unavailable(protocol: Protocol, abilities: Abilities): string | null {
+  if (protocol === 'webrtc') return abilities.webrtc === true ? null : 'This browser cannot play WebRTC';
   const isFlv = protocol === 'flv' || protocol === 'wsflv';
   if (isFlv) return abilities.mpegtsJs ? null : 'This browser cannot play FLV';
   return abilities.hlsJs || abilities.nativeHls ? null : 'This browser cannot play HLS';
@@ -63,8 +71,9 @@ export function unavailable(protocol: Protocol, abilities: Abilities): string | 
  * Which player takes a protocol. hls.js goes first wherever it runs: Chromium also claims HLS for
  * itself and then plays it seven seconds behind. Native HLS is for iPhones without ManagedMediaSource.
  */
-export function engineFor(protocol: Protocol, abilities: Abilities): 'hls.js' | 'mpegts.js' | 'native' | null {
+export function engineFor(protocol: Protocol, abilities: Abilities): Library | null {
   if (unavailable(protocol, abilities) !== null) return null;
+  if (protocol === 'webrtc') return 'webrtc';
   if (protocol === 'flv' || protocol === 'wsflv') return 'mpegts.js';
   return abilities.hlsJs ? 'hls.js' : 'native';
 }

@@ -19,6 +19,8 @@ export interface Endpoints {
   readonly flv: string;
   /** The same path over WebSocket. */
   readonly wsflv: string;
+  /** The WHEP endpoint. */
+  readonly whep: string;
 }
 
 /** The app of a name typed without one. */
@@ -88,6 +90,7 @@ export function endpoints(room: Room, server: string, token: string | null = nul
     hls: `${server}${path}.m3u8${query}`,
     flv: `${server}${path}.flv${query}`,
     wsflv: `${socketServer}${path}.flv${query}`,
+    whep: `${server}/whep${path}${query}`,
   };
 }
 

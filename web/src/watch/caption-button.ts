@@ -20,7 +20,7 @@ export class CaptionButton {
       this.isWanted = !this.isPressed;
       store('captions', this.isWanted ? 'on' : 'off');
       player.showCaptions(this.isWanted);
-      if (this.isFlv) choose(DEFAULT_PROTOCOL);
+      if (this.isWithoutCaptions) choose(DEFAULT_PROTOCOL);
       this.refresh();
     });
     player.video.textTracks.addEventListener('addtrack', ({ track }) => {
@@ -34,12 +34,12 @@ export class CaptionButton {
     this.cues.draw();
   }
 
-  /** FLV is played without captions. */
-  private get isFlv(): boolean {
-    return this.player.protocol === 'flv' || this.player.protocol === 'wsflv';
+  /** FLV and WebRTC are played without captions. */
+  private get isWithoutCaptions(): boolean {
+    return this.player.protocol !== 'llhls' && this.player.protocol !== 'hls';
   }
 
   private get isPressed(): boolean {
-    return this.isWanted && !this.isFlv;
+    return this.isWanted && !this.isWithoutCaptions;
   }
 }

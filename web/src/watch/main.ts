@@ -2,7 +2,7 @@
  * The player page, assembled: finds the room in the address, builds the player and the parts of the page,
  * and connects the two.
  *
- * In: `/watch/{app}/{name}`, optionally `?protocol=llhls|hls|flv|wsflv`, `?q=480p`, `#token=…`, and `#renew=…` or
+ * In: `/watch/{app}/{name}`, optionally `?protocol=llhls|hls|flv|wsflv|webrtc`, `?q=480p`, `#token=…`, and `#renew=…` or
  * `#embedder=…`. Out: the page, and `window.tidewater.stats()`. The layout leaves a column for a side panel (`.side` in
  * the style sheet).
  */

@@ -39,6 +39,7 @@ export function overlayRows(stats: Stats): readonly Row[] {
   );
   if (stats.rendition !== null) rows.push(['Rendition', stats.rendition]);
   if (stats.codecs !== null) rows.push(['Codecs', stats.codecs]);
+  if (stats.fallback !== undefined) rows.push(['No WebRTC', stats.fallback]);
   if (stats.fault !== null) rows.push(['Fault', stats.fault]);
   return rows;
 }

@@ -1,0 +1,134 @@
+/**
+ * The studio, `/studio/{app}/{name}#token=…`: publishes a camera or a screen, and shows the stream's health and chat.
+ *
+ * The query goes to the WHIP endpoint, so signed URLs work too. `#chat=…` is a token for the chat, where the publisher's
+ * does not allow it.
+ */
+import './studio.css';
+import { chooseLanguage } from '../page/choose-language';
+import { copyText, thank } from '../page/copy';
+import { byId } from '../page/element';
+import { t } from '../page/language';
+import { setDocumentTitle, showSite } from '../page/site';
+import { claimsOf } from '../page/token-keeper';
+import { keepToken, takeToken } from '../player/access';
+import { sentenceOf } from '../player/fault';
+import { parseRoom, roomLabel, watchPath, type Room } from '../player/room';
+import { openPanel } from '../talk/panel';
+import { offerLanguages } from '../watch/device';
+import { Broadcast } from './broadcast';
+import { Capture, captureProblem } from './capture';
+import { followHealth } from './health';
+
+const STUDIO_PATH = /\/studio\/([^/]+\/[^/]+)\/?$/;
+const LABELS = { stopped: 'Preview', connecting: 'Connecting…', live: 'Live', reconnecting: 'Reconnecting', failed: 'Stopped' };
+
+offerLanguages(chooseLanguage());
+const server = location.origin + location.pathname.replace(STUDIO_PATH, '');
+const problem = byId('problem', HTMLElement);
+void showSite(server);
+const named = parseRoom(STUDIO_PATH.exec(location.pathname)?.[1] ?? '');
+if (named === null) problem.textContent = t('No such room');
+else if (!window.isSecureContext) problem.textContent = t('Browsers allow the camera only over HTTPS or on localhost.');
+else if (typeof RTCPeerConnection !== 'function') problem.textContent = t('This browser cannot publish over WebRTC.');
+else open(named);
+
+function open(room: Room): void {
+  // Under a name of its own, so that the player page does not take it for a viewer's.
+  const token = takeToken({ app: room.app, name: `${room.name}/studio` });
+  const query = new URLSearchParams(location.search);
+  query.delete('lang');
+  if (token !== null) query.set('token', token);
+  const capture = new Capture(() => {
+    broadcast.followTracks().catch(() => undefined);
+    // Not earlier: an element with an empty stream keeps the page loading.
+    if (capture.source !== null) byId('video', HTMLVideoElement).srcObject ??= capture.stream;
+    show(capture, broadcast);
+    void listDevices(capture);
+  });
+  const broadcast = new Broadcast(`${server}/whip/${roomLabel(room)}?${query}`, capture.stream, () => {
+    const { status } = broadcast;
+    problem.textContent = 'reason' in status ? t(sentenceOf(status.reason)) : '';
+    show(capture, broadcast);
+    keepAwake(broadcast);
+  });
+  connectControls(capture, broadcast);
+  describe(room);
+  followHealth(`${server}/${roomLabel(room)}`, () => broadcast.sessionId);
+  openPanel(room, server, chatToken(room) ?? (claimsOf(token)['role'] === 'host' ? token : null), () => 0);
+  addEventListener('beforeunload', (event) => broadcast.isOn && event.preventDefault());
+  // A link with a newer token differs in its fragment alone.
+  addEventListener('hashchange', () => location.reload());
+  addEventListener('pagehide', () => broadcast.stop());
+  document.addEventListener('visibilitychange', () => keepAwake(broadcast));
+}
+
+/** Takes `chat` out of the fragment, and keeps it for a reload. */
+function chatToken({ app, name }: Room): string | null {
+  const [given, owner] = [new URLSearchParams(location.hash.slice(1)).get('chat'), { app, name: `${name}/studio/chat` }];
+  if (given !== null) keepToken(owner, given);
+  history.replaceState(null, '', location.pathname + location.search);
+  return given ?? takeToken(owner);
+}
+
+function connectControls(capture: Capture, broadcast: Broadcast): void {
+  const attempt = async (what: string, action: () => Promise<void>): Promise<void> => {
+    await action().catch((error: unknown) => (problem.textContent = `${t(what)}: ${t(captureProblem(error))}`));
+  };
+  const use = async (what: string, action: () => Promise<void>): Promise<void> => {
+    problem.textContent = '';
+    await attempt(what, action);
+    if (capture.source !== null && capture.stream.getAudioTracks().length === 0) await attempt('Microphone', () => capture.useMicrophone());
+  };
+  const on = (id: string, type: string, listener: () => unknown): void => byId(id, HTMLElement).addEventListener(type, () => void listener());
+  on('camera', 'click', () => use('Camera', () => capture.useCamera()));
+  on('screen', 'click', () => use('Screen', () => capture.useScreen()));
+  on('cameras', 'change', () => use('Camera', () => capture.useCamera(byId('cameras', HTMLSelectElement).value)));
+  on('microphones', 'change', () => attempt('Microphone', () => capture.useMicrophone(byId('microphones', HTMLSelectElement).value)));
+  on('mute', 'click', () => capture.setMuted(!capture.isMuted));
+  on('go', 'click', () => (broadcast.isOn ? broadcast.stop() : broadcast.start()));
+  // Phones cannot share their screen.
+  byId('screen', HTMLElement).hidden = !('getDisplayMedia' in navigator.mediaDevices);
+  navigator.mediaDevices.addEventListener('devicechange', () => void listDevices(capture));
+  byId('tools', HTMLElement).hidden = false;
+}
+
+function show({ source, isMuted }: Capture, { status, isOn }: Broadcast): void {
+  const [go, pill] = [byId('go', HTMLButtonElement), byId('pill', HTMLElement)];
+  go.textContent = t(isOn ? 'End stream' : 'Go live');
+  go.disabled = !isOn && source === null;
+  go.classList.toggle('quiet', isOn);
+  pill.dataset['state'] = status.name;
+  pill.textContent = t(LABELS[status.name]);
+  byId('hint', HTMLElement).hidden = source !== null;
+  for (const [id, isPressed] of [['camera', source === 'camera'], ['screen', source === 'screen'], ['mute', isMuted]] as const) {
+    byId(id, HTMLElement).setAttribute('aria-pressed', String(isPressed));
+  }
+}
+
+/** Devices have names only once one of their kind is in use. */
+async function listDevices(capture: Capture): Promise<void> {
+  const devices = await navigator.mediaDevices.enumerateDevices();
+  for (const [id, kind] of [['cameras', 'video'], ['microphones', 'audio']] as const) {
+    const select = byId(id, HTMLSelectElement);
+    const choices = devices.filter((device) => device.kind === `${kind}input` && device.label !== '');
+    select.replaceChildren(...choices.map(({ label, deviceId }) => new Option(label, deviceId, false, deviceId === capture.device(kind))));
+    select.hidden = choices.length < 2 || (kind === 'video' && capture.source === 'screen');
+  }
+}
+
+function describe(room: Room): void {
+  setDocumentTitle(roomLabel(room));
+  byId('title', HTMLElement).textContent = roomLabel(room);
+  const share = byId('share', HTMLButtonElement);
+  const url = `${server}/${watchPath(room)}?protocol=webrtc`;
+  share.addEventListener('click', () => void copyText(url).then((copied) => thank(share, copied ? 'Link copied' : url)));
+}
+
+let wakeLock: Promise<WakeLockSentinel | null> | undefined;
+
+/** A phone that locks its screen stops its camera. The browser releases the lock when the page is hidden. */
+function keepAwake({ isOn }: Broadcast): void {
+  void wakeLock?.then((lock) => lock?.release());
+  wakeLock = isOn && 'wakeLock' in navigator ? navigator.wakeLock.request('screen').catch(() => null) : undefined;
+}
