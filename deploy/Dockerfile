@@ -24,8 +24,8 @@ COPY deploy/tidewater-backup /usr/local/bin/tidewater-backup
 USER tidewater
 WORKDIR /var/lib/tidewater
 VOLUME /var/lib/tidewater
-# RTMP, viewers, the cluster's QUIC, the private admin listener.
-EXPOSE 1935/tcp 8080/tcp 7400/udp 8081/tcp
+# RTMP, viewers, the cluster's QUIC, the private admin listener; SRT and WebRTC, if they are enabled.
+EXPOSE 1935/tcp 8080/tcp 7400/udp 8081/tcp 9000/udp 8189/udp 8189/tcp
 # tidewater finishes what is in flight on SIGTERM, for at most node.shutdown_grace.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["tidewater"]

@@ -104,6 +104,22 @@ transcoders:
   resources:
     requests: { cpu: "2", memory: 2Gi }
 
+# A Service for encoders that publish over SRT, which supports only IPv4.
+srt:
+  enabled: false
+  service:
+    type: LoadBalancer
+    port: 9000
+    ipFamilyPolicy: SingleStack
+
+# WHIP and WHEP. Media must reach one particular pod, so each opens a UDP and TCP port on its host.
+webrtc:
+  enabled: false
+  edgePort: 8189
+  originPort: 8190
+  # The public address or name of a pod's host. $(HOST_IP) and $(HOST_NAME) are those that Kubernetes knows.
+  advertise: $(HOST_IP)
+
 # An Ingress for viewers.
 ingress:
   enabled: false

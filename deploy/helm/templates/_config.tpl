@@ -18,6 +18,7 @@
 - record.s3.session_token
 - room.shop_key
 - room.backup_shop_key
+- srt.passphrase
 - traces.authorization
 {{- end -}}
 
@@ -28,7 +29,7 @@ sections, because a section without its secrets may be invalid.
 {{- define "tidewater.uses" -}}
 {{- if eq .component "origin" }}yes
 {{- else if eq .component "transcoder" }}{{ regexFind `^(node|cluster|admin|transcode|traces|log)\.` .key }}
-{{- else if not (regexMatch `^(events\.store|export\.|room\.(backup_)?shop_key)` .key) }}yes
+{{- else if not (regexMatch `^(events\.store|export\.|room\.(backup_)?shop_key|srt\.)` .key) }}yes
 {{- end }}
 {{- end -}}
 
@@ -72,12 +73,18 @@ public.http: "http{{ if $values.ingress.tlsSecret }}s{{ end }}://{{ $values.ingr
 public.http: "{{ $scheme }}://{{ $host | default (printf "%s-watch.%s.svc" $name $namespace) }}{{ $port }}"
 {{- end }}
 {{- end }}
+{{- with include "tidewater.webrtcPort" . }}
+webrtc.listen: "[::]:{{ . }}"
+{{- end }}
 {{- if eq .component "origin" }}
 node.roles: [control, origin]
 cluster.ca_key: /ca/ca.key
 cluster.kubernetes.account: {{ $namespace }}/{{ $name }}-edge
 rtmp.listen: "[::]:1935"
 auth.publish: key
+{{- if ($values.srt).enabled }}
+srt.listen: "0.0.0.0:9000"
+{{- end }}
 {{- if include "tidewater.apiSecret" .root }}
 api.listen: "[::]:8443"
 api.tls.cert: /api/tls.crt
@@ -89,6 +96,11 @@ http.listen: "[::]:8080"
 http.drain_delay: 5s
 auth.allow_guests: true
 {{- end }}
+{{- end -}}
+
+{{/* The WebRTC port of a component, if it has one. Takes "root" and "component". */}}
+{{- define "tidewater.webrtcPort" -}}
+{{- if (.root.Values.webrtc).enabled }}{{ get .root.Values.webrtc (print .component "Port") }}{{ end }}
 {{- end -}}
 
 {{/* Name of the Secret with the certificate of the API, if it has one. */}}

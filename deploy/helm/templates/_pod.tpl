@@ -90,6 +90,13 @@ env:
     {{- end }}
   - { name: TIDEWATER_CLUSTER__CERT, value: /certs/$(TIDEWATER_NODE__ID).pem }
   - { name: TIDEWATER_CLUSTER__KEY, value: /certs/$(TIDEWATER_NODE__ID).key }
+  {{- if include "tidewater.webrtcPort" . }}
+  - name: HOST_IP
+    valueFrom: { fieldRef: { fieldPath: status.hostIP } }
+  - name: HOST_NAME
+    valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+  - { name: TIDEWATER_WEBRTC__ADVERTISE, value: {{ quote $values.webrtc.advertise }} }
+  {{- end }}
   {{- $files := (include "tidewater.settings" . | fromJson).files }}
   {{- include "tidewater.secretEnv" (dict "root" .root "files" $files) | trim | nindent 2 }}
   {{- if and $usesStore $values.secrets.store }}
@@ -221,11 +228,18 @@ spec:
         {{- if $isOrigin }}
         - { name: rtmp, containerPort: 1935, protocol: TCP }
         - { name: enrol, containerPort: 7400, protocol: TCP }
+        {{- if (.root.Values.srt).enabled }}
+        - { name: srt, containerPort: 9000, protocol: UDP }
+        {{- end }}
         {{- if include "tidewater.apiSecret" .root }}
         - { name: api, containerPort: 8443, protocol: TCP }
         {{- end }}
         {{- else if ne .component "transcoder" }}
         - { name: http, containerPort: 8080, protocol: TCP }
+        {{- end }}
+        {{- with include "tidewater.webrtcPort" . }}
+        - { name: webrtc, containerPort: {{ . }}, hostPort: {{ . }}, protocol: UDP }
+        - { name: webrtc-tcp, containerPort: {{ . }}, hostPort: {{ . }}, protocol: TCP }
         {{- end }}
         - { name: cluster, containerPort: 7400, protocol: UDP }
         - { name: admin, containerPort: 8081, protocol: TCP }

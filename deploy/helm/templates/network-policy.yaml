@@ -20,6 +20,12 @@ spec:
     # Publishers or viewers.
     - ports: [{ port: {{ $port }}, protocol: TCP }]
     {{- end }}
+    {{- if and (eq $role "origin") ($.Values.srt).enabled }}
+    - ports: [{ port: 9000, protocol: UDP }]
+    {{- end }}
+    {{- with include "tidewater.webrtcPort" (dict "root" $ "component" $role) }}
+    - ports: [{ port: {{ . }}, protocol: UDP }, { port: {{ . }}, protocol: TCP }]
+    {{- end }}
     # The nodes, and the job that takes backups.
     - from:
         - podSelector:

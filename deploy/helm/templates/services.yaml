@@ -30,6 +30,10 @@ spec:
 {{- $services := list
   (dict "name" "push" "component" "origin" "target" "rtmp" "port" 1935 "values" .Values.origins.service)
   (dict "name" "watch" "component" "edge" "target" "http" "port" 80 "values" .Values.edges.service) }}
+{{- if (.Values.srt).enabled }}
+{{- $srt := dict "name" "srt" "component" "origin" "target" "srt" "port" 9000 "protocol" "UDP" "values" .Values.srt.service }}
+{{- $services = append $services $srt }}
+{{- end }}
 {{- if (.Values.api).enabled }}
 {{- $api := dict "name" "api" "component" "origin" "target" "admin" "port" 80 "values" (.Values.api.service | default dict) }}
 {{- if .Values.api.tlsSecret }}
@@ -66,5 +70,5 @@ spec:
     {{- include "tidewater.selector" $ | nindent 4 }}
     app.kubernetes.io/component: {{ .component }}
   ports:
-    - { name: {{ .target }}, port: {{ .values.port | default .port }}, targetPort: {{ .target }}, protocol: TCP }
+    - { name: {{ .target }}, port: {{ .values.port | default .port }}, targetPort: {{ .target }}, protocol: {{ .protocol | default "TCP" }} }
 {{- end }}

@@ -30,7 +30,8 @@ const CREDENTIALS: [&str; 2] = [
 ];
 
 /// What the production example leaves out.
-const OTHER_BRANCHES: [&str; 2] = [
+const OTHER_BRANCHES: [&str; 3] = [
+    "srt.enabled=true,webrtc.enabled=true,networkPolicy.enabled=true,config.srt.passphrase=correct-horse",
     "maintenance=true,api.enabled=true,ingress.enabled=true,ingress.host=live.test",
     "config.events.store=postgres://u:p@db/live,edges.service.loadBalancerClass=x.test/lb",
 ];
@@ -121,7 +122,9 @@ fn environment(container: &Value, pod: &str) -> Option<HashMap<String, String>> 
     let mut values = HashMap::new();
     for variable in container["env"].as_array()? {
         let value = match (variable["value"].as_str(), &variable["valueFrom"]["fieldRef"]) {
-            (Some(value), _) => value.replace("$(TIDEWATER_NODE__ID)", pod),
+            (Some(value), _) => {
+                value.replace("$(TIDEWATER_NODE__ID)", pod).replace("$(HOST_IP)", "192.0.2.1")
+            }
             (None, Value::Null) => FILLED_IN.to_owned(),
             (None, _) => pod.to_owned(),
         };
@@ -133,6 +136,7 @@ fn environment(container: &Value, pod: &str) -> Option<HashMap<String, String>> 
 #[tokio::test]
 async fn configuration_in_chart_is_valid() -> Result<()> {
     check_workloads(&objects("config.hls.part=100ms").await?, 2).await?;
+    check_workloads(&objects(OTHER_BRANCHES[0]).await?, 2).await?;
     for credentials in CREDENTIALS {
         check_workloads(&objects(&format!("{RECORDING},{credentials}")).await?, 3).await?;
     }
