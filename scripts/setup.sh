@@ -116,6 +116,7 @@ steps() {
   pypi moto moto "moto[s3]==5.2.7" flask flask-cors                   # an S3 server
   pypi chdb chdb chdb-core==26.9.0                                    # a current ClickHouse, to read the Parquet export
   pypi kubernetes kubernetes_validate kubernetes-validate==1.37.0     # validates the chart's manifests
+  pypi aiortc aiortc aiortc==1.17.2                                   # a WHIP and WHEP client
   pypi ruff bin/ruff ruff==0.17.5                                     # lints Python
 
   # Debian packages neither helm nor cargo-deny.

@@ -10,6 +10,7 @@ mod compatibility;
 mod fixtures;
 mod ingest;
 mod playback;
+mod realtime;
 mod recordings;
 mod repo;
 mod setup;

@@ -207,9 +207,14 @@ async fn status(edge: SocketAddr, request: &str, token: &str) -> Result<u16> {
             other => other,
         });
     }
+    let query = if token.is_empty() { String::new() } else { format!("?token={token}") };
+    if let Some(path) = request.strip_prefix("POST ").filter(|path| path.starts_with("/whep/")) {
+        let (_, offer) = rtc::client::Player::offer(&[rtc::Kind::Video]);
+        let (path, headers) = (format!("{path}{query}"), [("content-type", "application/sdp")]);
+        return Ok(http::send(edge, "POST", &path, &headers, offer.into()).await?.status);
+    }
     (frame["t"], frame["c"]) = ("history".into(), "1".into());
     let body = if request.starts_with("POST") { frame.to_string() } else { String::new() };
-    let query = if token.is_empty() { String::new() } else { format!("?token={token}") };
     let (status, _) = http::open(edge, &format!("{request}{query}"), &[], &body).await?;
     Ok(status)
 }

@@ -30,6 +30,10 @@ pub struct Ready {
     pub cluster: SocketAddr,
     /// Address for encoders that speak RTMPS, if one is set.
     pub rtmps: Option<SocketAddr>,
+    /// Address for encoders that speak SRT. Releases have none.
+    pub srt: Option<SocketAddr>,
+    /// The WebRTC media port. Releases have none.
+    pub webrtc: Option<SocketAddr>,
 }
 
 /// A running `tidewater`.

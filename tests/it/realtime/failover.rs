@@ -1,0 +1,49 @@
+//! Publishers and viewers at other nodes outlive the room's home, in the sessions that they have.
+
+use anyhow::{Result, ensure};
+use testkit::http;
+use tokio::process::Child;
+
+use super::{H264, Viewer, plays_with_audio, push_srt, push_whip};
+use crate::fixtures::crowd;
+use crate::fixtures::places::{Place, lay_out};
+
+/// Only `o2` takes publishers, and `o1` is the home. `push` gets `o2` and an edge.
+async fn outlives_the_home(push: impl Fn(&Place, &Place) -> Result<Child>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
+    let [o1, o2, o3, e1, e2] = &places;
+    for place in &places {
+        place.append("[webrtc]\nconvert_audio = true\n")?;
+    }
+    for place in [o2, e1] {
+        place.set("webrtc", &format!("listen = \"{}\"", place.at(8189)))?;
+    }
+    o2.append(&format!("[srt]\nlisten = \"{}\"\n", o2.at(9000)))?;
+    let (home, _o2, _o3, _e1, _e2) =
+        tokio::try_join!(o1.start(), o2.start(), o3.start(), e1.start(), e2.start())?;
+    let mut pushing = push(o2, e2)?;
+    crowd::settle_at(o1, "live/c").await?;
+    let mut viewer = Viewer::join(e1.at(8080), "/whep/live/c").await?;
+    viewer.watch(50).await?;
+
+    home.kill().await?;
+    let moved = crowd::home(o2, "live/c", |home| home != "o1");
+    tokio::try_join!(moved, viewer.watch(100))?;
+    let url = format!("http://{}/live/c.flv", e2.at(8080));
+    tokio::try_join!(plays_with_audio(&url), viewer.watch(100))?;
+    ensure!(pushing.try_wait()?.is_none(), "the publisher's session has ended");
+    // A load balancer may send this to any edge.
+    ensure!(http::request(e2.at(8080), "DELETE", &viewer.location, &[]).await?.status == 200);
+    viewer.until_closed().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn srt_publisher_and_whep_viewer_outlive_the_home() -> Result<()> {
+    outlives_the_home(|origin, _| push_srt(origin.at(9000), "streamid=live/c", H264)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whip_publisher_and_whep_viewer_outlive_the_home() -> Result<()> {
+    outlives_the_home(|_, edge| push_whip(edge.at(8080), "live/c", "")).await
+}

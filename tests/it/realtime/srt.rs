@@ -1,0 +1,110 @@
+//! Publishing over SRT with ffmpeg.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use testkit::{PATIENCE, addr, flv, hls, http, json_server, tool};
+use tokio::time::timeout;
+
+use super::{H264, dev, encoder, plays_with_audio, push_srt, room};
+use crate::fixtures::lossy::Lossy;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn h264_and_h265_play_and_are_recorded() -> Result<()> {
+    let hevc = "-c:v libx265 -preset ultrafast -x265-params log-level=none:open-gop=0";
+    for (options, codec) in [("-c:v libx264 -preset veryfast", "avc1"), (hevc, "hvc1")] {
+        let data = tempfile::tempdir()?;
+        let (node, ready) =
+            dev(data.path(), &["record.store=file", "record.min_free=1MiB"]).await?;
+        let _pushing =
+            push_srt(ready.srt.context("SRT")?, "streamid=#!::r=live/c,m=publish", options)?;
+        flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
+        let mut viewer = hls::Viewer::new(&ready.http, "live/c");
+        viewer.start().await?;
+        viewer.watch(|tally, _| tally.segments >= 3).await?;
+        let playlist = http::get(ready.http[0], "/live/c.m3u8").await?.text();
+        ensure!(playlist.contains(codec), "{playlist}");
+        plays_with_audio(&format!("http://{}/live/c.m3u8", ready.http[0])).await?;
+        let is_recorded = |list: &Value| list["recordings"][0]["duration_ms"].as_u64() > Some(0);
+        http::json_when(ready.admin, "/api/v1/recordings", is_recorded).await?;
+        node.kill().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = dev(data.path(), &[]).await?;
+    let relay = SocketAddr::from((addr::fresh(), 9000));
+    let _link =
+        Lossy::start(relay, ready.srt.context("SRT")?, Duration::from_millis(50), 0.1).await?;
+    let options = format!("{H264} -b:v 2M -minrate 2M -maxrate 2M -bufsize 1M -nal-hrd cbr");
+    let _pushing = push_srt(relay, "streamid=live/c&connect_timeout=10000", &options)?;
+    let mut viewer = flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
+    let seen = viewer.watch(|seen| seen.video >= 375).await?;
+    ensure!(seen.largest_gap_ms < 70, "{seen:?}");
+    let is_lossy = |room: &Value| room["uplink"]["loss_permille"].as_u64() > Some(50);
+    let uplink = room(ready.admin, is_lossy).await?["uplink"].take();
+    ensure!(uplink["unrecovered"] == 0 && uplink["latency_ms"] == 400, "{uplink}");
+    ensure!(uplink["rtt_ms"].as_u64() >= Some(50), "{uplink}");
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn passphrase_key_and_webhook_decide_and_revocation_ends_the_push() -> Result<()> {
+    let (backend, mut events) = json_server::start(|_| (200, "")).await?;
+    let data = tempfile::tempdir()?;
+    let hook = format!("hooks.url=http://{backend}/");
+    let settings = [
+        "srt.passphrase=correct horse",
+        "auth.publish=key",
+        &hook,
+        "hooks.allow_private=true",
+        "hooks.events=on_publish",
+    ];
+    let (node, ready) = dev(data.path(), &settings).await?;
+    let srt = ready.srt.context("SRT")?;
+    let created = http::post(ready.admin, "/api/v1/keys", &json!({"room": "live/c"})).await?;
+    let created: Value = serde_json::from_slice(&created.body)?;
+    let key = created["key"].as_str().context(created.to_string())?;
+    let (id, passphrase) = (format!("streamid=live/c?token={key}"), "passphrase=correct horse");
+    for query in [
+        id.clone(),
+        format!("{id}&passphrase=wrong horse!"),
+        format!("streamid=live/c?token=wrong&{passphrase}"),
+        format!("streamid=#!::r=live/c,m=request&{passphrase}"),
+    ] {
+        let status = timeout(PATIENCE, push_srt(srt, &query, H264)?.wait()).await??;
+        ensure!(!status.success(), "{query}");
+    }
+    node.log().says(&["push refused", "SRT is for publishing only"]).await?;
+
+    let mut pushing = push_srt(srt, &format!("{id}&{passphrase}&pbkeylen=32"), H264)?;
+    room(ready.admin, |room| room["key_id"] == created["id"] && room["state"] == "live").await?;
+    let (_, event) = timeout(PATIENCE, events.recv()).await?.context("no webhook")?;
+    ensure!(event["protocol"] == "srt", "{event}");
+    let path = format!("/api/v1/keys/{}", created["id"].as_str().context("an id")?);
+    let revoked = http::request(ready.admin, "DELETE", &path, &[]).await?;
+    ensure!(revoked.status < 300, "{}", revoked.text());
+    ensure!(!timeout(PATIENCE, pushing.wait()).await??.success());
+    ensure!(!node.log().has(&[key]) && !node.log().has(&["horse"]), "a secret was logged");
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_containers_and_codecs_are_named() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = dev(data.path(), &[]).await?;
+    let srt = ready.srt.context("SRT")?;
+    let _pushing = push_srt(srt, "streamid=live/c", "-c:v mpeg2video")?;
+    let (options, url) = (format!("{H264} -f flv"), format!("srt://{srt}?streamid=live/flv"));
+    ensure!(tool::run("ffmpeg", &encoder(&options, &url), PATIENCE).await.is_err());
+    node.log().says(&["push ended by the server", "not MPEG-TS"]).await?;
+    let room =
+        room(ready.admin, |room| room["warnings"].to_string().contains("MPEG-2 video")).await?;
+    ensure!(room["state"] == "live", "{room}");
+    node.kill().await
+}
