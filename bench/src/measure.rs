@@ -15,6 +15,7 @@ mod mediamtx;
 mod outputs;
 pub(crate) mod peers;
 mod production;
+mod realtime;
 mod results;
 mod rooms;
 pub(crate) mod servers;
@@ -62,7 +63,7 @@ pub(crate) struct MeasureArgs {
     /// Released server binary that `rooms` compares with
     #[arg(long, value_name = "FILE", conflicts_with = "against")]
     released: Option<PathBuf>,
-    /// Viewers in `llhls-h2` and in the first step of `production`; by default, as in their presets
+    /// Viewers in `llhls-h2`, `whep` and the first step of `production`; by default, as in their presets
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     viewers: Option<u32>,
     /// Rooms in `rooms` and `production`; by default, as in their presets
@@ -233,6 +234,7 @@ fn once(case: &Case, peers: &[Peer], args: &MeasureArgs) -> Result<Measured> {
         }
         Setting::Production => return production::measure(case, options, args),
         Setting::Browsers => return browsers::measure(case, options, args),
+        Setting::Realtime(load) => return realtime::measure(case, load, &options, args),
         Setting::Density => return density::measure(case, options, args),
         Setting::Output(output) => outputs::measure(case, options.clone(), output, args)?,
         Setting::Cluster | Setting::Beside(_) => watch(case, options.clone(), args)?,

@@ -53,6 +53,8 @@ pub(crate) enum Setting {
     Browsers,
     /// Many rooms on this build, then on a released one.
     Density,
+    /// WHEP viewers or SRT streams on a cluster, then on MediaMTX.
+    Realtime(super::realtime::Load),
 }
 
 /// Documents that are requested.
@@ -148,7 +150,7 @@ impl Case {
             Setting::Beside(peers) => peers
                 .iter()
                 .any(|peer| !matches!(peer, Peer::SendLoop { .. } | Peer::Repeater { .. })),
-            Setting::Requests(..) | Setting::Browsers => true,
+            Setting::Requests(..) | Setting::Browsers | Setting::Realtime(_) => true,
         }
     }
 }

@@ -5,6 +5,7 @@ use super::cases::viewers::{
     carry, cold_edge, fanout, hinted, ingest, latency, low_latency, memory, reload, terminated,
 };
 use super::cases::{Case, Document, Output, Peer, Scheme, Setting, per_cpu, room};
+use super::realtime::Load;
 use super::{documents, outputs};
 use crate::requests::Pattern;
 
@@ -56,6 +57,21 @@ pub(crate) const CASES: &[Case] = &[
         about: "CPU and memory of a room of 2 Mbit/s, publishers out of phase; CPU against a release (--released)",
         preset: include_str!("../../presets/rooms.toml"),
         setting: Setting::Density,
+        ..PLAIN
+    },
+    Case {
+        name: "whep",
+        about: "CPU and memory for 150 WHEP viewers of 2 Mbit/s with audio, against MediaMTX",
+        preset: include_str!("../../presets/whep.toml"),
+        settings: &["webrtc.listen=127.0.0.1:0", "webrtc.convert_audio=true"],
+        setting: Setting::Realtime(Load::Whep),
+        ..PLAIN
+    },
+    Case {
+        name: "srt",
+        about: "CPU and memory for 20 SRT streams of 2 Mbit/s, against MediaMTX, which neither segments nor keeps them",
+        preset: include_str!("../../presets/srt.toml"),
+        setting: Setting::Realtime(Load::Srt),
         ..PLAIN
     },
     Case {

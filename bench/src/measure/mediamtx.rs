@@ -1,4 +1,4 @@
-//! MediaMTX as a peer: RTMP in, LL-HLS over TLS out, with Tidewater's part and segment durations.
+//! MediaMTX as a peer: RTMP in, LL-HLS over TLS out, with Tidewater's part and segment durations; or SRT and WebRTC.
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
@@ -27,11 +27,6 @@ impl MediaMtx {
         core: Cores,
         identity: &Identity,
     ) -> Result<Option<Self>> {
-        let program = installed.join(PROGRAM);
-        if !program.exists() {
-            eprintln!("  MediaMTX is not installed (scripts/compare.sh)");
-            return Ok(None);
-        }
         let (folder, ip) = (Folder::new()?, identity.ip);
         let configuration = format!(
             include_str!("../../peers/mediamtx.yml"),
@@ -41,14 +36,34 @@ impl MediaMtx {
             RTMP_PORT = RTMP_PORT,
             HLS_PORT = HLS_PORT,
         );
+        Self::run(installed, core, ip, folder, &configuration, &[RTMP_PORT, HLS_PORT])
+    }
+
+    /// The same with SRT and WebRTC alone.
+    pub(super) fn realtime(installed: &Path, core: Cores, ip: Ipv4Addr) -> Result<Option<Self>> {
+        let configuration = format!(include_str!("../../peers/mediamtx-realtime.yml"), ip = ip);
+        Self::run(installed, core, ip, Folder::new()?, &configuration, &[8889])
+    }
+
+    fn run(
+        installed: &Path,
+        core: Cores,
+        ip: Ipv4Addr,
+        folder: Folder,
+        configuration: &str,
+        ports: &[u16],
+    ) -> Result<Option<Self>> {
+        let program = installed.join(PROGRAM);
+        if !program.exists() {
+            eprintln!("  MediaMTX is not installed (scripts/compare.sh)");
+            return Ok(None);
+        }
         let path = folder.write("mediamtx.yml", configuration)?;
         let log = std::fs::File::create(folder.path("log"))?;
         let mut process =
             Process::start(&program, &[&path], core, log.try_clone()?.into(), log.into())?;
         process
-            .wait_until(|| {
-                [RTMP_PORT, HLS_PORT].iter().all(|port| TcpStream::connect((ip, *port)).is_ok())
-            })
+            .wait_until(|| ports.iter().all(|port| TcpStream::connect((ip, *port)).is_ok()))
             .with_context(|| folder.read("log"))?;
         Ok(Some(Self { process, ip, _folder: folder }))
     }
