@@ -72,6 +72,18 @@ async function chats(): Promise<void> {
   if (shots !== undefined) await studio.screenshot({ path: `${shots}/studio.png`, fullPage: true });
 }
 
+/** The session of the second token replaces that of the first, which is then closed. */
+async function renewsItsToken(): Promise<void> {
+  const [first, second] = [await openRoom('c', { user: 'guest', ttl_s: 16 }), await openRoom('c', { user: 'guest' })];
+  await viewer.route('**/.well-known/tidewater-token', (route) => route.fulfill({ json: { token: second.token } }));
+  await viewer.goto('about:blank');
+  const replaced = viewer.waitForRequest((request) => request.method() === 'POST' && request.url().endsWith(`/whep/live/c?token=${second.token}`));
+  await viewer.goto(`${edge}/watch/live/c?protocol=webrtc#token=${first.token}&renew=${edge}`);
+  await replaced;
+  await viewer.waitForRequest((request) => request.method() === 'DELETE');
+  assert.equal((await plays('webrtc')).reconnects, 0);
+}
+
 async function fallsBackForBFrames(): Promise<void> {
   const { push_url } = await openRoom('b', { user: 'host', role: 'host' });
   const options = '-v error -re -f lavfi -i testsrc2=size=320x180 -t 60 -pix_fmt yuv420p -g 25 -c:v libx264 -preset veryfast -f flv';
@@ -90,6 +102,7 @@ try {
   await goesLive();
   assert.match((await plays('webrtc')).codecs ?? '', /H264.*opus|opus.*H264/);
   await chats();
+  await renewsItsToken();
 
   // The publisher keeps its session when it changes its network.
   let offers = 0;
