@@ -57,7 +57,7 @@ use crate::chat_host::ChatHost;
 use crate::ingest::conversion::Converters;
 use crate::metrics::Metrics;
 use crate::protocols::rtmp::{Listener, Server};
-use crate::protocols::{srt, whip::Whip};
+use crate::protocols::{entrance::Entrance, srt, whip::Whip};
 use crate::registry::Registry;
 use crate::replicate::Replicate;
 use crate::tasks::RoomTasks;
@@ -192,7 +192,7 @@ impl Origin {
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
         let opener =
             AbortOnDropHandle::new(tokio::spawn(registry::pulled::keep_open(Arc::clone(&rooms))));
-        let whip = Whip::new(Arc::clone(&publisher));
+        let whip = Whip::new(entrance(&publisher));
         Ok(Self { rooms, replicate, sequencers, publisher, rtmp, srt: None, whip, opener })
     }
 
@@ -201,7 +201,8 @@ impl Origin {
     /// # Errors
     /// If the address cannot be bound.
     pub async fn listen_srt(&mut self, address: SocketAddr) -> std::io::Result<()> {
-        self.srt = Some(srt::Server::start(address, Arc::clone(&self.publisher)).await?);
+        let settings = self.publisher.settings.borrow().srt.clone();
+        self.srt = Some(srt::Server::start(address, settings, entrance(&self.publisher)).await?);
         Ok(())
     }
 
@@ -435,4 +436,12 @@ fn report(room: &room::Room) -> RoomReport {
         subscribers: room.subscribers().load(Ordering::Relaxed),
         lag_ms: live_edge_ms.map(|edge_ms| now_ms.saturating_sub(edge_ms)),
     }
+}
+
+fn entrance(publisher: &Arc<Publisher>) -> Arc<Entrance> {
+    Entrance::new(
+        Arc::clone(publisher),
+        Arc::clone(&publisher.limits),
+        Arc::clone(&publisher.metrics),
+    )
 }

@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument as _, error, field, info, info_span};
 
 use self::connection::Connection;
-use crate::Publisher;
+use super::entrance::Entrance;
 
 /// Connections of one address; further ones are closed.
 const MAX_PER_ADDRESS: u32 = 256;
@@ -43,15 +43,18 @@ pub(crate) struct Server {
 
 /// What the connections of a listener share.
 struct Shared {
-    publisher: Arc<Publisher>,
+    entrance: Arc<Entrance>,
     default_room: Option<RoomId>,
     log_limit: LogLimit,
     shutdown: CancellationToken,
 }
 
 impl Server {
-    pub(crate) async fn start(address: SocketAddr, publisher: Arc<Publisher>) -> io::Result<Self> {
-        let settings = publisher.settings.borrow().srt.clone();
+    pub(crate) async fn start(
+        address: SocketAddr,
+        settings: config::sections::Srt,
+        entrance: Arc<Entrance>,
+    ) -> io::Result<Self> {
         let options =
             SrtOptions::default().latency(*settings.latency).peer_idle_timeout(PEER_TIMEOUT);
         let options = SrtOptions { udp_recv_buffer: Some(KERNEL_BUFFER_BYTES), ..options };
@@ -63,7 +66,7 @@ impl Server {
         })?;
         let (address, shutdown) = (listener.local_addr().into(), CancellationToken::new());
         let shared = Shared {
-            publisher,
+            entrance,
             default_room: settings.default_room.and_then(|room| RoomId::parse(&room).ok()),
             log_limit: LogLimit::new(LOG_PERIOD),
             shutdown: shutdown.clone(),
@@ -104,7 +107,7 @@ async fn accept(mut listener: SrtListener, shared: Arc<Shared>, max_connections:
         };
         let (key, user) = (field::Empty, field::Empty);
         let span = info_span!("srt", %peer, key, user);
-        let limits = &shared.publisher.limits;
+        let limits = &shared.entrance.limits;
         let charged = limits.charge(
             Operation::Connect,
             &[limits.address(peer.ip()), limits.node()],
@@ -134,7 +137,7 @@ async fn accept(mut listener: SrtListener, shared: Arc<Shared>, max_connections:
 impl Shared {
     /// Counts a refusal, and logs it unless there are too many.
     fn note(&self, refusal: &Refusal, what: &str) {
-        self.publisher.count_refusal(refusal);
+        self.entrance.count_refusal(refusal);
         if let Some(omitted) = self.log_limit.admit(Instant::now()) {
             info!(
                 reason = refusal.reason.label(),

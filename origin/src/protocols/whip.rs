@@ -14,19 +14,18 @@ use base::{Reason, Refusal};
 use futures_util::future::BoxFuture;
 use media::packet::Packet;
 use rtc::{Connection, Direction, Event, Offer, Port};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, Span, field, info, info_span};
 use wire::webrtc::{Publish, Response};
 
 use self::frames::Frames;
-use crate::Publisher;
-use crate::ingest::{End, Publication, PublishRequest, Publishes as _};
+use super::entrance::Entrance;
+use crate::ingest::{End, Publication, PublishRequest};
 use crate::metrics::Counted;
 
-/// Time limits for admission, and for the room to take a packet.
-const OPEN_TIME: Duration = Duration::from_secs(10);
+/// Time limit for the room to take a packet.
 const ROOM_TIME: Duration = Duration::from_secs(10);
 /// Time for which a connected publisher may send no media. A shared screen that stands still sends few frames.
 const SILENT_TIME: Duration = Duration::from_secs(30);
@@ -38,16 +37,16 @@ const LOG_PERIOD: Duration = Duration::from_secs(1);
 /// The WHIP sessions of an origin.
 #[derive(Debug)]
 pub(crate) struct Whip {
-    publisher: Arc<Publisher>,
+    entrance: Arc<Entrance>,
     log_limit: LogLimit,
     tasks: TaskTracker,
     shutdown: CancellationToken,
 }
 
 impl Whip {
-    pub(crate) fn new(publisher: Arc<Publisher>) -> Arc<Self> {
+    pub(crate) fn new(entrance: Arc<Entrance>) -> Arc<Self> {
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
-        Arc::new(Self { publisher, log_limit: LogLimit::new(LOG_PERIOD), tasks, shutdown })
+        Arc::new(Self { entrance, log_limit: LogLimit::new(LOG_PERIOD), tasks, shutdown })
     }
 
     /// Closes all sessions.
@@ -69,18 +68,13 @@ impl Whip {
         let encoder = encoder_name(&agent);
         let request =
             PublishRequest { protocol: "webrtc", room: room.clone(), token, query, peer, encoder };
-        let opened = self
-            .shutdown
-            .run_until_cancelled(timeout(OPEN_TIME, self.publisher.open(request)))
-            .await;
-        let opened = opened.unwrap_or_else(|| Ok(Err(Refusal::shutting_down())));
-        let opened =
-            opened.unwrap_or_else(|_| Err(Refusal::unavailable("admission timed out; try again")));
+        let opened = self.shutdown.run_until_cancelled(self.entrance.open(request)).await;
+        let opened = opened.unwrap_or_else(|| Err(Refusal::shutting_down()));
         let publication =
             opened.map_err(|refusal| (status(refusal.reason, has_credentials), refusal))?;
         info!(%room, "push accepted");
         connection.restart_timeout();
-        let session = Session { publisher: Arc::clone(&self.publisher), connection, publication };
+        let session = Session { entrance: Arc::clone(&self.entrance), connection, publication };
         self.tasks.spawn(session.run(self.shutdown.clone()).instrument(Span::current()));
         Ok(response)
     }
@@ -92,7 +86,7 @@ impl rtc::signal::Publishers for Whip {
         let span = info_span!("whip", peer = %request.peer, key, user);
         let respond = async move {
             self.admit(port, request).await.unwrap_or_else(|(status, refusal)| {
-                self.publisher.count_refusal(&refusal);
+                self.entrance.count_refusal(&refusal);
                 if let Some(omitted) = self.log_limit.admit(Instant::now()) {
                     info!(
                         reason = refusal.reason.label(),
@@ -130,21 +124,21 @@ fn encoder_name(agent: &str) -> String {
 }
 
 struct Session {
-    publisher: Arc<Publisher>,
+    entrance: Arc<Entrance>,
     connection: Box<Connection>,
     publication: Publication,
 }
 
 impl Session {
     async fn run(mut self, shutdown: CancellationToken) {
-        let _counted = Counted::new(&self.publisher.metrics.whip_sessions);
+        let _counted = Counted::new(&self.entrance.metrics.whip_sessions);
         let started = Instant::now();
         let (end, refusal) =
             shutdown.run_until_cancelled(self.carry()).await.unwrap_or((End::ShuttingDown, None));
         self.connection.close();
         self.publication.end(end);
         if let Some(refusal) = refusal {
-            self.publisher.count_refusal(&refusal);
+            self.entrance.count_refusal(&refusal);
             info!(
                 reason = refusal.reason.label(),
                 description = refusal.description,
@@ -165,7 +159,7 @@ impl Session {
                 refusal = self.publication.kicked() => return (End::Kicked, Some(refusal)),
                 event = self.connection.next() => event,
             };
-            let metrics = &self.publisher.metrics;
+            let metrics = &self.entrance.metrics;
             match event {
                 Ok(Event::Connected) => {}
                 Ok(Event::Frame(frame)) => {

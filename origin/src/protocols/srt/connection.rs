@@ -14,11 +14,10 @@ use tracing::info;
 
 use super::Shared;
 use super::stream_id::StreamId;
-use crate::ingest::{End, Publication, PublishRequest, Publishes as _, Undelivered};
+use crate::ingest::{End, Publication, PublishRequest, Undelivered};
 use crate::metrics::Counted;
 
-/// Time limits for admission, and for the room to take a packet.
-const OPEN_TIME: Duration = Duration::from_secs(10);
+/// Time limit for the room to take a packet.
 const ROOM_TIME: Duration = Duration::from_secs(10);
 /// Time for which a caller may send no media, beyond the latency.
 const SILENT_TIME: Duration = Duration::from_secs(10);
@@ -51,7 +50,7 @@ impl Connection {
     /// `_slot` counts it for its address.
     pub(super) async fn run(mut self, _slot: impl Send) {
         let shared = Arc::clone(&self.shared);
-        let _counted = Counted::new(&shared.publisher.metrics.srt_connections);
+        let _counted = Counted::new(&shared.entrance.metrics.srt_connections);
         match shared.shutdown.run_until_cancelled(self.admit()).await {
             None => {}
             Some(Err(refusal)) => shared.note(&refusal, "push refused"),
@@ -91,12 +90,7 @@ impl Connection {
             peer: self.peer,
             encoder: "SRT".to_owned(),
         };
-        let opened = timeout(OPEN_TIME, self.shared.publisher.open(request)).await;
-        Ok((
-            room,
-            opened
-                .unwrap_or_else(|_| Err(Refusal::unavailable("admission timed out; reconnect")))?,
-        ))
+        Ok((room, self.shared.entrance.open(request).await?))
     }
 
     /// Waits for packets, and passes on all that have arrived.
@@ -114,7 +108,7 @@ impl Connection {
                 end = Some(if result.is_ok() { End::Unpublished } else { End::Disconnected });
                 break;
             };
-            self.shared.publisher.metrics.received_bytes.inc_by(bytes.len() as u64);
+            self.shared.entrance.metrics.received_bytes.inc_by(bytes.len() as u64);
             push.demuxer.push(&bytes, &mut push.packets);
             count += 1;
             received = (count < FULL_READ).then(|| self.socket.recv().now_or_never()).flatten();
@@ -144,7 +138,7 @@ impl Connection {
         let stats = self.socket.stats();
         let (_, last) = std::mem::replace(&mut push.last_stats, (now, stats));
         self.shared
-            .publisher
+            .entrance
             .metrics
             .unrecovered
             .inc_by(stats.pkts_recv_dropped.saturating_sub(last.pkts_recv_dropped));
