@@ -19,7 +19,7 @@ use tokio::time::{Sleep, sleep};
 use wire::webrtc::{Change, Response};
 
 use self::paths::Paths;
-use crate::port::{Input, Packet, Pending, Registration, is_stun};
+use crate::port::{Input, Packet, Pending, Port, Registration, is_stun, no_session};
 use crate::sdp::{self, Track};
 use crate::{Direction, End, Error, Kind, Offer, crypto};
 
@@ -89,13 +89,26 @@ pub struct Connection {
     quality: (Option<Duration>, f32),
 }
 
-impl Connection {
-    /// Packets that wait for a session; further ones are dropped. A publisher's key frame arrives in a burst.
-    pub(crate) fn inbox_packets(direction: Direction) -> usize {
-        if direction == Direction::Publish { 2048 } else { 128 }
+impl Port {
+    /// Accepts the offer of a client at `from`. Returns the connection, and the response to the client.
+    ///
+    /// # Errors
+    /// If the offer cannot be taken, or too many sessions are connecting.
+    pub fn answer(
+        &self,
+        offer: Offer,
+        room: &wire::RoomId,
+        from: std::net::IpAddr,
+    ) -> Result<(Box<Connection>, Response), Error> {
+        // Further packets are dropped. A publisher's key frame arrives in a burst.
+        let packets = if offer.direction == Direction::Publish { 2048 } else { 128 };
+        let (registration, inbox, pending) = self.register(offer.direction, room, from, packets)?;
+        Connection::accept(offer, registration, inbox, pending)
     }
+}
 
-    pub(crate) fn accept(
+impl Connection {
+    fn accept(
         offer: Offer,
         mut registration: Registration,
         inbox: mpsc::Receiver<Input>,
@@ -263,7 +276,7 @@ impl Connection {
     fn change(&mut self, change: Change) -> Response {
         let (if_match, fragment) = match change {
             Change::CheckPublisher if self.direction == Direction::Play => {
-                return crate::signal::no_session();
+                return no_session();
             }
             Change::Check | Change::CheckPublisher => return Response::new(204, ""),
             Change::Delete => return Response::new(200, ""),

@@ -23,7 +23,7 @@ use wire::RoomId;
 use wire::webrtc::{Change, Response};
 
 use self::udp::Udp;
-use crate::{Connection, Direction, Error, Offer, crypto};
+use crate::{Direction, Error, crypto};
 
 /// Sessions of each direction that have not connected yet, in all and from one address. Further offers are refused.
 const MAX_PENDING: usize = 1024;
@@ -139,20 +139,18 @@ impl Port {
         usable
     }
 
-    /// Accepts the offer of a client at `from`. Returns the connection, and the response to the client.
-    ///
-    /// # Errors
-    /// If the offer cannot be taken, or too many sessions are connecting.
-    pub fn answer(
+    /// Adds a session for a client at `from`, unless too many are connecting. `packets` is the size of its inbox.
+    pub(crate) fn register(
         &self,
-        offer: Offer,
+        direction: Direction,
         room: &RoomId,
         from: IpAddr,
-    ) -> Result<(Box<Connection>, Response), Error> {
-        let pending = &self.0.pending[usize::from(offer.direction == Direction::Play)];
+        packets: usize,
+    ) -> Result<(Registration, mpsc::Receiver<Input>, Pending), Error> {
+        let pending = &self.0.pending[usize::from(direction == Direction::Play)];
         let permit = Arc::clone(pending).try_acquire_owned().ok();
         let pending = permit.zip(self.0.pending_by_address.enter(from)).ok_or(Error::Busy)?;
-        let (sender, inbox) = mpsc::channel(Connection::inbox_packets(offer.direction));
+        let (sender, inbox) = mpsc::channel(packets);
         let secret = crypto::secret(32);
         self.0.routes.by_secret.write().insert(secret.clone(), (room.clone(), sender.clone()));
         let registration = Registration {
@@ -162,7 +160,7 @@ impl Port {
             addresses: Vec::new(),
             inbox: sender,
         };
-        Connection::accept(offer, registration, inbox, pending)
+        Ok((registration, inbox, pending))
     }
 
     /// Passes a request to the session with this secret.
@@ -195,6 +193,12 @@ impl Routes {
         let (user, _) = message.split_username().filter(|_| message.is_binding_request())?;
         self.by_user.read().get(user).cloned()
     }
+}
+
+/// The response to a request for an unknown session.
+#[must_use]
+pub fn no_session() -> Response {
+    Response::new(404, "no such session; it may have ended")
 }
 
 /// By the first byte (RFC 7983, 7).

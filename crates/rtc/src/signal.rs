@@ -13,6 +13,7 @@ use wire::webrtc::{MAX_MESSAGE_BYTES, Publish, Response, Signal, WEBRTC_SINCE};
 use wire::{NodeId, Peer, Service, Stream, StreamKind};
 
 use crate::Port;
+pub use crate::port::no_session;
 
 /// The status of a node that has no media port, or takes no publishers.
 pub const DISABLED: u16 = 501;
@@ -98,10 +99,4 @@ pub fn split_session_id(id: &str) -> Option<(&str, NodeId)> {
 #[must_use]
 pub fn disabled() -> Response {
     Response::new(DISABLED, "publishing over WebRTC is disabled; set webrtc.listen on an origin")
-}
-
-/// The response to a request for an unknown session.
-#[must_use]
-pub fn no_session() -> Response {
-    Response::new(404, "no such session; it may have ended")
 }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::client::Player;
 use crate::sdp::tests::OFFER;
-use crate::{End, Event, Kind};
+use crate::{Connection, End, Event, Kind, Offer};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
