@@ -54,7 +54,16 @@ pub(crate) enum Setting {
     /// Many rooms on this build, then on a released one.
     Density,
     /// WHEP viewers or SRT streams on a cluster, then on MediaMTX.
-    Realtime(super::realtime::Load),
+    Realtime(Load),
+}
+
+/// The load of [`Setting::Realtime`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// Viewers of one room.
+    Whep,
+    /// Publishers, each in a room of its own.
+    Srt,
 }
 
 /// Documents that are requested.

@@ -4,8 +4,7 @@ use super::cases::Promise::{AtLeast, AtMost};
 use super::cases::viewers::{
     carry, cold_edge, fanout, hinted, ingest, latency, low_latency, memory, reload, terminated,
 };
-use super::cases::{Case, Document, Output, Peer, Scheme, Setting, per_cpu, room};
-use super::realtime::Load;
+use super::cases::{Case, Document, Load, Output, Peer, Scheme, Setting, per_cpu, room};
 use super::{documents, outputs};
 use crate::requests::Pattern;
 

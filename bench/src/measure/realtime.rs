@@ -18,22 +18,13 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use super::cases::Promise::{AtLeast, AtMost};
-use super::cases::figure;
+use super::cases::{Load, figure};
 use super::child::{Folder, Process, fresh_address, get};
 use super::mediamtx::MediaMtx;
 use super::servers::{Cluster, command};
 use super::{Case, MeasureArgs, Measured};
 use crate::process::usage;
 use crate::scenario::Options;
-
-/// What is measured.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Load {
-    /// Viewers of one room.
-    Whep,
-    /// Publishers, each in a room of its own.
-    Srt,
-}
 
 const VIEWERS: u32 = 150;
 const WARM_UP: Duration = Duration::from_secs(4);
