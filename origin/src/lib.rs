@@ -439,9 +439,11 @@ fn report(room: &room::Room) -> RoomReport {
 }
 
 fn entrance(publisher: &Arc<Publisher>) -> Arc<Entrance> {
+    let (limits, metrics) = (Arc::clone(&publisher.limits), Arc::clone(&publisher.metrics));
+    let publisher = Arc::clone(publisher);
     Entrance::new(
-        Arc::clone(publisher),
-        Arc::clone(&publisher.limits),
-        Arc::clone(&publisher.metrics),
+        move |request| Box::pin(Arc::clone(&publisher).open_reversibly(request)),
+        limits,
+        metrics,
     )
 }

@@ -25,6 +25,7 @@ use crate::contribute::Relay;
 use crate::ingest::conversion::Converters;
 use crate::ingest::{Kicker, Publication, PublishRequest, PublisherInfo, Publishes, Pushed};
 use crate::metrics::{Counted, Metrics};
+use crate::protocols::entrance::Opened;
 use crate::registry::Registry;
 
 /// Admits publishers and leads their pushes to their rooms; see [`Publishes::open`].
@@ -232,43 +233,97 @@ impl Drop for UnpublishGuard {
     }
 }
 
+/// A push that has passed all checks, and has not changed its room or spent its key yet.
+struct Allowed {
+    ticket: overload::Ticket,
+    publish: u64,
+    credential: Credential,
+    unpublish: Option<UnpublishGuard>,
+}
+
 impl Publishes for Publisher {
     async fn open(&self, request: PublishRequest) -> Result<Publication, Refusal> {
+        let (allowed, span) = self.allow(&request).await?;
+        self.enter(request, allowed, span).await
+    }
+}
+
+impl Publisher {
+    /// Like [`Publishes::open`], but stops before a step that an encoder which never sends must not cause: replacing
+    /// another publisher, or spending a single-use key.
+    pub(crate) async fn open_reversibly(
+        self: Arc<Self>,
+        request: PublishRequest,
+    ) -> Result<Opened, Refusal> {
+        let (allowed, span) = self.allow(&request).await?;
+        let is_irreversible = self.priority(&allowed.credential) > 0
+            || matches!(allowed.credential, Credential::Key { is_unspent: true, .. });
+        let enter = async move { self.enter(request, allowed, span).await };
+        Ok(match is_irreversible {
+            true => Opened::Deferred(Box::pin(enter)),
+            false => Opened::Open(Box::new(enter.await?)),
+        })
+    }
+
+    async fn allow(&self, request: &PublishRequest) -> Result<(Allowed, trace::Span), Refusal> {
         // A key that was pasted in place of the name stays out of traces as it does out of logs.
         let mut span = match request.room.is_like_key() {
             true => trace::Tracer::default().start(trace::Operation::Push, &request.room),
             false => self.rooms.trace(trace::Operation::Push, &request.room),
         };
         span.attribute("user_agent.original", &request.encoder);
-        let opened = self.admit(request, &mut span).await;
+        match self.check(request, &mut span).await {
+            Ok(allowed) => Ok((allowed, span)),
+            Err(refusal) => {
+                span.finish(Some(refusal.reason.label()));
+                Err(refusal)
+            }
+        }
+    }
+
+    async fn enter(
+        &self,
+        request: PublishRequest,
+        allowed: Allowed,
+        mut span: trace::Span,
+    ) -> Result<Publication, Refusal> {
+        let opened = self.hand_over(request, allowed, &mut span).await;
         span.finish(opened.as_ref().err().map(|refusal| refusal.reason.label()));
         opened
     }
-}
 
-impl Publisher {
-    /// Checks a push and hands it to the home of its room.
-    async fn admit(
+    async fn check(
         &self,
-        request: PublishRequest,
+        request: &PublishRequest,
         span: &mut trace::Span,
-    ) -> Result<Publication, Refusal> {
+    ) -> Result<Allowed, Refusal> {
         if self.client.is_own_agent(&request.encoder) {
             let why = "the stream comes from this cluster, which cannot be its own target";
             return Err(Refusal::denied(why));
         }
         let known = self.access.denylist.known().await;
         known.map_err(|unknown| Refusal::unavailable(unknown.to_string()))?;
-        self.screen(&request)?;
+        self.screen(request)?;
         let ticket = self.rooms.admit_push(&request.room).await?;
         let publish = rand::random::<u64>().max(1);
-        let credential = self.authenticate(&request, publish).await?;
+        let credential = self.authenticate(request, publish).await?;
         credential.record(&Span::current());
         span.event("authenticated");
         // Only now: a stranger must not use up what the room has.
         self.charge(&[self.limits.of(LimitScope::Room, request.room.as_str())])?;
-        let unpublish = self.authorize(&request, &credential, publish).await?;
+        let unpublish = self.authorize(request, &credential, publish).await?;
         span.event("allowed");
+        Ok(Allowed { ticket, publish, credential, unpublish })
+    }
+
+    /// Hands a push to the home of its room.
+    async fn hand_over(
+        &self,
+        request: PublishRequest,
+        allowed: Allowed,
+        span: &mut trace::Span,
+    ) -> Result<Publication, Refusal> {
+        let Allowed { ticket, publish, credential, unpublish } = allowed;
         let priority = self.priority(&credential);
         let (mut publication, intake) = Publication::new();
         publication.convert(self.converters.for_push(&request.room));

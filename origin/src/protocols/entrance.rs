@@ -8,41 +8,59 @@ use base::Refusal;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use crate::ingest::{Publication, PublishRequest, Publishes};
+use crate::ingest::{Publication, PublishRequest};
 use crate::metrics::Metrics;
 
 /// Time limit for admission.
 const OPEN_TIME: Duration = Duration::from_secs(10);
 
-type Opening = BoxFuture<'static, Result<Publication, Refusal>>;
+type Opening<T> = BoxFuture<'static, Result<T, Refusal>>;
+
+/// A push that is allowed.
+pub(crate) enum Opened {
+    /// It has its room.
+    Open(Box<Publication>),
+    /// It contends for its room when this is polled.
+    Deferred(Opening<Publication>),
+}
 
 pub(crate) struct Entrance {
-    open: Box<dyn Fn(PublishRequest) -> Opening + Send + Sync>,
+    open: Box<dyn Fn(PublishRequest) -> Opening<Opened> + Send + Sync>,
     pub(super) limits: Arc<Limits>,
     pub(super) metrics: Arc<Metrics>,
 }
 
+impl Opened {
+    /// To be called once the publisher is connected.
+    pub(super) async fn publication(self) -> Result<Publication, Refusal> {
+        match self {
+            Self::Open(publication) => Ok(*publication),
+            Self::Deferred(opening) => in_time(opening).await,
+        }
+    }
+}
+
 impl Entrance {
     pub(crate) fn new(
-        publisher: Arc<impl Publishes>,
+        open: impl Fn(PublishRequest) -> Opening<Opened> + Send + Sync + 'static,
         limits: Arc<Limits>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
-        let open = move |request| -> Opening {
-            let publisher = Arc::clone(&publisher);
-            Box::pin(async move { publisher.open(request).await })
-        };
         Arc::new(Self { open: Box::new(open), limits, metrics })
     }
 
-    pub(super) async fn open(&self, request: PublishRequest) -> Result<Publication, Refusal> {
-        let opened = timeout(OPEN_TIME, (self.open)(request)).await;
-        opened.unwrap_or_else(|_| Err(Refusal::unavailable("admission timed out; try again")))
+    pub(super) async fn open(&self, request: PublishRequest) -> Result<Opened, Refusal> {
+        in_time((self.open)(request)).await
     }
 
     pub(super) fn count_refusal(&self, refusal: &Refusal) {
         self.metrics.refuse(refusal.reason.label());
     }
+}
+
+async fn in_time<T>(opening: Opening<T>) -> Result<T, Refusal> {
+    let opened = timeout(OPEN_TIME, opening).await;
+    opened.unwrap_or_else(|_| Err(Refusal::unavailable("admission timed out; try again")))
 }
 
 impl std::fmt::Debug for Entrance {

@@ -21,7 +21,7 @@ use tracing::{Instrument as _, Span, field, info, info_span};
 use wire::webrtc::{Publish, Response};
 
 use self::frames::Frames;
-use super::entrance::Entrance;
+use super::entrance::{Entrance, Opened};
 use crate::ingest::{End, Publication, PublishRequest};
 use crate::metrics::Counted;
 
@@ -70,12 +70,12 @@ impl Whip {
             PublishRequest { protocol: "webrtc", room: room.clone(), token, query, peer, encoder };
         let opened = self.shutdown.run_until_cancelled(self.entrance.open(request)).await;
         let opened = opened.unwrap_or_else(|| Err(Refusal::shutting_down()));
-        let publication =
+        let opened =
             opened.map_err(|refusal| (status(refusal.reason, has_credentials), refusal))?;
         info!(%room, "push accepted");
         connection.restart_timeout();
-        let session = Session { entrance: Arc::clone(&self.entrance), connection, publication };
-        self.tasks.spawn(session.run(self.shutdown.clone()).instrument(Span::current()));
+        let session = Session { entrance: Arc::clone(&self.entrance), connection };
+        self.tasks.spawn(session.run(opened, self.shutdown.clone()).instrument(Span::current()));
         Ok(response)
     }
 }
@@ -123,20 +123,34 @@ fn encoder_name(agent: &str) -> String {
         .collect()
 }
 
+/// The end of a push, with the reason if it is the server's decision.
+type Ending = (End, Option<Refusal>);
+
+fn ending(end: &rtc::End) -> Ending {
+    let refusal = end.label().map(|label| Refusal::new(Reason::Connection(label), end.to_string()));
+    (if matches!(end, rtc::End::Closed) { End::Unpublished } else { End::Disconnected }, refusal)
+}
+
 struct Session {
     entrance: Arc<Entrance>,
     connection: Box<Connection>,
-    publication: Publication,
 }
 
 impl Session {
-    async fn run(mut self, shutdown: CancellationToken) {
+    async fn run(mut self, opened: Opened, shutdown: CancellationToken) {
         let _counted = Counted::new(&self.entrance.metrics.whip_sessions);
         let started = Instant::now();
-        let (end, refusal) =
-            shutdown.run_until_cancelled(self.carry()).await.unwrap_or((End::ShuttingDown, None));
+        let (end, refusal) = match shutdown.run_until_cancelled(self.enter(opened)).await {
+            None => (End::ShuttingDown, None),
+            Some(Err(ending)) => ending,
+            Some(Ok(mut publication)) => {
+                let carried = shutdown.run_until_cancelled(self.carry(&mut publication)).await;
+                let ending = carried.unwrap_or((End::ShuttingDown, None));
+                publication.end(ending.0);
+                ending
+            }
+        };
         self.connection.close();
-        self.publication.end(end);
         if let Some(refusal) = refusal {
             self.entrance.count_refusal(&refusal);
             info!(
@@ -148,15 +162,24 @@ impl Session {
         info!(?end, seconds = started.elapsed().as_secs(), "push ended");
     }
 
-    /// Returns the end of the push, with the reason if it is the server's decision.
-    async fn carry(&mut self) -> (End, Option<Refusal>) {
-        self.publication.convert_webrtc_audio().await;
+    async fn enter(&mut self, opened: Opened) -> Result<Publication, Ending> {
+        if matches!(opened, Opened::Deferred(_)) {
+            while !matches!(
+                self.connection.next().await.map_err(|end| ending(&end))?,
+                Event::Connected
+            ) {}
+        }
+        opened.publication().await.map_err(|refusal| (End::Kicked, Some(refusal)))
+    }
+
+    async fn carry(&mut self, publication: &mut Publication) -> Ending {
+        publication.convert_webrtc_audio().await;
         let (mut frames, mut packets) = (Frames::default(), Vec::<Packet>::new());
         let mut last_media = Instant::now();
         loop {
             let event = tokio::select! {
                 biased;
-                refusal = self.publication.kicked() => return (End::Kicked, Some(refusal)),
+                refusal = publication.kicked() => return (End::Kicked, Some(refusal)),
                 event = self.connection.next() => event,
             };
             let metrics = &self.entrance.metrics;
@@ -174,19 +197,13 @@ impl Session {
                     );
                 }
                 Ok(Event::Quality { rtt, loss }) => packets.push(frames.uplink(rtt, loss)),
-                Err(rtc::End::Closed) => return (End::Unpublished, None),
-                Err(end) => {
-                    let refusal = end
-                        .label()
-                        .map(|label| Refusal::new(Reason::Connection(label), end.to_string()));
-                    return (End::Disconnected, refusal);
-                }
+                Err(end) => return ending(&end),
             }
             if frames.wants_key_frame(Instant::now().into_std()) {
                 self.connection.request_key_frame();
             }
             for packet in packets.drain(..) {
-                if let Err(undelivered) = self.publication.send(packet.into(), ROOM_TIME).await {
+                if let Err(undelivered) = publication.send(packet.into(), ROOM_TIME).await {
                     let (end, refusal) = undelivered.into_end();
                     return (end, Some(refusal));
                 }

@@ -6,10 +6,10 @@ use anyhow::{Context, Result, ensure};
 use rtc::Kind;
 use rtc::client::Player;
 use serde_json::{Value, json};
-use testkit::{PATIENCE, addr, http, tool};
+use testkit::{PATIENCE, addr, flv, http, tool};
 use tokio::time::timeout;
 
-use super::{AIORTC, SECRET, dev, plays_with_audio, post_sdp, push_whip, room};
+use super::{AIORTC, H264, SECRET, dev, plays_with_audio, post_sdp, push_srt, push_whip, room};
 
 fn sending_offer() -> String {
     Player::offer(&[Kind::Video, Kind::Audio]).1.replace("a=recvonly", "a=sendonly")
@@ -79,6 +79,38 @@ async fn bad_requests_get_a_reason_and_sessions_follow_the_rfc() -> Result<()> {
     ensure!(health("0123456789abcdef.origin").await?.status == 401);
     ensure!(http::request(edge, "DELETE", session, &[]).await?.status == 200);
     ensure!(http::request(edge, "DELETE", session, &[]).await?.status == 404);
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offer_that_never_connects_replaces_nobody_and_spends_no_key() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = dev(data.path(), &["auth.publish=key", "auth.take_over=true"]).await?;
+    let create = async |once| {
+        let created =
+            http::post(ready.admin, "/api/v1/keys", &json!({"room": "live/c", "once": once}))
+                .await?;
+        let created: Value = serde_json::from_slice(&created.body)?;
+        anyhow::Ok((created["id"].clone(), created["key"].as_str().context("a key")?.to_owned()))
+    };
+    let (older_id, older) = create(false).await?;
+    let created_s = base::clock::unix_s();
+    let _incumbent =
+        push_srt(ready.srt.context("SRT")?, &format!("streamid=live/c?token={older}"), H264)?;
+    room(ready.admin, |room| room["key_id"] == older_id && base::clock::unix_s() > created_s)
+        .await?;
+    let (newer_id, newer) = create(true).await?;
+    let offered =
+        post_sdp(ready.http[0], &format!("/whip/live/c?token={newer}"), sending_offer()).await?;
+    ensure!(offered.status == 201, "{}", offered.text());
+    node.log().says(&["no packet reached port"]).await?;
+    ensure!(!node.log().has(&["replaced"]), "the incumbent was replaced");
+    let _pushing = push_whip(ready.http[0], "live/c", &newer)?;
+    room(ready.admin, |room| room["key_id"] == newer_id).await?;
+    flv::Viewer::when_live(ready.http[0], "/live/c.flv")
+        .await?
+        .watch(|seen| seen.video > 90)
+        .await?;
     node.kill().await
 }
 

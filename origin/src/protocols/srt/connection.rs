@@ -90,7 +90,7 @@ impl Connection {
             peer: self.peer,
             encoder: "SRT".to_owned(),
         };
-        Ok((room, self.shared.entrance.open(request).await?))
+        Ok((room, self.shared.entrance.open(request).await?.publication().await?))
     }
 
     /// Waits for packets, and passes on all that have arrived.
