@@ -76,7 +76,15 @@ impl Ffmpeg {
     /// As [`Self::spawn`], for audio.
     pub(crate) fn spawn_audio(&self, job: &AudioJob, is_opus: bool) -> Result<Child, Error> {
         let (output, muxer) = if is_opus { (OPUS_OUTPUT, OGG) } else { (AUDIO_OUTPUT, FLV) };
-        let (format, kbps) = (if job.is_flv { "flv" } else { "mp4" }, job.kbps);
+        // MP2 travels as MP3, whose decoder reads it. A parser would change the codec, and FLV then starts a new stream.
+        let format = if job.is_flv && !is_opus {
+            "flv -fflags +noparse+nofillin"
+        } else if job.is_flv {
+            "flv"
+        } else {
+            "mp4"
+        };
+        let kbps = job.kbps;
         let options = format!("{INPUT} -f {format} -i pipe:0 {output} -b:a {kbps}k");
         Ok(self.command(options.split_whitespace(), muxer).spawn()?)
     }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use testkit::{PATIENCE, addr, flv, hls, http, json_server, tool};
+use testkit::{PATIENCE, addr, flv, http, json_server, tool};
 use tokio::time::timeout;
 
 use super::{H264, dev, encoder, plays_with_audio, push_srt, room};
 use crate::fixtures::lossy::Lossy;
+use crate::fixtures::places::lay_out;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn h264_and_h265_play_and_are_recorded() -> Result<()> {
@@ -20,15 +21,11 @@ async fn h264_and_h265_play_and_are_recorded() -> Result<()> {
             dev(data.path(), &["record.store=file", "record.min_free=1MiB"]).await?;
         let _pushing =
             push_srt(ready.srt.context("SRT")?, "streamid=#!::r=live/c,m=publish", options)?;
-        flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
-        let mut viewer = hls::Viewer::new(&ready.http, "live/c");
-        viewer.start().await?;
-        viewer.watch(|tally, _| tally.segments >= 3).await?;
+        let is_recorded = |list: &Value| list["recordings"][0]["duration_ms"].as_u64() > Some(0);
+        http::json_when(ready.admin, "/api/v1/recordings", is_recorded).await?;
         let playlist = http::get(ready.http[0], "/live/c.m3u8").await?.text();
         ensure!(playlist.contains(codec), "{playlist}");
         plays_with_audio(&format!("http://{}/live/c.m3u8", ready.http[0])).await?;
-        let is_recorded = |list: &Value| list["recordings"][0]["duration_ms"].as_u64() > Some(0);
-        http::json_when(ready.admin, "/api/v1/recordings", is_recorded).await?;
         node.kill().await?;
     }
     Ok(())
@@ -107,4 +104,20 @@ async fn other_containers_and_codecs_are_named() -> Result<()> {
         room(ready.admin, |room| room["warnings"].to_string().contains("MPEG-2 video")).await?;
     ensure!(room["state"] == "live", "{room}");
     node.kill().await
+}
+
+/// MP2 is ffmpeg's default for MPEG-TS.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transcoder_converts_mp2() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1, t1] = lay_out(dir.path(), ["o1", "e1", "t1"]).await?;
+    o1.append(&format!("[srt]\nlisten = \"{}\"\n", o1.at(9000)))?;
+    let _nodes = tokio::try_join!(o1.start(), e1.start(), t1.start())?;
+    let _pushing = push_srt(o1.at(9000), "streamid=live/c", &format!("{H264} -c:a mp2"))?;
+    room(o1.at(8081), |room| room["stream"]["audio"]["codec"] == "aac").await?;
+    flv::Viewer::when_live(e1.at(8080), "/live/c.flv")
+        .await?
+        .watch(|seen| seen.audio > 100)
+        .await?;
+    plays_with_audio(&format!("http://{}/live/c.flv", e1.at(8080))).await
 }
