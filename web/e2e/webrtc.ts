@@ -84,13 +84,13 @@ async function renewsItsToken(): Promise<void> {
   assert.equal((await plays('webrtc')).reconnects, 0);
 }
 
-async function fallsBackForBFrames(): Promise<void> {
-  const { push_url } = await openRoom('b', { user: 'host', role: 'host' });
-  const options = '-v error -re -f lavfi -i testsrc2=size=320x180 -t 60 -pix_fmt yuv420p -g 25 -c:v libx264 -preset veryfast -f flv';
-  const ffmpeg = spawn('ffmpeg', [...options.split(' '), push_url], { stdio: 'ignore' });
+/** Runs `check` while ffmpeg publishes with these options and the viewer watches. */
+async function withEncoder(name: string, options: string, check: () => Promise<unknown>): Promise<void> {
+  const { push_url } = await openRoom(name, { user: 'host', role: 'host' });
+  const ffmpeg = spawn('ffmpeg', [...`-v error -re -f lavfi ${options} -t 60 -f flv`.split(' '), push_url], { stdio: 'ignore' });
   try {
-    await watch('b');
-    assert.match((await plays('llhls')).fallback ?? '', /B-frames/);
+    await watch(name);
+    await check();
   } finally {
     ffmpeg.kill('SIGKILL');
   }
@@ -116,6 +116,24 @@ try {
   await plays('webrtc');
   assert.equal(offers, 0);
 
+  // If the restart is refused, as after the death of its origin, it opens a new session at once.
+  await viewer.goto('about:blank');
+  await studio.route('**/whip/live/c/*', (route) => (route.request().method() === 'PATCH' ? route.fulfill({ status: 404 }) : route.continue()));
+  const deleted = studio.waitForRequest((request) => request.method() === 'DELETE');
+  await studio.evaluate(() => {
+    const { close } = RTCPeerConnection.prototype;
+    RTCPeerConnection.prototype.close = function () {
+      document.body.dataset['closedWhile'] = this.connectionState;
+      close.call(this);
+    };
+  });
+  relay.cut();
+  await deleted;
+  assert.equal(await studio.locator('body').getAttribute('data-closed-while'), 'disconnected');
+  await isLive();
+  await watch('c');
+  await plays('webrtc');
+
   // Where UDP is blocked, both use TCP.
   await studio.getByRole('button', { name: 'End stream' }).click();
   await until(({ state }) => state === 'ended');
@@ -129,7 +147,11 @@ try {
   await watch('c');
   assert.match((await plays('llhls')).fallback ?? '', /port cannot be reached/);
   await studio.getByRole('button', { name: 'End stream' }).click();
-  await fallsBackForBFrames();
+  relay.udp = true;
+  await withEncoder('b', '-i testsrc2=size=320x180 -pix_fmt yuv420p -g 25 -c:v libx264 -preset veryfast', async () => {
+    assert.match((await plays('llhls')).fallback ?? '', /B-frames/);
+  });
+  await withEncoder('a', '-i sine -c:a aac', () => until((now) => now.state === 'playing' && now.codecs === 'opus' && now.currentTime > 1));
   assert.deepEqual([...host.complaints.console, ...guest.complaints.console].filter((line: string) => !line.includes('Failed to load resource')), []);
 } catch (error) {
   console.error(await stats().catch(() => null), await studio.locator('.theatre').innerText(), host.complaints.console, guest.complaints.console);

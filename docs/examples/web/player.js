@@ -2157,7 +2157,6 @@ var WebRtcEngine = class {
 	}
 	attach() {
 		this.current = this.open(this.url);
-		this.video.srcObject = this.stream;
 		this.timer = setInterval(() => void this.poll(), POLL_MS);
 	}
 	tick() {}
@@ -2236,6 +2235,7 @@ var WebRtcEngine = class {
 		const tracks = current?.session.peer.getReceivers().map(({ track }) => track).filter(({ kind }) => current.reception.has(kind)) ?? [];
 		for (const track of tracks) stream.addTrack(track);
 		for (const track of stream.getTracks()) if (!tracks.includes(track)) stream.removeTrack(track);
+		if (tracks.length > 0) this.video.srcObject ??= stream;
 	}
 	promote() {
 		const previous = this.current;

@@ -42,7 +42,6 @@ export class WebRtcEngine implements Engine {
 
   attach(): void {
     this.current = this.open(this.url);
-    this.video.srcObject = this.stream;
     // Not `tick`, which stops in a hidden page, where audio goes on.
     this.timer = setInterval(() => void this.poll(), POLL_MS);
   }
@@ -122,6 +121,8 @@ export class WebRtcEngine implements Engine {
     const tracks = current?.session.peer.getReceivers().map(({ track }) => track).filter(({ kind }) => current.reception.has(kind)) ?? [];
     for (const track of tracks) stream.addTrack(track);
     for (const track of stream.getTracks()) if (!tracks.includes(track)) stream.removeTrack(track);
+    // Chromium never starts a stream that was empty and then got only audio.
+    if (tracks.length > 0) this.video.srcObject ??= stream;
   }
 
   private promote(): void {

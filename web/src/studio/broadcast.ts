@@ -5,6 +5,9 @@ import { Refusal, Session } from '../rtc/session';
 /** Time for ICE and DTLS, over UDP or TCP. */
 const CONNECT_LIMIT_MS = 8_000;
 const MAX_BITRATE_BPS = 2_500_000;
+/** A session that lasts so long resets the back-off. The server may refuse a room only after the connection. */
+const STABLE_MS = 10_000;
+const LOST = 'The connection to the server was lost.';
 const UNREACHABLE = "The server's WebRTC port cannot be reached. Check the firewall and webrtc.advertise.";
 
 export type Status =
@@ -60,7 +63,7 @@ export class Broadcast {
       const { sender } = peer.addTransceiver('video', { direction: 'sendonly', streams: [this.stream], sendEncodings: [{ maxBitrate: MAX_BITRATE_BPS }] });
       peer.addTransceiver('audio', { direction: 'sendonly', streams: [this.stream] });
       await this.followTracks();
-      await session.open(this.endpoint, () => lose('The connection to the server was lost.'));
+      await session.open(this.endpoint, () => lose(LOST));
       if (session !== this.session) return;
       if (peer.connectionState !== 'connected') this.timer = setTimeout(() => lose(UNREACHABLE, this.status.name === 'connecting'), CONNECT_LIMIT_MS);
       // Every change of resolution is a discontinuity for HLS and FLV viewers.
@@ -77,12 +80,14 @@ export class Broadcast {
     if (session !== this.session) return;
     if (session.peer.connectionState === 'connected') {
       clearTimeout(this.timer);
-      this.attempt = 0;
+      this.timer = setTimeout(() => (this.attempt = 0), STABLE_MS);
       this.enter({ name: 'live' });
     } else if (session.peer.connectionState === 'disconnected') {
-      this.enter({ name: 'reconnecting', reason: 'The connection to the server was lost.' });
-      // If this fails, so does ICE, and a new session is opened.
-      session.restartIce().catch(() => undefined);
+      this.enter({ name: 'reconnecting', reason: LOST });
+      session.restartIce().catch((error: unknown) => {
+        // The server has lost the session. Without a response, ICE may still recover or will fail.
+        if (session === this.session && error instanceof Refusal && error.status !== 0) this.lose(LOST, false);
+      });
     }
   }
 
