@@ -17,8 +17,7 @@ const MAX_GOP_BYTES: usize = 8 << 20;
 const MAX_GOP_FRAMES: usize = 600;
 /// Frames in order after which a stream with composition offsets is taken to have no B-frames.
 const ORDERED_FRAMES: u32 = 8;
-const B_FRAMES: &str =
-    "the video has B-frames, which WebRTC players cannot decode; disable them in the encoder";
+const B_FRAMES: &str = "the video has B-frames, which WebRTC players cannot decode; disable them in the encoder, or transcode the room";
 
 /// The packets of one frame.
 #[derive(Debug)]
