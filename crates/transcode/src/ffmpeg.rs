@@ -25,9 +25,8 @@ const OUTPUT: &str = "-fps_mode passthrough -enc_time_base 1:90000 -pix_fmt yuv4
 /// One format for all sources, so that the stream's configuration outlasts a process.
 const AUDIO_OUTPUT: &str = "-ar 48000 -ac 2 -c:a aac -aac_coder fast";
 
-/// Frames of 20 ms without the look-ahead of the speech modes.
-const OPUS_OUTPUT: &str =
-    "-ar 48000 -ac 2 -c:a libopus -application lowdelay -frame_duration 20 -compression_level 5";
+/// Frames of 20 ms without the look-ahead of the speech modes. Equal sizes let an edge send several in one call.
+const OPUS_OUTPUT: &str = "-ar 48000 -ac 2 -c:a libopus -application lowdelay -frame_duration 20 -compression_level 5 -vbr off";
 
 const FLV: &str = "-flush_packets 1 -f flv -flvflags no_duration_filesize pipe:1";
 

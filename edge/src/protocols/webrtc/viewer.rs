@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use base::Rendition;
+use futures_util::FutureExt as _;
 use media::codec::Codec;
 use media::manifest::Status;
 use rtc::{Connection, Direction, End, Event, Kind, Offer, Port};
@@ -16,6 +17,9 @@ use crate::http::App;
 use crate::metrics::{Metrics, Refusal};
 use crate::room::Viewing;
 use crate::session::{Content, ViewError, ViewRequest, ViewerSession};
+
+/// Frames that are written before their packets are sent. Audio often arrives in bursts, which then share system calls.
+const BATCH_UNITS: usize = 16;
 
 /// Admits a viewer and starts its session. Returns the response to its offer, with the session's id.
 pub(super) async fn start(
@@ -117,8 +121,11 @@ async fn serve(
                 Ok(_) => {}
                 Err(end) => return Some(end),
             },
-            Some((unit, time, wall)) = async { playout.as_mut()?.next().await } => {
-                session.count_sent(connection.write(unit.kind, time as u32, wall, &unit.payloads) as u64);
+            Some(first) = async { playout.as_mut()?.next().await } => {
+                let ready = std::iter::from_fn(|| playout.as_mut()?.next().now_or_never()?);
+                for (unit, time, wall) in [first].into_iter().chain(ready).take(BATCH_UNITS) {
+                    session.count_sent(connection.write(unit.kind, time as u32, wall, &unit.payloads) as u64);
+                }
             }
         }
     }
