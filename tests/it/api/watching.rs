@@ -63,10 +63,7 @@ async fn viewers_are_counted_behind_a_cdn() -> Result<()> {
     ensure!(lasted && past["next"].is_null(), "{past}");
     let admin = format!("admin.listen={}", ready.admin);
     let (_, totals, _) = Tidewater::command(&["events", "totals", "--set", &admin]).await?;
-    ensure!(
-        totals.contains("broadcasts: 1, ") && totals.contains("at most 4 concurrent"),
-        "{totals}"
-    );
+    ensure!(totals.contains("broadcasts: 1, ") && totals.contains(" 4 at a time"), "{totals}");
     pushing.abort();
     watching.abort();
     node.kill().await

@@ -220,11 +220,11 @@ fn totals(client: &Client, query: &str, json: bool) -> anyhow::Result<()> {
         sums.by_gift.iter().map(|sum| row(&sum.gift, sum.rows, sum.count, sum.value)).collect();
     rows.push(row("(all)", sums.rows, sums.count, sums.value));
     print!("{}", table(["GIFT", "ROWS", "COUNT", "VALUE"], &rows));
-    println!("without a sequence number: {}", sums.unsequenced);
+    println!("without a place in their room's order: {}", sums.unsequenced);
     println!("duplicates: {}", sums.duplicates);
     let BroadcastTotals { broadcasts, peak_viewers, watched_minutes, .. } = watched;
     println!(
-        "broadcasts: {broadcasts}, {watched_minutes} minutes watched, at most {peak_viewers} concurrent viewers"
+        "broadcasts: {broadcasts}, {watched_minutes} minutes watched, {peak_viewers} at a time"
     );
     Ok(())
 }

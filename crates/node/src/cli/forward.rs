@@ -65,10 +65,7 @@ pub(super) fn execute(command: Forward, sources: Sources) -> anyhow::Result<()> 
     let target: Target = client.put(&one, &NewTarget { url, key, rendition, hevc_as_codec_12 })?;
     match ask.json {
         true => println!("{}", serde_json::to_string(&target)?),
-        false => println!(
-            "{room}: added restream target {id} ({}); it is active while the room is live",
-            target.url
-        ),
+        false => println!("{room}: restreamed to {id} at {} while it is live", target.url),
     }
     Ok(())
 }

@@ -169,7 +169,7 @@ fn backups(cluster: &Cluster, nodes: &[NodeCheckup], now_s: u64) -> Vec<Finding>
     let finding =
         |(what, time): (&str, Option<u64>)| match time.map(|time| now_s.saturating_sub(time)) {
             None => Check::Backups
-                .warning(format!("no running node has reported a backup of the {what}"), remedy),
+                .warning(format!("no backup of the {what} by a node that is running now"), remedy),
             Some(age_s) if age_s > BACKUP_AGE_S => Check::Backups.warning(
                 format!("the last backup of the {what} is {} days old", age_s / DAY_S),
                 remedy,
