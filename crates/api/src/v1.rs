@@ -69,10 +69,22 @@ pub use self::events::Sums as EventSums;
 type ApiResult<T> = Result<T, Problem>;
 pub(crate) type Routes = utoipa_axum::router::OpenApiRouter<AdminState>;
 
+/// The one type under which axum sees all handlers. With a type for each, the compiler proves `Send` for each
+/// handler's future in every generic function of axum, which takes a third of this crate's build.
+pub(crate) type ErasedHandler =
+    fn(
+        State<AdminState>,
+        axum::extract::Request,
+    ) -> futures_util::future::BoxFuture<'static, axum::response::Response>;
+
 /// A router of annotated handlers, with the tag of their operations.
 macro_rules! router {
     ($tag:literal: $($handler:ident),+) => {
-        $crate::v1::tagged($tag, $crate::v1::Routes::default()$(.routes(utoipa_axum::routes!($handler)))+)
+        $crate::v1::tagged($tag, $crate::v1::Routes::default()$(.routes({
+            let $handler: $crate::v1::ErasedHandler =
+                |state, request| axum::handler::Handler::call($handler, request, state.0);
+            utoipa_axum::routes!($handler)
+        }))+)
     };
 }
 pub(crate) use router;
