@@ -11,6 +11,7 @@ mod part;
 mod sample_entry;
 
 use bytes::Bytes;
+use sha1::{Digest as _, Sha1};
 
 pub use init::init;
 pub use part::{empty_part, part};
@@ -23,7 +24,7 @@ use crate::track::TrackId;
 /// name never means two contents whatever home, epoch or build rendered it.
 #[must_use]
 pub fn init_name(init: &Bytes) -> String {
-    let digest = sha1_smol::Sha1::from(init).digest().bytes();
+    let digest = Sha1::digest(init).0;
     let [a, b, c, d, e, f, g, h, ..] = digest;
     format!("init-{:016x}.mp4", u64::from_be_bytes([a, b, c, d, e, f, g, h]))
 }

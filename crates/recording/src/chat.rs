@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use sha1::{Digest as _, Sha1};
 use wire::events::{CatalogChange, CatalogQuery, EventFilter, MAX_CATALOG_USERS, MAX_PAGE};
 
 use crate::cache::Keep;
@@ -364,6 +365,15 @@ async fn index_users(
 }
 
 fn user_hash(user: &str) -> u64 {
-    let [a, b, c, d, e, f, g, h, ..] = sha1_smol::Sha1::from(user).digest().bytes();
+    let [a, b, c, d, e, f, g, h, ..] = Sha1::digest(user).0;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}
+
+#[cfg(test)]
+mod tests {
+    /// The catalog stores these hashes, and erasure finds a user's recordings by them. The value is from FIPS 180.
+    #[test]
+    fn user_hash_is_the_same_in_every_build() {
+        assert_eq!(super::user_hash("abc"), 0xa999_3e36_4706_816a);
+    }
 }

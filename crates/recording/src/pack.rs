@@ -11,6 +11,7 @@ use media::fmp4;
 use media::manifest::SegmentMeta;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use sha1::{Digest as _, Sha1};
 
 use crate::names::{PackName, init_hash};
 use crate::{Error, Result};
@@ -114,7 +115,7 @@ pub fn encode(segments: &[(Segment, Bytes)]) -> (PackName, Vec<Bytes>) {
     let header: Vec<_> =
         segments.iter().map(|(segment, bytes)| (*segment, Digest::of(bytes))).collect();
     let header = frame(&header);
-    let [a, b, c, d, ..] = sha1_smol::Sha1::from(&header).digest().bytes();
+    let [a, b, c, d, ..] = Sha1::digest(&header).0;
     let name = PackName {
         first_msn: segments.first().map_or(0, |(first, _)| first.msn),
         end_ms: segments.last().map_or(0, |(last, _)| last.end_ms()),

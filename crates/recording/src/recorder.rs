@@ -17,6 +17,7 @@ use cluster::{Client, Grant};
 use futures_util::future::BoxFuture;
 use media::feed::Feed;
 use media::manifest::{Epoch, Msn};
+use sha1::{Digest as _, Sha1};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -185,7 +186,7 @@ impl Shared {
     /// The place of this node among the recorders for `key`, from 0. Nodes that drain or are down come last.
     fn rank(&self, key: &str) -> Option<usize> {
         let score = |node: &NodeInfo| -> (NodeState, [u8; 20]) {
-            (node.state, sha1_smol::Sha1::from(format!("{key} {}", node.spec.id)).digest().bytes())
+            (node.state, Sha1::digest(format!("{key} {}", node.spec.id)).0)
         };
         let table = Arc::clone(&self.client.nodes().borrow());
         let own = score(table.get(self.client.node())?);

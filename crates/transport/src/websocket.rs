@@ -14,6 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::{CONNECTION, ORIGIN, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
+use sha1::{Digest as _, Sha1};
 
 /// Appended to the client's key to prove that the server speaks WebSocket (RFC 6455, 1.3).
 const ACCEPT_GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -49,10 +50,10 @@ pub fn accept(headers: &HeaderMap) -> Result<String, BadUpgrade> {
     if key.len() != 24 || STANDARD.decode(key).map(|k| k.len()) != Ok(16) {
         return Err(BadUpgrade::Key);
     }
-    let mut digest = sha1_smol::Sha1::new();
+    let mut digest = Sha1::new();
     digest.update(key.as_bytes());
     digest.update(ACCEPT_GUID.as_bytes());
-    Ok(STANDARD.encode(digest.digest().bytes()))
+    Ok(STANDARD.encode(digest.finalize()))
 }
 
 /// Whether the request comes from a page of a site that may not connect (RFC 6455, 10.2). What is no

@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 
 use auth::{Access, AuthError, Capability, Claims, Credentials, Role as TokenRole, Scope};
+use sha1::{Digest as _, Sha1};
 use wire::RoomId;
 use wire::room::model::MAX_PROFILE_BYTES;
 use wire::room::{Role, User, text};
@@ -173,11 +174,12 @@ fn guest(credentials: MemberCredentials<'_>) -> Result<User, IdentityError> {
         Some(_) => return Err(IdentityError::BadSecret),
         None => format!("{:032x}", rand::random::<u128>()),
     };
-    let mut digest = sha1_smol::Sha1::new();
+    let mut digest = Sha1::new();
     digest.update(b"tidewater guest\n");
     digest.update(secret.as_bytes());
-    let hex = digest.digest().to_string();
-    let id = format!("{GUEST_MARK}{}", hex.get(..16).unwrap_or_default());
+    let hex =
+        format!("{:016x}", digest.finalize().first_chunk().copied().map_or(0, u64::from_be_bytes));
+    let id = format!("{GUEST_MARK}{hex}");
     let n = credentials.name.and_then(text::name);
     let n = n.unwrap_or_else(|| format!("guest-{}", hex.get(..4).unwrap_or_default()));
     Ok(User { id, n, ..User::default() })
@@ -231,6 +233,14 @@ mod tests {
             MemberCredentials { token: Some(&token), guest, name: Some("Me"), from: None };
         let known = identify(&access(), allow_guests, &room(), credentials, NOW_S)?;
         Ok((known.user, known.permissions))
+    }
+
+    /// Bans and stored messages name a guest by this id.
+    #[test]
+    fn guest_id_is_the_same_in_every_build() {
+        let secret = Some("the secret of guest 10");
+        let user = guest(MemberCredentials { guest: secret, ..Default::default() }).unwrap();
+        assert_eq!((user.id.as_str(), user.n.as_str()), ("~0b7dee7e9919b45b", "guest-0b7d"));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! may moderate is not decided here.
 
 use prost::Message as _;
+use sha1::{Digest as _, Sha1};
 use wire::room::model::{ListedSanction, Moderate, SanctionPage};
 use wire::room::relay::{FrameId, ModerationAction, ModerationTarget, PenaltyKind, Sanction};
 use wire::room::text;
@@ -59,7 +60,7 @@ pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction
 /// The id of a user's frame; the same at every edge and in every build.
 pub(crate) fn frame_id(uid: &str, frame: &Moderate) -> FrameId {
     let hash = |bytes: &[u8]| {
-        let digest = sha1_smol::Sha1::from(bytes).digest().bytes();
+        let digest = Sha1::digest(bytes).0;
         digest.first_chunk().copied().map_or(0, u64::from_be_bytes)
     };
     // No text has the byte 0xff.
@@ -95,6 +96,12 @@ mod tests {
 
     fn said(a: &str) -> Moderate {
         Moderate { c: "c".into(), a: a.into(), ..Moderate::default() }
+    }
+
+    #[test]
+    fn frame_id_is_the_same_in_every_build() {
+        let expected = FrameId { key: 0x608e_b7d6_5ba5_35e3, digest: 0x58a1_a496_6d23_258b };
+        assert_eq!(frame_id("u", &said("clear")), expected);
     }
 
     #[test]

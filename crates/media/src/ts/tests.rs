@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use sha1::{Digest as _, Sha1};
 
 use super::packets::PACKET_BYTES;
 use super::*;
@@ -77,8 +78,8 @@ fn every_key_frame_has_one_delimiter_and_its_parameter_sets() {
 #[test]
 fn bytes_never_change() {
     let (config, frames) = clip();
-    let digest = sha1_smol::Sha1::from(segments(&config, &frames)).digest();
-    assert_eq!(digest.to_string(), "4304c27de2178f253f082fcf60405d0169856900");
+    let digest = Sha1::digest(segments(&config, &frames)).0.map(|byte| format!("{byte:02x}"));
+    assert_eq!(digest.concat(), "4304c27de2178f253f082fcf60405d0169856900");
 }
 
 #[test]

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use media::feed::Feed;
+use sha1::{Digest as _, Sha1};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -136,9 +137,10 @@ impl File {
     pub async fn describe(self: &Arc<Self>, library: &Arc<Library>) -> Result<(u64, String)> {
         let head = self.head(library).await?;
         let len = head.len() as u64 + self.body_len();
-        let mut hash = sha1_smol::Sha1::from(&head);
-        hash.update(&pack::frame(&self.layout.ends));
-        Ok((len, format!("\"{len:x}-{:.16}\"", hash.digest().to_string())))
+        let mut hash = Sha1::new_with_prefix(&head);
+        hash.update(pack::frame(&self.layout.ends));
+        let digest = hash.finalize().first_chunk().copied().map_or(0, u64::from_be_bytes);
+        Ok((len, format!("\"{len:x}-{digest:016x}\"")))
     }
 
     /// The bytes of a range of it.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use sha1::{Digest as _, Sha1};
 use wire::room::model::{Chat, Mode, base36};
 use wire::room::relay::{MemberMessage, MessageContent, Verdict};
 use wire::room::{Body, Code, Item, Role, User};
@@ -189,13 +190,13 @@ impl AuthoredMessage {
             }
             _ => ["", self.text(), ""],
         };
-        let mut hash = sha1_smol::Sha1::new();
+        let mut hash = Sha1::new();
         for part in [self.user.id.as_str(), &self.message.cid].into_iter().chain(content) {
             hash.update(part.as_bytes());
             // No text has this byte.
-            hash.update(&[0xff]);
+            hash.update([0xff]);
         }
-        hash.digest().bytes().first_chunk().copied().map_or(0, u64::from_be_bytes)
+        hash.finalize().first_chunk().copied().map_or(0, u64::from_be_bytes)
     }
 
     /// The end of a chat message's id. It only has to tell apart the recent messages of one user.

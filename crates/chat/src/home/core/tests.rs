@@ -105,6 +105,15 @@ fn send(core: &mut Core, ms: u64, message: ToHome) -> Vec<Output> {
     out
 }
 
+/// A new home recognises the repeat of a message by the end of its id, also after an upgrade.
+#[test]
+fn message_id_is_the_same_in_every_build() {
+    let mut core = core(Rules::default());
+    core.enter(at(0), 1, enter(None), &mut Vec::new());
+    let out = send(&mut core, 1, chat(9, "u", "c1", "hi"));
+    assert_eq!(verdicts(&out), [&Verdict::Placed { id: "5-1-1mzl5ab".into(), offset: 1 }]);
+}
+
 #[test]
 fn messages_are_placed_before_acknowledgement() {
     let mut core = core(Rules::default());
