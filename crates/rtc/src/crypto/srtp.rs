@@ -209,6 +209,69 @@ mod tests {
         assert_eq!(encrypt_block::<Aes128>(&key, &iv), stream[..16]);
     }
 
+    fn bytes(hex: &str) -> Vec<u8> {
+        let digits = hex.replace(' ', "");
+        (0..digits.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap())
+            .collect()
+    }
+
+    /// Checks both directions with the keys of RFC 7714. `sealed` is the result for 128 and for 256 bits.
+    fn check_gcm(iv: &str, aads: &[&[u8]], text: &[u8], sealed: [&str; 2]) {
+        let iv = fixed(&bytes(iv));
+        macro_rules! check {
+            ($profile:ident, $sealed:expr) => {
+                let mut cipher =
+                    Ring.$profile().create_cipher(std::array::from_fn(|at| at as u8), true);
+                let (mut sealed, mut output) = (bytes($sealed), vec![0; text.len() + TAG_BYTES]);
+                cipher.encrypt(&iv, &aads.concat(), text, &mut output).unwrap();
+                assert_eq!(output, sealed);
+                let length = cipher.decrypt(&iv, aads, &sealed, &mut output).unwrap();
+                assert_eq!(output[..length], *text);
+                sealed[0] ^= 1;
+                assert!(cipher.decrypt(&iv, aads, &sealed, &mut output).is_err());
+            };
+        }
+        check!(aead_aes_128_gcm, sealed[0]);
+        check!(aead_aes_256_gcm, sealed[1]);
+    }
+
+    /// RFC 7714, section 16: encrypted, then authenticated only.
+    #[test]
+    fn gcm_matches_the_published_rtp_packets() {
+        let (iv, header) = ("51753c65 80c2726f 20718414", bytes("8040f17b 8041f8d3 5501a0b2"));
+        let payload = b"Gallia est omnis divisa in partes tres";
+        let sealed = [
+            "f24de3a3 fb34de6c acba861c 9d7e4bca be633bd5 0d294e6f 42a5f47a \
+             51c7d19b 36de3adf 8833899d 7f27beb1 6a9152cf 765ee439 0cce",
+            "32b1de78 a822fe12 ef9f78fa 332e33aa b1801238 9a58e2f3 b50b2a02 \
+             76ffae0f 1ba63799 b87b7aa3 db36dfff d6b0f9bb 7878d7a7 6c13",
+        ];
+        check_gcm(iv, &[&header], payload, sealed);
+        let tags = ["22493f82 d2bce397 e9d79e3b 19aa4216", "a866d591 0f887463 067ceefe c45215d4"];
+        check_gcm(iv, &[&header, payload], &[], tags);
+    }
+
+    /// RFC 7714, section 17: encrypted, then authenticated only.
+    #[test]
+    fn gcm_matches_the_published_rtcp_packets() {
+        let (iv, header) = ("51752405 5203726f 207170bb", bytes("81c8000d 4d617273"));
+        let report = bytes(
+            "4e545031 4e545032 52545020 0000042a 0000e930 4c756e61 \
+             deadbeef deadbeef deadbeef deadbeef deadbeef",
+        );
+        let sealed = [
+            "63e94885 dcdab67c a727d766 2f6b7e99 7ff5c0f7 6c06f32d c676a5f1 730d6fda \
+             4ce09b46 86303ded 0bb9275b c84aa458 96cf4d2f c5abf872 45d9eade",
+            "d50ae4d1 f5ce5d30 4ba297e4 7d470c28 2c3ece5d bffe0a50 a2eaa5c1 110555be \
+             8415f658 c61de047 6f1b6fad 1d1eb30c 4446839f 57ff6f6c b26ac3be",
+        ];
+        check_gcm(iv, &[&header, &bytes("800005d4")], &report, sealed);
+        let tags = ["841dd968 3dd78ec9 2ae58790 125f62b3", "91db4afb feee5a97 8fab4393 ed2615fe"];
+        check_gcm(iv, &[&header, &report, &bytes("000005d4")], &[], tags);
+    }
+
     #[test]
     fn changed_or_short_packets_are_rejected() {
         let (cipher, iv, mut sealed, mut text) =
