@@ -45,6 +45,12 @@ impl Stored {
     }
 }
 
+/// Whether [`add_portion`] has work to do.
+pub(crate) async fn has_backlog<E: Engine>(engine: &E) -> Result<bool, E::Failure> {
+    let query = Query::new(schema::READ_BACKLOG);
+    Ok(engine.select(&query, |row| rows::optional(row, 2)).await?.pop().flatten().is_some())
+}
+
 /// Adds up a portion of the backlog and returns how many gifts are left. Needs a transaction.
 pub(crate) async fn add_portion<E: Engine>(engine: &E) -> Result<u64, E::Failure> {
     let backlog = Query::new(schema::READ_BACKLOG);

@@ -47,6 +47,10 @@ pub(super) async fn advance(
     let client =
         connection.client().filter(|_| backlog.wait().is_some_and(|wait| wait.is_zero()))?;
     let summed = within(STATEMENT_TIMEOUT, client, async {
+        // All writes of this node would wait with it for the lock.
+        if !sums::has_backlog(client).await? {
+            return Ok(0);
+        }
         Ok(try_join(lock(client), sums::add_portion(client)).await?.1)
     })
     .await;

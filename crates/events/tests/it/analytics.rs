@@ -29,24 +29,26 @@ async fn postgres_keeps_analytics() {
 
 #[tokio::test]
 async fn log_does_not_end_beyond_an_open_transaction() {
-    let Some(server) = postgres::server().await else { return };
-    let (slow, fast) = (server.store().await, server.store().await);
+    let server = postgres::server();
+    let slow = server.store().await;
     let (client, connection) =
         tokio_postgres::connect(&server.url(), tokio_postgres::NoTls).await.unwrap();
     tokio::spawn(connection);
     // A message has drawn its id when it waits for this table.
     client.batch_execute("BEGIN; LOCK room_minutes IN SHARE MODE").await.unwrap();
     let overtake = async {
-        let drawn = "SELECT 1 FROM pg_locks WHERE NOT granted AND pid IN
-            (SELECT pid FROM pg_locks WHERE locktype = 'advisory')";
+        let drawn =
+            "SELECT 1 FROM pg_locks WHERE NOT granted AND relation = 'room_minutes'::regclass";
         while client.query(drawn, &[]).await.unwrap().is_empty() {}
+        // If its start waited for the open transaction, that would time out and no longer be open.
+        let fast = server.store().await;
         ask(&fast, Request::StoreEvents(vec![event(EventKind::JOIN, HOUR_MS)])).await;
         ask(&fast, Request::Log(LogRequest::Skip(LogOffset::default()))).await;
         assert!(fast.handle(&node(), Request::Log(LogRequest::End)).await.is_err());
         client.batch_execute("COMMIT").await.unwrap();
     };
     tokio::join!(ask(&slow, Request::StoreEvents(vec![event(EventKind::CHAT, HOUR_MS)])), overtake);
-    assert_eq!(read_log(&fast).await.len(), 2);
+    assert_eq!(read_log(&slow).await.len(), 2);
 }
 
 async fn check(store: &Store) {
