@@ -569,6 +569,7 @@ impl Segmenter {
         if !self.cutter.is_open() {
             return;
         }
+        self.timeline.video_mut().end_within(self.cutter.target());
         let (tail, end) = (self.clock.tail, self.timeline.end() + self.clock.ahead);
         let end = if end <= tail + UNEVEN_END_TICKS { end.max(tail) } else { tail };
         let time = self.clock.after(end);

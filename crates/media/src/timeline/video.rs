@@ -149,6 +149,13 @@ impl VideoClock {
         self.floor = self.floor.max(ticks);
     }
 
+    /// The publish has ended, and its last frame was declared to last `ticks` at most.
+    pub(crate) fn end_within(&mut self, ticks: u64) {
+        if self.interval() > ticks {
+            self.mode = Mode::Variable { interval: ticks };
+        }
+    }
+
     /// Expected length of the frame after the last one, in ticks.
     pub(crate) fn interval(&self) -> u64 {
         match &self.mode {

@@ -371,6 +371,22 @@ fn variable(seed: u64, audio: bool) -> Vec<Push> {
     pushes
 }
 
+/// These streams end with a frame interval above the part target.
+#[test]
+fn slow_video_ends_with_its_last_part() {
+    for seed in [1_993_907_500_476_292_791, 2_797_858_879_004_601_327] {
+        let mut room = Room::new();
+        room.begin();
+        room.segmenter.configure(video_track(0), None);
+        room.segmenter.configure(audio_track(44_100), None);
+        run(&mut room, variable(seed, true));
+        room.publisher_lost();
+        room.publish(&Source { audio: Some(44_100), ..Source::default() });
+        let counters = room.counters();
+        assert_eq!((counters.irregular_parts, counters.discontinuities), (0, 0), "{seed}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
