@@ -30,7 +30,7 @@ const SEARCH_AFTER: Duration = Duration::from_millis(750);
 /// Allowance for round trips from which a node counts as distant: that of a round trip of 25 ms.
 const DISTANT: Duration = Duration::from_millis(100);
 /// Interval at which a distant node sends a heartbeat to all control nodes, so that it is connected to the next
-/// leader already.
+/// leader already. With a shorter one, a single dead control node would raise the alert on failed dials everywhere.
 const CONNECT_EVERY: Duration = Duration::from_secs(10);
 /// Time without a leader after which unreachable control nodes are logged, and the interval of that warning.
 const WARN_AFTER: Duration = Duration::from_secs(5);
@@ -60,6 +60,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut every = interval(HEARTBEAT_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut in_flight = InFlight::default();
+    // At most one request that a response calls for. It may take longer than a lease, so heartbeats continue beside it.
+    let mut follow_up = JoinSet::new();
+    let mut registered_at = Instant::now();
     let mut last_response = Instant::now();
     let mut last_received = Instant::now();
     let mut next_connect = Instant::now();
@@ -67,6 +70,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let result = tokio::select! {
             biased;
+            Some(ended) = follow_up.join_next() => {
+                registered_at = ended.ok().flatten().unwrap_or(registered_at);
+                continue;
+            }
             Some(result) = in_flight.next() => result,
             now = every.tick() => {
                 let allowance = shared.link.patience(Duration::ZERO);
@@ -93,9 +100,19 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
         };
         match result {
-            HeartbeatResult::Known => mark_registered(&shared).await,
-            HeartbeatResult::Unknown => register(&shared).await,
+            HeartbeatResult::Known if follow_up.is_empty() => {
+                let shared = Arc::clone(&shared);
+                follow_up.spawn(async move {
+                    mark_registered(&shared).await;
+                    None
+                });
+            }
+            HeartbeatResult::Unknown { sent } if follow_up.is_empty() && sent >= registered_at => {
+                follow_up.spawn(register(Arc::clone(&shared)));
+            }
+            HeartbeatResult::Known | HeartbeatResult::Unknown { .. } => {}
             HeartbeatResult::Removed => {
+                follow_up.shutdown().await;
                 mark_removed(&shared);
                 in_flight = InFlight::default();
                 tokio::time::sleep(REMOVED_INTERVAL).await;
@@ -169,7 +186,10 @@ impl InFlight {
 /// Results of a heartbeat.
 enum HeartbeatResult {
     Known,
-    Unknown,
+    /// The leader did not know the node. A registration after `sent` has changed that.
+    Unknown {
+        sent: Instant,
+    },
     Removed,
     /// A response that renews nothing.
     Received,
@@ -190,7 +210,7 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
         incarnation: shared.spec.incarnation,
         load: shared.load.read(),
     };
-    let link = &shared.link;
+    let (link, sent) = (&shared.link, Instant::now());
     // The next heartbeat is the retry, so that only a hint is followed here.
     for _ in 0..2 {
         match link.attempt(&target, request.clone()).await {
@@ -201,7 +221,7 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
             }
             Ok(Err(Refusal::Unregistered)) => {
                 link.note_leader(target);
-                return HeartbeatResult::Unknown;
+                return HeartbeatResult::Unknown { sent };
             }
             Ok(Err(Refusal::Removed(_))) => {
                 link.note_leader(target);
@@ -231,19 +251,23 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
     HeartbeatResult::Failed
 }
 
-async fn register(shared: &Shared) {
+/// Returns the time of the registration, if it succeeded.
+async fn register(shared: Arc<Shared>) -> Option<Instant> {
     let request = Request::Register { spec: shared.spec.clone() };
     match shared.link.request(request, Recipient::Leader).await {
         Ok(_) => {
             tracing::info!(node = %shared.spec.id, "registered with the control plane");
-            mark_registered(shared).await;
+            let at = Instant::now();
+            mark_registered(&shared).await;
+            return Some(at);
         }
-        Err(Error::Refused(Refusal::Removed(_))) => mark_removed(shared),
+        Err(Error::Refused(Refusal::Removed(_))) => mark_removed(&shared),
         Err(Error::Refused(refusal)) => {
             tracing::warn!(node = %shared.spec.id, %refusal, "registration rejected");
         }
         Err(error) => tracing::debug!(%error, "registration failed"),
     }
+    None
 }
 
 /// Takes note of an answer by a leader that has the node in its table.
