@@ -53,7 +53,8 @@ pub use peer::{OPEN_TIMEOUT, Peer};
 pub use stats::LinkStats;
 pub use transport::{DIALLER_KEEP_ALIVE, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
 
-/// Time limit for a dial, from the first packet to both hellos.
+/// Time limit for the first response to a dial. The rest has [`HANDSHAKE_TIMEOUT`], because each lost packet of a new
+/// connection costs three round trips.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which [`Endpoint::close`] waits for tasks to end.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -202,14 +203,10 @@ impl Endpoint {
     /// caller's to decide. [`crate::links::Links`] keeps one connection per node.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] after [`DIAL_TIMEOUT`], [`Error::Tls`] if certificates do not fit,
+    /// [`Error::TimedOut`] (see [`DIAL_TIMEOUT`]), [`Error::Tls`] if certificates do not fit,
     /// [`Error::Refused`] or [`Error::Closed`] with the reason of the side that refused.
     pub async fn connect(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
-        let dialled = match timeout(DIAL_TIMEOUT, self.dial(node, address)).await {
-            Ok(dialled) => dialled,
-            Err(_) => Err(Error::TimedOut { what: "dialling the node", after: DIAL_TIMEOUT }),
-        };
-        match dialled {
+        match self.dial(node, address).await {
             Ok(peer) => {
                 let driver = dispatch::drive(Arc::clone(&self.inner.shared), Arc::clone(&peer));
                 let metrics = &self.inner.shared.metrics;
@@ -330,11 +327,27 @@ impl Endpoint {
         let egress = Egress::new();
         let mut client = read(&self.inner.dial_config).client.clone();
         client.transport_config(self.inner.shared.limits.transport(true, &egress)?);
-        let connecting = self
+        let mut connecting = self
             .inner
             .quinn
             .connect_with(client, address, node.as_str())
             .map_err(|error| Error::from_connect(address, &error))?;
+        let timed_out = |after| Error::TimedOut { what: "dialling the node", after };
+        let response = timeout(DIAL_TIMEOUT, connecting.handshake_data()).await;
+        response
+            .map_err(|_| timed_out(DIAL_TIMEOUT))?
+            .map_err(|error| Error::from_connection(&error))?;
+        let established =
+            timeout(HANDSHAKE_TIMEOUT, self.establish(node, connecting, egress)).await;
+        established.map_err(|_| timed_out(HANDSHAKE_TIMEOUT))?
+    }
+
+    async fn establish(
+        &self,
+        node: &NodeId,
+        connecting: quinn::Connecting,
+        egress: Arc<Egress>,
+    ) -> Result<Arc<Peer>, Error> {
         let connection = connecting.await.map_err(|error| Error::from_connection(&error))?;
         let exchanged = self.exchange_hello(node, &connection, &egress).await;
         let (hello, version) = exchanged.inspect_err(|error| refuse(&connection, error))?;
