@@ -105,22 +105,25 @@ impl Dev {
     /// # Errors
     /// A wrong configuration, a data folder in use, or a port in use; names the key to change.
     pub async fn start(options: Options) -> anyhow::Result<Self> {
-        let mut nodes = Vec::new();
-        let started = Self::launch(options, &mut nodes).await;
+        let (mut temporary, mut nodes) = (None, Vec::new());
+        let started = Self::launch(options, &mut temporary, &mut nodes).await;
         for node in nodes.into_iter().rev() {
             node.stop(Instant::now()).await;
         }
         started
     }
 
-    /// Leaves the nodes that have started in `nodes` when it fails.
-    async fn launch(options: Options, nodes: &mut Vec<Node>) -> anyhow::Result<Self> {
+    /// Leaves the nodes that have started in `nodes` when it fails, and the folder in which they write in `temporary`.
+    async fn launch(
+        options: Options,
+        temporary: &mut Option<tempfile::TempDir>,
+        nodes: &mut Vec<Node>,
+    ) -> anyhow::Result<Self> {
         let sources = Sources { dev: true, ..options.sources };
         let mut config = Config::load(&sources)?;
         let named =
             options.data.or_else(|| config.is_set("node.data").then(|| config.node.data.clone()));
-        let (data, temporary) = data_folder(named)?;
-        config.node.data = data;
+        (config.node.data, *temporary) = data_folder(named)?;
         let sockets = admin::Sockets::bind(&config).await?;
         let metrics = Metrics::new(&Versions::of_this_build())?;
         let facts = Facts::default();
@@ -170,7 +173,7 @@ impl Dev {
             true => Some(Demo::start(origin, rtmp, publish_open).await?),
             false => None,
         };
-        let nodes = std::mem::take(nodes);
+        let (nodes, temporary) = (std::mem::take(nodes), temporary.take());
         Ok(Self {
             ports,
             facts,

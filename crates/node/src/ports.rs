@@ -55,9 +55,12 @@ impl Ports {
         for (number, edge) in self.http.iter().enumerate().skip(1) {
             text.push_str(&format!("Edge e{}    http://{edge}/\n", number + 1));
         }
+        // In a clone, the program is not in PATH.
+        let program = std::env::args_os().next().unwrap_or_else(|| "tidewater".into());
+        let program = program.display();
         text.push_str(&format!(
             "Metrics    http://{admin}/metrics\n\
-             List rooms tidewater room list{}\n\n\
+             List rooms {program} room list{}\n\n\
              Press Ctrl-C to stop.\n",
             if admin.port() == 8081 {
                 String::new()

@@ -123,6 +123,18 @@ fn dev_reloads_on_sighup() {
 }
 
 #[test]
+fn failed_dev_removes_its_temporary_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let http = format!("--set=http.listen={}", taken.local_addr().unwrap());
+    let free = ["rtmp", "admin", "cluster"].map(|s| format!("--set={s}.listen=127.0.0.1:0"));
+    let output =
+        tidewater(&["dev", &http]).args(free).env("TMPDIR", folder.path()).output().unwrap();
+    assert!(text(&output.stderr).contains("http.listen: cannot start"), "{output:?}");
+    assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
 fn run_names_missing_settings() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("n.toml");
