@@ -79,6 +79,9 @@ const troubles = {
 
   async 'a longer loss of the network'() {
     await page.context().setOffline(true);
+    // Chromium holds this message and the close behind it, so the connection is silent, as without a network.
+    await hear('said as the network went away');
+    await pause(500);
     network.isDown = true;
     network.cut();
     await note('You are offline');

@@ -1301,6 +1301,7 @@ function followNetwork(client) {
 		lifetime.signal.addEventListener("abort", () => target.removeEventListener(name, listener));
 	};
 	on(window, "online", () => client.wake(true));
+	on(window, "offline", () => client.wake(true));
 	on(window, "pageshow", () => client.wake());
 	on(document, "visibilitychange", () => {
 		if (!document.hidden) client.wake();

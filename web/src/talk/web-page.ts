@@ -16,6 +16,8 @@ export function followNetwork(client: RoomClient): () => void {
     lifetime.signal.addEventListener('abort', () => target.removeEventListener(name, listener));
   };
   on(window, 'online', () => client.wake(true));
+  // A connection without a network is not closed, only silent.
+  on(window, 'offline', () => client.wake(true));
   on(window, 'pageshow', () => client.wake());
   on(document, 'visibilitychange', () => {
     if (!document.hidden) client.wake();
