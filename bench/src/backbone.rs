@@ -9,7 +9,6 @@
 
 mod clock;
 mod cubic;
-mod link;
 mod load;
 mod network;
 mod overload;

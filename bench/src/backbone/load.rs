@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use media::flv::TagKind;
+use netlab::namespace::Host;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::network::Host;
 use super::servers::{HTTP, RTMP};
 use crate::card::{Card, Shape};
 use crate::dial::Dialer;

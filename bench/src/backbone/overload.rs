@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use netlab::namespace::Host;
 
 use super::BackboneArgs;
 use super::clock::wait;
 use super::load::Load;
-use super::network::{EDGE, Host, ORIGIN};
+use super::network::{EDGE, ORIGIN};
 use super::rows::{Kind, Row};
 use super::servers::Servers;
 use super::table::Figure;

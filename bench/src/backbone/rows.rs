@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::link::{Conditions, REORDER_DELAY};
+use netlab::{Conditions, REORDER_DELAY};
 
 /// Rate of a link that is no bottleneck.
 const AMPLE_BITS_PER_SECOND: f64 = 1e9;
@@ -84,8 +84,7 @@ pub(super) fn all() -> Vec<Row> {
 
 impl Row {
     fn new(name: &'static str, kind: Kind, round_trip_ms: u64, rooms: u32) -> Self {
-        let round_trip = Duration::from_millis(round_trip_ms);
-        let link = Conditions { round_trip, ..Conditions::default() };
+        let link = Conditions::round_trip_ms(round_trip_ms);
         let row = Self { name, kind, rooms, kbits: 4000, capacity: None, link };
         row.queue(round_trip_ms.max(SHALLOW_QUEUE_MS))
     }
@@ -146,7 +145,7 @@ impl fmt::Display for Row {
         if self.is_overload() {
             return write!(f, "loopback, {mbits} Mbit/s a room");
         }
-        write!(f, "{} ms", link.round_trip.as_millis())?;
+        write!(f, "{} ms", (2 * link.delay).as_millis())?;
         if link.loss > 0.0 {
             write!(f, ", {} % loss", link.loss * 100.0)?;
         }

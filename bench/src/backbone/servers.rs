@@ -10,9 +10,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use netlab::namespace::Host;
 
 use super::BackboneArgs;
-use super::network::{DEVICE, EDGE, Host, Network, ORIGIN};
+use super::network::{EDGE, Network, ORIGIN, ORIGIN_DEVICE};
 use crate::measure::child::{Folder, Process, get};
 use crate::measure::peers::{ENV, NGINX, NGINX_RTMP};
 use crate::measure::servers::{command, configuration};
@@ -78,7 +79,7 @@ impl<'a> Servers<'a> {
     }
 
     pub(super) fn nginx(&mut self, network: &Network) -> Result<()> {
-        network.origin.ip(&format!("route add {EDGE}/32 dev {DEVICE} congctl bbr"))?;
+        network.origin.ip(&format!("route add {EDGE}/32 dev {ORIGIN_DEVICE} congctl bbr"))?;
         let installed = std::path::absolute(&self.args.installed)?;
         let module = installed.join(NGINX_RTMP);
         let pull = format!("pull rtmp://{ORIGIN}/live;");

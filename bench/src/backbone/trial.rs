@@ -14,7 +14,6 @@ use rand::seq::SliceRandom;
 use super::BackboneArgs;
 use super::clock::{wait, wait_until};
 use super::cubic::Flow;
-use super::link::Conditions;
 use super::load::{FRAMES_PER_SECOND, KEY_FRAME_INTERVAL, Load};
 use super::network::Network;
 use super::rows::{Kind, Row};
@@ -101,7 +100,7 @@ impl Trial {
         self.start(self.row.rooms)?;
         let link = self.row.link();
         // Both servers meet the same outages. These are seconds apart, so they need more time.
-        self.network.change(link)?;
+        self.network.change(link);
         let span = wait(if link.burst.is_zero() { self.measure } else { self.measure * 2 })?;
         wait(GRACE)?;
         let due = seconds(&span) * FRAMES_PER_SECOND;
@@ -116,13 +115,13 @@ impl Trial {
 
     fn shortage(&mut self) -> Result<Vec<Figure>> {
         self.start(self.row.rooms)?;
-        self.network.change(self.row.link())?;
+        self.network.change(self.row.link());
         let adaptation = wait(ADAPTATION)?;
         self.load.chat.window.open();
         // TCP holds back what arrives behind the losses of the drop, and would seem to exceed the capacity in less time.
         let span = wait(self.measure * 3)?;
         self.load.chat.window.close();
-        self.network.change(self.row.capacity(ENOUGH_CAPACITY).link())?;
+        self.network.change(self.row.capacity(ENOUGH_CAPACITY).link());
         let recovery = wait(RECOVERY)?;
 
         let fit = self.row.capacity.unwrap_or(1.0) * f64::from(self.row.rooms);
@@ -155,7 +154,7 @@ impl Trial {
     fn chat(&self) -> Vec<Figure> {
         let chat = &self.load.chat;
         let (Software::Tidewater, Some(room)) = (self.software, &chat.room) else { return vec![] };
-        let limit_ms = self.row.link().round_trip.as_millis() as f64 + 500.0;
+        let limit_ms = (2 * self.row.link().delay).as_millis() as f64 + 500.0;
         // A message that the edge shows without the home, or never, does not add to the latency.
         let accepted = room.accepted.load(Relaxed) as f64 / room.sent.load(Relaxed).max(1) as f64;
         vec![
@@ -198,9 +197,9 @@ impl Trial {
 
     fn cut(&mut self, time: Duration) -> Result<Vec<Figure>> {
         self.start(self.row.rooms)?;
-        self.network.change(Conditions { loss: 1.0, ..self.row.link() })?;
+        self.network.change(self.row.link().loss(1.0));
         wait(time)?;
-        self.network.change(self.row.link())?;
+        self.network.change(self.row.link());
         let span = wait(RECOVERY)?;
         let flv = self.slowest(|probe| probe.flv.first(&span));
         let llhls = self.slowest(|probe| probe.llhls.first(&span));
@@ -232,7 +231,7 @@ impl Trial {
         }
         let has_frame = |probe: &Probe| probe.flv.first(&(0..u64::MAX)).is_some();
         wait_until(START_TIMEOUT, || self.probes.iter().all(has_frame))?;
-        wait(WARMUP + self.row.link().round_trip * WARMUP_ROUND_TRIPS).map(drop)
+        wait(WARMUP + self.row.link().delay * 2 * WARMUP_ROUND_TRIPS).map(drop)
     }
 
     fn add_audience(&mut self, rank: u32, room: u32) -> Result<()> {

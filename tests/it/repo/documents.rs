@@ -49,7 +49,7 @@ fn every_metric_is_documented() -> Result<()> {
     };
     let mut files = Vec::new();
     for (name, folder) in workspace()? {
-        if !["bench", "testkit", "tests"].contains(&name.as_str()) {
+        if !["bench", "netlab", "testkit", "tests"].contains(&name.as_str()) {
             sources(&folder.join("src"), &mut files)?;
         }
     }

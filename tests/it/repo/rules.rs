@@ -145,7 +145,10 @@ fn crates_depend_downward_only() -> Result<()> {
     let ours = workspace()?;
     for (name, folder) in &ours {
         let Some(own) = layer(name) else {
-            ensure!(["bench", "testkit", "tests"].contains(&&**name), "{name} is in no layer");
+            ensure!(
+                ["bench", "netlab", "testkit", "tests"].contains(&&**name),
+                "{name} is in no layer"
+            );
             continue;
         };
         let manifest = fs::read_to_string(folder.join("Cargo.toml"))?;

@@ -8,34 +8,17 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-/// Extra delay of a reordered packet.
-pub(super) const REORDER_DELAY: Duration = Duration::from_millis(5);
+use crate::{Conditions, REORDER_DELAY};
+
 /// Time for which one draw of jitter applies.
 const JITTER_PERIOD: Duration = Duration::from_millis(20);
 
-/// Properties of a link; each applies to both directions.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Conditions {
-    pub(super) round_trip: Duration,
-    /// Share of packets that are lost; with `burst`, share of the time. 1 is a cut.
-    pub(super) loss: f64,
-    /// Length of an outage; zero for random loss.
-    pub(super) burst: Duration,
-    /// Greatest extra delay. Packets keep their order.
-    pub(super) jitter: Duration,
-    /// Share of packets that arrive [`REORDER_DELAY`] late, after later ones.
-    pub(super) reordered: f64,
-    pub(super) bits_per_second: f64,
-    /// Depth of the queue, as the time that it takes to drain.
-    pub(super) queue: Duration,
-}
-
 /// Packets in order, each with a time.
-type Lane = VecDeque<(Duration, Vec<u8>)>;
+type Lane<P> = VecDeque<(Duration, P)>;
 
 /// One direction. It holds at most what its rate carries in the times of its queue and its delay.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(crate) struct Link<P> {
     conditions: Conditions,
     seed: u64,
     /// Draws for each packet.
@@ -45,17 +28,17 @@ pub(super) struct Link {
     outage_at: Duration,
     jitter: Duration,
     jitter_until: Duration,
-    /// Packets before the bottleneck, with the times at which they were sent.
-    queue: Lane,
+    /// Packets before the bottleneck, with the times at which they were sent and their sizes.
+    queue: Lane<(usize, P)>,
     queued_bytes: usize,
     free_at: Duration,
     last_due: Duration,
     /// Packets after the bottleneck, with the times at which they arrive: in order, and reordered.
-    lanes: [Lane; 2],
+    lanes: [Lane<P>; 2],
 }
 
-impl Link {
-    pub(super) fn new(conditions: Conditions, seed: u64) -> Self {
+impl<P> Link<P> {
+    pub(crate) fn new(conditions: Conditions, seed: u64) -> Self {
         let mut link = Self {
             conditions,
             seed,
@@ -75,42 +58,55 @@ impl Link {
     }
 
     /// Applies `conditions` from `now` on, also to queued packets. The seed's series of outages starts again.
-    pub(super) fn change(&mut self, now: Duration, conditions: Conditions) {
+    pub(crate) fn change(&mut self, now: Duration, conditions: Conditions) {
         self.serve(now);
         self.conditions = conditions;
         self.outages = SmallRng::seed_from_u64(!self.seed);
         self.outage_at = now + self.time_between_outages();
     }
 
-    pub(super) fn send(&mut self, now: Duration, packet: &[u8]) {
+    pub(crate) fn send(&mut self, now: Duration, bytes: usize, packet: P) {
         self.serve(now);
-        let is_full = self.transmission(self.queued_bytes) > self.conditions.queue;
-        if !self.is_lost(now) && !is_full {
-            self.queued_bytes += packet.len();
-            self.queue.push_back((now, packet.to_vec()));
+        let busy_since = self.queue.front().map_or(now, |(sent, _)| self.free_at.max(*sent));
+        let is_full =
+            busy_since + self.transmission(self.queued_bytes) > now + self.conditions.queue;
+        if !self.is_lost(now) && !is_full && bytes <= self.conditions.mtu {
+            self.queued_bytes += bytes;
+            self.queue.push_back((now, (bytes, packet)));
         }
     }
 
     /// The next packet that has arrived by `now`.
-    pub(super) fn receive(&mut self, now: Duration) -> Option<Vec<u8>> {
+    pub(crate) fn receive(&mut self, now: Duration) -> Option<P> {
         self.serve(now);
-        let due = |lane: &Lane| lane.front().map_or(Duration::MAX, |(due, _)| *due);
+        let due = |lane: &Lane<P>| lane.front().map_or(Duration::MAX, |(due, _)| *due);
         let lane = self.lanes.iter_mut().min_by_key(|lane| due(lane))?;
         lane.pop_front_if(|(due, _)| *due <= now).map(|(_, packet)| packet)
     }
 
+    /// The time at which the next packet passes the bottleneck or arrives.
+    pub(crate) fn next_event(&self) -> Option<Duration> {
+        let arrivals = self.lanes.iter().filter_map(|lane| Some(lane.front()?.0));
+        arrivals.chain(self.next_departure()).min()
+    }
+
+    fn next_departure(&self) -> Option<Duration> {
+        let (sent, (bytes, _)) = self.queue.front()?;
+        Some(self.free_at.max(*sent) + self.transmission(*bytes))
+    }
+
     /// Moves packets through the bottleneck until `now`.
     fn serve(&mut self, now: Duration) {
-        while let Some((sent, packet)) = self.queue.front() {
-            let done = self.free_at.max(*sent) + self.transmission(packet.len());
-            let Some((_, packet)) = self.queue.pop_front_if(|_| done <= now) else { return };
+        while let Some(done) = self.next_departure()
+            && let Some((_, (bytes, packet))) = self.queue.pop_front_if(|_| done <= now)
+        {
             self.free_at = done;
-            self.queued_bytes -= packet.len();
+            self.queued_bytes -= bytes;
             if done >= self.jitter_until {
                 self.jitter = self.conditions.jitter.mul_f64(self.packets.random());
                 self.jitter_until = done + JITTER_PERIOD;
             }
-            self.last_due = self.last_due.max(done + self.conditions.round_trip / 2 + self.jitter);
+            self.last_due = self.last_due.max(done + self.conditions.delay + self.jitter);
             match self.packets.random_bool(self.conditions.reordered) {
                 false => self.lanes[0].push_back((self.last_due, packet)),
                 true => self.lanes[1].push_back((self.last_due + REORDER_DELAY, packet)),
@@ -150,28 +146,21 @@ mod tests {
 
     /// A packet of the tests takes 1 ms at this rate.
     const SLOW: f64 = 64_000.0;
-    const CLEAN: Conditions = Conditions {
-        round_trip: ms(100),
-        loss: 0.0,
-        burst: ms(0),
-        jitter: ms(0),
-        reordered: 0.0,
-        bits_per_second: SLOW,
-        queue: ms(20),
-    };
+    const CLEAN: Conditions =
+        Conditions { delay: ms(50), bits_per_second: SLOW, queue: ms(20), ..Conditions::CLEAN };
 
     /// Sends a packet in each of `count` milliseconds; returns times of sending and arrival, in order of arrival.
-    fn run(mut link: Link, count: u64, changes: &[(u64, Conditions)]) -> Vec<(u64, u64)> {
+    fn run(mut link: Link<u64>, count: u64, changes: &[(u64, Conditions)]) -> Vec<(u64, u64)> {
         let mut arrived = Vec::new();
         for now in 0..count + 2000 {
             for (_, conditions) in changes.iter().filter(|(at, _)| *at == now) {
                 link.change(ms(now), *conditions);
             }
             if now < count {
-                link.send(ms(now), &now.to_be_bytes());
+                link.send(ms(now), 8, now);
             }
             while let Some(packet) = link.receive(ms(now)) {
-                arrived.push((u64::from_be_bytes(packet.try_into().unwrap()), now));
+                arrived.push((packet, now));
             }
         }
         arrived
@@ -187,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn delay_is_transmission_and_half_the_round_trip() {
+    fn delay_adds_to_transmission() {
         assert_eq!(through(CLEAN, 3), [(0, 51), (1, 52), (2, 53)]);
     }
 
