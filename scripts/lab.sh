@@ -6,7 +6,7 @@
 #
 # The run has namespaces of its own for network, mounts and processes: it reaches no other host and leaves nothing
 # behind. LAB_GROUP=pages runs only Firefox and WebKitGTK, LAB_GROUP=others only the other players.
-# PROFILE=dev uses the build that `make demo` made. Clips, logs and samples stay in LAB_DIR if that is set.
+# PROFILE=dev uses the build that `make test` made. Clips, logs and samples stay in LAB_DIR if that is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -19,7 +19,7 @@ profile=${PROFILE:-release}
 case $profile in dev) folder=debug ;; *) folder=$profile ;; esac
 if [ -z "${NO_BUILD:-}" ]; then
   scripts/setup.sh lab
-  cargo build --locked --profile "$profile" -p tidewater
+  if [ "$profile" = dev ]; then make build-tests; else cargo build --locked --profile "$profile" -p tidewater -p netlab; fi
 fi
 if [ -z "${LAB_DIR:-}" ]; then
   LAB_DIR=$(mktemp -d)

@@ -10,6 +10,7 @@ mod faults;
 mod history;
 mod host;
 mod schedule;
+mod single;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -52,12 +53,22 @@ struct Options {
     binary: PathBuf,
     /// A release that founds the cluster, and that nodes go back to.
     released: Option<PathBuf>,
+    /// Whether viewers poll often and record each frame, for [`single`].
+    is_measurement: bool,
 }
 
 impl Options {
     fn new(seed: u64, seconds: u64, store: Store) -> Self {
         let (length, kinds) = (Duration::from_secs(seconds), Kind::ALL.into());
-        Self { seed, length, store, kinds, binary: process::binary(), released: None }
+        Self {
+            seed,
+            length,
+            store,
+            kinds,
+            binary: process::binary(),
+            released: None,
+            is_measurement: false,
+        }
     }
 
     fn from_environment() -> Result<Self> {
@@ -211,7 +222,7 @@ fn failure(history: &History, report: &Report) -> Result<String> {
     Ok(text)
 }
 
-/// The two runs of `make test`.
+/// The two runs of `make test-all`.
 fn short_runs() -> [Options; 2] {
     [Options::new(1, 45, Store::Sqlite), Options::new(2, 45, Store::Postgres)]
 }
@@ -224,17 +235,19 @@ fn short_runs_have_every_fault_that_needs_no_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn run_with_sqlite() -> Result<()> {
     run(&short_runs()[0]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn run_with_postgres() -> Result<()> {
     run(&short_runs()[1]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make chaos"]
+#[ignore = "make chaos"]
 async fn run_from_environment() -> Result<()> {
     run(&Options::from_environment()?).await
 }

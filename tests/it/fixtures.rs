@@ -1,7 +1,6 @@
 //! Clusters, viewers and networks that the tests of several subjects share.
 
 pub(crate) mod crowd;
-pub(crate) mod lossy;
 pub(crate) mod places;
 pub(crate) mod postgres;
 pub(crate) mod wan;

@@ -15,7 +15,7 @@ use super::{ends, last_segment, publish, responds, token};
 use crate::chat::members::{SECRET, closed};
 use crate::cluster::quorum::{status, votes};
 use crate::fixtures::places::{Place, lay_out};
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
 
@@ -113,7 +113,7 @@ async fn running_players_keep_their_sessions_over_long_links() -> Result<()> {
         place.set("http", "trusted_proxies = [\"127.0.0.0/8\"]")?;
     }
     let is_edge = |id: &str| id.starts_with('e');
-    let _wan = Wan::between(&places, |a, b| if is_edge(a) || is_edge(b) { 150 } else { 0 }).await?;
+    let _wan = wan::between(&places, |a, b| if is_edge(a) || is_edge(b) { 150 } else { 0 })?;
     let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
     let [o1, _, _, e1, e2] = &places;
     let (admin, a, b) = (o1.at(8081), e1.at(8080), e2.at(8080));

@@ -74,18 +74,12 @@ const EVIDENCE: [(&str, usize); 9] = [
 ];
 
 pub(super) fn check(history: &History) -> Report {
-    let (mut report, timeline) = (Report::default(), Timeline::new(history));
+    let (mut report, timeline) = (check_responses(history), Timeline::new(history));
     gift_responses(history, &mut report);
     credentials(history, &timeline, &mut report);
     commands(history, &mut report);
-    contents(history, &mut report);
     availability(history, &timeline, &mut report);
     long_silences(history, &timeline, &mut report);
-    for (at, event) in &history.events {
-        if let Event::Unexpected(what) = event {
-            report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
-        }
-    }
     let Some(stored) = &history.stored else {
         report.require(false, Rule::TooLittleEvidence, || "the stores were not read".to_owned());
         return report;
@@ -100,6 +94,18 @@ pub(super) fn check(history: &History) -> Report {
         report.require(found >= least.max(1), Rule::TooLittleEvidence, || {
             format!("only {found} {what}")
         });
+    }
+    report
+}
+
+/// Checks the rules that need only viewers.
+pub(super) fn check_responses(history: &History) -> Report {
+    let mut report = Report::default();
+    contents(history, &mut report);
+    for (at, event) in &history.events {
+        if let Event::Unexpected(what) = event {
+            report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
+        }
     }
     report
 }

@@ -7,17 +7,20 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use netlab::relay::Relay;
+use netlab::{ANY, Conditions};
 use serde_json::Value;
 use testkit::{eventually, http, process};
-use tokio::time::timeout;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
 
 use super::history::Recorder;
 use super::host::{Clock, Host};
-use super::schedule::{NODES, Node};
+use super::schedule::{Impairment, NODES, Node};
 use super::{Options, Store};
 use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::postgres::Postgres;
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 use crate::state::replace;
 
 pub(super) const TOKEN_SECRET: &str = "the secret that signs viewer tokens";
@@ -31,7 +34,8 @@ const CERTIFICATE_AGE_S: i64 = 200 * 86_400;
 
 pub(super) struct Cluster {
     hosts: Vec<Host>,
-    pub(super) wan: Wan,
+    pub(super) wan: Relay,
+    impairments: Mutex<Vec<(Node, Impairment)>>,
     pub(super) postgres: Option<Postgres>,
     pub(super) recorder: Recorder,
     pub(super) options: Options,
@@ -41,17 +45,27 @@ impl Cluster {
     /// Writes the nodes' files into `dir`; starts no node.
     pub(super) async fn new(dir: &Path, options: &Options, recorder: &Recorder) -> Result<Self> {
         let places = lay_out(dir, NODES).await?;
-        backdate_certificates(dir, &places).await?;
+        let has_clocks = options.kinds.iter().any(|kind| kind.is_clock());
+        if has_clocks {
+            backdate_certificates(dir, &places).await?;
+        }
         let postgres = match options.store {
             Store::Postgres => Some(Postgres::start().await?),
             Store::Sqlite => None,
         };
         places.iter().try_for_each(|place| configure(place, postgres.as_ref()))?;
-        let wan = Wan::between(&places, |_, _| 0).await?;
+        let wan = wan::between(&places, |_, _| 0)?;
         let founder = options.released.as_ref().unwrap_or(&options.binary);
-        let hosts = places.into_iter().map(|place| Host::new(place, founder, recorder));
+        let hosts = places.into_iter().map(|place| Host::new(place, founder, has_clocks, recorder));
         let hosts = hosts.collect::<Result<_>>()?;
-        Ok(Self { hosts, wan, postgres, recorder: recorder.clone(), options: options.clone() })
+        Ok(Self {
+            hosts,
+            wan,
+            impairments: Mutex::default(),
+            postgres,
+            recorder: recorder.clone(),
+            options: options.clone(),
+        })
     }
 
     pub(super) async fn start(&self) -> Result<()> {
@@ -65,6 +79,28 @@ impl Cluster {
 
     pub(super) fn place(&self, node: &str) -> &Place {
         &self.host(node).place
+    }
+
+    /// Impairs the links of `node` for `length`. Impairments that overlap add up.
+    pub(super) async fn impair(&self, node: Node, by: Impairment, length: Duration) {
+        self.impairments.lock().await.push((node, by));
+        self.set_links(node).await;
+        sleep(length).await;
+        self.impairments.lock().await.retain(|other| *other != (node, by));
+        self.set_links(node).await;
+    }
+
+    async fn set_links(&self, node: Node) {
+        let (mut uplink, mut downlink) = (Conditions::CLEAN, Conditions::CLEAN);
+        for (_, by) in self.impairments.lock().await.iter().filter(|(other, _)| *other == node) {
+            for (link, loss) in [(&mut uplink, by.outbound_loss), (&mut downlink, by.inbound_loss)]
+            {
+                link.delay += by.round_trip / 2;
+                link.loss = 1.0 - (1.0 - link.loss) * (1.0 - loss);
+            }
+        }
+        self.wan.network.set(node, ANY, uplink);
+        self.wan.network.set(ANY, node, downlink);
     }
 
     /// Requests `/api/v1{path}`. Returns status and body, unless there is no response in time.

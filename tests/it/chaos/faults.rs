@@ -11,10 +11,10 @@ use tokio::time::{sleep, timeout};
 
 use super::cluster::{APP_RETENTION, Cluster};
 use super::history::Event;
-use super::schedule::{Fault, Kind, NODES, Node, ORIGINS, Parameter, Round, Target};
+use super::schedule::{Fault, Impairment, Kind, NODES, Node, ORIGINS, Parameter, Round, Target};
 use super::workloads::{FIRST_ORDER, WATCHED};
 use crate::fixtures::postgres::Postgres;
-use crate::fixtures::wan::{Impairment, PROXY_PORT};
+use crate::fixtures::wan::PROXY_PORT;
 use crate::state::{Gift, gift, replace};
 
 /// Mistakes in one node's file: the right text and the wrong one.
@@ -84,9 +84,9 @@ async fn inject(cluster: &Cluster, fault: &Fault, node: Node) -> Result<()> {
             (Kind::Freeze, _) => freeze(cluster, node, length).await,
             (_, Parameter::Link(by)) => {
                 if kind == Kind::Partition {
-                    cluster.wan.impair(node, SLOW_LINK, SLOW_LINK_TIME).await;
+                    cluster.impair(node, SLOW_LINK, SLOW_LINK_TIME).await;
                 }
-                cluster.wan.impair(node, by, length).await;
+                cluster.impair(node, by, length).await;
                 Ok(())
             }
             (_, Parameter::ClockOffsetS(offset_s)) => {
@@ -109,13 +109,13 @@ async fn inject(cluster: &Cluster, fault: &Fault, node: Node) -> Result<()> {
     cluster.recorder.during((kind, (!is_of_store).then_some(node), parameter), work).await
 }
 
-async fn kill(cluster: &Cluster, node: Node, length: Duration) -> Result<()> {
+pub(super) async fn kill(cluster: &Cluster, node: Node, length: Duration) -> Result<()> {
     cluster.host(node).kill().await?;
     sleep(length).await;
     cluster.host(node).start().await
 }
 
-async fn freeze(cluster: &Cluster, node: Node, length: Duration) -> Result<()> {
+pub(super) async fn freeze(cluster: &Cluster, node: Node, length: Duration) -> Result<()> {
     cluster.host(node).signal("STOP").await?;
     sleep(length).await;
     cluster.host(node).signal("CONT").await

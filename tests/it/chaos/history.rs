@@ -84,6 +84,20 @@ pub(super) enum Event {
     Ledger(Node),
     /// A response, a stream or an exit that no fault permits.
     Unexpected(String),
+    Seen(Seen),
+}
+
+/// Moments that are measured, not judged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Seen {
+    Frame,
+    Part,
+    FlvConnected,
+    /// An HLS request got this status.
+    Refusal(u16),
+    EncoderLeft,
+    EncoderConnected,
+    Election,
 }
 
 /// Ways to keep the holder of a credential out.

@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::history::Recorder;
+use super::history::{Event, Recorder, Seen};
 use crate::fixtures::places::Place;
 
 /// A log that reaches this size replaces the previous one, `NODE.log.1`.
@@ -25,7 +25,8 @@ const MAX_LOG_BYTES: usize = 32 << 20;
 pub(super) struct Host {
     pub(super) place: Place,
     process: Mutex<Process>,
-    clock: Clock,
+    /// Only in runs with clock faults, because it slows the node down.
+    clock: Option<Clock>,
     /// Standard error of each process of this node.
     log: OwnedFd,
     is_log_stalled: watch::Sender<bool>,
@@ -53,14 +54,21 @@ impl Drop for Running {
 }
 
 impl Host {
-    pub(super) fn new(place: Place, binary: &Path, recorder: &Recorder) -> Result<Self> {
+    pub(super) fn new(
+        place: Place,
+        binary: &Path,
+        has_clock: bool,
+        recorder: &Recorder,
+    ) -> Result<Self> {
         let (sender, receiver) = pipe::pipe()?;
         let (is_log_stalled, is_stalled) = watch::channel(false);
         let file = place.config.with_extension("log");
         let reader = tokio::spawn(read_log(receiver, is_stalled, file, recorder.clone()));
         Ok(Self {
             process: Mutex::new(Process { binary: binary.to_owned(), running: None }),
-            clock: Clock::new(place.config.with_extension("clock"), 0)?,
+            clock: has_clock
+                .then(|| Clock::new(place.config.with_extension("clock"), 0))
+                .transpose()?,
             log: sender.into_blocking_fd()?,
             is_log_stalled,
             _reader: AbortOnDropHandle::new(reader),
@@ -71,8 +79,11 @@ impl Host {
     /// Starts the node and waits until its API responds. It may not be ready: that depends on the other nodes.
     pub(super) async fn start(&self) -> Result<()> {
         let mut process = self.process.lock().await;
-        let mut command = self.clock.command(&process.binary)?;
-        command.args(["run", "--config"]).arg(&self.place.config);
+        let mut command = match &self.clock {
+            Some(clock) => clock.command(&process.binary)?,
+            None => Command::new(&process.binary),
+        };
+        command.args(["run", "--config"]).arg(&self.place.config).kill_on_drop(true);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(self.log.try_clone()?);
         let child = command.spawn().context("start tidewater")?;
         process.running = Some(Running { pid: child.id().context("a process id")?, child });
@@ -128,7 +139,7 @@ impl Host {
     }
 
     pub(super) fn set_clock(&self, offset_s: i64) -> Result<()> {
-        self.clock.set(offset_s)
+        self.clock.as_ref().context("the run has clock faults")?.set(offset_s)
     }
 
     /// Stops reading the log and fills its pipe, as hours of ordinary lines would.
@@ -208,6 +219,9 @@ async fn read_log(
             format!("{:.3} {}\n", recorder.now().as_secs_f64(), String::from_utf8_lossy(&line));
         if line.contains("panicked") {
             recorder.unexpected(format!("{}: {line}", path.display()));
+        }
+        if line.contains("elected leader") {
+            recorder.record(Event::Seen(Seen::Election));
         }
         size += line.len();
         if size > MAX_LOG_BYTES {

@@ -11,8 +11,6 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::fixtures::wan::Impairment;
-
 pub(super) type Node = &'static str;
 
 /// The first three have the roles control and origin, the others are edges.
@@ -123,6 +121,15 @@ pub(super) enum Parameter {
     Link(Impairment),
     /// Selects a mistake in a file, or the shutdown mode of the database.
     Variant(usize),
+}
+
+/// Delay and loss on all links of one node.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Impairment {
+    pub(super) round_trip: Duration,
+    /// Shares of lost packets, from 0 to 1.
+    pub(super) inbound_loss: f64,
+    pub(super) outbound_loss: f64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]

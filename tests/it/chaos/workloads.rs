@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(super) use self::stores::switch_recording_off;
 use super::cluster::{Cluster, TOKEN_SECRET};
-use super::history::{Event, Service};
+use super::history::{Event, Seen, Service};
 use super::schedule::{EDGES, NODES, Node, ORIGINS};
 
 /// Pushed, watched and recorded.
@@ -59,17 +59,13 @@ impl Workloads {
         };
         let mut seeds = StdRng::seed_from_u64(cluster.options.seed);
         let (stop, paid) = (this.stop.clone(), rooms::Paid::default());
-        let mut client = || Client {
-            cluster: Arc::clone(cluster),
-            stop: stop.clone(),
-            rng: StdRng::seed_from_u64(seeds.random()),
-        };
+        let mut client = || Client { stop: stop.clone(), ..Client::new(cluster, seeds.random()) };
         for room in [WATCHED, PRIVATE] {
             this.endless.spawn(media::push(client(), room, create_key(cluster, room).await?));
         }
         for edge in EDGES {
-            this.endless.spawn(media::watch_flv(client(), edge));
-            this.endless.spawn(media::watch_hls(client(), edge));
+            this.endless.spawn(media::watch_flv(client(), vec![edge]));
+            this.endless.spawn(media::watch_hls(client(), vec![edge]));
             for room in ROOMS {
                 this.finishing.spawn(rooms::member(client(), edge, room));
             }
@@ -125,6 +121,20 @@ impl Workloads {
     }
 }
 
+/// Starts the encoder of [`WATCHED`] alone.
+pub(super) async fn encoder(cluster: &Arc<Cluster>) -> Result<JoinSet<Result<()>>> {
+    let key = create_key(cluster, WATCHED).await?;
+    Ok(JoinSet::from_iter([media::push(Client::new(cluster, 0), WATCHED, key)]))
+}
+
+/// Starts an FLV and an HLS viewer at the first edge, which go to the next one when theirs fails.
+pub(super) fn viewers(cluster: &Arc<Cluster>) -> JoinSet<Result<()>> {
+    let mut viewers = JoinSet::new();
+    viewers.spawn(media::watch_flv(Client::new(cluster, 0), EDGES.into()));
+    viewers.spawn(media::watch_hls(Client::new(cluster, 0), EDGES.into()));
+    viewers
+}
+
 /// What each client has.
 struct Client {
     cluster: Arc<Cluster>,
@@ -133,6 +143,17 @@ struct Client {
 }
 
 impl Client {
+    fn new(cluster: &Arc<Cluster>, seed: u64) -> Self {
+        let (stop, rng) = (CancellationToken::new(), StdRng::seed_from_u64(seed));
+        Self { cluster: Arc::clone(cluster), stop, rng }
+    }
+
+    fn measure(&self, seen: Seen) {
+        if self.cluster.options.is_measurement {
+            self.record(Event::Seen(seen));
+        }
+    }
+
     fn record(&self, event: Event) {
         self.cluster.recorder.record(event);
     }

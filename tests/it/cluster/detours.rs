@@ -1,6 +1,7 @@
 //! An edge whose path to the home is cut or too slow, while another edge has a good one.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use netlab::{ANY, Conditions};
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http};
 use tokio::time::Instant;
@@ -8,11 +9,11 @@ use tokio::time::Instant;
 use crate::cluster::regional_relays::metric;
 use crate::fixtures::crowd::keep_pushing;
 use crate::fixtures::places::{Place, lay_out};
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 
 const ROOMS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
-/// Bytes per second that carry half of them: the test card has about 35 kB/s.
-const NARROW: u32 = 150_000;
+/// Carries half of them: the test card has about 280 kbit/s.
+const NARROW: Conditions = Conditions::CLEAN.mbit(1.2);
 
 async fn warns(edge: &Place, warning: &str) -> Result<()> {
     let is_listed = async || {
@@ -39,7 +40,7 @@ async fn cut_edge_takes_rooms_through_another_edge() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
     let [o1, e1, e2] = &places;
-    let wan = Wan::between(&places, |_, _| 0).await?;
+    let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let _edges = (e2.start().await?, e1.start().await?);
     let first = keep_pushing(Publisher::connect(o1.at(1935), "live", "watched").await?);
@@ -48,7 +49,7 @@ async fn cut_edge_takes_rooms_through_another_edge() -> Result<()> {
     watch(&mut viewer, 1).await?;
 
     // The home is also the only control node.
-    wan.limit(|from, to| matches!((from, to), ("o1", "e1") | ("e1", "o1")), 0);
+    wan.network.set_both("o1", "e1", Conditions::CUT);
     let cut_at = Instant::now();
     relays(e2, 1.0).await?;
     println!("detour after {:?}", cut_at.elapsed());
@@ -58,7 +59,7 @@ async fn cut_edge_takes_rooms_through_another_edge() -> Result<()> {
     let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/later.flv").await?;
     watch(&mut newcomer, 1).await?;
 
-    wan.repair();
+    wan.network.set_both("o1", "e1", Conditions::CLEAN);
     relays(e2, 0.0).await?;
     viewer.watch(|seen| seen.last_ms >= cut_at.elapsed().as_millis() as u32).await?;
     watch(&mut viewer, 3).await?;
@@ -72,7 +73,7 @@ async fn suspended_room_comes_through_another_edge() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
     let [o1, e1, e2] = &places;
-    let wan = Wan::between(&places, |_, _| 0).await?;
+    let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let _edges = (e2.start().await?, e1.start().await?);
     let (mut pushes, mut viewers) = (Vec::new(), Vec::new());
@@ -81,7 +82,7 @@ async fn suspended_room_comes_through_another_edge() -> Result<()> {
         viewers.push(flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await?);
     }
 
-    wan.limit(|from, to| (from, to) == ("o1", "e1"), NARROW);
+    wan.network.set("o1", "e1", NARROW);
     let slow_at = Instant::now();
     let is_relaying = async || (metric(e2, "tidewater_edge_relays").await? > 0.0).then_some(());
     eventually("a room takes a detour", is_relaying).await?;
@@ -101,7 +102,7 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
     let [o1, e1, e2] = &places;
-    let wan = Wan::between(&places, |_, _| 0).await?;
+    let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let (_other, edge) = (e2.start().await?, e1.start().await?);
     let (mut pushes, mut viewers, started) = (Vec::new(), Vec::new(), Instant::now());
@@ -113,7 +114,7 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let top = &mut viewers[0];
     watch(top, 3).await?;
 
-    wan.limit(|_, to| to == "e1", NARROW);
+    wan.network.set(ANY, "e1", NARROW);
     let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
     eventually("the edge notices", is_noticed).await?;
     relays(e2, 0.0).await?;

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
+use netlab::{ANY, Conditions};
 use serde_json::Value;
 use testkit::publisher::Publisher;
 use testkit::{eventually, hls, http};
 
 use crate::fixtures::crowd::{home, keep_pushing};
 use crate::fixtures::places::{Place, lay_out};
-use crate::fixtures::wan::{Impairment, Wan};
+use crate::fixtures::wan;
 
 /// Round trips of 150 ms and 250 ms, each with 150 ms of queue.
 const FAR_MS: u64 = 300;
@@ -69,8 +70,7 @@ async fn distant_origins_keep_their_rooms_when_the_leader_dies() -> Result<()> {
     let (voters, distant) = places.split_at(3);
     distant.iter().try_for_each(make_origin)?;
     let is_far = |id: &str| id.starts_with("far");
-    let _wan =
-        Wan::between(&places, |a, b| if is_far(a) || is_far(b) { FARTHEST_MS } else { 0 }).await?;
+    let _wan = wan::between(&places, |a, b| if is_far(a) || is_far(b) { FARTHEST_MS } else { 0 })?;
     let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
     let leader = formed(&voters[0], places.len()).await?["leader"].clone();
     let rooms = try_join_all(distant.iter().map(open_room)).await?;
@@ -105,7 +105,7 @@ async fn distant_voters_keep_their_leader_and_a_distant_origin_its_room() -> Res
     make_origin(far)?;
     let round_trip_ms =
         |a: &str, b: &str| if a == "far" || b == "far" { FARTHEST_MS } else { FAR_MS };
-    let _wan = Wan::between(&places, round_trip_ms).await?;
+    let _wan = wan::between(&places, round_trip_ms)?;
     let _nodes = try_join_all(places.iter().map(Place::start)).await?;
     let before = formed(o1, places.len()).await?;
     let (first_epoch, pushing) = open_room(far).await?;
@@ -127,8 +127,7 @@ async fn room_moves_to_a_distant_origin_with_its_segments() -> Result<()> {
     let [o1, far, e1] = &places;
     make_origin(far)?;
     // The edge is beside the next home. It has no viewer before the move, so the first home is the only donor.
-    let _wan =
-        Wan::between(&places, |a, b| if a == "o1" || b == "o1" { FARTHEST_MS } else { 0 }).await?;
+    let _wan = wan::between(&places, |a, b| if a == "o1" || b == "o1" { FARTHEST_MS } else { 0 })?;
     let nodes = try_join_all(places.iter().map(Place::start)).await?;
     let mut publisher = Publisher::connect(o1.at(1935), "live", "a").await?;
     publisher.send(Duration::from_secs(6)).await?;
@@ -160,12 +159,15 @@ async fn home_that_sends_but_does_not_receive_loses_its_room() -> Result<()> {
     let places = lay_out(dir.path(), ["o1", "deaf"]).await?;
     let [o1, deaf] = &places;
     make_origin(deaf)?;
-    let wan = Wan::between(&places, |_, _| 0).await?;
+    let wan = wan::between(&places, |_, _| 0)?;
     let nodes = try_join_all(places.iter().map(Place::start)).await?;
     let (_, pushing) = open_room(deaf).await?;
 
-    let cut = Impairment { round_trip: Duration::ZERO, inbound_loss: 1.0, outbound_loss: 0.0 };
-    let length = Duration::from_secs(8);
+    wan.network.set(ANY, deaf.id, Conditions::CUT);
+    let repair = async {
+        tokio::time::sleep(Duration::from_secs(8)).await;
+        wan.network.set(ANY, deaf.id, Conditions::CLEAN);
+    };
     let fails_over = async {
         home(o1, "live/deaf", |home| home == "o1").await?;
         ensure!(
@@ -174,7 +176,7 @@ async fn home_that_sends_but_does_not_receive_loses_its_room() -> Result<()> {
         );
         Ok(())
     };
-    tokio::join!(wan.impair(deaf.id, cut, length), fails_over).1?;
+    tokio::join!(repair, fails_over).1?;
     status(o1, "the node is back", |status| {
         count(&status["nodes"], |node| node["state"] == "up") == places.len()
     })
@@ -189,16 +191,16 @@ async fn push_continues_after_a_long_cut_of_its_ingest() -> Result<()> {
     let places = lay_out(dir.path(), ["o1", "cut", "e1"]).await?;
     let [_, cut, e1] = &places;
     make_origin(cut)?;
-    let wan = Wan::between(&places, |_, _| 0).await?;
+    let wan = wan::between(&places, |_, _| 0)?;
     let _nodes = try_join_all(places.iter().map(Place::start)).await?;
     let (_, pushing) = open_room(cut).await?;
     let mut viewer = hls::Viewer::new(&[e1.at(8080)], "live/cut");
     viewer.start().await?;
 
-    wan.limit(|from, to| from == "cut" || to == "cut", 0);
+    wan.network.set_both(cut.id, ANY, Conditions::CUT);
     // The next home fills the absence with silence and the last picture.
     viewer.watch(|tally, _| tally.discontinuities > 0).await?;
-    wan.repair();
+    wan.network.set_both(cut.id, ANY, Conditions::CLEAN);
     let mut viewer = testkit::flv::Viewer::connect(e1.at(8080), "/live/cut.flv").await?;
     viewer.watch(|seen| seen.video > 120).await?;
     let room = get(e1, "rooms/live/cut").await.context("the room")?;

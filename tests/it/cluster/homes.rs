@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use netlab::{ANY, Conditions};
 use testkit::publisher::{Publisher, Refused};
 use testkit::{eventually, http};
 
 use crate::fixtures::crowd::{Crowd, home, keep_pushing, room, settle_at};
 use crate::fixtures::places::lay_out;
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn push_survives_failover_of_its_home() -> Result<()> {
@@ -109,7 +110,7 @@ async fn racing_pushes_have_one_winner() -> Result<()> {
 async fn fetch_of_a_segment_that_no_donor_delivered_ends() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
-    let wan = Wan::between(&places, |_, _| 0).await?;
+    let wan = wan::between(&places, |_, _| 0)?;
     for place in &places {
         place.append("[hls]\nwindow_time = \"60s\"\n[log]\nfilter = \"info,edge=debug\"\n")?;
     }
@@ -127,7 +128,7 @@ async fn fetch_of_a_segment_that_no_donor_delivered_ends() -> Result<()> {
     let _viewer = testkit::flv::Viewer::connect(e1.at(8080), "/live/a.flv").await?;
 
     // Donors send the oldest segment last: at this rate after half a minute.
-    wan.limit(|from, _| from == "e1", 12_000);
+    wan.network.set("e1", ANY, Conditions::CLEAN.mbit(0.096));
     old_home.kill().await?;
     let home = o1.start().await?;
     keep_pushing(eventually("the push returns", async || push().await.ok()).await?);

@@ -9,7 +9,7 @@ use testkit::{eventually, flv, http};
 
 use crate::fixtures::crowd::keep_pushing;
 use crate::fixtures::places::{Place, lay_out};
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 
 const ROUND_TRIP_MS: u64 = 80;
 
@@ -24,8 +24,8 @@ async fn links_are_gathered_from_all_nodes() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
     let [o1, e1, e2] = &places;
-    let _wan = Wan::between(&places, |a, b| if a == "e1" || b == "e1" { ROUND_TRIP_MS } else { 0 })
-        .await?;
+    let _wan =
+        wan::between(&places, |a, b| if a == "e1" || b == "e1" { ROUND_TRIP_MS } else { 0 })?;
     let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
     let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "a").await?);
     let mut viewer = flv::Viewer::connect(e1.at(8080), "/live/a.flv").await?;

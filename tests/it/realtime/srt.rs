@@ -1,16 +1,16 @@
 //! Publishing over SRT with ffmpeg.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use netlab::Conditions;
 use serde_json::{Value, json};
 use testkit::{PATIENCE, addr, flv, http, json_server, tool};
 use tokio::time::timeout;
 
 use super::{H264, dev, encoder, plays_with_audio, push_srt, room};
-use crate::fixtures::lossy::Lossy;
 use crate::fixtures::places::lay_out;
+use crate::fixtures::wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn h264_and_h265_play_and_are_recorded() -> Result<()> {
@@ -37,7 +37,7 @@ async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
     let (node, ready) = dev(data.path(), &[]).await?;
     let relay = SocketAddr::from((addr::fresh(), 9000));
     let _link =
-        Lossy::start(relay, ready.srt.context("SRT")?, Duration::from_millis(50), 0.1).await?;
+        wan::before(ready.srt.context("SRT")?, relay, Conditions::round_trip_ms(50).loss(0.1))?;
     let options = format!("{H264} -b:v 2M -minrate 2M -maxrate 2M -bufsize 1M -nal-hrd cbr");
     let _pushing = push_srt(relay, "streamid=live/c&connect_timeout=10000", &options)?;
     // SRT assumes a long round trip until it has measured it, and repeats its requests less often meanwhile.

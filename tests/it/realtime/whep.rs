@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use netlab::Conditions;
 use rtc::Kind;
 use serde_json::{Value, json};
 use testkit::{PATIENCE, addr, eventually, http, json_server, tool};
@@ -12,8 +12,8 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::{AIORTC, H264, SECRET, Viewer, dev, offer, push_srt, room};
-use crate::fixtures::lossy::Lossy;
 use crate::fixtures::places::lay_out;
+use crate::fixtures::wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn aiortc_decodes_a_stream_with_aac_and_stray_packets_cost_nothing() -> Result<()> {
@@ -45,7 +45,7 @@ async fn lost_video_packets_are_retransmitted() -> Result<()> {
     let relay = SocketAddr::from((addr::fresh(), 8189));
     let (node, ready) = dev(data.path(), &[&format!("webrtc.advertise={relay}")]).await?;
     let port = ready.webrtc.context("a port")?;
-    let _link = Lossy::start(relay, port, Duration::from_millis(50), 0.05).await?;
+    let _link = wan::before(port, relay, Conditions::round_trip_ms(50).loss(0.05))?;
     let _pushing = push_srt(ready.srt.context("SRT")?, "streamid=live/c", H264)?;
     let mut viewer = Viewer::join(ready.http[0], "/whep/live/c").await?;
     viewer.watch(10).await?;

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 use super::Cluster;
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 
 async fn id_at(cluster: &Cluster, node: &str) -> Result<String> {
     let status = cluster.place(node).json(&["cluster", "status"]).await?;
@@ -162,7 +162,7 @@ async fn nodes_that_each_list_themselves_first_found_one_cluster() -> Result<()>
     let mut cluster = Cluster::new(["o1", "o2", "o3"], "").await?;
     cluster.place("o2").listing(&["o2", "o1", "o3"].map(|id| cluster.place(id)))?;
     // The probes of o1 and o2 cross on the way, so that each finds the other empty.
-    let _wan = Wan::between(&cluster.places, |_, _| 600).await?;
+    let _wan = wan::between(&cluster.places, |_, _| 600)?;
     cluster.start(&["o1", "o2", "o3"]).await?;
     let founders = ["o1", "o2", "o3"].map(|id| cluster.log(id).has(&["cluster founded"]));
     ensure!(founders.iter().filter(|has_founded| **has_founded).count() == 1, "{founders:?}");

@@ -9,7 +9,7 @@ use testkit::{eventually, http};
 
 use super::{Cluster, Gift, gift, put_ledger, replace};
 use crate::fixtures::postgres::Postgres;
-use crate::fixtures::wan::Wan;
+use crate::fixtures::wan;
 use crate::recordings::s3::S3;
 
 const THREE: [&str; 4] = ["o1", "o2", "o3", "e1"];
@@ -129,7 +129,7 @@ async fn ledger_moves_under_gifts_by_command_and_by_the_files() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ledger_and_settings_hold_on_long_lossy_links_through_a_failover() -> Result<()> {
     let mut cluster = Cluster::new(THREE, "").await?;
-    let _wan = Wan::between(&cluster.places, |from, to| if from == to { 0 } else { 150 }).await?;
+    let _wan = wan::between(&cluster.places, |from, to| if from == to { 0 } else { 150 })?;
     cluster.start(&THREE).await?;
     let _push = cluster.push("a");
     cluster.pay("o2", &["A-1"]).await?;

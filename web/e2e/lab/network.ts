@@ -54,6 +54,7 @@ const PATHS = [
 ];
 
 async function startCluster(): Promise<void> {
+  for (const link of PATHS.flatMap((path) => path.links)) await link.ready();
   run(`rm -rf certs data; '${SERVER}' certs init --dir certs`);
   run(`ip -n ingest route add default via ${contribution.serverIp}`);
   for (const [id, ip, roles] of [

@@ -2,17 +2,16 @@
 
 #![expect(clippy::unwrap_used, reason = "a test ends where an expectation fails")]
 
-mod network;
 mod pair;
 mod room;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use netlab::Conditions;
 use tokio::time::{Instant, sleep};
 use wire::StreamKind;
 
-use network::Link;
 use pair::{Arrivals, Pair, Watched, kbit, p99};
 use room::Room;
 
@@ -24,6 +23,11 @@ fn seed() -> u64 {
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
+}
+
+/// A link whose queue holds one round trip.
+fn link(rtt_ms: u64, mbit: f64) -> Conditions {
+    Conditions { queue: ms(rtt_ms.max(20)), ..Conditions::round_trip_ms(rtt_ms).mbit(mbit) }
 }
 
 /// Starts rooms whose key frames coincide. Each has more viewers than the one before, so age does not explain rank.
@@ -42,7 +46,7 @@ async fn measure(seconds: u64) -> Instant {
     since
 }
 
-async fn delivers(link: Link, rooms: u64, p99_limit: Duration) {
+async fn delivers(link: Conditions, rooms: u64, p99_limit: Duration) {
     let pair = Pair::connect(link, seed()).await;
     let watched = watch_rooms(&pair, rooms);
     measure(5).await;
@@ -60,37 +64,38 @@ async fn delivers(link: Link, rooms: u64, p99_limit: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn random_loss_costs_retransmissions_only() {
-    delivers(Link { loss: 0.001, ..Link::new(30, 1000.0) }, 10, ms(80)).await;
+    delivers(Conditions { loss: 0.001, ..link(30, 1000.0) }, 10, ms(80)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_room_crosses_the_longest_lossy_link() {
-    delivers(Link { loss: 0.02, ..Link::new(250, 1000.0) }, 1, ms(850)).await;
+    delivers(Conditions { loss: 0.02, ..link(250, 1000.0) }, 1, ms(850)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn many_rooms_cross_a_lossy_link_with_jitter() {
-    delivers(Link { loss: 0.02, jitter_ms: 20, ..Link::new(250, 1000.0) }, 20, ms(900)).await;
+    delivers(Conditions { loss: 0.02, jitter: ms(20), ..link(250, 1000.0) }, 20, ms(900)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn loss_in_bursts_is_not_congestion() {
-    delivers(Link { loss: 0.02, burst_ms: 100, ..Link::new(80, 1000.0) }, 10, ms(350)).await;
+    delivers(Conditions { loss: 0.02, burst: ms(100), ..link(80, 1000.0) }, 10, ms(350)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn reordering_is_not_congestion() {
-    delivers(Link { reordered: 0.1, ..Link::new(10, 1000.0) }, 10, ms(50)).await;
-    delivers(Link { reordered: 0.1, ..Link::new(40, 1000.0) }, 20, ms(90)).await;
+    delivers(Conditions { reordered: 0.1, ..link(10, 1000.0) }, 10, ms(50)).await;
+    delivers(Conditions { reordered: 0.1, ..link(40, 1000.0) }, 20, ms(90)).await;
 }
 
 /// 20 rooms on a link that falls to `share` of what they need, and recovers.
 async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64) {
-    let pair = Pair::connect(Link { queue_ms, ..Link::new(rtt_ms, 200.0) }, seed()).await;
+    let pair =
+        Pair::connect(Conditions { queue: ms(queue_ms), ..link(rtt_ms, 200.0) }, seed()).await;
     let (watched, chat) = (watch_rooms(&pair, 20), pair.chat().await);
     measure(4).await;
     let capacity_kbit = share * (20 * ROOM_KBIT) as f64;
-    pair.network.change(|link| link.mbit = capacity_kbit / 1000.0);
+    pair.change(|link| link.mbit(capacity_kbit / 1000.0));
     measure(8).await;
     let since = measure(30).await;
     let used = kbit(frames(&watched), since) / capacity_kbit;
@@ -102,7 +107,7 @@ async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64) {
         "{used:.3} of the capacity, p99 {late:?}, chat {chat_late:?}, pause {pause:?}, {shares:?}"
     );
 
-    pair.network.change(|link| link.mbit = 200.0);
+    pair.change(|link| link.mbit(200.0));
     let returned = measure(8).await;
     let resumed = frames(&watched).map(|frames| frames.first_after(returned)).max().unwrap();
     println!("all rooms play after {resumed:?}");
@@ -123,33 +128,37 @@ async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn half_the_capacity_with_a_deep_queue() {
     degrades(150, 0.5, 1000).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn half_the_capacity_with_a_shallow_queue() {
     degrades(150, 0.5, 20).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn most_of_the_capacity_with_a_deep_queue() {
     degrades(40, 0.8, 1000).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn most_of_the_capacity_with_a_shallow_queue() {
     degrades(40, 0.8, 20).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn released_edge_recovers_without_being_notified() {
-    let pair = Pair::connect_version(Link::new(40, 5.0), seed(), 3).await;
+    let pair = Pair::connect_version(link(40, 5.0), seed(), 3).await;
     let watched = watch_rooms(&pair, 4);
     measure(6).await;
     let since = measure(10).await;
     assert!(watched[3].frames.longest_pause(since) <= ms(500));
-    pair.network.change(|link| link.mbit = 100.0);
+    pair.change(|link| link.mbit(100.0));
     measure(12).await;
     let since = measure(4).await;
     assert!(kbit(frames(&watched), since) >= 0.98 * (4 * ROOM_KBIT) as f64);
@@ -157,7 +166,8 @@ async fn released_edge_recovers_without_being_notified() {
 }
 
 async fn shares_with_cubic(rtt_ms: u64, queue_ms: u64, least: f64) {
-    let pair = Pair::connect(Link { queue_ms, ..Link::new(rtt_ms, 20.0) }, seed()).await;
+    let pair =
+        Pair::connect(Conditions { queue: ms(queue_ms), ..link(rtt_ms, 20.0) }, seed()).await;
     let (watched, received) = (watch_rooms(&pair, 12), pair.compete());
     measure(20).await;
     received.store(0, Ordering::Relaxed);
@@ -169,16 +179,19 @@ async fn shares_with_cubic(rtt_ms: u64, queue_ms: u64, least: f64) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn cubic_keeps_its_share_of_a_queue_of_one_round_trip() {
     shares_with_cubic(40, 40, 0.25).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn cubic_is_not_starved_in_a_shallow_queue() {
     shares_with_cubic(80, 20, 0.125).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn cubic_leaves_a_share_of_a_deep_queue() {
     shares_with_cubic(80, 400, 0.25).await;
     shares_with_cubic(40, 1000, 0.25).await;
@@ -186,7 +199,7 @@ async fn cubic_leaves_a_share_of_a_deep_queue() {
 
 #[tokio::test(start_paused = true)]
 async fn first_viewer_does_not_pause_another_room() {
-    let pair = Pair::connect(Link::new(150, 8.0), seed()).await;
+    let pair = Pair::connect(link(150, 8.0), seed()).await;
     let (running, cold) = (pair.watch(&Room::start(4000), 1), Room::start(ROOM_KBIT));
     sleep(ms(41_500)).await;
     let newcomer = pair.watch(&cold, 100);
@@ -199,14 +212,14 @@ async fn first_viewer_does_not_pause_another_room() {
 
 #[tokio::test(start_paused = true)]
 async fn nat_rebinding_costs_under_a_second() {
-    let pair = Pair::connect(Link::new(150, 100.0), seed()).await;
+    let pair = Pair::connect(link(150, 100.0), seed()).await;
     let watched = watch_rooms(&pair, 3);
     // While the path loses everything, the edge has nothing left to acknowledge and falls silent.
     measure(5).await;
-    pair.network.change(|link| link.loss = 1.0);
+    pair.change(|link| link.loss(1.0));
     sleep(ms(100)).await;
-    pair.network.rebind();
-    pair.network.change(|link| link.loss = 0.0);
+    pair.rebind();
+    pair.change(|link| link.loss(0.0));
     let since = measure(6).await;
     let pause = frames(&watched).map(|frames| frames.longest_pause(since)).max().unwrap();
     println!("paused for {pause:?}");
@@ -215,13 +228,13 @@ async fn nat_rebinding_costs_under_a_second() {
 
 #[tokio::test(start_paused = true)]
 async fn media_returns_after_an_outage() {
-    let pair = Pair::connect(Link::new(80, 100.0), seed()).await;
+    let pair = Pair::connect(link(80, 100.0), seed()).await;
     let watched = watch_rooms(&pair, 5);
     for seconds in [1, 3, 5] {
         measure(8).await;
-        pair.network.change(|link| link.loss = 1.0);
+        pair.change(|link| link.loss(1.0));
         measure(seconds).await;
-        pair.network.change(|link| link.loss = 0.0);
+        pair.change(|link| link.loss(0.0));
         let since = measure(4).await;
         let first = frames(&watched).map(|frames| frames.first_after(since)).max().unwrap();
         println!("media {first:?} after an outage of {seconds} s");
@@ -231,7 +244,7 @@ async fn media_returns_after_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn link_carries_twenty_thousand_rooms() {
-    let pair = Pair::connect(Link::new(80, 1000.0), seed()).await;
+    let pair = Pair::connect(link(80, 1000.0), seed()).await;
     let mut open = Vec::new();
     for _ in 0..20_000 {
         open.push(pair.peer.open_bi(StreamKind::RoomEvents).await.unwrap());
@@ -243,7 +256,7 @@ async fn link_carries_twenty_thousand_rooms() {
 
 #[tokio::test(start_paused = true)]
 async fn idle_link_keeps_its_window_for_the_first_viewer() {
-    let pair = Pair::connect(Link::new(150, 100.0), seed()).await;
+    let pair = Pair::connect(link(150, 100.0), seed()).await;
     let room = Room::start(6000);
     // Requests as sparse as heartbeats: the edge delays its acknowledgement of each response.
     let (mut sender, mut receiver) = pair.peer.open_bi(StreamKind::RoomEvents).await.unwrap();

@@ -1,11 +1,14 @@
-//! A home and an edge on a [`Network`], with real endpoints, senders and receivers, and what viewers get.
+//! A home and an edge on an emulated link, with real endpoints, senders and receivers, and what viewers get.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use media::feed::{Feed, Read, Start};
+use netlab::Conditions;
+use netlab::memory::Sockets;
 use parking_lot::Mutex;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use replication::{Input, SegmentReceiver, Upstream};
@@ -18,14 +21,14 @@ use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, SegmentHeader, Subscr
 use wire::service::Serving;
 use wire::{Endpoint, Hello, Identity, NodeId, Peer, Region, RoomId, Service, Stream, StreamKind};
 
-use crate::network::{Link, Network, address};
 use crate::room::Room;
 
 const PORT: u16 = 7400;
 const LONG: Duration = Duration::from_secs(60);
 
 pub(crate) struct Pair {
-    pub(crate) network: Network,
+    sockets: Sockets,
+    link: Conditions,
     pub(crate) peer: Arc<Peer>,
     identities: [Identity; 2],
     rooms: Arc<Rooms>,
@@ -47,20 +50,21 @@ pub(crate) struct Watched {
 }
 
 impl Pair {
-    pub(crate) async fn connect(link: Link, seed: u64) -> Self {
+    pub(crate) async fn connect(link: Conditions, seed: u64) -> Self {
         Self::connect_version(link, seed, WIRE_VERSIONS.newest).await
     }
 
     /// With an edge whose newest wire version is `newest`.
-    pub(crate) async fn connect_version(link: Link, seed: u64, newest: u16) -> Self {
-        let (network, rooms) = (Network::start(link, seed), Arc::<Rooms>::default());
+    pub(crate) async fn connect_version(link: Conditions, seed: u64, newest: u16) -> Self {
+        let (sockets, rooms) = (Sockets::start(seed), Arc::<Rooms>::default());
+        sockets.network.set_both(name(1), name(2), link);
         let authority = Authority::create(SystemTime::now()).unwrap();
         let identities =
-            ["o1", "e1"].map(|id| authority.identity(&NodeId::new(id).unwrap()).unwrap());
+            [1, 2].map(|host| authority.identity(&NodeId::new(name(host)).unwrap()).unwrap());
         let endpoints = [1, 2].map(|host| {
             let identity = &identities[usize::from(host) - 1];
             let backend = UdpBackend {
-                socket: network.bind(address(host, PORT)),
+                socket: sockets.bind(name(host), address(host, PORT)),
                 runtime: Arc::new(quinn::TokioRuntime),
                 seed: Some([host; 32]),
             };
@@ -84,7 +88,17 @@ impl Pair {
                 break peer;
             }
         };
-        Self { network, peer, identities, rooms, _endpoints: endpoints }
+        Self { sockets, link, peer, identities, rooms, _endpoints: endpoints }
+    }
+
+    /// Gives both directions conditions that are derived from the initial ones.
+    pub(crate) fn change(&self, change: impl FnOnce(Conditions) -> Conditions) {
+        self.sockets.network.set_both(name(1), name(2), change(self.link));
+    }
+
+    /// The NAT in front of the edge forgets its binding.
+    pub(crate) fn rebind(&self) {
+        self.sockets.rebind(address(2, PORT), address(2, PORT + 100));
     }
 
     /// Subscribes to `room` for so many viewers, and plays it as the edge does for FLV.
@@ -137,7 +151,8 @@ impl Pair {
         let crypto = QuicClientConfig::try_from(self.identities[0].client_config().unwrap());
         let client = quinn::ClientConfig::new(Arc::new(crypto.unwrap()));
         let [sending, receiving] = [(1, None), (2, Some(server))].map(|(host, server)| {
-            let (socket, runtime) = (self.network.bind(address(host, 1)), quinn::TokioRuntime);
+            let (socket, runtime) =
+                (self.sockets.bind(name(host), address(host, 1)), quinn::TokioRuntime);
             let mut config = quinn::EndpointConfig::default();
             config.rng_seed(Some([host; 32]));
             quinn::Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(runtime))
@@ -161,6 +176,14 @@ impl Pair {
         });
         received
     }
+}
+
+fn name(host: u8) -> &'static str {
+    if host == 1 { "o1" } else { "e1" }
+}
+
+fn address(host: u8, port: u16) -> SocketAddr {
+    ([10, 0, 0, host], port).into()
 }
 
 async fn play(room: Arc<Room>, feed: Feed, frames: Arrivals) {

@@ -9,4 +9,3 @@ mod harness;
 mod lifecycle;
 mod links;
 mod partition;
-mod simulated;

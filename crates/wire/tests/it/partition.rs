@@ -1,180 +1,151 @@
 //! Networks that break, in virtual time.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
 
-use wire::{
-    Endpoint, Error, Identity, Limits, Links, Metrics,
-    endpoint::{DIAL_TIMEOUT, IDLE_TIMEOUT},
+use netlab::Conditions;
+use netlab::memory::Sockets;
+use tokio::time::{Instant, sleep, timeout};
+use wire::endpoint::{DIAL_TIMEOUT, IDLE_TIMEOUT, UdpBackend};
+use wire::{Endpoint, Error, Identity, Limits, Links, Metrics};
+
+use crate::harness::{Cluster, Echo, echo, hello, node_id};
+
+const ORIGIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 7400);
+const EDGE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)), 7400);
+const ERRATIC: Conditions = Conditions {
+    jitter: Duration::from_millis(35),
+    reordered: 0.3,
+    ..Conditions::round_trip_ms(10)
 };
-
-use crate::{
-    harness::{Cluster, Echo, echo, hello, node_id},
-    simulated::udp_backend,
-};
-
-const PORT: u16 = 7400;
 
 /// Slack for round trips and timers of a simulated network that is slow, but not for another
 /// time-out.
 const SLACK: Duration = Duration::from_secs(2);
 
-async fn endpoint(identity: &Identity) -> Endpoint {
-    let node = identity.node().as_str();
-    let mut seed = [0; 32];
-    seed[..node.len()].copy_from_slice(node.as_bytes());
-    let udp_backend = udp_backend(PORT, seed).await.unwrap();
-    let limits = Limits::default();
+/// The origin `o1`, and the links of the edge `e1`.
+struct Pair {
+    sockets: Sockets,
+    links: Links,
+    home: Identity,
+    _origin: Endpoint,
+}
+
+impl Pair {
+    fn start(conditions: Conditions, seed: u64) -> Self {
+        let (cluster, sockets) = (Cluster::new(), Sockets::start(seed));
+        let home = cluster.identity("o1");
+        let links = Links::new(endpoint(&sockets, "e1", EDGE, &cluster.identity("e1")));
+        let pair = Self { _origin: endpoint(&sockets, "o1", ORIGIN, &home), sockets, links, home };
+        pair.set(conditions);
+        pair
+    }
+
+    fn set(&self, conditions: Conditions) {
+        self.sockets.network.set_both("o1", "e1", conditions);
+    }
+}
+
+fn endpoint(
+    sockets: &Sockets,
+    node: &'static str,
+    address: SocketAddr,
+    identity: &Identity,
+) -> Endpoint {
+    let backend = UdpBackend {
+        socket: sockets.bind(node, address),
+        runtime: Arc::new(quinn::TokioRuntime),
+        seed: Some([node.as_bytes()[0]; 32]),
+    };
+    let (limits, metrics) = (Limits::default(), Metrics::new());
     let endpoint =
-        Endpoint::bind_abstract(udp_backend, identity, hello(node), limits, &Metrics::new())
-            .unwrap();
+        Endpoint::bind_abstract(backend, identity, hello(node), limits, &metrics).unwrap();
     endpoint.serve(vec![Echo::new()]).unwrap();
     endpoint
 }
 
-fn simulation(seed: u64) -> turmoil::Sim<'static> {
-    turmoil::Builder::new()
-        .simulation_duration(Duration::from_secs(120))
-        .min_message_latency(Duration::from_millis(5))
-        .max_message_latency(Duration::from_millis(40))
-        .udp_capacity(4096)
-        .rng_seed(seed)
-        .build()
-}
-
-/// Runs `body` on the edge `e1`, with its links and the address of the origin `o1`.
-fn with_an_origin<F>(seed: u64, body: impl FnOnce(Links, SocketAddr) -> F + 'static)
-where
-    F: Future<Output = ()> + 'static,
-{
-    with_an_origin_at(None, seed, body);
-}
-
-/// As [`with_an_origin`], with a fixed one-way `latency` if one is given.
-fn with_an_origin_at<F>(
-    latency: Option<Duration>,
-    seed: u64,
-    body: impl FnOnce(Links, SocketAddr) -> F + 'static,
-) where
-    F: Future<Output = ()> + 'static,
-{
-    let cluster = Cluster::new();
-    let (home, edge) = (cluster.identity("o1"), cluster.identity("e1"));
-    let mut simulation = simulation(seed);
-    simulation.host("o1", move || {
-        let home = home.clone();
-        async move {
-            let _endpoint = endpoint(&home).await;
-            std::future::pending().await
-        }
-    });
-    simulation.client("e1", async move {
-        let links = Links::new(endpoint(&edge).await);
-        body(links, SocketAddr::new(turmoil::lookup("o1"), PORT)).await;
-        Ok(())
-    });
-    if let Some(latency) = latency {
-        simulation.set_link_latency("o1", "e1", latency);
-    }
-    simulation.run().unwrap();
-}
-
-#[test]
-fn partitioned_link_is_restored() {
+#[tokio::test(start_paused = true)]
+async fn partitioned_link_is_restored() {
     for seed in 0..5 {
-        with_an_origin(seed, async |links, address| {
-            let home = node_id("o1");
-            let peer = links.get(&home, address).await.unwrap();
-            echo(&peer, "up").await.unwrap();
-            let cut_at = tokio::time::Instant::now();
-            turmoil::partition("o1", "e1");
-            assert_eq!(
-                peer.closed().await,
-                Error::Lost { why: "no packets within the idle timeout" }
-            );
-            assert!(cut_at.elapsed() <= IDLE_TIMEOUT + SLACK, "{:?}", cut_at.elapsed());
+        let (pair, home) = (Pair::start(ERRATIC, seed), node_id("o1"));
+        let peer = pair.links.get(&home, ORIGIN).await.unwrap();
+        echo(&peer, "up").await.unwrap();
+        pair.set(Conditions::CUT);
+        let closed = timeout(IDLE_TIMEOUT + SLACK, peer.closed()).await.unwrap();
+        assert_eq!(closed, Error::Lost { why: "no packets within the idle timeout" });
 
-            let dialled_at = tokio::time::Instant::now();
-            let error = links.get(&home, address).await.unwrap_err();
-            assert!(matches!(error, Error::TimedOut { .. }), "{error}");
-            assert_eq!(dialled_at.elapsed().as_secs(), DIAL_TIMEOUT.as_secs());
+        let dialled_at = Instant::now();
+        let error = pair.links.get(&home, ORIGIN).await.unwrap_err();
+        assert!(matches!(error, Error::TimedOut { .. }), "{error}");
+        assert_eq!(dialled_at.elapsed().as_secs(), DIAL_TIMEOUT.as_secs());
 
-            turmoil::repair("o1", "e1");
-            tokio::time::sleep(wire::links::FAILURE_MEMORY).await;
-            let peer = links.get(&home, address).await.unwrap();
-            echo(&peer, "again").await.unwrap();
-        });
+        pair.set(ERRATIC);
+        sleep(wire::links::FAILURE_MEMORY).await;
+        let peer = pair.links.get(&home, ORIGIN).await.unwrap();
+        echo(&peer, "again").await.unwrap();
     }
 }
 
-#[test]
-fn impatient_callers_reach_a_distant_node() {
-    const ONE_WAY: Duration = Duration::from_millis(200);
+#[tokio::test(start_paused = true)]
+async fn impatient_callers_reach_a_distant_node() {
+    const FAR: Conditions = Conditions::round_trip_ms(400);
     const LIMIT: Duration = Duration::from_millis(300);
-    with_an_origin_at(Some(ONE_WAY), 3, async |links, address| {
-        let home = node_id("o1");
-        let call = async || echo(&*links.get(&home, address).await?, "far").await;
-        let mut attempts = 1;
-        while links.within(&home, LIMIT, call()).await.is_err() {
-            attempts += 1;
-            assert!(attempts <= 4, "the dial does not outlast its callers");
-        }
-        assert!(attempts > 1, "a dial takes longer than the limit");
-        let again = links.within(&home, LIMIT, call()).await;
-        assert!(matches!(again, Ok(Ok(_))), "the limit does not include the round trip");
-
-        turmoil::partition("o1", "e1");
-        let lost = links.within(&home, LIMIT, call()).await;
-        assert!(matches!(lost, Err(Error::TimedOut { after, .. }) if after < LIMIT + 10 * ONE_WAY));
-    });
-}
-
-#[test]
-fn short_partition_keeps_the_connection() {
-    with_an_origin(7, async |links, address| {
-        let peer = links.get(&node_id("o1"), address).await.unwrap();
-        for _ in 0..3 {
-            turmoil::partition("o1", "e1");
-            let spoken = tokio::spawn({
-                let peer = Arc::clone(&peer);
-                async move { echo(&peer, "through the cut").await }
-            });
-            tokio::time::sleep(Duration::from_secs(2)).await;
-            turmoil::repair("o1", "e1");
-            spoken.await.unwrap().unwrap();
-        }
-        assert!(!peer.is_closed());
-    });
-}
-
-#[test]
-fn restarted_node_is_dialled_again() {
-    let cluster = Cluster::new();
-    let (home, edge) = (cluster.identity("o1"), cluster.identity("e1"));
-    let mut simulation = simulation(11);
-    simulation.host("o1", move || {
-        let home = home.clone();
-        async move {
-            let _endpoint = endpoint(&home).await;
-            std::future::pending().await
-        }
-    });
-    let (tell, told) = std::sync::mpsc::sync_channel(1);
-    simulation.client("e1", async move {
-        let links = Links::new(endpoint(&edge).await);
-        let address = SocketAddr::new(turmoil::lookup("o1"), PORT);
-        let peer = links.get(&node_id("o1"), address).await.unwrap();
-        echo(&peer, "before").await.unwrap();
-        tell.send(()).unwrap();
-        let error = peer.closed().await;
-        assert!(matches!(error, Error::Lost { .. }), "{error}");
-        let peer = links.get(&node_id("o1"), address).await.unwrap();
-        echo(&peer, "after").await.unwrap();
-        Ok(())
-    });
-    while told.try_recv().is_err() {
-        simulation.step().unwrap();
+    let (pair, home) = (Pair::start(FAR, 3), node_id("o1"));
+    let links = &pair.links;
+    let call = async || echo(&*links.get(&home, ORIGIN).await?, "far").await;
+    let mut attempts = 1;
+    while links.within(&home, LIMIT, call()).await.is_err() {
+        attempts += 1;
+        assert!(attempts <= 4, "the dial does not outlast its callers");
     }
-    simulation.crash("o1");
-    simulation.bounce("o1");
-    simulation.run().unwrap();
+    assert!(attempts > 1, "a dial takes longer than the limit");
+    let again = links.within(&home, LIMIT, call()).await;
+    assert!(matches!(again, Ok(Ok(_))), "the limit does not include the round trip");
+
+    pair.set(Conditions::CUT);
+    let lost = links.within(&home, LIMIT, call()).await;
+    assert!(matches!(lost, Err(Error::TimedOut { after, .. }) if after < LIMIT + 10 * FAR.delay));
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_partition_keeps_the_connection() {
+    let pair = Pair::start(ERRATIC, 7);
+    let peer = pair.links.get(&node_id("o1"), ORIGIN).await.unwrap();
+    for _ in 0..3 {
+        pair.set(Conditions::CUT);
+        let repair = async {
+            sleep(Duration::from_secs(2)).await;
+            pair.set(ERRATIC);
+        };
+        tokio::join!(echo(&peer, "through the cut"), repair).0.unwrap();
+    }
+    assert!(!peer.is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_node_is_dialled_again() {
+    let pair = Pair::start(ERRATIC, 11);
+    let peer = pair.links.get(&node_id("o1"), ORIGIN).await.unwrap();
+    echo(&peer, "before").await.unwrap();
+    let _restarted = endpoint(&pair.sockets, "o1", ORIGIN, &pair.home);
+    let error = timeout(IDLE_TIMEOUT + SLACK, peer.closed()).await.unwrap();
+    assert!(matches!(error, Error::Lost { .. }), "{error}");
+    let peer = pair.links.get(&node_id("o1"), ORIGIN).await.unwrap();
+    echo(&peer, "after").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_of_a_distant_node_survives_a_lost_hello() {
+    let distant = Conditions::round_trip_ms(450);
+    let (pair, home, start) = (Pair::start(distant, 1), node_id("o1"), Instant::now());
+    let lose_second_flight = async {
+        sleep(Duration::from_millis(400)).await;
+        pair.sockets.network.set("e1", "o1", Conditions::CUT);
+        sleep(Duration::from_millis(500)).await;
+        pair.set(distant);
+    };
+    let (dialled, ()) = tokio::join!(pair.links.get(&home, ORIGIN), lose_second_flight);
+    dialled.unwrap();
+    assert!(start.elapsed() > DIAL_TIMEOUT, "nothing was lost");
 }

@@ -13,10 +13,13 @@ use testkit::{flv, http};
 use tokio::time::{sleep, timeout};
 
 use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, WATCHED, token};
-use crate::chaos::history::{Event, Service};
+use crate::chaos::history::{Event, Seen, Service};
 use crate::chaos::schedule::{Node, ORIGINS};
 
 const PLAYLIST_INTERVAL: Duration = Duration::from_millis(300);
+/// In measurements: the resolution of waits for a part, and the time that an encoder takes to reconnect.
+const MEASURED_INTERVAL: Duration = Duration::from_millis(40);
+const ENCODER_PAUSE: Duration = Duration::from_secs(1);
 /// Complete segments that one edge may have beyond all others: those of the time until a home is replaced.
 const MAX_REPLACED: usize = 4;
 
@@ -30,27 +33,41 @@ pub(super) async fn push(client: Client, room: &'static str, key: String) -> Res
             if room == WATCHED {
                 client.record(Event::Ingest(origin));
             }
+            client.measure(Seen::EncoderConnected);
             while publisher.send(Duration::from_secs(60)).await.is_ok() {}
+            client.measure(Seen::EncoderLeft);
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(if client.cluster.options.is_measurement { ENCODER_PAUSE } else { RETRY_PAUSE })
+            .await;
     }
     Ok(())
 }
 
-pub(super) async fn watch_flv(client: Client, edge: Node) -> Result<()> {
-    let (address, recorder) = (client.cluster.place(edge).at(8080), &client.cluster.recorder);
-    let path = format!("/{WATCHED}.flv?token={}", token(WATCHED, &format!("flv-{edge}"))?);
+pub(super) async fn watch_flv(client: Client, mut edges: Vec<Node>) -> Result<()> {
+    let recorder = &client.cluster.recorder;
+    let path = format!("/{WATCHED}.flv?token={}", token(WATCHED, &format!("flv-{}", edges[0]))?);
+    // Both count as the viewer's wait, so a measurement, which has the machine to itself, keeps them short.
+    let (pause, cached_for) = match client.cluster.options.is_measurement {
+        true => (MEASURED_INTERVAL, MEASURED_INTERVAL),
+        false => (RETRY_PAUSE, Duration::from_millis(500)),
+    };
     loop {
-        sleep(RETRY_PAUSE).await;
+        sleep(pause).await;
+        let (edge, address) = (edges[0], client.cluster.place(edges[0]).at(8080));
+        edges.rotate_left(1);
         let connect = timeout(CLIENT_TIMEOUT, flv::Viewer::connect(address, &path));
         let Ok(Ok(mut viewer)) = connect.await else { continue };
+        client.measure(Seen::FlvConnected);
         // A new connection starts with cached frames, also of a stream that has stalled.
-        let live_from = recorder.now() + Duration::from_millis(500);
+        let live_from = recorder.now() + cached_for;
         while !viewer.seen().ended {
             let frames = viewer.seen().video;
             match timeout(CLIENT_TIMEOUT, viewer.watch(|seen| seen.video > frames)).await {
                 Ok(Ok(seen)) if seen.ended || recorder.now() < live_from => {}
-                Ok(Ok(_)) => recorder.progress(Service::Flv, edge),
+                Ok(Ok(_)) => {
+                    recorder.progress(Service::Flv, edge);
+                    client.measure(Seen::Frame);
+                }
                 Ok(Err(error)) if !error.is::<std::io::Error>() => {
                     recorder.unexpected(format!("FLV at {edge}: {error:#}"));
                     break;
@@ -62,16 +79,23 @@ pub(super) async fn watch_flv(client: Client, edge: Node) -> Result<()> {
 }
 
 /// Polls the playlist, checks each update against the last, and records the content of every URL in it.
-pub(super) async fn watch_hls(mut client: Client, edge: Node) -> Result<()> {
-    let address = client.cluster.place(edge).at(8080);
-    let path = format!("/{WATCHED}/main.m3u8?token={}", token(WATCHED, &format!("hls-{edge}"))?);
+pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Result<()> {
+    let interval =
+        if client.cluster.options.is_measurement { MEASURED_INTERVAL } else { PLAYLIST_INTERVAL };
+    let path =
+        format!("/{WATCHED}/main.m3u8?token={}", token(WATCHED, &format!("hls-{}", edges[0]))?);
     let (mut checker, mut fetched, mut newest) = (Checker::new(), BTreeSet::new(), None);
     loop {
-        sleep(PLAYLIST_INTERVAL).await;
-        let Some(response) = get(address, &path).await else { continue };
-        if response.status != 200 {
-            continue;
-        }
+        sleep(interval).await;
+        let (edge, address) = (edges[0], client.cluster.place(edges[0]).at(8080));
+        let response = match get(address, &path).await {
+            Some(response) if response.status == 200 => response,
+            failed => {
+                failed.inspect(|response| client.measure(Seen::Refusal(response.status)));
+                edges.rotate_left(1);
+                continue;
+            }
+        };
         let list = match observe(&mut checker, &response.text()) {
             Ok((list, is_tail_replaced)) => {
                 if is_tail_replaced {
@@ -93,7 +117,11 @@ pub(super) async fn watch_hls(mut client: Client, edge: Node) -> Result<()> {
             let Some(response) = get(address, &format!("/{WATCHED}/{uri}")).await else { break };
             if response.status == 200 {
                 client.record(content(&format!("/{WATCHED}/{uri}"), edge, &response.body));
-                fetched.insert(uri);
+                if fetched.insert(uri) {
+                    client.measure(Seen::Part);
+                }
+            } else {
+                client.measure(Seen::Refusal(response.status));
             }
         }
         let last = list.complete().next_back().and_then(|segment| segment.uri.clone());
