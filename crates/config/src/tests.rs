@@ -394,7 +394,7 @@ fn secrets_are_not_printed() {
 #[test]
 fn example_configurations_are_valid() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/config");
-    let Ok(entries) = std::fs::read_dir(folder) else { return };
+    let entries = std::fs::read_dir(folder).unwrap();
     for path in entries.map(|entry| entry.unwrap().path()) {
         if path.extension().is_some_and(|ending| ending == "toml") {
             // Variables that an example leaves to the environment, as it says itself.

@@ -5,6 +5,7 @@ use auth::Role;
 use serde_json::json;
 use testkit::PATIENCE;
 use testkit::member::Member;
+use testkit::present;
 
 use super::{backend, cluster, items, until};
 use crate::chat::members::{ROOM, Token};
@@ -47,7 +48,8 @@ async fn reports_reach_moderators_api_and_webhook() -> Result<()> {
     })
     .await?;
     ensure!(
-        items(&page["events"]).count() == 2 && page["events"][0]["detail"] == hook["detail"],
+        items(&page["events"]).count() == 2
+            && page["events"][0]["detail"] == *present(&hook["detail"])?,
         "{page}"
     );
 

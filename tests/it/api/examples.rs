@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use testkit::member::Member;
 use testkit::process::{Ready, Tidewater};
 use testkit::publisher::{Publisher, Refused};
-use testkit::{eventually, flv, http, tool};
+use testkit::{eventually, flv, http, present, tool};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
@@ -141,7 +141,7 @@ async fn example_back_end_works() -> Result<()> {
     let mut viewer = flv::Viewer::when_live(ready.http[0], path).await?;
     viewer.watch(|seen| seen.video >= 10).await?;
     let mut member = Member::with_token(ready.http[0], &room, &text(&seat, "/token")?).await?;
-    ensure!(member.welcome["uid"] == guest["id"], "{}", member.welcome);
+    ensure!(member.welcome["uid"] == *present(&guest["id"])?, "{}", member.welcome);
     ensure!(member.say("c1", "hello").await?["t"] == "ok", "talks");
 
     // A gift without an order is none; with one it is given once.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::member::Member;
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
-use testkit::{eventually, http};
+use testkit::{eventually, http, present};
 
 use crate::fixtures::places::lay_out;
 
@@ -117,7 +117,10 @@ async fn gift_is_committed_once_through_every_edge() -> Result<()> {
     // The same person through the other edge: the same gift.
     let mut again = Member::join(two, "live/shop", "ann's own secret", None).await?;
     let same = again.ask(&gift("c3", Some(order("A-1")))).await?;
-    ensure!(same["id"] == taken["id"] && same["o"] == taken["o"], "{same} {taken}");
+    ensure!(
+        same["id"] == *present(&taken["id"])? && same["o"] == *present(&taken["o"])?,
+        "{same} {taken}"
+    );
 
     // The shop itself needs no signature.
     let path = "/api/v1/rooms/live/shop/messages";
@@ -174,7 +177,7 @@ async fn ledger_is_restored_from_its_backup() -> Result<()> {
     std::fs::copy(&backup, o1.data().join("events.db"))?;
     let origin = o1.start().await?;
     let again = give("A-1").await?;
-    ensure!(again["id"] == first["id"], "{again} is another gift than {first}");
+    ensure!(again["id"] == *present(&first["id"])?, "{again} is another gift than {first}");
     give("A-2").await?;
     let totals = o1.json(&["events", "totals"]).await?;
     ensure!(totals["rows"] == 2 && totals["duplicates"] == 0, "{totals}");

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use testkit::events::Events;
 use testkit::member::{Closed, Member};
 use testkit::process::{Ready, Tidewater};
-use testkit::{events, eventually, http as web};
+use testkit::{events, eventually, http as web, present};
 use wire::RoomId;
 
 use crate::fixtures::places::{Place, lay_out};
@@ -123,7 +123,11 @@ async fn token_limits_membership() -> Result<()> {
     let watcher = Token::new(Role::Guest, "u8").signed();
     let mut watcher = Member::with_token(edge, ROOM, &watcher).await?;
     ensure!(watcher.welcome["may"].is_null(), "{}", watcher.welcome);
-    ensure!(watcher.welcome["state"]["chat"][0]["id"] == said["id"], "{}", watcher.welcome);
+    ensure!(
+        watcher.welcome["state"]["chat"][0]["id"] == *present(&said["id"])?,
+        "{}",
+        watcher.welcome
+    );
     let refused = watcher.say("c1", "me too").await?;
     ensure!(refused["code"] == "unauthorised", "{refused}");
     let gift = watcher.ask(&json!({"t": "gift", "c": "g1", "g": "rose", "n": 1})).await?;
@@ -213,7 +217,7 @@ async fn only_moderators_moderate() -> Result<()> {
     let say = json!({"t": "chat", "c": "c2", "x": "am I muted?"});
     let muted = until(&mut troll, &say, |answer| answer["code"] != "rate_limited").await?;
     ensure!(muted["code"] == "muted", "{muted}");
-    ensure!(muted["retry_ms"].as_u64() <= Some(60_000), "{muted}");
+    ensure!(muted["retry_ms"].as_u64().is_some_and(|ms| ms <= 60_000), "{muted}");
     let ban = json!({"t": "mod", "c": "m5", "a": "ban", "uid": "troll"});
     ensure!(host.ask(&ban).await?["t"] == "ok");
     ensure!(troll.closed().await?.0 == 4005);
@@ -331,7 +335,7 @@ async fn drain_moves_members_to_other_edge() -> Result<()> {
     let bye = ann.kind("bye").await?;
     let there = format!("http://{}", e2.at(8080));
     ensure!(bye["code"] == 4012 && bye["edges"] == json!([there]), "{bye}");
-    ensure!(bye["after_ms"].as_u64() < Some(10_000), "{bye}");
+    ensure!(bye["after_ms"].as_u64().is_some_and(|ms| ms < 10_000), "{bye}");
     let position = ann.position.clone();
     ensure!(ann.closed().await?.0 == 4012);
     let bye = loop {

@@ -7,7 +7,7 @@ use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use testkit::member::{Closed, Member};
 use testkit::process::Tidewater;
-use testkit::{eventually, http, tool};
+use testkit::{eventually, http, present, tool};
 use tokio_websockets::Message;
 
 use crate::fixtures::places::lay_out;
@@ -32,15 +32,21 @@ async fn members_resume_on_another_edge() -> Result<()> {
     let said = ann.say("c1", "hello <b>there</b>").await?;
     ensure!(said["t"] == "ok" && said["f"] == "full", "{said}");
     let read = bob.item(is_text("hello <b>there</b>")).await?;
-    ensure!(read["id"] == said["id"] && read["o"] == said["o"], "{read} {said}");
+    ensure!(
+        read["id"] == *present(&said["id"])? && read["o"] == *present(&said["o"])?,
+        "{read} {said}"
+    );
     ensure!(read["u"]["n"] == "Mei" && read["u"]["r"] == "guest", "{read}");
-    ensure!(read["u"]["id"] == ann.welcome["uid"], "{read}");
+    ensure!(read["u"]["id"] == *present(&ann.welcome["uid"])?, "{read}");
 
     // The same client id is the same message; another so soon is too many; the same text is refused.
     let again = ann.say("c1", "hello <b>there</b>").await?;
-    ensure!(again["id"] == said["id"], "{again}");
+    ensure!(again["id"] == *present(&said["id"])?, "{again}");
     let many = ann.say("c2", "and more").await?;
-    ensure!(many["code"] == "rate_limited" && many["retry_ms"].as_u64() <= Some(1000), "{many}");
+    ensure!(
+        many["code"] == "rate_limited" && many["retry_ms"].as_u64().is_some_and(|ms| ms <= 1000),
+        "{many}"
+    );
     let long = ann.say("c3", &"x".repeat(201)).await?;
     ensure!(long["code"] == "too_long", "{long}");
 
@@ -58,7 +64,7 @@ async fn members_resume_on_another_edge() -> Result<()> {
     let mut bob = Member::join(one, "live/talk", BOB, Some(&left_at)).await?;
     ensure!(bob.welcome["recovered"] == true && bob.welcome["state"].is_null(), "{}", bob.welcome);
     let read = bob.item(is_text("while you were away")).await?;
-    ensure!(read["id"] == missed["id"], "{read}");
+    ensure!(read["id"] == *present(&missed["id"])?, "{read}");
     let old = json!({"e": left_at["e"], "o": 1_000_000});
     let lost = Member::join(two, "live/talk", BOB, Some(&old)).await?;
     ensure!(lost.welcome["recovered"] == false, "{}", lost.welcome);
@@ -74,7 +80,7 @@ async fn members_resume_on_another_edge() -> Result<()> {
             break frame;
         }
     };
-    ensure!(bye["code"] == 4012 && bye["after_ms"].as_u64() < Some(10_000), "{bye}");
+    ensure!(bye["code"] == 4012 && bye["after_ms"].as_u64().is_some_and(|ms| ms < 10_000), "{bye}");
     ensure!(ann.closed().await?.0 == 4012);
     ensure!(stopping.await?? == Some(0));
     Ok(())
@@ -209,9 +215,13 @@ async fn the_past_survives_the_home() -> Result<()> {
         let wait = second["retry_ms"].as_u64().unwrap_or_default().max(50);
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }
-    ensure!(second["o"].as_u64() > first["o"].as_u64(), "{first} {second}");
+    ensure!(second["o"].as_u64() > present(&first["o"])?.as_u64(), "{first} {second}");
     bob.item(|item| item["id"] == second["id"]).await?;
-    ensure!(bob.position["e"] != before["e"], "the batch names the new epoch: {}", bob.position);
+    ensure!(
+        *present(&bob.position["e"])? != before["e"],
+        "the batch names the new epoch: {}",
+        bob.position
+    );
     let resumed = Member::join(at, "live/moves", BOB, Some(&before)).await?;
     ensure!(resumed.welcome["recovered"] == true, "{}", resumed.welcome);
     ensure!(resumed.welcome["s"]["like"] == 5, "{}", resumed.welcome);
@@ -249,7 +259,10 @@ async fn moderators_reach_every_member() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(wait)).await;
         muted = ann.say("c2", "am I muted?").await?;
     }
-    ensure!(muted["code"] == "muted" && muted["retry_ms"].as_u64() <= Some(60_000), "{muted}");
+    ensure!(
+        muted["code"] == "muted" && muted["retry_ms"].as_u64().is_some_and(|ms| ms <= 60_000),
+        "{muted}"
+    );
     act(json!({"action": "ban", "user": uid})).await?;
     ensure!(ann.closed().await?.0 == 4005);
     let (status, answer) = act(json!({"action": "ban"})).await?;

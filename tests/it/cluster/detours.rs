@@ -91,7 +91,7 @@ async fn suspended_room_comes_through_another_edge() -> Result<()> {
     for viewer in &mut viewers {
         ensure!(!viewer.watch(|seen| seen.last_ms >= live_ms).await?.ended);
     }
-    let relayed = metric(e2, "tidewater_edge_relays").await.unwrap_or_default();
+    let relayed = metric(e2, "tidewater_edge_relays").await.context("no count of relays")?;
     ensure!(relayed < ROOMS.len() as f64, "the rooms that fit stay on the direct path");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())

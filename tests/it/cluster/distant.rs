@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use netlab::{ANY, Conditions};
 use serde_json::Value;
 use testkit::publisher::Publisher;
-use testkit::{eventually, hls, http};
+use testkit::{eventually, hls, http, present};
 
 use crate::fixtures::crowd::{home, keep_pushing};
 use crate::fixtures::places::{Place, lay_out};
@@ -114,7 +114,7 @@ async fn distant_voters_keep_their_leader_and_a_distant_origin_its_room() -> Res
         far.json(&["key", "create", &format!("live/r{n}")]).await?;
     }
     let after = formed(o1, places.len()).await?;
-    ensure!(after["term"] == before["term"], "there was an election: {after}");
+    ensure!(after["term"] == *present(&before["term"])?, "there was an election: {after}");
     ensure!(epoch(far).await? == first_epoch, "the room has moved");
     pushing.abort();
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
-use testkit::{eventually, flv, hls, http};
+use testkit::{eventually, flv, hls, http, present};
 use tokio::task::JoinHandle;
 
 use crate::fixtures::places::{Place, lay_out};
@@ -96,7 +96,8 @@ async fn control_group_grows_under_load() -> Result<()> {
     let names_publisher = async || drain().await.filter(|drained| drained["publishers"] == 1);
     let drained = eventually("o1 is drained", names_publisher).await?;
     ensure!(drained["rooms"] == 0 && drained["state"] == "draining", "{drained}");
-    ensure!(room(o3, "live/grown").await.is_some_and(|told| told["home"] != "o1"));
+    let moved = room(o3, "live/grown").await.unwrap_or_default();
+    ensure!(*present(&moved["home"])? != "o1");
     let (status, why) = eventually("o1 is not ready", async || {
         ready(o1).await.ok().filter(|(status, _)| *status == 503)
     })
@@ -202,7 +203,7 @@ async fn lost_voters_are_rebuilt() -> Result<()> {
     let file = dir.path().join("cluster.backup");
     let file = file.to_str().context("a path")?;
     let taken = e1.json(&["cluster", "backup", file]).await?;
-    ensure!(taken["revision"].as_u64() > before["revision"].as_u64(), "{taken}");
+    ensure!(taken["revision"].as_u64() > present(&before["revision"])?.as_u64(), "{taken}");
     let metrics = http::get(e1.at(8081), "/metrics").await?.text();
     ensure!(metrics.contains("\ntidewater_control_backup_timestamp_seconds 1"), "{metrics}");
     let (code, _, error) = e1.command(&["cluster", "backup", file]).await?;
@@ -223,8 +224,8 @@ async fn lost_voters_are_rebuilt() -> Result<()> {
     let recovered: serde_json::Value = serde_json::from_str(&out)?;
     let first = o1.start().await?;
     let status = voters(o1, &["o1"]).await?;
-    ensure!(status["cluster"] == recovered["cluster"], "{status}");
-    ensure!(o1.json(&["key", "list"]).await?[0]["id"] == key["id"]);
+    ensure!(status["cluster"] == *present(&recovered["cluster"])?, "{status}");
+    ensure!(o1.json(&["key", "list"]).await?[0]["id"] == *present(&key["id"])?);
     eventually("the edge is served by the survivor", async || {
         e1.json(&["cluster", "status"]).await.ok().filter(|s| s["leader"] == "o1")
     })
@@ -248,9 +249,9 @@ async fn lost_voters_are_rebuilt() -> Result<()> {
     let (code, out, error) = Tidewater::command(&restore).await?;
     ensure!(code == Some(0), "{error}");
     let restored: serde_json::Value = serde_json::from_str(&out)?;
-    ensure!(restored["from_revision"] == taken["revision"], "{restored} of {taken}");
+    ensure!(restored["from_revision"] == *present(&taken["revision"])?, "{restored} of {taken}");
     let first = o1.start().await?;
-    ensure!(o1.json(&["key", "list"]).await?[0]["id"] == key["id"]);
+    ensure!(o1.json(&["key", "list"]).await?[0]["id"] == *present(&key["id"])?);
     for node in [edge, first] {
         ensure!(node.terminate().await? == Some(0));
     }

@@ -20,6 +20,18 @@ fn check_data(release: &str, script: &str, expected: &str) -> Result<()> {
     let status = tar.arg(fixture(&format!("{release}.tar.gz"))).current_dir(&dir).status()?;
     ensure!(status.success(), "tar: {status}");
 
+    // The scripts look for PostgreSQL where Debian installs it, but it may only be unpacked.
+    let postgres = tool::postgres_bin()?.display().to_string();
+    for entry in fs::read_dir(&dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "sh") {
+            fs::write(
+                &path,
+                fs::read_to_string(&path)?.replace("/usr/lib/postgresql/*/bin", &postgres),
+            )?;
+        }
+    }
+
     let seen = tempfile::NamedTempFile::new()?;
     let mut check = Command::new("bash");
     check.arg(dir.path().join(script)).arg(process::binary()).stdin(Stdio::null());

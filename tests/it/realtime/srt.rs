@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result, ensure};
 use netlab::Conditions;
 use serde_json::{Value, json};
-use testkit::{PATIENCE, addr, flv, http, json_server, tool};
+use testkit::{PATIENCE, addr, flv, http, json_server, present, tool};
 use tokio::time::timeout;
 
 use super::{H264, dev, encoder, plays_with_audio, push_srt, room};
@@ -49,7 +49,7 @@ async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
     ensure!(seen.largest_gap_ms < 70, "{seen:?}");
     let is_lossy = |room: &Value| room["uplink"]["loss_permille"].as_u64() > Some(50);
     let uplink = room(ready.admin, is_lossy).await?["uplink"].take();
-    ensure!(uplink["unrecovered"] == before["unrecovered"], "{uplink}");
+    ensure!(uplink["unrecovered"] == *present(&before["unrecovered"])?, "{uplink}");
     ensure!(uplink["latency_ms"] == 400, "{uplink}");
     ensure!(uplink["rtt_ms"].as_u64() >= Some(50), "{uplink}");
     node.kill().await

@@ -32,7 +32,10 @@ async fn aiortc_decodes_a_stream_with_aac_and_stray_packets_cost_nothing() -> Re
     let arguments = [AIORTC, "play", &url, ""];
     tokio::try_join!(tool::run("python3", &arguments, PATIENCE), viewer.watch(100))?;
     let metrics = http::get(ready.admin, "/metrics").await?.text();
-    ensure!(!metrics.contains("tidewater_edge_viewers{protocol=\"webrtc\"} 0"), "{metrics}");
+    let viewers = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("tidewater_edge_viewers{protocol=\"webrtc\"} "));
+    ensure!(viewers.is_some_and(|count| count != "0"), "{metrics}");
     http::post(ready.admin, "/api/v1/rooms/live/c/push/stop", &json!({})).await?;
     viewer.until_closed().await?;
     pushing.kill().await?;

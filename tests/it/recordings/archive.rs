@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
-use testkit::{PATIENCE, eventually, http, json_server};
+use testkit::{PATIENCE, eventually, http, json_server, present};
 
 use super::minio::{Kind, Minio};
 use super::{Push, SECRET, answers, dev, found, json, metric, recording, text, token, uris};
@@ -176,7 +176,7 @@ async fn time_that_was_switched_off_is_left_out() -> Result<()> {
     };
     ensure!(recorded["state"] == "ready" && range["reason"] == "off", "{recorded}");
     ensure!(
-        range["start_unix_ms"].as_u64() < Some(times_ms[0] + 2_000),
+        range["start_unix_ms"].as_u64().is_some_and(|ms| ms < times_ms[0] + 2_000),
         "{times_ms:?}: {recorded}"
     );
     ensure!(range["end_unix_ms"].as_u64() > Some(times_ms[1] - 1_000), "{times_ms:?}: {recorded}");
@@ -225,7 +225,7 @@ async fn time_without_a_recorder_is_reported() -> Result<()> {
     ensure!(
         recorded["gaps"] == 1
             && lost["reason"] == "lost"
-            && lost["end_unix_ms"] == recorded["start_unix_ms"],
+            && lost["end_unix_ms"] == *present(&recorded["start_unix_ms"])?,
         "{recorded}"
     );
     ensure!(

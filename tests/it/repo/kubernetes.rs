@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use testkit::present;
 use testkit::process;
 use tokio::process::Command;
 
@@ -214,7 +215,7 @@ async fn components_append_or_replace_pod_options() -> Result<()> {
     let job = &find(&objects, "CronJob", "live-backup")?["spec"]["jobTemplate"]["spec"];
     ensure!(origin["nodeSelector"] == json!({ "disk": "ssd" }));
     ensure!(edge["nodeSelector"] == json!({ "pool": "all" }));
-    ensure!(job["template"]["spec"]["nodeSelector"] == origin["nodeSelector"]);
+    ensure!(job["template"]["spec"]["nodeSelector"] == *present(&origin["nodeSelector"])?);
     for (pod, expected) in [(origin, [true, true]), (edge, [true, false])] {
         let variables = environment(&pod["containers"][0], "pod").context("names and values")?;
         ensure!(["ALL", "OWN"].map(|name| variables.contains_key(name)) == expected);

@@ -47,3 +47,16 @@ where
         sleep(Duration::from_millis(20)).await;
     }
 }
+
+/// A JSON field for a comparison with another one. Indexing gives `null` for a missing field, so two missing fields
+/// would be equal.
+///
+/// # Errors
+/// When it is missing or `null`.
+#[track_caller]
+pub fn present(field: &serde_json::Value) -> Result<&serde_json::Value> {
+    if field.is_null() {
+        bail!("a field is missing at {}", std::panic::Location::caller());
+    }
+    Ok(field)
+}

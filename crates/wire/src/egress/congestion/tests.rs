@@ -111,7 +111,7 @@ fn flow_that_slowly_fills_a_deep_buffer_leaves_a_share() {
         shares.push(path.run(1).0);
     }
     let is_fair = |period: &[f64]| period.iter().sum::<f64>() / period.len() as f64 >= 0.35;
-    assert!(shares.windows(5).all(is_fair) && shares.last() < Some(&0.75), "{shares:.2?}");
+    assert!(shares.windows(5).all(is_fair) && *shares.last().unwrap() < 0.75, "{shares:.2?}");
 }
 
 /// Rounds of 100 ms on a full path of 80 ms, whose queue is too short and unsteady to count as standing.
