@@ -130,7 +130,6 @@ fn integer(value: &BareItem) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -151,8 +150,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(21), ..ProptestConfig::default() })]
-
         #[test]
         fn any_body_is_refused_or_bounded(
             body in r#"((msd|ltc|bsd|org\.tidewater-played)=(-?[0-9]{1,16}|"-?[0-9]{1,22}"|\(([0-9]{1,9} ){0,50}\)|\PC{0,3})[,\n]){0,4}v=2"#,

@@ -198,8 +198,8 @@ fn totals_equal_a_full_scan() {
 
 #[tokio::test]
 async fn totals_in_postgresql_equal_a_full_scan() {
-    let Some(postgres) = server().await else { return };
-    let mut runner = TestRunner::deterministic();
+    let postgres = server();
+    let mut runner = TestRunner::default();
     let cases = (gifts(200), vec(spans(), 30)).new_tree(&mut runner).unwrap();
     let (gifts, spans) = cases.current();
     while tokio_postgres::connect(&postgres.url(), tokio_postgres::NoTls).await.is_err() {

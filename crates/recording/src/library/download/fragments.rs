@@ -139,7 +139,6 @@ impl<'a> Fragment<'a> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -169,7 +168,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(2000) })]
+        #![proptest_config(ProptestConfig::with_cases(2000))]
         #[test]
         fn damaged_segment_is_refused_or_keeps_its_size(
             edits in prop::collection::vec((0..227_usize, any::<u8>()), 1..4),
