@@ -87,6 +87,11 @@ async fn removed_source_leaves_an_ended_playlist() -> Result<()> {
     for mode in ["on_demand", "always"] {
         set(here.admin, &format!("rtmp://{}/live/a", there.rtmp), mode).await?;
         flv::Viewer::when_live(here.http[0], "/live/c.flv").await?;
+        eventually("the playlist of the previous stream is replaced", async || {
+            let playlist = http::get(here.http[0], "/live/c/main.m3u8").await.ok()?;
+            (playlist.status == 200 && !playlist.text().contains("#EXT-X-ENDLIST")).then_some(())
+        })
+        .await?;
         let mut viewer = hls::Viewer::new(&here.http, "live/c");
         viewer.watch(|tally, _| tally.segments >= 2).await?;
         ensure!(http::request(here.admin, "DELETE", API, &[]).await?.status == 204);

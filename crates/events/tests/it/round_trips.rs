@@ -99,6 +99,8 @@ async fn round_trips_do_not_grow_with_the_batch() {
     let batches = |round| {
         (0..20).map(|n| Request::StoreEvents(events(100 + round * 20 + n)[..9].to_vec())).collect()
     };
+    // The reader connects beside the writer. Its check of the schema must have ended before anything is counted.
+    store.handle(&from, history(room("r0"))).await.unwrap();
     let counted = [
         ("one gift", count(&|round| vec![commit(0, round)]).await),
         ("60 gifts", count(&|round| (1..=60).map(|room| commit(room, round)).collect()).await),
