@@ -1,6 +1,6 @@
 //! Seeds of the simulation, and the bugs it is shown to find.
 //!
-//! `TIDEWATER_SEEDS=20000 cargo test -p cluster --test sim` runs more of them, `TIDEWATER_SEED=17`
+//! `make simulation` runs 2,000 of them, optimised, or `TIDEWATER_SEEDS`. `TIDEWATER_SEED=17`
 //! prints what happens in one.
 
 #![expect(clippy::unwrap_used, reason = "a test ends where an expectation fails")]
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cluster::sim::{Bug, Counts, Report, run, run_traced};
 
 /// Seeds run unless the environment says otherwise.
-const SEEDS: u64 = 2000;
+const SEEDS: u64 = 20;
 /// Within so many seeds a planted bug must be found.
 const BUG_SEEDS: u64 = 6000;
 
@@ -86,6 +86,7 @@ fn seed_replays_exactly() {
 }
 
 #[test]
+#[ignore = "needs an optimised build"]
 fn injected_bugs_are_found() {
     std::panic::set_hook(Box::new(|_| {}));
     let mut missed = Vec::new();

@@ -2,12 +2,15 @@
  * Starts Chromium for the browser tests: headless, quiet on the network, with a profile of its own that is
  * gone afterwards.
  */
+import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { delimiter, join } from 'node:path';
 import { chromium } from 'playwright-core';
 
-const BROWSER = process.env.CHROMIUM ?? '/usr/bin/chromium';
+const onPath = (name) => (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, name));
+const BROWSER = process.env.CHROMIUM ?? ['chromium', 'chromium-browser'].flatMap(onPath).find(existsSync);
+if (BROWSER === undefined) throw new Error('chromium is not in PATH; run make setup, or set CHROMIUM');
 const FLAGS = [
   '--no-sandbox',
   '--disable-gpu',

@@ -176,6 +176,7 @@ fn renditions(config: &Config) -> Renditions {
 }
 
 #[test]
+#[ignore = "needs ffmpeg"]
 fn parts_contain_all_frames() {
     // Guards the golden files themselves: they must describe media that plays.
     let (config, frames) = clip::clip();

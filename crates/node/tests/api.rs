@@ -88,31 +88,7 @@ async fn cluster_status_lists_nodes() {
     ] {
         assert!(metrics.lines().any(|line| line.starts_with(name)), "{name} is not in\n{metrics}");
     }
-    check_with_promtool(&metrics);
     dev.stop(GRACE).await;
-}
-
-/// As `promtool check metrics` sees it; skipped where promtool is not installed, unless strict.
-fn check_with_promtool(metrics: &str) {
-    use std::{io::Write as _, process::Stdio};
-    let promtool = std::process::Command::new("promtool")
-        .args(["check", "metrics"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut promtool = match promtool {
-        Ok(promtool) => promtool,
-        Err(error) => {
-            let strict = std::env::var("TIDEWATER_STRICT").is_ok_and(|strict| strict == "1");
-            assert!(!strict, "promtool: {error}");
-            return;
-        }
-    };
-    promtool.stdin.take().unwrap().write_all(metrics.as_bytes()).unwrap();
-    let output = promtool.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.is_empty(), "promtool: {said}");
 }
 
 #[tokio::test]

@@ -327,7 +327,7 @@ async fn files_listed_by_other_edges_are_held() {
     reel.segment();
     assert_eq!(soon(second).await.unwrap().status, StatusCode::OK);
     assert_eq!(soon(open).await.unwrap().status, StatusCode::OK);
-    for path in [
+    let paths = [
         path(reel.next_part() + 3),
         path(reel.next_part() + 500),
         path(1),
@@ -336,11 +336,13 @@ async fn files_listed_by_other_edges_are_held() {
         "/live/demo/main/s100-6.m4s".to_owned(),
         format!("/live/demo/main/p8-{}.m4s", reel.next_part()),
         "/live/demo/main/init-0123456789abcdef.mp4".to_owned(),
-    ] {
+    ];
+    futures_util::future::join_all(paths.map(async |path| {
         let answer = house.client.get(&path).await;
         assert_eq!(answer.status, StatusCode::NOT_FOUND, "{path}");
         assert_eq!(answer.header("cache-control"), "max-age=1");
-    }
+    }))
+    .await;
 }
 
 #[tokio::test]

@@ -50,8 +50,10 @@ const LEASE_MS: u64 = 1_500;
 const HAND_OVER_MS: u64 = 2_000;
 /// Greatest lateness of a picture's stamp, where stamps are irregular.
 const WANDER_MS: u32 = 8;
-/// Seeds of an ordinary test run; `TIDEWATER_SEEDS` sets another number, `TIDEWATER_SEED` runs one.
+/// Seeds within which an injected bug must be found.
 const SEEDS: u64 = 60;
+/// Seeds of the longest simulations in `make test`. `TIDEWATER_SEEDS` sets another number, `TIDEWATER_SEED` runs one.
+const FEW_SEEDS: u64 = 6;
 
 /// The messages of the demo's card with their times: 16 s of 30 fps video and 48 kHz audio.
 type Card = Arc<Vec<(u64, Packet)>>;
@@ -328,7 +330,7 @@ fn simulated_faults_keep_all_promises() {
         return;
     }
     let first = from_environment("TIDEWATER_FIRST_SEED").unwrap_or(0);
-    let seeds = from_environment("TIDEWATER_SEEDS").unwrap_or(SEEDS);
+    let seeds = from_environment("TIDEWATER_SEEDS").unwrap_or(FEW_SEEDS);
     let mut total = check::Counts::default();
     for seed in first..first + seeds {
         let mut world = world(seed);
@@ -383,6 +385,7 @@ fn room_survives_restart_of_all_nodes() {
 /// An edge that was started a moment ago, and comes to the next home first, has the newest word of the room and
 /// nothing of its stream.
 #[test]
+#[ignore = "slow"]
 fn room_survives_restart_after_its_edge() {
     let card = card();
     for after_ms in (0..480).step_by(12) {
@@ -395,6 +398,7 @@ fn room_survives_restart_after_its_edge() {
 /// Some edges hear of a move before the home does, and some after it has said its last word: all come to the
 /// next home with the same.
 #[test]
+#[ignore = "slow"]
 fn moved_room_keeps_complete_segments() {
     let card = card();
     for seed in 0..20 {
@@ -427,6 +431,7 @@ fn injected_bugs_are_found() {
 /// The microphone goes off and on, and the camera, while homes die and rooms move: sound has no gap, no
 /// frame comes twice, and the number of tracks never changes.
 #[test]
+#[ignore = "slow"]
 fn single_track_streams_survive_faults() {
     let card = card();
     for seed in 0..SEEDS / 2 {

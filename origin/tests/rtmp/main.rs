@@ -177,6 +177,7 @@ async fn pushed(options: &[&str], path: &str) -> (PublishRequest, Received) {
 }
 
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_pushes_both_tracks() {
     let options = [PICTURE, TONE, H264, AAC];
     let (request, received) = pushed(&options, "live/x?token=s3cret").await;
@@ -202,6 +203,7 @@ async fn ffmpeg_pushes_both_tracks() {
 }
 
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_pushes_audio_with_token_in_app() {
     let (request, received) = pushed(&[TONE, AAC], "live?token=s3cret/x").await;
     assert_eq!(request.room.as_str(), "live/x");
@@ -211,6 +213,7 @@ async fn ffmpeg_pushes_audio_with_token_in_app() {
 }
 
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_pushes_picture_alone() {
     let (request, received) = pushed(&[PICTURE, H264], "live/x").await;
     assert_eq!(request.room.as_str(), "live/x");
@@ -220,6 +223,7 @@ async fn ffmpeg_pushes_picture_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_is_told_that_a_room_is_busy() {
     let mut server = Server::start().await;
     let push = ffmpeg(server.address, &[TONE, AAC], "live/busy");

@@ -16,6 +16,7 @@ use crate::playback::proxies::nginx;
 const EXAMPLE: &str = include_str!("../../../deploy/nginx/protected.conf");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx or Caddy"]
 async fn nginx_caches_protected_media_and_checks_every_request() -> Result<()> {
     let decide = |event: &Value| if event["user"] == "unpaid" { (403, "") } else { (200, "") };
     let (backend, mut events) = json_server::start(decide).await?;
@@ -63,6 +64,7 @@ async fn nginx_caches_protected_media_and_checks_every_request() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx or Caddy"]
 async fn nginx_caches_from_an_edge_with_tls() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;

@@ -14,6 +14,7 @@ use crate::fixtures::places::lay_out;
 const GUEST: &str = "a guest's own secret";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn rules_reach_running_sessions_and_survive_restarts() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;

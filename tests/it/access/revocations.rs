@@ -26,7 +26,7 @@ async fn refused(edge: &Place, token: &str, since: Instant) -> Result<Duration> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement: make revocations"]
+#[ignore = "make revocations"]
 async fn revocations_reach_the_edges_of_a_cluster() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;

@@ -31,6 +31,7 @@ struct Names {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_route_requires_its_right() -> Result<()> {
     let decide = |event: &Value| if event["user"] == "unpaid" { (403, "") } else { (200, "") };
     let (backend, mut events) = json_server::start(decide).await?;

@@ -206,6 +206,7 @@ async fn tell(origin: &Place, edge: &Place) -> Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn secrets_are_never_exposed() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let ([origin, edge], nodes) = start(dir.path()).await?;

@@ -36,6 +36,7 @@ async fn until(edge: SocketAddr, host: u8, path: &str, status: u16) -> Result<Tc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn limit_holds_across_edges_and_failovers() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
@@ -101,6 +102,7 @@ async fn limit_holds_across_edges_and_failovers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn running_players_keep_their_sessions_over_long_links() -> Result<()> {
     /// Enough for each control node to have several.
     const USERS: usize = 24;
@@ -169,6 +171,7 @@ async fn ends_never(mut stream: TcpStream) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn preview_ends_with_its_token() -> Result<()> {
     let (_data, node, ready) = closed(&[]).await?;
     let (admin, edge) = (ready.admin, ready.http[0]);

@@ -30,9 +30,15 @@ impl ClickHouse {
             dir.display()
         );
         std::fs::write(&file, config)?;
+        let libraries = format!(
+            "LD_LIBRARY_PATH={}/usr/lib/{}-linux-gnu",
+            tool::SERVERS,
+            std::env::consts::ARCH
+        );
+        let program = tool::path("clickhouse-server").display().to_string();
         let server = tool::start(
-            "/usr/sbin/clickhouse-server",
-            &[&format!("--config-file={}", file.display())],
+            "env",
+            &[&libraries, &program, &format!("--config-file={}", file.display())],
         )?;
         eventually("ClickHouse starts", async || self.query("SELECT 1").await.ok()).await?;
         Ok(server)

@@ -159,6 +159,7 @@ fn view(user: &str, after_ms: u64, watched_ms: u64, province: &str) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ClickHouse"]
 async fn exports_answer_the_manual_and_erase_users() -> Result<()> {
     let fixture = Fixture::new()?;
     let stats =
@@ -233,12 +234,13 @@ async fn exports_answer_the_manual_and_erase_users() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ClickHouse"]
 async fn exports_survive_kills() -> Result<()> {
     kills(3).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes: make analytics-audit"]
+#[ignore = "make analytics-audit"]
 async fn audit_of_a_hundred_kills() -> Result<()> {
     kills(100).await
 }
@@ -299,7 +301,7 @@ async fn kills(rounds: u64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes: make analytics-audit"]
+#[ignore = "make analytics-audit"]
 async fn audit_of_a_million_events() -> Result<()> {
     let fixture = Fixture::new()?;
     let _server = fixture.clickhouse.start(fixture.dir.path()).await?;

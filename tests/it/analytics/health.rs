@@ -49,6 +49,7 @@ fn has(report: &Value, code: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn faults_of_encoders_reach_the_webhook() -> Result<()> {
     let (data, (hook, mut requests)) = (tempfile::tempdir()?, backend("on_health").await?);
     let (node, ready) = cluster(data.path(), &hook).await?;
@@ -84,6 +85,7 @@ async fn faults_of_encoders_reach_the_webhook() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn streamer_sees_connection_faults() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = cluster(data.path(), "").await?;

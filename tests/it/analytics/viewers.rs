@@ -14,6 +14,7 @@ use crate::chat::members::{ROOM, Token};
 const STATS: &str = "/api/v1/rooms/live/c/stats";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn minutes_add_up_to_the_views() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = cluster(data.path(), "--edges=2").await?;
@@ -60,6 +61,7 @@ async fn minutes_add_up_to_the_views() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn location_is_stored_without_the_address() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (file, store) = (data.path().join("city.mmdb"), data.path().join("all.db"));
@@ -164,12 +166,13 @@ async fn player_reports_are_bounded_and_not_billed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn pages_report_and_show() -> Result<()> {
     browser("pages").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "compares times, so it needs an idle machine: make analytics-audit"]
+#[ignore = "make analytics-audit"]
 async fn audit_of_player_reports() -> Result<()> {
     browser("accuracy").await
 }

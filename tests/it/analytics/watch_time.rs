@@ -20,13 +20,14 @@ const KINDS: [&str; 7] =
     ["hls", "hls-alternating", "llhls", "llhls-alternating", "flv", "wsflv", "rtmp"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn short_visits_count_once() -> Result<()> {
     // Wide enough for a busy machine. A viewer that counts at both edges would be 80 % off.
     compare(2, 0.2).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "compares times, so it needs an idle machine: make analytics-audit"]
+#[ignore = "make analytics-audit"]
 async fn audit_of_watch_time() -> Result<()> {
     compare(10, 0.02).await
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use testkit::process::{Ready, Tidewater, has_namespaces};
+use testkit::process::{Ready, Tidewater};
 use testkit::publisher::{Publisher, Refused};
 use testkit::{eventually, flv, http, json_server};
 use tokio::net::{TcpSocket, TcpStream};
@@ -64,11 +64,8 @@ async fn publish_hooks_ask_before_each_push() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn webhook_passes_over_silent_address_of_its_host() -> Result<()> {
-    if !has_namespaces().await {
-        eprintln!("not run: this machine allows no mount namespaces (unshare -rm)");
-        return Ok(());
-    }
     let (backend, mut told) = backend().await?;
     // Resolvers sort by the common prefix with the source (RFC 6724), so this address comes first. Its queue is
     // full: further connections get no answer, as from a machine that is off.

@@ -31,6 +31,7 @@ async fn status(args: &[&str], env: &[(&str, &str)]) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn commands_verify_the_certificate_of_the_api() -> Result<()> {
     let data = tempfile::tempdir()?;
     let ip = testkit::addr::fresh().to_string();

@@ -103,6 +103,7 @@ async fn start(data: &Path) -> Result<(Tidewater, Ready, Backend)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn web_page_uses_all_features() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready, backend) = start(data.path()).await?;
@@ -119,6 +120,7 @@ async fn web_page_uses_all_features() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node"]
 async fn example_back_end_works() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready, backend) = start(data.path()).await?;

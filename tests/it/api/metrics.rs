@@ -28,6 +28,7 @@ const GUARANTEED: [&str; 14] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Prometheus"]
 async fn guaranteed_metrics_exist() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &[]).await?;
@@ -58,7 +59,7 @@ async fn guaranteed_metrics_exist() -> Result<()> {
     ensure!(text.contains("tidewater_refused_total{reason=\"busy\",role=\"origin\"} 1"), "{text}");
     ensure!(!text.contains("live/seen"), "no label names a room");
 
-    let mut promtool = Command::new("promtool")
+    let mut promtool = Command::new(testkit::tool::path("promtool"))
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -36,6 +36,7 @@ fn times() -> Vec<(String, bool)> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node"]
 async fn time_pattern_accepts_all_dates() -> Result<()> {
     let document = routes::document();
     let parameters = document["paths"]["/api/v1/events"]["get"]["parameters"].as_array();
@@ -285,6 +286,7 @@ async fn call_cluster(api: &mut Caller) -> Result<()> {
 
 /// Response schemas are open, so a validator would not notice a field that the document lacks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn responses_hold_only_documented_fields() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = [

@@ -98,6 +98,7 @@ async fn start_of_a_stream_is_one_trace() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn failover_is_one_trace_across_nodes() -> Result<()> {
     let (dir, mut collector) = (tempfile::tempdir()?, Collector::start(&[]).await?);
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;

@@ -9,6 +9,7 @@ use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http, tool};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn viewers_are_counted_behind_a_cdn() -> Result<()> {
     let data = tempfile::tempdir()?;
     let args = ["--edges", "2", "--set", "http.trusted_proxies=127.0.0.0/8"];
@@ -70,6 +71,7 @@ async fn viewers_are_counted_behind_a_cdn() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn console_forbids_pushes() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &["--demo"]).await?;

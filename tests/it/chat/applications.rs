@@ -160,6 +160,7 @@ async fn commands_reach_the_room() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn page_works_on_a_phone() -> Result<()> {
     let (_data, node, ready) = closed(&["--set", "auth.allow_guests=true", "--demo"]).await?;
     script("phone.mjs", &ready).await?;
@@ -167,6 +168,7 @@ async fn page_works_on_a_phone() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn packed_client_works_without_websocket() -> Result<()> {
     let (_data, node, ready) = closed(&[]).await?;
     script("package.mjs", &ready).await?;

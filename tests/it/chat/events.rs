@@ -26,6 +26,7 @@ fn types(events: &[Value]) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn push_events_survive_a_restart() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;

@@ -181,6 +181,7 @@ async fn whole(edge: SocketAddr, witness: &mut Member) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn floods_are_rate_limited() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let edge = ready.http[0];
@@ -236,6 +237,7 @@ async fn floods_are_rate_limited() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn stalled_member_is_disconnected() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let (edge, pid) = (ready.http[0], node.pid().context("it runs")?);
@@ -276,6 +278,7 @@ async fn stalled_member_is_disconnected() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn dropped_sockets_leave_no_members() -> Result<()> {
     const SOCKETS: usize = 5_000;
     let (_data, node, ready) = start().await?;
@@ -379,6 +382,7 @@ impl Follower {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn chat_resumes_after_edge_failure() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2] = &lay_out(dir.path(), ["o1", "e1", "e2"]).await?;

@@ -264,6 +264,7 @@ async fn foreign_pages_cannot_join() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn application_posts_through_any_node() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
@@ -316,6 +317,7 @@ async fn application_posts_through_any_node() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn drain_moves_members_to_other_edge() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2] = &lay_out(dir.path(), ["o1", "e1", "e2"]).await?;

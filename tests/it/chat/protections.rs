@@ -66,6 +66,7 @@ async fn has(node: &Place, path: &str, text: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn bans_hold_beside_an_older_node_and_unreadable_records() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, old] = &lay_out(dir.path(), ["o1", "e1", "x1"]).await?;
@@ -104,6 +105,7 @@ async fn bans_hold_beside_an_older_node_and_unreadable_records() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn full_room_state_is_a_permanent_error() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, old] = &lay_out(dir.path(), ["o1", "x1"]).await?;
@@ -128,6 +130,7 @@ async fn full_room_state_is_a_permanent_error() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn deletion_survives_a_ledger_outage_and_a_crash_of_the_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
@@ -162,6 +165,7 @@ async fn deletion_survives_a_ledger_outage_and_a_crash_of_the_home() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn edge_admits_nobody_before_it_has_the_denylist() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [_, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use crate::fixtures::places::{Place, lay_out};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn page_chat_survives_bad_networks() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1"]).await?;

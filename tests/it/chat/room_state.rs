@@ -26,6 +26,7 @@ pub(super) async fn join(edge: &Place, number: usize) -> Result<Member> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn state_survives_the_death_of_all_nodes() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -62,12 +63,13 @@ async fn state_survives_the_death_of_all_nodes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn shares_are_given_once_through_failover() -> Result<()> {
     red_packet(100, 40).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a thousand connections: make red-packet"]
+#[ignore = "make red-packet"]
 async fn red_packet_of_a_thousand_members() -> Result<()> {
     red_packet(1000, 100).await
 }

@@ -20,6 +20,7 @@ fn is_text(text: &str) -> impl Fn(&Value) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn members_resume_on_another_edge() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &["--edges", "2"]).await?;
@@ -170,6 +171,7 @@ async fn chat_works_over_server_sent_events() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_past_survives_the_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
@@ -271,6 +273,7 @@ async fn moderators_reach_every_member() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn two_browsers_talk() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &["--edges", "1"]).await?;

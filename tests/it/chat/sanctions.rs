@@ -53,6 +53,7 @@ async fn is_banned(edge: &Place, user: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn ranks_and_sanctions_survive_a_failover() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1, e2] = &places(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
@@ -103,6 +104,7 @@ async fn ranks_and_sanctions_survive_a_failover() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn old_removals_spare_new_connections() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2] = &places(dir.path(), ["o1", "e1", "e2"]).await?;
@@ -126,6 +128,7 @@ async fn old_removals_spare_new_connections() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn commands_list_and_undo_while_the_room_has_no_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2] = &places(dir.path(), ["o1", "x2"]).await?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use testkit::process::{Tidewater, has_namespaces};
+use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http};
 use tokio::time::{Duration, Instant};
@@ -66,11 +66,8 @@ async fn lay(dir: &Path) -> Result<([Place; 3], Place, Place, Names)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn control_nodes_change_their_addresses() -> Result<()> {
-    if !has_namespaces().await {
-        eprintln!("not run: this machine allows no mount namespaces (unshare -rm)");
-        return Ok(());
-    }
     let dir = tempfile::tempdir()?;
     let (mut control, x1, e1, names) = lay(dir.path()).await?;
     names.point_to(&control)?;

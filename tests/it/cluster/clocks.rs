@@ -65,6 +65,7 @@ async fn error_of_a_ban(place: &Place) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn single_node_that_runs_100_days_ahead_deletes_nothing() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (place, clock) = (single(dir.path()).await?, Clock::new(dir.path(), "+0")?);
@@ -106,6 +107,7 @@ async fn single_node_that_runs_100_days_ahead_deletes_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn key_that_was_rotated_under_a_fast_clock_ends_after_the_correction() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (place, clock) = (single(dir.path()).await?, Clock::new(dir.path(), "+8h")?);
@@ -140,6 +142,7 @@ async fn key_that_was_rotated_under_a_fast_clock_ends_after_the_correction() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn node_with_a_wrong_clock_uses_the_time_of_the_majority() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let ([o1, o2, o3], clock) =
@@ -166,6 +169,7 @@ async fn node_with_a_wrong_clock_uses_the_time_of_the_majority() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn first_ban_after_a_start_with_a_slow_clock_has_the_right_end() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let ([o1, o2, o3], clock) =

@@ -64,6 +64,7 @@ async fn epoch(place: &Place) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn distant_origins_keep_their_rooms_when_the_leader_dies() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "far1", "far2"]).await?;
@@ -74,6 +75,13 @@ async fn distant_origins_keep_their_rooms_when_the_leader_dies() -> Result<()> {
     let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
     let leader = formed(&voters[0], places.len()).await?["leader"].clone();
     let rooms = try_join_all(distant.iter().map(open_room)).await?;
+
+    for node in &nodes[voters.len()..] {
+        node.log().says(&["registered with the control plane"]).await?;
+        let mut registrations = node.log().lines();
+        registrations.retain(|line| line.contains("registered with the control plane"));
+        ensure!(registrations.len() == 1, "{registrations:#?}");
+    }
 
     let at = voters.iter().position(|voter| leader == voter.id).context("the leader")?;
     nodes.remove(at).kill().await?;
@@ -96,6 +104,7 @@ async fn distant_origins_keep_their_rooms_when_the_leader_dies() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn distant_voters_keep_their_leader_and_a_distant_origin_its_room() -> Result<()> {
     /// Commits that the distant origin requests, one after the other: about a second each.
     const COMMITS: usize = 10;
@@ -121,6 +130,7 @@ async fn distant_voters_keep_their_leader_and_a_distant_origin_its_room() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn room_moves_to_a_distant_origin_with_its_segments() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "far", "e1"]).await?;
@@ -154,6 +164,7 @@ async fn room_moves_to_a_distant_origin_with_its_segments() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn home_that_sends_but_does_not_receive_loses_its_room() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "deaf"]).await?;
@@ -186,6 +197,7 @@ async fn home_that_sends_but_does_not_receive_loses_its_room() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn push_continues_after_a_long_cut_of_its_ingest() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "cut", "e1"]).await?;

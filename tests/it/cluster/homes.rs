@@ -84,6 +84,7 @@ async fn push_survives_failover_of_its_home() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn racing_pushes_have_one_winner() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3] = &lay_out(dir.path(), ["o1", "o2", "o3"]).await?;
@@ -107,6 +108,7 @@ async fn racing_pushes_have_one_winner() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn fetch_of_a_segment_that_no_donor_delivered_ends() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;

@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use crate::fixtures::places::lay_out;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn join_token_admits_one_node() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -141,6 +142,7 @@ async fn kubernetes() -> Result<SocketAddr> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn edge_pod_enrols_with_its_service_account() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1] = &lay_out(dir.path(), ["o1"]).await?;

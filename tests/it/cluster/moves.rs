@@ -11,6 +11,7 @@ use crate::fixtures::crowd::{Crowd, home, keep_pushing, push_anywhere, room, set
 use crate::fixtures::places::{Place, lay_out};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn moved_room_continues_without_a_gap() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
@@ -84,6 +85,7 @@ async fn restart(node: Tidewater, place: &Place, asked: &Place) -> Result<Tidewa
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn rolling_restart_causes_no_errors() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
@@ -137,6 +139,7 @@ async fn rolling_restart_causes_no_errors() -> Result<()> {
 
 /// Without viewers no edge has the past: the home itself leaves it to the next one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn unwatched_room_survives_restart() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;

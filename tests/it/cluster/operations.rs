@@ -40,6 +40,7 @@ async fn ready(place: &Place) -> Result<(u16, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn control_group_grows_under_load() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
@@ -119,6 +120,7 @@ async fn control_group_grows_under_load() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn rooms_are_managed_from_any_node() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
@@ -181,6 +183,7 @@ async fn rooms_are_managed_from_any_node() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn lost_voters_are_rebuilt() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;

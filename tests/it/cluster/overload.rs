@@ -54,6 +54,7 @@ async fn is_short(node: &Place, resource: &str, expected: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn soft_file_limit_is_raised() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -69,6 +70,7 @@ async fn soft_file_limit_is_raised() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn full_edge_keeps_its_viewers_and_redirects_new_ones() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2] = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
@@ -119,6 +121,7 @@ async fn full_edge_keeps_its_viewers_and_redirects_new_ones() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn admin_listener_has_a_reserve_even_without_protection() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -143,6 +146,7 @@ async fn admin_listener_has_a_reserve_even_without_protection() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn pushes_are_refused_before_memory_runs_out() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;

@@ -17,6 +17,7 @@ async fn says(place: &Place, port: u16, status: u16, words: &str) -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn edge_without_leader_is_ready() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
@@ -47,6 +48,7 @@ async fn edge_without_leader_is_ready() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn stopping_edge_still_serves_viewers() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;

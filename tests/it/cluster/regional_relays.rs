@@ -38,6 +38,7 @@ async fn one_for_all(crowd: &mut Crowd, home: &Place, edges: &[&Place]) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn regional_relay_failure_is_not_visible() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2", "e3", "e4"]).await?;

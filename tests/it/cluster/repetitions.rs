@@ -48,6 +48,7 @@ async fn create_key(place: &Place) -> Result<http::Answer> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn commands_take_effect_once_on_a_slow_disk() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let place = single(dir.path()).await?;

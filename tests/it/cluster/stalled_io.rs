@@ -59,6 +59,7 @@ async fn with_stalled_log(dir: &Path) -> Result<(Place, Tidewater, File)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn node_serves_and_stops_while_its_log_is_not_read() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (place, node, _pipe) = with_stalled_log(dir.path()).await?;
@@ -70,6 +71,7 @@ async fn node_serves_and_stops_while_its_log_is_not_read() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn waiting_lines_are_written_before_the_exit() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (place, node, mut pipe) = with_stalled_log(dir.path()).await?;
@@ -91,6 +93,7 @@ async fn waiting_lines_are_written_before_the_exit() -> Result<()> {
 
 /// Opening a FIFO without a writer blocks as a file on a hung mount does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn node_serves_and_stops_while_its_files_hang() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let place = single(dir.path()).await?;

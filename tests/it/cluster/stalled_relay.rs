@@ -150,6 +150,7 @@ fn room_of(relay: &Place, edges: &[Place]) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn edges_leave_a_stalled_regional_relay() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2", "e3", "e4"]).await?;

@@ -28,11 +28,13 @@ const ADMIN_TOKEN: &str = "the-admin-token-of-this-test";
 const RETRY: Duration = Duration::from_millis(250);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn requests_of_ee0f98a_get_their_responses() -> Result<()> {
     replay("ee0f98a", &["common", "ee0f98a"]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn requests_of_6562e98_get_their_responses() -> Result<()> {
     replay("6562e98", &["common", "6562e98"]).await
 }

@@ -2,11 +2,12 @@
 //!
 //! The scripts in the archives listen on fixed loopback addresses, so `.config/nextest.toml` runs them one at a time.
 
+use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use testkit::process;
+use testkit::{process, tool};
 
 use super::fixture;
 
@@ -48,6 +49,7 @@ fn same_text(expected: &Path, seen: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn data_of_ee0f98a_opens_whole() -> Result<()> {
     // Its script would fall back to the real clock, by which the fixture's tokens have expired.
     let faketime = Command::new("faketime").arg("--version").output();
@@ -56,16 +58,19 @@ fn data_of_ee0f98a_opens_whole() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn data_of_6562e98_opens_whole() -> Result<()> {
     check_data("6562e98", "check.sh", "expected.txt")
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn data_of_6562e98_opens_whole_in_postgres() -> Result<()> {
     check_data("6562e98", "check-postgres.sh", "expected-postgres.txt")
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn surface_of_6562e98_is_kept() -> Result<()> {
     let arguments = [fixture("surface.py"), process::binary(), fixture("6562e98.surface.txt")];
     let output = Command::new("python3").args(arguments).output();

@@ -295,7 +295,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the released build: make upgrade"]
+#[ignore = "make upgrade"]
 async fn release_is_upgraded_and_taken_back() -> Result<()> {
     let released = std::env::var("TIDEWATER_RELEASED").context("make upgrade sets it")?;
     let current = process::binary().to_string_lossy().into_owned();

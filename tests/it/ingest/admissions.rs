@@ -23,6 +23,7 @@ fn token(user: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn room_show_names_key_or_user_of_publisher() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3"]).await?;

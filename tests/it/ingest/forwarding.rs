@@ -29,6 +29,7 @@ async fn set(admin: SocketAddr, room: &str, id: &str, target: &Value) -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn room_is_pushed_to_other_servers() -> Result<()> {
     let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (node, here) = Tidewater::dev(data.path(), &ALLOW).await?;
@@ -90,6 +91,7 @@ async fn room_is_pushed_to_other_servers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn origin_without_control_role_refuses_own_stream() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [control, origin] = lay_out(dir.path(), ["o1", "p1"]).await?;
@@ -110,6 +112,7 @@ async fn origin_without_control_role_refuses_own_stream() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn forwarding_resumes_when_the_home_dies() -> Result<()> {
     let (dir, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (elsewhere, there) = Tidewater::dev(other.path(), &[]).await?;

@@ -63,6 +63,7 @@ async fn noise_on_ports_is_harmless() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn ten_thousand_names_that_do_not_exist_cost_little() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let pid = node.pid().context("it runs")?;
@@ -120,6 +121,7 @@ async fn read_response(socket: &mut TcpStream) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn stalled_reader_is_disconnected() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let mut viewer = flv::Viewer::when_live(ready.http[0], "/live/demo.flv").await?;

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
+use testkit::tool::SERVERS;
 use testkit::{addr, eventually, flv, hls, http, tool};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -48,6 +49,7 @@ async fn redirect(location: String) -> Result<SocketAddr> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn pull_on_demand_follows_its_viewers() -> Result<()> {
     let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     // A recorder subscribes to every room, and is no viewer.
@@ -79,6 +81,7 @@ async fn pull_on_demand_follows_its_viewers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn removed_source_leaves_an_ended_playlist() -> Result<()> {
     let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (_node, here) = Tidewater::dev(data.path(), &SETTINGS).await?;
@@ -110,6 +113,7 @@ async fn removed_source_leaves_an_ended_playlist() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn permanent_pull_outlives_its_home() -> Result<()> {
     let (dir, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (_elsewhere, there) = Tidewater::dev(other.path(), &[]).await?;
@@ -170,18 +174,18 @@ async fn private_sources_are_refused() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx or Caddy"]
 async fn idle_nginx_rtmp_starts_no_broadcast_until_it_has_a_publisher() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (source, config) =
         (SocketAddr::from((addr::fresh(), 1935)), data.path().join("nginx.conf"));
     let text = format!(
-        "load_module /usr/lib/nginx/modules/ngx_rtmp_module.so; daemon off; master_process off; pid {}/pid;
+        "load_module {SERVERS}/usr/lib/nginx/modules/ngx_rtmp_module.so; daemon off; master_process off; pid {}/pid;
          events {{}} rtmp {{ access_log off; server {{ listen {source}; application live {{ live on; }} }} }}",
         data.path().display()
     );
     std::fs::write(&config, text)?;
-    let _nginx =
-        tool::start("/usr/sbin/nginx", &["-c", &config.to_string_lossy(), "-e", "stderr"])?;
+    let _nginx = tool::start("nginx", &["-c", &config.to_string_lossy(), "-e", "stderr"])?;
     eventually("nginx listens", async || TcpStream::connect(source).await.ok()).await?;
     let (node, here) = Tidewater::dev(data.path(), &SETTINGS).await?;
     set(here.admin, &format!("rtmp://{source}/live/a"), "always").await?;
@@ -199,6 +203,7 @@ async fn idle_nginx_rtmp_starts_no_broadcast_until_it_has_a_publisher() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn offline_source_is_retried_until_it_is_live() -> Result<()> {
     let other = tempfile::tempdir()?;
     let (_elsewhere, there) = Tidewater::dev(other.path(), &[]).await?;

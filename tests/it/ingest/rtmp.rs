@@ -35,6 +35,7 @@ async fn begins(edge: SocketAddr, room: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_pushes_over_tls() -> Result<()> {
     let data = tempfile::tempdir()?;
     let now = SystemTime::now();
@@ -70,6 +71,7 @@ async fn ffmpeg_pushes_over_tls() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs GStreamer"]
 async fn players_watch_over_rtmp() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &[]).await?;

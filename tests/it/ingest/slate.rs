@@ -14,6 +14,7 @@ async fn run(program: &str, args: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn slate_stands_in_for_the_publisher() -> Result<()> {
     let data = tempfile::tempdir()?;
     let slate = data.path().join("slate.flv").display().to_string();
@@ -43,6 +44,7 @@ async fn slate_stands_in_for_the_publisher() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn unencoded_slate_is_refused_with_a_remedy() -> Result<()> {
     let data = tempfile::tempdir()?;
     let slate = data.path().join("slate.png").display().to_string();

@@ -25,6 +25,7 @@ fn pushing(mut publisher: Publisher) -> tokio::task::JoinHandle<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn newer_key_takes_over_at_any_origin() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3"]).await?;

@@ -39,6 +39,7 @@ async fn hears(edge: SocketAddr, room: &str, is_audible: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn mp3_and_g711_become_aac_in_sync_with_the_video() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = ["transcode.viewers=50", "hls.window_time=60s", "room.publish_grace=0ms"];
@@ -77,6 +78,7 @@ async fn mp3_and_g711_become_aac_in_sync_with_the_video() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn other_codecs_are_converted_only_if_listed() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) =
@@ -108,6 +110,7 @@ async fn other_codecs_are_converted_only_if_listed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn conversion_outlives_transcoder_and_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1, t1, t2] =
@@ -145,6 +148,7 @@ async fn conversion_outlives_transcoder_and_home() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn push_without_video_outlives_its_transcoder() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1, t1, t2] =

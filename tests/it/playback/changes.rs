@@ -39,6 +39,7 @@ async fn sizes(edge: SocketAddr, path: &str) -> Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_a_rotation_and_a_slate() -> Result<()> {
     let data = tempfile::tempdir()?;
     let folder = data.path();
@@ -66,6 +67,7 @@ async fn ffprobe_decodes_a_rotation_and_a_slate() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_every_frame_of_a_rendition_through_rotations() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (scene, joined) = (data.path().join("scene.flv"), data.path().join("joined.flv"));
@@ -97,6 +99,7 @@ async fn ffprobe_decodes_every_frame_of_a_rendition_through_rotations() -> Resul
 
 /// x264 names itself in an SEI message of its first key frame, as a cue would be sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_a_held_picture_whose_sei_is_not_repeated() -> Result<()> {
     let data = tempfile::tempdir()?;
     let clip = clip(data.path(), "320x180").await?;
@@ -120,6 +123,7 @@ async fn ffprobe_decodes_a_held_picture_whose_sei_is_not_repeated() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_h265_from_ts_and_opus_is_refused() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &["--set", "room.publish_grace=0ms"]).await?;
@@ -144,6 +148,7 @@ async fn ffprobe_decodes_h265_from_ts_and_opus_is_refused() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ts_is_equal_at_all_edges_through_a_failover() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
@@ -188,6 +193,7 @@ async fn ts_is_equal_at_all_edges_through_a_failover() -> Result<()> {
 
 /// ffmpeg must decode every frame of an absence to the picture of its key frame, in each of H.264's slice syntaxes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_decodes_an_absence_at_the_full_frame_rate() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = ["--set", "hls.window_time=60s", "--set", "room.publish_grace=8s"];

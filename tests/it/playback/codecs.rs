@@ -59,21 +59,25 @@ async fn plays_with_opus(name: &str, codec: &str, entry: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_h265_with_opus() -> Result<()> {
     plays_with_opus("h265", "hevc", "hvc1").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_av1_with_opus() -> Result<()> {
     plays_with_opus("av1", "av1", "av01").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_vp9_with_opus() -> Result<()> {
     plays_with_opus("vp9", "vp9", "vp09").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn hdr_from_ffmpeg_is_declared() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &[]).await?;

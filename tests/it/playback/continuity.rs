@@ -37,6 +37,7 @@ async fn watch_on(viewer: &mut flv::Viewer, edge: SocketAddr) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn rendition_loses_no_frame_when_home_or_ffmpeg_changes() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1, t1] = &lay_out(dir.path(), ["o1", "o2", "o3", "e1", "t1"]).await?;
@@ -100,6 +101,7 @@ fn cues(flv: &[u8]) -> Result<Vec<u32>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn amf_data_arrives_once_in_source_rendition_and_restream() -> Result<()> {
     let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let settings =

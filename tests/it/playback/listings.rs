@@ -32,6 +32,7 @@ async fn playlist_has(edge: &Place, text: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn captions_and_title_outlive_the_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1, e2] = &lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;

@@ -43,16 +43,19 @@ async fn all_protocols_are_served(http2: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn all_protocols_over_tls() -> Result<()> {
     all_protocols_are_served(false).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn all_protocols_over_http2() -> Result<()> {
     all_protocols_are_served(true).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn browsers_with_tokens_play_chat_and_report() -> Result<()> {
     const SECRET: &str = "a secret of thirty-two bytes, here";
     let dir = tempfile::tempdir()?;
@@ -98,6 +101,7 @@ async fn browsers_with_tokens_play_chat_and_report() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_outage_is_one_stall_for_each_viewer() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = lay_out(dir.path(), ["o1", "e1"]).await?;

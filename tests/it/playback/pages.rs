@@ -18,11 +18,13 @@ async fn browser(script: &str, arguments: &[&str]) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn player_shows_every_state() -> Result<()> {
     browser("states.mjs", &["--untimed"]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn quality_menu_switches_renditions() -> Result<()> {
     let data = tempfile::tempdir()?;
     let small = data.path().join("small.flv");
@@ -46,6 +48,7 @@ async fn quality_menu_switches_renditions() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn another_site_plays_with_a_token() -> Result<()> {
     let data = tempfile::tempdir()?;
     let secret = "--set=auth.token_secret=a secret of thirty-two bytes, here";
@@ -78,11 +81,13 @@ async fn with_source(script: &str, settings: &[&str]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn player_shows_captions() -> Result<()> {
     with_source("e2e:captions", &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn pages_explain_a_missing_decoder() -> Result<()> {
     let settings =
         ["--set=transcode.ladder=144p", "--set=record.store=file", "--set=record.min_free=1MiB"];
@@ -90,6 +95,7 @@ async fn pages_explain_a_missing_decoder() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn pages_renew_tokens_and_show_refusals() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = [

@@ -57,6 +57,7 @@ async fn wait_for_playlist(edge: SocketAddr, room: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_pushes_then_plays() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let url = format!("rtmp://{}/live/obs", ready.rtmp);
@@ -78,6 +79,7 @@ async fn ffmpeg_pushes_then_plays() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn single_track_streams_play() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let audio = format!("rtmp://{}/live/radio", ready.rtmp);
@@ -104,6 +106,7 @@ async fn single_track_streams_play() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs GStreamer"]
 async fn gstreamer_pushes() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let location = format!("location=rtmp://{}/live/gst", ready.rtmp);
@@ -125,6 +128,7 @@ async fn gstreamer_pushes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn a_browser_plays_every_protocol() -> Result<()> {
     let (_data, node, ready) = start().await?;
     let mut publisher = Publisher::connect(ready.rtmp, "live", "page").await?;

@@ -17,9 +17,6 @@ use tokio::process::Child;
 const EXAMPLE: &str = include_str!("../../../deploy/nginx/tidewater.conf");
 const CADDYFILE: &str = include_str!("../../../deploy/caddy/Caddyfile");
 
-/// Debian's path, which is not always in PATH.
-const NGINX: &str = "/usr/sbin/nginx";
-
 /// Configuration around the example as in Debian's own `nginx.conf`, in one process and one folder.
 fn around(dir: &Path) -> String {
     let dir = dir.display();
@@ -52,7 +49,7 @@ pub(crate) async fn nginx(
     std::fs::write(dir.join("nginx.conf"), around(dir))?;
     let config = dir.join("nginx.conf");
     let config = config.to_str().context("the folder has a plain name")?;
-    let process = tool::start(NGINX, &["-c", config, "-e", "stderr"])?;
+    let process = tool::start("nginx", &["-c", config, "-e", "stderr"])?;
     eventually("nginx", async || http::get(listen, "/healthz").await.ok()).await?;
     Ok((process, listen))
 }
@@ -92,6 +89,7 @@ async fn watch(front: SocketAddr) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx or Caddy"]
 async fn players_watch_through_the_caddy_example() -> Result<()> {
     let data = tempfile::tempdir()?;
     let proxies = format!("http.trusted_proxies={}/8", Ipv4Addr::LOCALHOST);
@@ -109,6 +107,7 @@ async fn players_watch_through_the_caddy_example() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx or Caddy"]
 async fn players_watch_through_the_nginx_example() -> Result<()> {
     let data = tempfile::tempdir()?;
     let proxies = format!("http.trusted_proxies={}/8", Ipv4Addr::LOCALHOST);

@@ -92,6 +92,7 @@ async fn rendition_outlives_its_track() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn rendition_goes_on_at_the_next_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1] = &lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;

@@ -10,6 +10,7 @@ use crate::fixtures::places::{Place, lay_out};
 const SECRET: &str = "the secret of the steering test, 32 bytes or more";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn players_leave_failing_edges() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, edges @ ..] = &lay_out(dir.path(), ["o1", "e1", "e2", "e3", "e4"]).await?;

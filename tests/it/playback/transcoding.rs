@@ -94,6 +94,7 @@ async fn follows_source(edge: SocketAddr, width: u64, height: u64) -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn rendition_has_each_picture_of_its_source() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;
@@ -115,6 +116,7 @@ async fn rendition_has_each_picture_of_its_source() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn viewers_start_it_unless_switched_off() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = ["--set", "transcode.ladder=180p,900p", "--set", "transcode.viewers=2"];
@@ -137,6 +139,7 @@ async fn viewers_start_it_unless_switched_off() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn hanging_ffmpeg_is_replaced() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;
@@ -162,6 +165,7 @@ async fn hanging_ffmpeg_is_replaced() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_over_its_memory_fails_alone() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = [&ALWAYS[..], &["--set", "transcode.memory=80MiB"]].concat();
@@ -187,6 +191,7 @@ async fn transcoder_without_ffmpeg_does_not_start() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn rendition_outlives_transcoder_and_home() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, o2, o3, e1, t1, t2] =
@@ -219,6 +224,7 @@ async fn rendition_outlives_transcoder_and_home() -> Result<()> {
 
 /// The wrapper has the limits of ffmpeg, and encodes only if it could neither read nor delete a file.
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn ffmpeg_reaches_files_only_if_it_cannot_run_without() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (key, wrapper) = (data.path().join("node.key"), data.path().join("wrapper"));
@@ -242,6 +248,7 @@ async fn ffmpeg_reaches_files_only_if_it_cannot_run_without() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn still_scene_announces_the_declared_rate_and_the_limit() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings =
@@ -267,6 +274,7 @@ async fn still_scene_announces_the_declared_rate_and_the_limit() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn limit_of_a_rendition_follows_the_rate_of_its_source() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;
@@ -295,6 +303,7 @@ fn small_hevc() -> Result<Clip> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn first_viewer_of_h265_starts_one_h264_rendition() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &["--set", "transcode.viewers=50"]).await?;
@@ -328,6 +337,7 @@ async fn tap(server: SocketAddr) -> Result<(SocketAddr, watch::Receiver<Vec<u8>>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn targets_take_a_rendition_or_are_warned_of_h265() -> Result<()> {
     let (data, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let settings = ["--set", "transcode.viewers=50", "--set", "forward.allow_private=true"];
@@ -371,6 +381,7 @@ async fn targets_take_a_rendition_or_are_warned_of_h265() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs ffmpeg"]
 async fn confined_ffmpeg_opens_no_socket() -> Result<()> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     let args = format!(
@@ -384,6 +395,7 @@ async fn confined_ffmpeg_opens_no_socket() -> Result<()> {
 
 /// The same ffmpeg runs before and after the absence, whose frames must not disturb its order of B-frames.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn rendition_resumes_when_the_publisher_returns() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &ALWAYS).await?;

@@ -50,6 +50,7 @@ async fn seen(segments: &[(SocketAddr, String)], name: &str) -> Result<Vec<(u16,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn forbidden_streams_leave_all_edges() -> Result<()> {
     let data = tempfile::tempdir()?;
     let secret = format!("auth.token_secret={SECRET}");

@@ -39,11 +39,13 @@ async fn outlives_the_home(push: impl Fn(&Place, &Place) -> Result<Child>) -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn srt_publisher_and_whep_viewer_outlive_the_home() -> Result<()> {
     outlives_the_home(|origin, _| push_srt(origin.at(9000), "streamid=live/c", H264)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn whip_publisher_and_whep_viewer_outlive_the_home() -> Result<()> {
     outlives_the_home(|_, edge| push_whip(edge.at(8080), "live/c", "")).await
 }

@@ -13,6 +13,7 @@ use crate::fixtures::places::lay_out;
 use crate::fixtures::wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn h264_and_h265_play_and_are_recorded() -> Result<()> {
     let hevc = "-c:v libx265 -preset ultrafast -x265-params log-level=none:open-gop=0";
     for (options, codec) in [("-c:v libx264 -preset veryfast", "avc1"), (hevc, "hvc1")] {
@@ -32,6 +33,7 @@ async fn h264_and_h265_play_and_are_recorded() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[]).await?;
@@ -56,6 +58,7 @@ async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn passphrase_key_and_webhook_decide_and_revocation_ends_the_push() -> Result<()> {
     let (backend, mut events) = json_server::start(|_| (200, "")).await?;
     let data = tempfile::tempdir()?;
@@ -97,6 +100,7 @@ async fn passphrase_key_and_webhook_decide_and_revocation_ends_the_push() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn other_containers_and_codecs_are_named() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[]).await?;
@@ -113,6 +117,7 @@ async fn other_containers_and_codecs_are_named() -> Result<()> {
 
 /// MP2 is ffmpeg's default for MPEG-TS.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn transcoder_converts_mp2() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, t1] = lay_out(dir.path(), ["o1", "e1", "t1"]).await?;

@@ -16,6 +16,7 @@ use crate::fixtures::places::lay_out;
 use crate::fixtures::wan;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn aiortc_decodes_a_stream_with_aac_and_stray_packets_cost_nothing() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[]).await?;
@@ -43,6 +44,7 @@ async fn aiortc_decodes_a_stream_with_aac_and_stray_packets_cost_nothing() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn lost_video_packets_are_retransmitted() -> Result<()> {
     let data = tempfile::tempdir()?;
     let relay = SocketAddr::from((addr::fresh(), 8189));
@@ -63,6 +65,7 @@ async fn lost_video_packets_are_retransmitted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn token_and_webhook_decide_and_revocation_ends_the_session() -> Result<()> {
     let decide = |event: &Value| if event["user"] == "unpaid" { (403, "") } else { (200, "") };
     let (backend, mut events) = json_server::start(decide).await?;
@@ -98,6 +101,7 @@ async fn token_and_webhook_decide_and_revocation_ends_the_session() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn b_frames_and_unconverted_audio_are_refused_by_name() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &["webrtc.convert_audio=false"]).await?;

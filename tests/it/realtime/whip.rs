@@ -16,6 +16,7 @@ fn sending_offer() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn aiortc_publishes_to_all_protocols_until_its_key_is_revoked() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = ["auth.publish=key", "record.store=file", "record.min_free=1MiB"];
@@ -83,6 +84,7 @@ async fn bad_requests_get_a_reason_and_sessions_follow_the_rfc() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn offer_that_never_connects_replaces_nobody_and_spends_no_key() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &["auth.publish=key", "auth.take_over=true"]).await?;
@@ -116,6 +118,7 @@ async fn offer_that_never_connects_replaces_nobody_and_spends_no_key() -> Result
 
 /// The script's relay, which can block UDP and TCP, is at the node's advertised address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn browser_publishes_from_the_studio_and_plays() -> Result<()> {
     let data = tempfile::tempdir()?;
     let relay = format!("{}:8189", addr::fresh());

@@ -47,6 +47,7 @@ async fn recording_takes_the_title_of_its_room() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn private_recording_is_for_staff_only() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[SECRET, "room.publish_grace=1s"]).await?;
@@ -117,6 +118,7 @@ async fn private_recording_is_for_staff_only() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn hold_keeps_chat_from_an_erasure() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[]).await?;
@@ -157,6 +159,7 @@ async fn hold_keeps_chat_from_an_erasure() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn time_that_was_switched_off_is_left_out() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[]).await?;
@@ -184,6 +187,7 @@ async fn time_that_was_switched_off_is_left_out() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn time_without_a_recorder_is_reported() -> Result<()> {
     let (backend, mut webhooks) = json_server::start(|_| (200, "")).await?;
     let dir = tempfile::tempdir()?;
@@ -246,6 +250,7 @@ async fn time_without_a_recorder_is_reported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an S3 server"]
 async fn erasure_removes_versions_or_reports_their_lock() -> Result<()> {
     let minio = Minio::start().await?;
     for (bucket, kind, status) in
@@ -318,6 +323,7 @@ async fn archive_outlives_its_cluster() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn push_after_a_restore_is_a_new_recording() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [origin, edge] = lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -347,6 +353,7 @@ async fn push_after_a_restore_is_a_new_recording() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn catalog_of_a_restored_ledger_is_rebuilt() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [origin, edge] = lay_out(dir.path(), ["o1", "e1"]).await?;

@@ -26,6 +26,7 @@ async fn contents(minio: &Minio, bucket: &str) -> Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an S3 server"]
 async fn minio_lists_deletes_and_purges_more_than_a_page() -> Result<()> {
     let minio = Minio::start().await?;
     minio.create("media", Kind::Versioned).await?;
@@ -47,6 +48,7 @@ async fn minio_lists_deletes_and_purges_more_than_a_page() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs an S3 server"]
 async fn minio_purge_keeps_current_objects_and_other_prefixes() -> Result<()> {
     let minio = Minio::start().await?;
     minio.create("media", Kind::Versioned).await?;
@@ -71,6 +73,7 @@ async fn minio_purge_keeps_current_objects_and_other_prefixes() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs an S3 server"]
 async fn minio_locked_versions_are_counted_and_stay_hidden() -> Result<()> {
     let minio = Minio::start().await?;
     minio.create("media", Kind::Locked).await?;
@@ -89,6 +92,7 @@ async fn minio_locked_versions_are_counted_and_stay_hidden() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs an S3 server"]
 async fn minio_gets_a_prefix_as_typed_unless_it_has_the_encoded_one() -> Result<()> {
     let minio = Minio::start().await?;
     minio.create("new", Kind::Plain).await?;
@@ -125,6 +129,7 @@ async fn warns(admin: SocketAddr, text: &str, is_expected: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an S3 server"]
 async fn minio_without_the_bucket_is_reported_until_it_is_created() -> Result<()> {
     let (data, minio) = (tempfile::tempdir()?, Minio::start().await?);
     let settings = minio.settings("media/tv");
@@ -147,6 +152,7 @@ async fn minio_without_the_bucket_is_reported_until_it_is_created() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an S3 server"]
 async fn minio_with_a_wrong_secret_is_reported() -> Result<()> {
     let (data, minio) = (tempfile::tempdir()?, Minio::start().await?);
     minio.create("media", Kind::Plain).await?;

@@ -52,6 +52,7 @@ async fn clips(folder: &std::path::Path) -> Result<Vec<Clip>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn file_plays_across_a_change_of_resolution() -> Result<()> {
     let data = tempfile::tempdir()?;
     let clips = clips(data.path()).await?;

@@ -12,12 +12,13 @@ use crate::fixtures::crowd::{home, settle_at};
 use crate::fixtures::places::lay_out;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn no_frame_is_lost_when_nodes_die() -> Result<()> {
     kills(3).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: make recording-audit"]
+#[ignore = "make recording-audit"]
 async fn audit_of_fifty_kills() -> Result<()> {
     kills(50).await
 }
@@ -64,12 +65,13 @@ async fn flows(edge: std::net::SocketAddr) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an S3 server"]
 async fn no_frame_is_lost_while_s3_fails() -> Result<()> {
     outage(Duration::from_secs(1)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: make recording-audit"]
+#[ignore = "make recording-audit"]
 async fn audit_of_ten_minutes_without_s3() -> Result<()> {
     outage(Duration::from_secs(600)).await
 }

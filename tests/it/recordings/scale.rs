@@ -20,12 +20,13 @@ use super::{found, json, uris};
 const DAYS: u64 = 1000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn requests_do_not_grow_with_the_archive() -> Result<()> {
     measure(1).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes to hours: make recording-scale"]
+#[ignore = "make recording-scale"]
 async fn archive_of_the_requested_size() -> Result<()> {
     measure(std::env::var("RECORDINGS")?.parse::<u64>()?.div_ceil(DAYS)).await
 }

@@ -19,6 +19,7 @@ fn decoder(node: u32) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn thumbnails_outlive_their_decoder() -> Result<()> {
     let (data, (backend, mut told)) = (tempfile::tempdir()?, backend().await?);
     let url = format!("hooks.url=http://{backend}/");

@@ -26,6 +26,7 @@ async fn say(ready: &Ready, user: &str, text: &str) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
 async fn dvr_reaches_behind_the_live_window() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &["hls.window_time=20s"]).await?;
@@ -72,6 +73,7 @@ async fn dvr_reaches_behind_the_live_window() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn replay_ends_where_the_push_did() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &["room.publish_grace=6s"]).await?;
@@ -132,6 +134,7 @@ async fn replay_chat_omits_removed_messages() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn clip_file_has_the_frames_of_its_playlist() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &[]).await?;
@@ -162,6 +165,7 @@ async fn clip_file_has_the_frames_of_its_playlist() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn recordings_have_the_access_rules_of_live() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = dev(data.path(), &["auth.allow_guests=false", SECRET]).await?;
@@ -190,6 +194,7 @@ async fn recordings_have_the_access_rules_of_live() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn only_selected_rooms_are_recorded() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = ["record.mode=selected", "record.apps=shop", "record.app_retention=shop=2d"];

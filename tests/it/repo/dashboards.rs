@@ -127,6 +127,7 @@ fn configure(dir: &Path, [o1, e1, e2, t1]: [&Place; 4]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Prometheus"]
 async fn dashboard_queries_return_data() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2, t1] = lay_out(dir.path(), ["o1", "e1", "e2", "t1"]).await?;

@@ -215,6 +215,7 @@ async fn backup_script_keeps_recent_backups() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs system tools"]
 async fn systemd_units_are_valid() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let binary = process::binary();

@@ -94,6 +94,7 @@ async fn python(script: &str, text: &str) -> Result<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn chart_matches_the_api_schemas() -> Result<()> {
     let mut combinations = vec!["edges.count=2".to_owned()];
     for switch in SWITCHES {
@@ -135,6 +136,7 @@ fn environment(container: &Value, pod: &str) -> Option<HashMap<String, String>> 
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn configuration_in_chart_is_valid() -> Result<()> {
     check_workloads(&objects("config.hls.part=100ms").await?, 2).await?;
     check_workloads(&objects(OTHER_BRANCHES[0]).await?, 2).await?;
@@ -145,6 +147,7 @@ async fn configuration_in_chart_is_valid() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn released_values_need_only_released_keys() -> Result<()> {
     let surface = fs::read_to_string(root().join("tests/released/6562e98.surface.txt"))?;
     let released: BTreeSet<_> =
@@ -168,6 +171,7 @@ async fn released_values_need_only_released_keys() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn numbers_of_a_values_file_stay_integers() -> Result<()> {
     let rendered = render("config: { http: { max_connections: 2000000 } }").await?;
     ensure!(rendered.contains("http.max_connections = 2000000\n"), "{rendered}");
@@ -175,6 +179,7 @@ async fn numbers_of_a_values_file_stay_integers() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn no_secret_key_is_rendered_outside_a_secret() -> Result<()> {
     let page = fs::read_to_string(root().join("docs/configuration.md"))?;
     let rows = page.lines().filter(|row| row.split('|').nth(2) == Some(" secret "));
@@ -200,6 +205,7 @@ async fn no_secret_key_is_rendered_outside_a_secret() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn components_append_or_replace_pod_options() -> Result<()> {
     let values = json!({
         "extraEnv": [{ "name": "ALL", "value": "1" }],
@@ -224,6 +230,7 @@ async fn components_append_or_replace_pod_options() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn backup_job_leaves_postgresql_out() -> Result<()> {
     for (values, expected) in [
         ("", "control events"),
@@ -240,6 +247,7 @@ async fn backup_job_leaves_postgresql_out() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn unsafe_or_incomplete_values_are_refused() -> Result<()> {
     for (values, remedy) in [
         ("api.enabled=true,api.service.type=LoadBalancer", "api.tlsSecret"),
@@ -253,6 +261,7 @@ async fn unsafe_or_incomplete_values_are_refused() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn only_pods_with_a_persistent_spool_record() -> Result<()> {
     let objects = objects(&format!("{RECORDING},{}", CREDENTIALS[0])).await?;
     let files = &find(&objects, "ConfigMap", "live-config")?["data"];

@@ -73,6 +73,7 @@ fn copy(root: &Path, path: &Path, to: &Path, ignored: &dyn Fn(&Path) -> bool) ->
 }
 
 #[test]
+#[ignore = "needs system tools"]
 fn container_context_has_the_whole_workspace() -> Result<()> {
     let rules = fs::read_to_string(root().join("deploy/Dockerfile.dockerignore"))?;
     let rules = rules.lines().filter(|rule| !rule.is_empty() && !rule.starts_with('#'));

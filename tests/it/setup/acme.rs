@@ -7,6 +7,7 @@ use super::machine::{CHALLENGE_PORT, DOMAIN, Site, now_s};
 use super::pebble::Pebble;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn certificate_is_renewed_through_another_edge() -> Result<()> {
     let site = Site::new()?;
     let pebble = Pebble::start(&site, 24).await?;
@@ -34,6 +35,7 @@ async fn certificate_is_renewed_through_another_edge() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn failed_order_is_explained_and_not_repeated_at_once() -> Result<()> {
     let site = Site::new()?;
     let pebble = Pebble::start(&site, 86_400).await?;
@@ -55,6 +57,7 @@ async fn failed_order_is_explained_and_not_repeated_at_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn name_that_cannot_be_added_leaves_the_others_working() -> Result<()> {
     let site = Site::new()?;
     let pebble = Pebble::start(&site, 86_400).await?;

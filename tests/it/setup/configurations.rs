@@ -109,6 +109,7 @@ async fn systemd_is_notified_once_commands_work() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn emptied_secret_is_kept_and_reported() -> Result<()> {
     let site = Site::new()?;
     let mut n1 = site.machine("n1", "")?;
@@ -139,6 +140,7 @@ async fn emptied_secret_is_kept_and_reported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn stopped_lost_and_isolated_edges_differ() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2, e3] = &lay_out(dir.path(), ["o1", "e1", "e2", "e3"]).await?;

@@ -24,6 +24,7 @@ fn files(machine: &Machine) -> Result<BTreeMap<String, String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn init_serves_http_and_destroys_nothing() -> Result<()> {
     let site = Site::new()?;
     let mut n1 = site.machine("n1", "")?;
@@ -50,6 +51,7 @@ async fn init_serves_http_and_destroys_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn each_role_gets_only_its_secrets() -> Result<()> {
     let site = Site::new()?;
     fs::write(site.path("words"), "forbidden\n")?;
@@ -90,6 +92,7 @@ async fn each_role_gets_only_its_secrets() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn control_node_that_has_not_started_blocks_nothing() -> Result<()> {
     let site = Site::new()?;
     let (mut n1, mut n2, mut n3) =
@@ -105,6 +108,7 @@ async fn control_node_that_has_not_started_blocks_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn token_yields_no_more_than_its_roles() -> Result<()> {
     let site = Site::new()?;
     let (mut n1, e2, e3) =

@@ -42,6 +42,7 @@ async fn add_node(first: &Machine, new: &mut Machine) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn five_commands_make_three_nodes_with_https_that_survive_the_first() -> Result<()> {
     let site = Site::new()?;
     let pebble = Pebble::start(&site, 90 * 86_400).await?;
@@ -100,6 +101,7 @@ async fn five_commands_make_three_nodes_with_https_that_survive_the_first() -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn secrets_rotate_without_a_restart() -> Result<()> {
     let site = Site::new()?;
     let (mut n1, mut e2) = (site.machine("n1", "")?, site.machine("e2", "")?);
@@ -158,6 +160,7 @@ async fn secrets_rotate_without_a_restart() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn cluster_is_recovered_and_restored() -> Result<()> {
     let operations = |heading| anyhow::Ok(blocks("docs/operations.md", heading)?.remove(0));
     let site = Site::new()?;

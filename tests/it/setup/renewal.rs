@@ -42,6 +42,7 @@ async fn is_renewed(place: &Place) -> Option<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn certificates_are_renewed_before_and_after_they_expire() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -70,6 +71,7 @@ async fn certificates_are_renewed_before_and_after_they_expire() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
 async fn expiry_without_a_signer_is_reported() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1] = &lay_out(dir.path(), ["o1", "e1"]).await?;
@@ -86,6 +88,7 @@ async fn expiry_without_a_signer_is_reported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn expiring_ca_is_reported_and_replaced_without_a_restart() -> Result<()> {
     let site = Site::new()?;
     let (mut n1, mut e2, mut e3) =

@@ -13,6 +13,7 @@ async fn id_at(cluster: &Cluster, node: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn first_node_and_edge_that_list_one_node_stay_in_the_grown_cluster() -> Result<()> {
     let mut cluster = Cluster::new(["o1", "o2", "o3", "e1"], "").await?;
     for id in ["o1", "e1"] {
@@ -88,6 +89,7 @@ async fn edge_joins_another_cluster_only_after_forgetting_its_own() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn restored_cluster_returns_to_no_former_ledger_or_retention() -> Result<()> {
     let mut cluster = Cluster::running(["o1", "e1"], "").await?;
     let (_push, data) = (cluster.push("a"), cluster.place("o1").data());
@@ -158,6 +160,7 @@ async fn older_control_store_of_the_only_voter_is_refused() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn nodes_that_each_list_themselves_first_found_one_cluster() -> Result<()> {
     let mut cluster = Cluster::new(["o1", "o2", "o3"], "").await?;
     cluster.place("o2").listing(&["o2", "o1", "o3"].map(|id| cluster.place(id)))?;

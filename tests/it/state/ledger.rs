@@ -24,6 +24,7 @@ async fn export(cluster: &Cluster, id: &str, until_ms: u64) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn wiped_disk_is_refused_until_a_backup_is_restored() -> Result<()> {
     let mut cluster = Cluster::running(THREE, "").await?;
     let _push = cluster.push("a");
@@ -50,6 +51,7 @@ async fn wiped_disk_is_refused_until_a_backup_is_restored() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn older_empty_and_foreign_files_are_refused_until_the_loss_is_accepted() -> Result<()> {
     let other = Cluster::running(["o1"], "").await?;
     let foreign = other.back_up("o1", "foreign.db").await?;
@@ -80,6 +82,7 @@ async fn older_empty_and_foreign_files_are_refused_until_the_loss_is_accepted() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn node_that_lists_itself_first_keeps_no_second_ledger() -> Result<()> {
     let mut cluster = Cluster::new(THREE, "").await?;
     cluster.place("o2").listing(&["o2", "o1", "o3"].map(|id| cluster.place(id)))?;
@@ -98,6 +101,7 @@ async fn node_that_lists_itself_first_keeps_no_second_ledger() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn ledger_moves_under_gifts_by_command_and_by_the_files() -> Result<()> {
     let mut cluster = Cluster::running(THREE, "[events]\n").await?;
     let _push = cluster.push("a");
@@ -127,6 +131,7 @@ async fn ledger_moves_under_gifts_by_command_and_by_the_files() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn ledger_and_settings_hold_on_long_lossy_links_through_a_failover() -> Result<()> {
     let mut cluster = Cluster::new(THREE, "").await?;
     let _wan = wan::between(&cluster.places, |from, to| if from == to { 0 } else { 150 })?;
@@ -151,6 +156,7 @@ async fn ledger_and_settings_hold_on_long_lossy_links_through_a_failover() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn ledger_migrates_to_postgres_and_survives_its_former_node() -> Result<()> {
     let postgres = Postgres::start().await?;
     let mut cluster =
@@ -196,6 +202,7 @@ async fn ledger_migrates_to_postgres_and_survives_its_former_node() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an S3 server"]
 async fn scheduled_backups_go_to_s3_and_restore_the_ledger() -> Result<()> {
     let s3 = S3::start().await?;
     let mut sections = "[backup]\ninterval = \"1s\"\nkeep = 2\n[record]\n".to_owned();

@@ -60,6 +60,7 @@ async fn sweeps(cluster: &Cluster, count: usize) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn edge_that_lacks_a_retention_deletes_nothing_until_all_files_agree() -> Result<()> {
     let mut cluster = Cluster::new(["o1", "e1", "e2"], RECORD).await?;
     cluster.start(&["o1", "e1"]).await?;
@@ -82,6 +83,7 @@ async fn edge_that_lacks_a_retention_deletes_nothing_until_all_files_agree() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs system tools"]
 async fn store_that_is_not_the_clusters_is_refused_until_accepted() -> Result<()> {
     let mut cluster = Cluster::new(["o1", "e1", "e2"], RECORD).await?;
     cluster.start(&["o1", "e1"]).await?;

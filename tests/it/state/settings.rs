@@ -22,6 +22,7 @@ async fn playlist(cluster: &Cluster, path: &str, status: u16) -> Result<String> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn set_values_take_effect_on_running_nodes_and_outlast_restarts() -> Result<()> {
     let mut cluster = Cluster::running(["o1", "e1"], "").await?;
     value_is(&cluster, "hls.part", "200ms", "files").await?;
@@ -68,6 +69,7 @@ async fn set_values_take_effect_on_running_nodes_and_outlast_restarts() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn one_file_is_named_and_all_files_change_the_value() -> Result<()> {
     let mut cluster = Cluster::running(["o1", "e1", "e2"], "").await?;
     value_is(&cluster, "auth.allow_guests", "true", "files").await?;

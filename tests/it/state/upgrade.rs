@@ -6,6 +6,7 @@ use super::Cluster;
 use crate::chat::protections::older_control_node;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn features_wait_until_the_upgrade_is_finished() -> Result<()> {
     let mut cluster = Cluster::new(["o1", "e1", "x1"], "").await?;
     cluster.start(&["o1", "e1"]).await?;

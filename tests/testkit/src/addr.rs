@@ -1,19 +1,32 @@
-//! Addresses of a test's own: every test process gets a part of 127.0.0.0/8, so that the well-known
-//! ports are free in each.
+//! Loopback addresses that belong to one test, so that the well-known ports are free on each.
 
-use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::net::{Ipv4Addr, UdpSocket};
+use std::sync::{Mutex, PoisonError};
 
-static NEXT: AtomicU8 = AtomicU8::new(1);
+/// Whichever process has bound this port on 127.x.y.1 owns 127.x.y.0/24.
+const CLAIM_PORT: u16 = 7399;
 
-/// A loopback address no other test uses: 127.x.y.n with x and y from the process id and n counted.
+/// The claims of this process, and the unused addresses of the last one.
+static OWNED: Mutex<(Vec<UdpSocket>, Vec<Ipv4Addr>)> = Mutex::new((Vec::new(), Vec::new()));
+
+/// An address that no other test uses, in this process or in another.
 ///
-/// The runner starts one process per test; process ids of processes alive together are distinct, and
-/// their low 16 bits collide only once in 65,536.
+/// # Panics
+/// If no address of 127.0.0.0/8 can be bound.
 #[must_use]
 pub fn fresh() -> Ipv4Addr {
-    let [_, _, x, y] = std::process::id().to_be_bytes();
-    let n = NEXT.fetch_add(1, Ordering::Relaxed);
-    // 127.0.0.x is where everything else lives.
-    Ipv4Addr::new(127, x.max(1), y, n)
+    let (claims, unused) = &mut *OWNED.lock().unwrap_or_else(PoisonError::into_inner);
+    if unused.is_empty() {
+        // Starting at the process id avoids blocks that were in use a moment ago.
+        let blocks =
+            (0..=u16::MAX).map(|n| n.wrapping_add(std::process::id() as u16).to_be_bytes());
+        // 127.0.0.0/16 is left to the system.
+        let claim = blocks.filter(|[x, _]| *x != 0).find_map(|[x, y]| {
+            Some((UdpSocket::bind((Ipv4Addr::new(127, x, y, 1), CLAIM_PORT)).ok()?, x, y))
+        });
+        let (claim, x, y) = claim.expect("the loopback device is up");
+        claims.push(claim);
+        unused.extend((1..u8::MAX).rev().map(|n| Ipv4Addr::new(127, x, y, n)));
+    }
+    unused.pop().expect("a block has addresses")
 }

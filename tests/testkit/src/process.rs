@@ -74,20 +74,14 @@ impl Log {
 /// The binary under test, built beside the test itself.
 ///
 /// # Panics
-/// If it was not built: `cargo build -p tidewater` does.
+/// If it was not built: `make build` does.
 #[must_use]
 pub fn binary() -> PathBuf {
     let test = std::env::current_exe().expect("a running test has a path");
     let target = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps");
     let binary = target.join("tidewater");
-    assert!(binary.exists(), "{} is missing: run cargo build -p tidewater", binary.display());
+    assert!(binary.exists(), "{} is missing: run make build", binary.display());
     binary
-}
-
-/// Whether this machine lets a test have a mount namespace.
-pub async fn has_namespaces() -> bool {
-    let tried = Command::new("unshare").args(["-rm", "true"]).status().await;
-    tried.is_ok_and(|status| status.success())
 }
 
 /// Sends a signal by name, for example `TERM`.
@@ -117,8 +111,7 @@ impl Tidewater {
         Self::spawn(Command::new(binary()), args)
     }
 
-    /// As [`Tidewater::start`], with `hosts` in the place of `/etc/hosts`. Needs a mount namespace of its
-    /// own: see [`has_namespaces`].
+    /// As [`Tidewater::start`], with `hosts` in the place of `/etc/hosts`. Needs user namespaces.
     ///
     /// # Errors
     /// When it cannot be started.
@@ -150,7 +143,8 @@ impl Tidewater {
         let mut child = command.spawn().context("start tidewater")?;
         let log = Log::default();
         let stderr = child.stderr.take().context("stderr is piped")?;
-        let readers = vec![tokio::spawn(collect(stderr, log.clone()))];
+        let readers =
+            vec![tokio::spawn(collect(stderr, child.id().unwrap_or_default(), log.clone()))];
         Ok(Self { child, log, readers })
     }
 
@@ -284,9 +278,13 @@ fn dev_args(data: &Path, extra: &[&str]) -> Vec<String> {
     args
 }
 
-async fn collect(stderr: impl AsyncRead + Unpin, log: Log) {
+async fn collect(stderr: impl AsyncRead + Unpin, pid: u32, log: Log) {
+    let is_shown = std::env::var_os("SHOW_LOGS").is_some();
     let mut lines = BufReader::new(stderr).lines();
     while let Ok(Some(line)) = lines.next_line().await {
+        if is_shown {
+            eprintln!("{pid} {line}");
+        }
         if let Ok(mut kept) = log.0.lock() {
             kept.push(line);
         }

@@ -1,5 +1,6 @@
 //! Real encoders and players, as processes. `make setup` installs them; a missing one fails the test.
 
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -7,12 +8,33 @@ use anyhow::{Context, Result, ensure};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+/// Where `make setup` unpacks the Debian packages that would start a service if they were installed.
+pub const SERVERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/servers");
+
+/// The unpacked program of this name, or else the name, for a search in `PATH`.
+#[must_use]
+pub fn path(program: &str) -> PathBuf {
+    let unpacked = ["usr/bin", "usr/sbin"].map(|bin| Path::new(SERVERS).join(bin).join(program));
+    unpacked.into_iter().find(|path| path.exists()).unwrap_or_else(|| program.into())
+}
+
+/// The folder with PostgreSQL's programs: the system's newest, or the unpacked one.
+///
+/// # Errors
+/// When `make setup` has not run.
+pub fn postgres_bin() -> Result<PathBuf> {
+    Path::new(SERVERS)
+        .join("postgres")
+        .canonicalize()
+        .context("PostgreSQL is needed: run make setup")
+}
+
 /// Starts a program with its output thrown away.
 ///
 /// # Errors
 /// When it is not installed.
 pub fn start(program: &str, args: &[&str]) -> Result<Child> {
-    Command::new(program)
+    Command::new(path(program))
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -27,7 +49,8 @@ pub fn start(program: &str, args: &[&str]) -> Result<Child> {
 /// # Errors
 /// When it is not installed, fails, or takes longer than `limit`.
 pub async fn run(program: &str, args: &[&str], limit: Duration) -> Result<(String, String)> {
-    let output = Command::new(program).args(args).stdin(Stdio::null()).kill_on_drop(true).output();
+    let output =
+        Command::new(path(program)).args(args).stdin(Stdio::null()).kill_on_drop(true).output();
     let output = timeout(limit, output)
         .await
         .with_context(|| format!("{program} takes longer than {limit:?}"))?

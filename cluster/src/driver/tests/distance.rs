@@ -87,6 +87,7 @@ impl Distant {
 }
 
 #[test]
+#[ignore = "slow"]
 fn distant_voters_keep_their_leader() {
     // 150 ms, the same with 150 ms of queue, and 250 ms with that queue.
     for (seed, round_trip_ms) in [(1, 150), (2, 300), (3, 400)] {

@@ -22,12 +22,14 @@ async fn sqlite_keeps_analytics() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_keeps_analytics() {
-    let Some(server) = postgres::server().await else { return };
+    let server = postgres::server();
     check(&server.store().await).await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn log_does_not_end_beyond_an_open_transaction() {
     let server = postgres::server();
     let slow = server.store().await;

@@ -18,8 +18,9 @@ async fn sqlite_keeps_the_catalog() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_keeps_the_catalog() {
-    let Some(server) = postgres::server().await else { return };
+    let server = postgres::server();
     check(&server.store().await).await;
 }
 

@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -36,8 +35,9 @@ async fn until(what: &str, mut found: impl AsyncFnMut() -> bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn unusable_hosts_are_skipped() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     drop(postgres.store().await);
     let standby = tempfile::Builder::new().prefix("tide-pg-").tempdir_in("/tmp").unwrap();
     if is_root() {
@@ -70,13 +70,7 @@ async fn unusable_hosts_are_skipped() {
 }
 
 /// pgbouncer in transaction mode, on port 6432 of the server's folder.
-pub(crate) fn pooler(postgres: &Postgres) -> Option<Running> {
-    let bin = Path::new("/usr/sbin");
-    if !bin.join("pgbouncer").exists() {
-        assert!(std::env::var_os("TIDEWATER_STRICT").is_none(), "pgbouncer is not installed");
-        eprintln!("skipped: pgbouncer is not installed (make setup)");
-        return None;
-    }
+pub(crate) fn pooler(postgres: &Postgres) -> Running {
     let dir = postgres.dir.path();
     let settings = format!(
         "[databases]\n* = host={0} user=tide\n[pgbouncer]\nlisten_port = 6432\n\
@@ -84,14 +78,19 @@ pub(crate) fn pooler(postgres: &Postgres) -> Option<Running> {
         dir.display()
     );
     std::fs::write(dir.join("pool.ini"), settings).unwrap();
-    let pooler = program(bin, "pgbouncer", dir).arg("pool.ini").stderr(Stdio::null()).spawn();
-    Some(Running(pooler.unwrap()))
+    let mut pooler = Command::new(testkit::tool::path("pgbouncer"));
+    if is_root() {
+        pooler.arg("--user=nobody");
+    }
+    let pooler = pooler.current_dir(dir).arg("pool.ini").stderr(Stdio::null()).spawn();
+    Running(pooler.expect("pgbouncer is needed: run make setup"))
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pgbouncer_in_transaction_mode_is_supported() {
-    let Some(postgres) = server().await else { return };
-    let Some(_pooler) = pooler(&postgres) else { return };
+    let postgres = server();
+    let _pooler = pooler(&postgres);
     let dir = postgres.dir.path();
     let url = format!("postgres://tide@{}:6432/postgres", host(dir));
     let (one, two) = tokio::join!(open(&url, None), open(&url, None));
@@ -109,8 +108,9 @@ async fn pgbouncer_in_transaction_mode_is_supported() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn url_with_tls_channel_binding_connects() {
-    let Some(mut postgres) = server().await else { return };
+    let mut postgres = server();
     drop(postgres.store().await);
     postgres.execute("CREATE ROLE app SUPERUSER LOGIN PASSWORD 'p'").await;
     postgres.quit();
@@ -151,8 +151,9 @@ async fn url_with_tls_channel_binding_connects() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn store_up_metric_falls_without_writes() {
-    let Some(mut postgres) = server().await else { return };
+    let mut postgres = server();
     let registry = prometheus::Registry::new();
     let server = Server::new(&postgres.url(), None).unwrap();
     let metrics = Metrics::register(&registry).unwrap();
@@ -169,8 +170,9 @@ async fn store_up_metric_falls_without_writes() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn abandoned_totals_are_cancelled_at_the_server() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres.store().await;
     // A row of one key is compared with all earlier ones of it.
     postgres

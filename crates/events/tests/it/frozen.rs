@@ -109,23 +109,26 @@ async fn freeze_at(postgres: &Postgres, port: u16, case: usize, cases: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_takes_gifts_wherever_another_node_freezes() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     postgres.store().await.close().await;
     join_all((1..=12).map(|case| freeze_at(&postgres, 5432, case, 12))).await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pgbouncer_takes_gifts_wherever_another_node_freezes() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     postgres.store().await.close().await;
-    let Some(_pooler) = pooler(&postgres) else { return };
+    let _pooler = pooler(&postgres);
     join_all((1..=6).map(|case| freeze_at(&postgres, 6432, case, 6))).await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_ends_the_transaction_of_a_frozen_node_unaided() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let mut proxy = Proxy::new(postgres.dir.path().join(".s.PGSQL.5432"));
     let frozen = proxy.store("postgres").await;
     // Within the first statement after BEGIN.
@@ -148,8 +151,9 @@ async fn postgres_ends_the_transaction_of_a_frozen_node_unaided() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_serves_the_first_requests_after_it_closed_the_connections() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres.store().await;
     for round in 0..5 {
         assert_eq!(totals(&store, Some("a")).await.rows, round);

@@ -21,7 +21,7 @@ const TASKS: u64 = 16;
 
 /// The child: sends gift numbers from `FIRST` on until it is killed.
 #[test]
-#[ignore = "run by the test below"]
+#[ignore = "child process"]
 fn child() {
     let Ok(path) = std::env::var(FILE) else { return };
     let first: u64 = std::env::var(FIRST).unwrap().parse().unwrap();

@@ -24,28 +24,8 @@ pub(crate) struct Postgres {
     child: Child,
 }
 
-/// The folder with `initdb` and `postgres`: Debian's newest, or those of the path.
-fn binaries() -> Option<PathBuf> {
-    let debian = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let mut found: Vec<_> = debian.map(|version| version.path().join("bin")).collect();
-    found.sort();
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    found.extend(std::env::split_paths(&path));
-    let bin = found
-        .into_iter()
-        .rev()
-        .find(|bin| bin.join("initdb").exists() && bin.join("postgres").exists())?;
-    // Links in the path may not lead to all programs of the folder.
-    bin.join("postgres").canonicalize().ok()?.parent().map(Path::to_owned)
-}
-
-/// The server, or none where PostgreSQL is not installed. CI must have it.
-pub(crate) async fn server() -> Option<Postgres> {
-    let Some(bin) = binaries() else {
-        assert!(std::env::var_os("TIDEWATER_STRICT").is_none(), "PostgreSQL is not installed");
-        eprintln!("skipped: PostgreSQL is not installed (make setup)");
-        return None;
-    };
+pub(crate) fn server() -> Postgres {
+    let bin = testkit::tool::postgres_bin().unwrap();
     let dir = tempfile::Builder::new().prefix("tide-pg-").tempdir_in("/tmp").unwrap();
     if is_root() {
         chown(dir.path(), Some(NOBODY), Some(NOBODY)).unwrap();
@@ -58,7 +38,7 @@ pub(crate) async fn server() -> Option<Postgres> {
         .unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     let child = start(&bin, dir.path());
-    Some(Postgres { dir, bin, child })
+    Postgres { dir, bin, child }
 }
 
 pub(crate) fn is_root() -> bool {
@@ -153,8 +133,9 @@ pub(crate) async fn available(store: &Store) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_store_fulfils_the_contract() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres.store().await;
     postgres.execute("DELETE FROM events").await;
     keeps_its_promises(&store).await;
@@ -165,8 +146,9 @@ async fn postgres_store_fulfils_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn nodes_sharing_a_database_store_a_gift_once() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let (one, two) = tokio::join!(postgres.store(), postgres.store());
     let requests = (0..400).map(async |n| {
         let client_id = format!("c{}", (n * 7) % 100);
@@ -185,8 +167,9 @@ async fn nodes_sharing_a_database_store_a_gift_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn gifts_are_rejected_during_a_server_outage() {
-    let Some(mut postgres) = server().await else { return };
+    let mut postgres = server();
     let store = postgres.store().await;
     let (first, _) = commit(&store, gift("a", "c1")).await.unwrap();
     postgres.quit();
@@ -215,8 +198,9 @@ async fn invalid_url_is_rejected_without_its_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_recognises_the_repeat_of_a_gift_that_a_slow_clock_dated() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres.store().await;
     slow_clocks_do_not_hide_a_repeat(&store, async |sql| postgres.execute(sql).await).await;
 }

@@ -107,8 +107,9 @@ async fn sqlite_warns_about_a_backlog_that_cannot_be_summed() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_deletes_expired_events_once_connected() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres_after(&postgres, "").await;
     let filter = EventFilter { since_unix_ms: 0, until_unix_ms: 2, room: None };
     let request = Request::Export { filter, after: None, limit: 1 };
@@ -117,15 +118,17 @@ async fn postgres_deletes_expired_events_once_connected() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_warns_about_a_failed_deletion() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres_after(&postgres, &on_delete("RAISE 'kept on server'")).await;
     warns_once(&store, "cannot delete expired events", "kept on server").await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_warns_about_a_deletion_that_times_out() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     let store = postgres_after(&postgres, &on_delete("PERFORM pg_sleep(600)")).await;
     warns_once(&store, "cannot delete expired events", "statement timeout").await;
 }

@@ -61,8 +61,9 @@ async fn relay(mut client: UnixStream, server: PathBuf, trips: Arc<AtomicUsize>)
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn round_trips_do_not_grow_with_the_batch() {
-    let Some(postgres) = server().await else { return };
+    let postgres = server();
     postgres.store().await.close().await;
     let (dir, trips) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
     let listener = UnixListener::bind(dir.path().join(SOCKET)).unwrap();

@@ -197,6 +197,7 @@ fn totals_equal_a_full_scan() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn totals_in_postgresql_equal_a_full_scan() {
     let postgres = server();
     let mut runner = TestRunner::default();
@@ -229,7 +230,7 @@ async fn totals_in_postgresql_equal_a_full_scan() {
 
 /// The child: opens the store until it is killed.
 #[test]
-#[ignore = "run by the test below"]
+#[ignore = "child process"]
 fn child() {
     let Ok(path) = std::env::var(FILE) else { return };
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -65,8 +65,9 @@ async fn sqlite_keeps_the_watch_time_of_any_protocol() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_keeps_the_watch_time_of_any_protocol() {
-    let Some(server) = postgres::server().await else { return };
+    let server = postgres::server();
     server.store().await.close().await;
     server.execute("DROP TABLE room_watch_time").await;
     fill(&server.store().await).await;

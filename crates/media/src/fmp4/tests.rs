@@ -42,6 +42,7 @@ fn interleaved_frames_are_found_in_their_part() {
 }
 
 #[test]
+#[ignore = "needs ffmpeg"]
 fn decoders_play_without_warnings() {
     let entries = "stream=codec_name,profile,width,height,sample_rate,channels,time_base,\
                    nb_read_frames,start_pts";
@@ -67,6 +68,7 @@ fn decoders_play_without_warnings() {
 }
 
 #[test]
+#[ignore = "needs ffmpeg"]
 fn single_track_is_playable() {
     for (track, codec, count) in [(TrackId::Video, "h264", 60), (TrackId::Audio, "aac", 95)] {
         let (config, frames) = clip::only(track);
@@ -78,6 +80,7 @@ fn single_track_is_playable() {
 }
 
 #[test]
+#[ignore = "needs ffmpeg"]
 fn later_part_plays_after_the_init_segment() {
     let (config, frames) = clip::clip();
     let cuts = cut(&config, &frames);

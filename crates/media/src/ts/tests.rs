@@ -41,6 +41,7 @@ fn count(frames: &[Frame], track: TrackId) -> usize {
 }
 
 #[test]
+#[ignore = "needs ffmpeg"]
 fn ffprobe_decodes_every_frame() {
     for (config, frames) in [clip(), only(TrackId::Video), only(TrackId::Audio)] {
         let report = clip::probe(&segments(&config, &frames), "stream=nb_read_frames");
@@ -52,6 +53,7 @@ fn ffprobe_decodes_every_frame() {
 }
 
 #[test]
+#[ignore = "needs ffmpeg"]
 fn ffprobe_reads_timestamps_across_their_wrap() {
     let (config, mut frames) = only(TrackId::Video);
     frames.iter_mut().for_each(|frame| frame.dts += (5 << 33) - DELAY - 30_000);

@@ -29,7 +29,7 @@ const CASES: &str = "1.* 2.* 3.* 4.* 5.* 6.* 7.* 9.* 10.*";
 const PARALLEL: &str = "8";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PyPI's kosoku: make autobahn"]
+#[ignore = "needs Python"]
 async fn autobahn() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

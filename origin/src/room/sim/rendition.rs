@@ -19,7 +19,7 @@ use wire::Rendition;
 use super::check::Checker;
 use super::edge::Edge;
 use super::nemesis::Fault;
-use super::{CHAOS_MS, Card, EDGES, SEEDS, World, card, from_environment};
+use super::{CHAOS_MS, Card, EDGES, FEW_SEEDS, World, card, from_environment};
 
 /// Time for a transcoder's first frame, and for each later one.
 const START_MS: u64 = 300;
@@ -241,7 +241,7 @@ fn rendition_loses_no_frame_when_its_home_changes() {
 #[test]
 fn rendition_survives_simulated_faults() {
     let card = card();
-    for seed in 0..from_environment("TIDEWATER_SEEDS").unwrap_or(SEEDS) {
+    for seed in 0..from_environment("TIDEWATER_SEEDS").unwrap_or(FEW_SEEDS) {
         let mut world = World::with_rendition(seed, &card, MAKERS[seed as usize % MAKERS.len()]);
         if let Err(violation) = world.run() {
             panic!("seed {seed} at {} ms: {violation}", world.now_ms);

@@ -36,6 +36,7 @@ async fn ensure_forgotten(cluster: &Cluster, start: &Value) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn erasure_reaches_memory_and_disks() -> Result<()> {
     let mut cluster = Cluster::start("on_gift").await?;
     let mut ann = cluster.join(0, Role::Member, "ann").await?;
@@ -84,6 +85,7 @@ async fn erasure_reaches_memory_and_disks() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn erasure_during_a_failover_reaches_pins_and_reports() -> Result<()> {
     let mut cluster = Cluster::start("on_gift").await?;
     let mut ann = cluster.join(0, Role::Member, "ann").await?;

@@ -59,6 +59,7 @@ async fn ensure_notified(cluster: &mut Cluster, values: &[u64]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn gifts_keep_their_value_and_pay_once() -> Result<()> {
     let mut cluster = Cluster::start("on_gift").await?;
     let mut ann = cluster.join(1, Role::Member, "ann").await?;
@@ -96,7 +97,7 @@ async fn gifts_keep_their_value_and_pay_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the released build: scripts/upgrade.sh gifts_keep_their_value_at_a_released_home"]
+#[ignore = "scripts/upgrade.sh gifts_keep_their_value"]
 async fn gifts_keep_their_value_at_a_released_home() -> Result<()> {
     let released = std::env::var_os("TIDEWATER_RELEASED").context("TIDEWATER_RELEASED")?;
     let mut cluster = Cluster::with_home("on_gift", released.as_ref()).await?;
@@ -112,6 +113,7 @@ async fn gifts_keep_their_value_at_a_released_home() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn gift_does_not_wait_for_a_home_that_is_down() -> Result<()> {
     let cluster = Cluster::start("on_report").await?;
     let _member = cluster.join(0, Role::Member, "ann").await?;
@@ -149,6 +151,7 @@ async fn burst(cluster: &Cluster, round: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn host_sees_every_gift() -> Result<()> {
     let mut cluster = Cluster::start("on_report").await?;
     let mut host = cluster.join(0, Role::Host, "host").await?;

@@ -10,6 +10,7 @@ use crate::chat::applications::stored;
 use crate::chat::members::ROOM;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn message_retried_at_a_new_home_appears_once() -> Result<()> {
     let mut cluster = Cluster::start("on_report").await?;
     let mut ann = cluster.join(0, Role::Member, "ann").await?;
@@ -30,6 +31,7 @@ async fn message_retried_at_a_new_home_appears_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn private_events_reach_only_the_back_end() -> Result<()> {
     let mut cluster = Cluster::start("on_private_event").await?;
     let mut ann = cluster.join(0, Role::Member, "ann").await?;

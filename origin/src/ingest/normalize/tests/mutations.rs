@@ -122,6 +122,7 @@ macro_rules! agree_with_ffprobe {
     ($($codec:ident),*) => {
         mod agree_with_ffprobe {
             $(#[test]
+            #[ignore = "needs ffmpeg"]
             fn $codec() {
                 super::compare(stringify!($codec));
             })*
