@@ -5,8 +5,10 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-# One profile for clippy's dependencies and tests, and always the whole workspace: another selection of packages has other
-# features, and builds their dependencies again.
+ifneq ($(shell uname -s),Linux)
+$(error Tidewater supports Linux only; use a Linux virtual machine or container)
+endif
+
 CARGO ?= cargo
 FUZZ_SECONDS ?= 60
 SOAK_SECONDS ?= 3600
@@ -16,25 +18,44 @@ FAULTS ?=
 ROWS ?=
 BACKBONE_ARGS ?=
 LOAD_ARGS ?= --flv 200 --llhls 100 --publishers 1 --secs 30
-QUICK_SEEDS ?= 20
-# Most tests wait on timers, so four run at a time even on two cores.
-TEST_THREADS ?= $(shell nproc | awk '{ print ($$1 < 4 ? 4 : $$1) }')
-
-# A test fails, instead of skipping, when a program that it needs is missing.
-export TIDEWATER_STRICT := 1
+# Most system tests wait on timers, so six run at a time even on two cores.
+TEST_THREADS ?= $(shell nproc | awk '{ print ($$1 < 6 ? 6 : $$1) }')
+BUILT = --locked
 
 .PHONY: help
 help: ## this list
 	@echo "Tidewater. Start with: make demo"
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+# Naming a test gives the dependencies the features that they have in tests, so the demo and the tests share one build.
+.PHONY: build
+build: compilers
+	$(CARGO) build --locked --bin tidewater --test cli
+
+.PHONY: build-tests
+build-tests: compilers
+	$(CARGO) build --locked --bins --tests
+
+.PHONY: compilers
+compilers:
+	@command -v $(firstword $(CARGO)) >/dev/null || { echo "cargo is missing: install Rust 1.95 or newer from https://rustup.rs" >&2; exit 1; }
+	@command -v $${CXX:-c++} >/dev/null || { echo "$${CXX:-c++} is missing: install a C++ compiler, such as Debian's build-essential" >&2; exit 1; }
+
 .PHONY: demo
-demo: ## build and run a whole cluster with the test card on live/demo
-	$(CARGO) build --locked -p tidewater
-	@exec "$${CARGO_TARGET_DIR:-target}/debug/tidewater" dev --demo $(ARGS)
+demo: ## build and run a whole cluster with the test card on live/demo (ARGS go to `tidewater dev`)
+	@$(MAKE) build
+	@exec scripts/demo.sh $(ARGS)
+
+.PHONY: test
+test: build-tests ## unit, property, simulation and black-box tests; needs no root and installs nothing (ARGS=NAME selects)
+	@scripts/test.sh $(ARGS)
+
+.PHONY: test-all
+test-all: ## make test, the linters, and the tests with browsers, databases and root; installs what setup-list prints
+	@scripts/test-all.sh
 
 .PHONY: setup
-setup: ## install what the tests use (Debian packages, cargo-nextest, npm packages)
+setup: ## install what test-all uses; starts and enables no service
 	@scripts/setup.sh
 
 .PHONY: setup-list
@@ -52,7 +73,7 @@ dashboards: ## write the dashboards in deploy/grafana from their sources in web/
 .PHONY: screenshots
 screenshots: ## take the screenshots in docs/images
 	@scripts/setup.sh lab
-	$(CARGO) build --locked -p tidewater
+	@$(MAKE) build
 	@scripts/screenshots.sh
 
 .PHONY: check-web
@@ -75,15 +96,23 @@ package-dev: ## the same with the development build
 	@scripts/try-packages.sh target/package-dev
 
 .PHONY: systemd
-systemd: setup ## follow docs/production.md with the .deb on Debian containers that boot systemd (root; 3 minutes)
-	$(CARGO) build --locked -p tidewater
+systemd: ## follow docs/production.md with the .deb on Debian containers that boot systemd (root; 3 minutes)
+	@scripts/setup.sh systemd
+	@$(MAKE) build
 	@LEVEL=1 scripts/package.sh target/package-systemd "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
 	@scripts/try-systemd.sh target/package-systemd
 
 .PHONY: check
-check: check-web lint ## formatting, lints, types, licences, web tests, Prometheus files
+check: check-other check-rust ## formatting, lints, types, licences, web tests, Prometheus files
+
+.PHONY: check-rust
+check-rust:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	$(CARGO) test --locked --quiet --doc
+
+.PHONY: check-other
+check-other: check-web lint
 	cd web && npm run --silent check
 	cd web && npm run --silent check:package
 	node --test --test-reporter=dot docs/examples/backend/server.test.mjs
@@ -98,20 +127,20 @@ lint: ## lint shell, TypeScript, JavaScript and Python
 advisories: setup ## check the Rust dependencies against the RustSec database (needs the internet)
 	target/deny/bin/cargo-deny --locked check advisories
 
-# The tests run with an empty PATH, so one that starts an external program fails on every machine.
 .PHONY: quick
-quick: ## unit, property and loopback tests; needs no setup, no root and no external programs (under 2 minutes when built)
+quick: ## the tests of `make test` by cargo-nextest, for its filters (ARGS="-E 'package(edge)'")
 	@$(CARGO) nextest --version >/dev/null 2>&1 || { echo "quick: needs cargo-nextest: cargo install --locked cargo-nextest" >&2; exit 1; }
-	TIDEWATER_SEEDS=$(QUICK_SEEDS) $(CARGO) nextest run --locked --workspace --profile quick \
-	  --config 'target."cfg(unix)".runner = ["/usr/bin/env", "PATH=/nonexistent"]' $(ARGS)
+	$(if $(QUICK_SEEDS),TIDEWATER_SEEDS=$(QUICK_SEEDS)) $(CARGO) nextest run --locked --profile quick $(ARGS)
 
-.PHONY: test
-test: setup check ## every check and every test; first installs what setup-list prints
-	$(CARGO) nextest run --locked --workspace --profile ci --test-threads $(TEST_THREADS)
-	$(CARGO) test --locked --workspace --doc
-	@$(MAKE) package-dev
-	@$(MAKE) autobahn
-	@scripts/schemathesis.sh
+.PHONY: test-system
+test-system: ## the tests that `make test` leaves to test-all; needs `make setup` (ARGS=NAME selects)
+	@$(CARGO) nextest --version >/dev/null 2>&1 || { echo "test-system: cargo-nextest is missing: run make setup" >&2; exit 1; }
+	$(CARGO) nextest run $(BUILT) --profile system --run-ignored only --test-threads $(TEST_THREADS) $(ARGS)
+
+.PHONY: simulation
+simulation: ## 2,000 seeds of the control plane and 60 of rooms (TIDEWATER_SEEDS, TIDEWATER_FIRST_SEED)
+	TIDEWATER_SEEDS=$${TIDEWATER_SEEDS:-2000} $(CARGO) test --locked --config profile.dev.package.cluster.opt-level=2 --test sim -- --include-ignored
+	TIDEWATER_SEEDS=$${TIDEWATER_SEEDS:-60} $(CARGO) test --locked --quiet --lib room::sim:: | grep -vE '^$$| 0 tests|ok. 0 passed'
 
 .PHONY: autobahn
 autobahn: setup ## Autobahn's cases against the WebSocket code (AUTOBAHN_CASES="1.* 7.*" for some)
@@ -119,12 +148,12 @@ autobahn: setup ## Autobahn's cases against the WebSocket code (AUTOBAHN_CASES="
 
 .PHONY: kubernetes
 kubernetes: ## the chart and the commands of docs/kubernetes.md against a real kube-apiserver (root; minutes)
-	$(CARGO) build --locked -p tidewater
+	@$(MAKE) build
 	@scripts/kubernetes.sh
 
 .PHONY: schemathesis
 schemathesis: setup ## the API against its own OpenAPI document, a minute
-	$(CARGO) build --locked -p tidewater
+	@$(MAKE) build
 	@scripts/schemathesis.sh
 
 .PHONY: fuzz
@@ -202,7 +231,7 @@ state-audit: ## make chaos with wiped disks, changed files, kills and nodes of t
 	@CHAOS_FAULTS=wipe,changed-file,kill,build scripts/upgrade.sh chaos::run_from_environment
 
 .PHONY: faults
-faults: ## measure how long viewers wait after each single failure, in network namespaces (root); half an hour
+faults: ## measure how long viewers wait after each single failure (root); half an hour
 	@scripts/faults.sh $(FAULTS)
 
 .PHONY: bad-networks

@@ -2,6 +2,7 @@
 # Checks the files of deploy/ with the tools they are for. Run by `make check`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+PATH=$PWD/target/servers/usr/bin:$PATH
 
 for tool in promtool amtool; do
   command -v "$tool" >/dev/null || {

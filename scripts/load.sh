@@ -5,7 +5,7 @@
 #   scripts/load.sh --flv 100 --secs 20
 #   SOAK_SECONDS=3600 scripts/load.sh     one load after the other; 1 if memory or open files kept growing, too
 #
-# PROFILE=dev uses the build that `make demo` made; figures of such a build mean nothing.
+# PROFILE=dev uses the build that `make test` made; figures of such a build mean nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -21,7 +21,7 @@ load_s=${SOAK_LOAD_SECONDS:-60}
 # Allocators keep some of what was freed; a leak of one buffer for each segment or viewer passes this within an hour.
 growth_percent=${SOAK_GROWTH_PERCENT:-15}
 
-cargo build --locked --profile "$profile" -p tidewater -p bench
+if [ "$profile" = dev ]; then make build-tests; else cargo build --locked --profile "$profile" -p tidewater -p bench; fi
 case $profile in dev) folder=debug ;; *) folder=$profile ;; esac
 bin=${CARGO_TARGET_DIR:-target}/$folder
 work=$(mktemp -d)

@@ -1,0 +1,58 @@
+#!/usr/bin/env bash
+# `make test-all`: checks the prerequisites, runs every stage even if one fails, and ends with their results and times.
+#
+# The system tests mostly wait in real time, so the stages that only compute run beside them at the lowest priority.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+fail() { echo "test-all: $*" >&2 && exit 1; }
+scripts/setup.sh --check
+unshare -rmn true ||
+  fail "user namespaces are denied; run as root, or on Ubuntu set kernel.apparmor_restrict_unprivileged_userns=0"
+[ -w /dev/net/tun ] || fail "/dev/net/tun is not writable; load the module tun, or give the container this device"
+
+logs=target/test-all
+rm -rf $logs
+mkdir -p $logs
+# Each background job is a process group, so that its children end with it.
+background() { set -m; "$@" & set +m; }
+stop_jobs() { for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done; }
+trap stop_jobs EXIT
+
+renew_sudo() { while sleep 60; do sudo --non-interactive true; done; }
+if [ "$(id -u)" != 0 ]; then
+  sudo true || fail "sudo is needed to install tools, and to try the packages in a clean Debian; make test needs none"
+  background renew_sudo
+fi
+
+# stage NAME COMMAND...
+stage() {
+  local start=$SECONDS result=passed
+  "${@:2}" || result=FAILED
+  printf '%-14s %s %5d s\n' "$1" $result $((SECONDS - start)) >>$logs/results
+}
+
+# beside NICE TARGET...: makes the targets in the background. `collect` waits for them and prints their output.
+beside() { background make_each "$@" >$logs/beside 2>&1 </dev/null; }
+make_each() { for target in "${@:2}"; do stage "$target" nice -n "$1" make "$target"; done; }
+collect() { wait $! && cat $logs/beside; }
+
+beside 0 build-tests
+stage setup make setup
+echo "test-all: building"
+collect
+if ! grep -q FAILED $logs/results; then
+  stage test make test
+  # With this list, nextest does not wait for clippy's lock on the build folder.
+  "${CARGO:-cargo}" nextest list --locked --list-type binaries-only --message-format json >$logs/binaries.json
+  beside 19 check-rust simulation
+  stage test-system make test-system BUILT="--binaries-metadata $logs/binaries.json"
+  collect
+  beside 0 package-dev
+  stage check-other make check-other
+  stage schemathesis scripts/schemathesis.sh
+  collect
+fi
+
+printf '\n%s\ntest-all took %d s\n' "$(cat $logs/results)" $SECONDS
+! grep -q FAILED $logs/results
