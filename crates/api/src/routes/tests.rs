@@ -36,7 +36,7 @@ fn operations_page(document: &Value) -> String {
         }
     }
     let head = "# API operations\n\n\
-        <!-- Generated from openapi.json; TIDEWATER_BLESS=1 make quick updates it. -->\n\n\
+        <!-- Generated from openapi.json; TIDEWATER_BLESS=1 make test updates it. -->\n\n\
         [openapi.json](openapi.json) has the parameters and fields of each operation, and [HTTP API](api.md) the conventions.\n";
     let section = |(tag, rows): (&str, Vec<String>)| {
         format!(

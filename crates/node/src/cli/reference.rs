@@ -9,7 +9,7 @@ use super::{Ask, Cli};
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md");
 const HEAD: &str = "# Command line
 
-<!-- Generated from the program's help; TIDEWATER_BLESS=1 make quick updates it. -->
+<!-- Generated from the program's help; TIDEWATER_BLESS=1 make test updates it. -->
 
 `tidewater help COMMAND` prints the same descriptions. The exit code is 0 on success, 1 on failure, and 2 for invalid
 arguments. Results go to standard output, errors and logs to standard error.
