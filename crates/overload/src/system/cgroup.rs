@@ -75,11 +75,23 @@ fn directories(cgroup: &str, mountinfo: &str, controller: Option<&str>) -> Optio
             _ => false,
         };
         let mut mount = mount.split(' ').skip(3);
-        let (root, mount_point) = (mount.next()?, Path::new(mount.next()?));
+        let (root, mount_point) = (unescape(mount.next()?), unescape(mount.next()?));
         // In a container the root of the mount may be the container's group.
         let below = own.strip_prefix(root).ok().filter(|_| is_wanted)?;
         Some(below.ancestors().map(|group| mount_point.join(group)).collect())
     })
+}
+
+/// The characters that `mountinfo` writes in octal. systemd's names of groups often contain a backslash.
+const ESCAPES: [(&str, &str); 4] =
+    [("\\", r"\134"), (" ", r"\040"), ("\t", r"\011"), ("\n", r"\012")];
+
+fn unescape(path: &str) -> PathBuf {
+    // The backslash is restored last, so that it starts no other escape.
+    ESCAPES
+        .iter()
+        .rfold(path.to_owned(), |path, (plain, escaped)| path.replace(escaped, plain))
+        .into()
 }
 
 /// The number in a file; none if that says "no limit" or is missing.
@@ -99,7 +111,10 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, format!("{text}\n")).unwrap();
         }
-        let groups = Cgroups::find(cgroup, &mountinfo.replace('@', root.path().to_str().unwrap()));
+        let folder = root.path().to_str().unwrap().to_owned();
+        let folder =
+            ESCAPES.iter().fold(folder, |path, (plain, escaped)| path.replace(plain, escaped));
+        let groups = Cgroups::find(cgroup, &mountinfo.replace('@', &folder));
         (groups.cpu_quota(), groups.free_memory())
     }
 
@@ -119,6 +134,13 @@ mod tests {
         ];
         assert_eq!(limits("0::/a.slice/t.service\n", V2, &files), (Some(1.5), Some(300)));
         assert_eq!(limits("0::/b.slice\n", V2, &files), (None, None));
+    }
+
+    #[test]
+    fn paths_of_mounts_are_unescaped() {
+        let mountinfo = r"30 24 0:26 /a\134x2db.scope @/c\040d\134040 rw - cgroup2 cgroup2 rw";
+        let files = [(r"c d\040/cpu.max", "50000 100000")];
+        assert_eq!(limits(r"0::/a\x2db.scope", mountinfo, &files), (Some(0.5), None));
     }
 
     #[test]
