@@ -87,7 +87,8 @@ async fn doctor_names_the_edge_that_refuses_the_test_stream() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn systemd_is_notified_once_commands_work() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    // TMPDIR may be too long for the path of a socket.
+    let dir = tempfile::tempdir_in("/tmp")?;
     let [o1] = &lay_out(dir.path(), ["o1"]).await?;
     o1.append("[public]\nhost = \"live.example.org\"\n")?;
     let socket = tokio::net::UnixDatagram::bind(dir.path().join("notify"))?;

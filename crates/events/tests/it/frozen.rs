@@ -28,7 +28,8 @@ struct Proxy {
 
 impl Proxy {
     fn new(server: PathBuf) -> Self {
-        let (dir, budget) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(usize::MAX)));
+        let (dir, budget) =
+            (tempfile::tempdir_in("/tmp").unwrap(), Arc::new(AtomicUsize::new(usize::MAX)));
         let listener = UnixListener::bind(dir.path().join(".s.PGSQL.5432")).unwrap();
         let ((frozen, is_frozen), left) = (watch::channel(false), Arc::clone(&budget));
         let task = tokio::spawn(async move {

@@ -65,7 +65,7 @@ async fn relay(mut client: UnixStream, server: PathBuf, trips: Arc<AtomicUsize>)
 async fn round_trips_do_not_grow_with_the_batch() {
     let postgres = server();
     postgres.store().await.close().await;
-    let (dir, trips) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let (dir, trips) = (tempfile::tempdir_in("/tmp").unwrap(), Arc::new(AtomicUsize::new(0)));
     let listener = UnixListener::bind(dir.path().join(SOCKET)).unwrap();
     let (socket, counter) = (postgres.dir.path().join(SOCKET), Arc::clone(&trips));
     let _proxy = AbortOnDropHandle::new(tokio::spawn(async move {
