@@ -16,11 +16,19 @@ netlab media camera|long-gop|no-b-frames|slide|muted
 netlab route [SEED]
     Route IPv4 between namespaces of `ip netns` until standard input ends. Needs root.
     Reads a command from each line and responds with `ok`; an invalid command ends it.
+    `#` starts a comment.
 
-    host NAME NAMESPACE ADDRESS   add the device NAME with ADDRESS/24 to a namespace
-    set FROM TO [KEY=NUMBER]...   replace the conditions of one direction; `*` is all other hosts
+    host NAME NAMESPACE ADDRESS...  add the device NAME with each ADDRESS/24 to a namespace
+    set FROM TO [KEY=NUMBER]...     replace the conditions of one direction; `*` is all other hosts
 
-    Keys: delay_ms jitter_ms loss_percent burst_ms reordered_percent kbit queue_ms mtu";
+    delay_ms           delay of this direction
+    jitter_ms          greatest extra delay; packets keep their order
+    loss_percent       share of lost packets; 100 cuts the direction
+    burst_ms           lose that share in outages of this length, not at random
+    reordered_percent  share of packets that arrive 5 ms late
+    kbit               rate, IP headers included (default: unlimited)
+    queue_ms           depth of the queue before that rate (default: 150)
+    mtu                larger packets are dropped without ICMP (default: 1500)";
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
@@ -56,14 +64,18 @@ fn route(seed: u64) -> Result<()> {
     Ok(())
 }
 
-fn execute(router: &Router, hosts: &mut BTreeMap<Name, Ipv4Addr>, line: &str) -> Result<()> {
-    match Vec::from_iter(line.split_whitespace())[..] {
+fn execute(router: &Router, hosts: &mut BTreeMap<Name, Vec<Ipv4Addr>>, line: &str) -> Result<()> {
+    match Vec::from_iter(line.split_whitespace().take_while(|word| !word.starts_with('#')))[..] {
         [] => {}
-        ["host", name, namespace, address] => {
-            let (name, address): (Name, _) = (name.to_owned().leak(), address.parse()?);
-            ensure!(!hosts.values().any(|taken| *taken == address), "the address is in use");
-            ensure!(name != ANY && hosts.insert(name, address).is_none(), "the name is in use");
-            router.attach(&Host::named(namespace)?, name, &[address])?;
+        ["host", name, namespace, ref addresses @ ..] if !addresses.is_empty() => {
+            let name: Name = name.to_owned().leak();
+            let addresses: Vec<_> =
+                addresses.iter().map(|address| address.parse()).collect::<Result<_, _>>()?;
+            let is_taken = hosts.values().flatten().any(|taken| addresses.contains(taken));
+            ensure!(!is_taken, "the address is in use");
+            ensure!(name != ANY && !hosts.contains_key(name), "the name is in use");
+            router.attach(&Host::named(namespace)?, name, &addresses)?;
+            hosts.insert(name, addresses);
         }
         ["set", from, to, ref conditions @ ..] if (from, to) != (ANY, ANY) => {
             let find = |name| {
