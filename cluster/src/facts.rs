@@ -8,6 +8,7 @@ pub(crate) mod agreement;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use base::Release;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use wire::control::{FACTS_SINCE, FactSheet};
@@ -24,14 +25,22 @@ const VERSION: u32 = 1;
 pub const UPGRADE: &str = "upgrade";
 /// Name of the [`Restore`].
 pub const RESTORE: &str = "restore";
-/// The wire and control version that `cluster upgrade finish` requires of all nodes.
-pub const CURRENT_LEVEL: u16 = FACTS_SINCE;
+/// Name of the [`Baseline`].
+const BASELINE: &str = "baseline";
+/// The control version that `cluster upgrade finish` requires of all nodes.
+pub const CURRENT_LEVEL: u16 = level_of(Release::CURRENT);
 
 /// The last finished upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
     /// Nodes below this wire and control version are refused.
     pub level: u16,
+}
+
+/// The release whose behaviour the cluster keeps unless `compat.release` is set.
+#[derive(Serialize, Deserialize)]
+struct Baseline {
+    release: Release,
 }
 
 /// State of the settings after a restore by a node that did not remember them.
@@ -105,11 +114,26 @@ impl Facts {
         self.get(&Setting::name(key))
     }
 
-    /// Whether the upgrade to this release is finished, so that formats which older releases cannot read may be
-    /// written. True in clusters that this release founded.
+    /// Whether the upgrade to this release is finished. True in clusters that this release founded.
     #[must_use]
     pub fn is_upgraded(&self) -> bool {
-        self.level() >= CURRENT_LEVEL
+        self.is_upgraded_to(Release::CURRENT)
+    }
+
+    /// Whether the upgrade to `release` or a later one is finished, so that its formats may be written.
+    #[must_use]
+    pub fn is_upgraded_to(&self, release: Release) -> bool {
+        self.level() >= level_of(release)
+    }
+
+    /// The release whose behaviour the cluster has had so far. 0.1 writes no facts, and 0.2 writes others than this one.
+    #[must_use]
+    pub fn baseline(&self) -> Release {
+        match self.get(BASELINE) {
+            Ok(Some(Baseline { release })) => release,
+            Ok(None) if self.values.is_empty() => Release::V0_1,
+            Ok(None) | Err(_) => Release::V0_2,
+        }
     }
 
     /// Whether the settings come from a backup and may be outdated; see [`Restore`].
@@ -135,6 +159,20 @@ impl Facts {
 pub(crate) fn level(settings: &BTreeMap<String, String>) -> u16 {
     read(settings, UPGRADE)
         .map_or(CURRENT_LEVEL, |upgrade| upgrade.map_or(0, |Upgrade { level }| level))
+}
+
+/// The control version of a release's nodes; 0 admits all.
+const fn level_of(release: Release) -> u16 {
+    match release {
+        Release::V0_1 => 0,
+        Release::V0_2 => FACTS_SINCE,
+        Release::V0_3 => wire::version::V0_3,
+    }
+}
+
+/// The setting behind [`Facts::baseline`].
+pub(crate) fn baseline(release: Release) -> (String, String) {
+    (setting_name(BASELINE), encode(&Baseline { release }))
 }
 
 /// The setting that says that the upgrade to this release is finished.
@@ -183,11 +221,34 @@ pub(crate) fn digest(bytes: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
+    fn facts(values: impl IntoIterator<Item = (String, String)>) -> Facts {
+        let (lineage, values) = (ClusterId::from_bits(1), values.into_iter().collect());
+        Facts { lineage, voters: Vec::new(), values, revision: 1, source: Source::Leader }
+    }
+
+    #[test]
+    fn finished_upgrade_to_an_earlier_release_keeps_its_features() {
+        let finished = facts([(setting_name(UPGRADE), r#"{"version":1,"level":6}"#.to_owned())]);
+        assert!(finished.is_upgraded_to(Release::V0_2) && !finished.is_upgraded());
+        assert!(!facts([]).is_upgraded_to(Release::V0_2));
+        assert_eq!(CURRENT_LEVEL, wire::control::CONTROL_VERSION);
+    }
+
+    #[test]
+    fn baseline_is_the_release_that_used_the_data() {
+        assert_eq!(facts([]).baseline(), Release::V0_1);
+        assert_eq!(facts([upgraded()]).baseline(), Release::V0_2);
+        let (name, stored) = baseline(Release::V0_1);
+        assert_eq!((&*name, &*stored), ("fact.baseline", r#"{"version":1,"release":"0.1"}"#));
+        assert_eq!(facts([upgraded(), (name.clone(), stored)]).baseline(), Release::V0_1);
+        assert_eq!(facts([(name, "damaged".to_owned())]).baseline(), Release::V0_2);
+    }
+
     #[test]
     fn unreadable_fact_is_not_absent() {
         assert_eq!(
             upgraded(),
-            ("fact.upgrade".to_owned(), r#"{"version":1,"level":6}"#.to_owned())
+            ("fact.upgrade".to_owned(), r#"{"version":1,"level":12}"#.to_owned())
         );
         assert_eq!(level(&BTreeMap::new()), 0);
         for text in [r#"{"version":2,"level":1}"#, r#"{"level":1}"#, ""] {

@@ -99,6 +99,8 @@ pub struct Founding {
     pub wait: Duration,
     /// Whether the cluster starts with its upgrade finished.
     pub skips_upgrade: bool,
+    /// The release whose behaviour such a cluster has by default.
+    pub baseline: base::Release,
 }
 
 /// State of the thread.
@@ -235,7 +237,7 @@ impl Runtime {
         let cluster = ClusterId::random().map_err(|_| StorageError::Stopped("no randomness"))?;
         Driver::bootstrap_with(disk, cluster, &self.initial_members, |state| {
             if self.founding.skips_upgrade {
-                state.preset([facts::upgraded()]);
+                state.preset([facts::upgraded(), facts::baseline(self.founding.baseline)]);
             }
         })?;
         tracing::info!(%cluster, initial_members = self.initial_members.len(), "cluster founded");

@@ -12,8 +12,8 @@ use wire::control::{
     MAX_PAGE, MAX_REQUEST_BYTES, Refusal, Request, RequestFrame, Response, ResponseFrame,
     WatchEvent, WatchRequest,
 };
-use wire::hello::APPS_SINCE;
 use wire::service::Serving;
+use wire::version::V0_1;
 use wire::{Endpoint, NodeId, Peer, Service, Stream, StreamKind};
 
 use crate::driver::RequestId;
@@ -108,7 +108,7 @@ impl Service for ControlService {
                 StreamKind::Watch => self.serve_watch(stream).await,
                 StreamKind::Raft => {
                     // A voter that cannot keep room records would lose them for all, once it leads.
-                    let may_vote = || peer.version() >= APPS_SINCE || !self.core.view.has_records();
+                    let may_vote = || peer.version() >= V0_1 || !self.core.view.has_records();
                     self.transport.receive(&peer, stream.receiver, may_vote).await;
                     Ok(())
                 }

@@ -38,6 +38,8 @@ pub struct Config {
     pub hooks: Option<Hooks>,
     /// Whether viewers without a token may watch and list the rooms that have no rule.
     pub allow_guests: auth::Guests,
+    /// The release whose behaviour applies.
+    pub compat: base::Compat,
     /// Keys and rules by which tokens and signed URLs admit viewers.
     pub access: Arc<Access>,
     /// Origins whose pages may connect to rooms, as `https://example.org`; empty is all. Programs other than
@@ -96,6 +98,7 @@ impl Config {
             proxy_protocol: http.proxy_protocol.to_vec(),
             origins: http.origins.to_vec(),
             allow_guests: auth::Guests::new(settings.auth.allow_guests),
+            compat: base::Compat::new(settings.release(None)),
             timeouts: Timeouts {
                 head: Duration::from_secs(5),
                 idle: *http.keep_alive,

@@ -103,6 +103,7 @@ impl Sessions {
             webhooks: PlaybackHooks::new(
                 config.hooks.clone(),
                 config.settings.hooks.on_play_skips_segments_and_chat,
+                config.compat.clone(),
             ),
             limits: SessionLimits::new(Arc::clone(&config.coordinator)),
             permits,

@@ -336,8 +336,12 @@ impl Registry {
     fn render_version(&self) -> u16 {
         let nodes = self.client.nodes();
         let known = nodes.borrow().nodes.values().map(|node| node.spec.versions.render).min();
-        let is_upgraded =
-            self.client.facts().borrow().as_ref().is_some_and(|facts| facts.is_upgraded());
+        let is_upgraded = self
+            .client
+            .facts()
+            .borrow()
+            .as_ref()
+            .is_some_and(|facts| facts.is_upgraded_to(base::Release::V0_2));
         let newest = if is_upgraded { RENDER_VERSION } else { CAPTIONS_SINCE - 1 };
         known.unwrap_or_default().clamp(OLDEST_RENDER_VERSION, newest)
     }

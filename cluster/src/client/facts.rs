@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use wire::ClusterId;
 use wire::control::{
-    FACTS_SINCE, FactSheet, NodeReport, Refusal, ReportGroup, ReportedSetting, Request, Response,
+    FactSheet, NodeReport, Refusal, ReportGroup, ReportedSetting, Request, Response,
 };
 
 use super::link::{Recipient, Target};
@@ -95,7 +95,7 @@ async fn follow(shared: &Shared) {
 async fn is_supported(shared: &Shared, (node, address): &Target) -> Result<bool, wire::Error> {
     let link = &shared.link;
     Ok(link.local(node).is_some()
-        || link.links().get(node, *address).await?.version() >= FACTS_SINCE)
+        || link.links().get(node, *address).await?.version() >= wire::version::V0_2)
 }
 
 /// Returns whether the leader has this node's report; none if it did not respond.
@@ -204,6 +204,12 @@ impl Client {
     pub fn has_fresh_facts(&self) -> bool {
         let confirmed = self.shared.facts.progress.lock().confirmed;
         confirmed.is_some_and(|at| at.elapsed() < FRESH_FOR)
+    }
+
+    /// The id of the cluster that last confirmed the facts. Unlike the lineage, it changes with a restore.
+    #[must_use]
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.shared.facts.progress.lock().revision.map(|(cluster, _)| cluster)
     }
 
     /// The facts as the leader has them now.

@@ -170,6 +170,13 @@ impl<D: Disk> Driver<D> {
         proposer: Proposer,
         id: Option<RequestId>,
     ) -> Result<(), Refusal> {
+        // Only 0.1 leaves a state without facts. After the first one, it would look like a state of 0.2.
+        if !self.is_fact_pending() && !self.state().settings().keys().any(|it| facts::is_fact(it)) {
+            let (name, value) = facts::baseline(base::Release::V0_1);
+            let baseline = Command::Set { name, value: Some(value) };
+            self.propose(now, baseline, Proposer::Scheduler(Subject::Facts))?;
+            self.facts.proposed = self.node.last_index();
+        }
         self.propose_once(now, Command::Set { name, value: Some(value) }, proposer, id)?;
         self.facts.proposed = self.node.last_index();
         self.facts.next_reconcile = Duration::ZERO;

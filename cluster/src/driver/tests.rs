@@ -428,7 +428,7 @@ fn older_release_is_refused_where_it_would_do_harm() {
             .err()
             .map(|refusal| refusal.to_string())
     };
-    let (first, previous, current) = ((4, 2, 1), (5, 3, 3), (6, 3, 3));
+    let (first, previous, current) = ((3, 2, 1), (6, 3, 3), (crate::facts::CURRENT_LEVEL, 3, 3));
     for node in ["o1", "o2"] {
         assert_eq!(register(&mut cluster, node, current), None);
     }

@@ -21,20 +21,19 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use recording::thumbnail::Thumbnails;
 use tokio::time::timeout;
+use wire::version::{V0_1, V0_2};
 use wire::{
     Links, NodeId, Peer, RoomId, Sender, Service, Stream, StreamKind,
-    contribute::Admission,
     control::RecordKind,
     control::{ClusterStatus, Grant, MAX_SNAPSHOT_BYTES, RaftRole, Roles},
-    health::Severity,
     node_api::{
         BACKUP_FRAME_BYTES, ChatStats, MAX_GROUPS, MAX_NODE_REQUEST_BYTES, MAX_NODE_RESPONSE_BYTES,
-        MAX_ROOMS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState, StreamInfo,
-        TaskStatus, ViewerStats, Warning, clip,
+        MAX_ROOMS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState, TaskStatus,
+        ViewerStats, clip,
     },
     room::{
         Code, User,
-        relay::{APPS_SINCE, OLDER_HOME, SALES_SINCE, Verdict},
+        relay::{OLDER_HOME, Verdict},
     },
     service::Serving,
 };
@@ -140,21 +139,12 @@ impl NodeApi {
             let (places, rooms): (Vec<_>, Vec<_>) =
                 theirs.map(|(place, grant)| (place, grant.room.clone())).take(MAX_ROOMS).unzip();
             let response = match self.wire_version(home, addr).await {
-                Ok(..RoomReport::SINCE) => {
-                    self.request(home, addr, NodeRequest::Streams { rooms }).await
-                }
                 Ok(version) => self.request(home, addr, NodeRequest::reports(version, rooms)).await,
                 Err(error) => Err(error),
             };
             match response {
-                Ok(NodeResponse::Streams { rooms }) => {
-                    let reports = rooms.into_iter().map(|known| {
-                        known.map(|(facts, stream)| report_from_version_2(facts, stream))
-                    });
-                    places.into_iter().zip(reports).collect()
-                }
-                Ok(other) => {
-                    places.into_iter().zip(other.into_reports().unwrap_or_default()).collect()
+                Ok(response) => {
+                    places.into_iter().zip(response.into_reports().unwrap_or_default()).collect()
                 }
                 Err(error) => {
                     tracing::debug!(%home, %error, "no room reports from home");
@@ -195,7 +185,7 @@ impl NodeApi {
         if *home == self.inner.node {
             return Ok(self.inner.tasks(&grant.room, kind));
         }
-        if self.wire_version(home, addr).await? < RoomReport::SINCE {
+        if self.wire_version(home, addr).await? < V0_1 {
             return Err(Error::Unavailable("the room's home runs an older release"));
         }
         let request = NodeRequest::Tasks { room: grant.room.clone(), kind };
@@ -289,11 +279,11 @@ impl NodeApi {
                 return Err(Error::Unavailable(OLDER_HOME));
             }
             let request = match version {
-                ..SALES_SINCE if needs_sales_version(&request) => {
+                ..V0_2 if needs_sales_version(&request) => {
                     let verdict = Verdict::invalid(Code::Unavailable, OLDER_HOME);
                     return Ok(NodeResponse::Posted { verdict });
                 }
-                APPS_SINCE.. => request.clone(),
+                V0_1.. => request.clone(),
                 _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
             };
             let response = tokio::select! {
@@ -428,18 +418,6 @@ fn any_origin(client: &Client) -> Option<NodeId> {
     origins.next().map(|node| node.spec.id.clone())
 }
 
-/// Report of a home of wire version 2: one warning at most, always the same and without its code.
-fn report_from_version_2(facts: RoomInfo, stream: Option<StreamInfo>) -> RoomReport {
-    let code = media::Warning::KeyFrameInterval.code();
-    let warnings = facts.advice.iter().map(|text| Warning {
-        code: code.to_owned(),
-        text: text.clone(),
-        severity: Severity::Warning,
-    });
-    let (lag_ms, admission) = (None, Admission::default());
-    RoomReport { warnings: warnings.collect(), facts, stream, lag_ms, admission, uplink: None }
-}
-
 fn unexpected(node: &NodeId, response: &NodeResponse) -> Error {
     let why = match response {
         NodeResponse::Refused { why } => why.clone(),
@@ -473,36 +451,11 @@ impl Inner {
 
     async fn answer(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {
         let (mut sender, mut receiver) = stream.both()?;
-        let response = match receiver.read_response(MAX_NODE_REQUEST_BYTES, REQUEST_TIMEOUT).await?
-        {
-            NodeRequest::Rooms { rooms }
-            | NodeRequest::Streams { rooms }
-            | NodeRequest::Reports { rooms }
-            | NodeRequest::UplinkReports { rooms }
-            | NodeRequest::TitledRooms { rooms }
-                if rooms.len() > MAX_ROOMS =>
-            {
-                NodeResponse::Refused { why: format!("more than {MAX_ROOMS} rooms") }
-            }
-            NodeRequest::Rooms { rooms } => {
-                let facts = |room| self.report(room).map(|report| report.facts);
-                NodeResponse::Rooms { facts: rooms.iter().map(facts).collect() }
-            }
-            NodeRequest::TitledRooms { rooms } => {
-                let title = |room| self.facts.origin()?.title(room);
-                let known = |room| (self.report(room).map(|report| report.facts), title(room));
-                NodeResponse::TitledRooms { rooms: rooms.iter().map(known).collect() }
-            }
-            NodeRequest::Streams { rooms } => {
-                let known = |room| self.report(room).map(|report| (report.facts, report.stream));
-                NodeResponse::Streams { rooms: rooms.iter().map(known).collect() }
-            }
-            NodeRequest::Reports { rooms } => NodeResponse::Reports {
-                rooms: rooms.iter().map(|room| self.report(room)).collect(),
-            },
-            NodeRequest::UplinkReports { rooms } => {
-                let known = |room| self.report(room).map(|report| (report.clone(), report.uplink));
-                NodeResponse::UplinkReports { rooms: rooms.iter().map(known).collect() }
+        let request: NodeRequest =
+            receiver.read_response(MAX_NODE_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
+        let response = match request {
+            _ if let Some(reports) = request.respond_with_reports(|room| self.report(room)) => {
+                reports
             }
             NodeRequest::Viewers { room } => NodeResponse::Viewers { viewers: self.viewers(&room) },
             NodeRequest::Tasks { room, kind } => {
@@ -528,7 +481,7 @@ impl Inner {
             }
             NodeRequest::Backup => return self.send_backup(&mut sender).await,
             request => match self.answer_for_room(request).await {
-                NodeResponse::Posted { verdict } if peer.version() < APPS_SINCE => {
+                NodeResponse::Posted { verdict } if peer.version() < V0_1 => {
                     NodeResponse::Posted { verdict: verdict.for_version_2() }
                 }
                 response => response,
@@ -651,8 +604,9 @@ impl Inner {
             viewers: report.viewers,
             subscribers: report.subscribers,
         };
-        let stream = self.facts.origin()?.stream_info(room);
-        Some(RoomReport { facts, stream, warnings, lag_ms, admission, uplink })
+        let origin = self.facts.origin()?;
+        let (stream, title) = (origin.stream_info(room), origin.title(room));
+        Some(RoomReport { facts, stream, warnings, lag_ms, admission, uplink, title })
     }
 }
 

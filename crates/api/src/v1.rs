@@ -218,7 +218,7 @@ async fn control<T>(question: impl Future<Output = Result<T, ::cluster::Error>>)
 
 /// Refuses a feature that waits for the upgrade.
 fn require_finished(facts: &::cluster::facts::Facts) -> ApiResult<()> {
-    if facts.is_upgraded() {
+    if facts.is_upgraded_to(base::Release::V0_2) {
         return Ok(());
     }
     let why = "this is unavailable until the upgrade is finished, because the previous release \

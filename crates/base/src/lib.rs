@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`id`], [`FeedId`], [`Protocol`], [`Network`], [`authority`] | values that are valid by construction |
 //! | [`Refusal`] | why a publisher is refused, in any protocol |
+//! | [`Release`], [`Compat`] | the release whose behaviour a node keeps |
 //! | [`text`], [`text_file`], [`file_version`], [`system_certificates`] | text, and files that operators edit |
 //! | [`clock`], [`Backoff`], [`trace`] | Unix time; pauses between attempts; spans, and the trace ids that nodes agree on |
 
@@ -18,6 +19,7 @@ pub mod private_file;
 mod protocol;
 pub mod range;
 mod refusal;
+mod release;
 pub mod system_certificates;
 pub mod text;
 pub mod text_file;
@@ -29,3 +31,4 @@ pub use id::{ClusterId, Epoch, Generation, IdError, NodeId, Region, RoomId};
 pub use network::Network;
 pub use protocol::Protocol;
 pub use refusal::{Reason, Refusal};
+pub use release::{Compat, Release};

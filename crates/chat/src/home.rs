@@ -67,6 +67,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Config {
     /// Whether gifts need no order of a shop.
     pub open_gifts: bool,
+    /// The release whose rules of moderation and review apply.
+    pub compat: base::Compat,
     /// Verifier of a shop's orders, where there is one.
     pub shop: Option<Arc<dyn ledger::Shop>>,
     /// The file with the words that may not be said.
@@ -137,9 +139,16 @@ impl Sequencers {
     ) -> Result<Arc<Self>, prometheus::Error> {
         let metrics = Arc::new(Metrics::register(registry)?);
         let reviews = hooks.as_ref().is_some_and(|hooks| hooks.wants(Kind::MessageReview));
-        let Config { open_gifts, shop, emotes, app_events_per_second, .. } = config;
-        let rules =
-            Rules { open_gifts, shop, reviews, emotes, app_events_per_second, ..Rules::default() };
+        let Config { open_gifts, compat, shop, emotes, app_events_per_second, .. } = config;
+        let rules = Rules {
+            open_gifts,
+            compat,
+            shop,
+            reviews,
+            emotes,
+            app_events_per_second,
+            ..Rules::default()
+        };
         let rules = watch::Sender::new(rules);
         let list_status = watch::Sender::new(match &config.filter {
             Some(_) => ListStatus::Unfiltered("room.filter has not been loaded yet".to_owned()),

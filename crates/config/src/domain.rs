@@ -60,6 +60,32 @@ choice! {
 }
 
 choice! {
+    /// The release whose behaviour is kept.
+    CompatRelease {
+        /// The one that the cluster has recorded.
+        Auto = "auto",
+        /// 0.1.
+        V0_1 = "0.1",
+        /// 0.2.
+        V0_2 = "0.2",
+        /// 0.3.
+        V0_3 = "0.3",
+    }
+}
+
+impl CompatRelease {
+    /// The release, unless the cluster's record decides.
+    pub(crate) const fn chosen(self) -> Option<base::Release> {
+        match self {
+            Self::Auto => None,
+            Self::V0_1 => Some(base::Release::V0_1),
+            Self::V0_2 => Some(base::Release::V0_2),
+            Self::V0_3 => Some(base::Release::V0_3),
+        }
+    }
+}
+
+choice! {
     /// Format of log lines.
     LogFormat {
         /// Human on a terminal, else JSON.

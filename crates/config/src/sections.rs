@@ -12,8 +12,8 @@ use super::{
     Change,
     acme::Domain,
     domain::{
-        ControlNode, Distance, EventStore, HookEvent, HookFallback, HookFormat, LogFormat,
-        PublishPolicy, ReviewFallback, Role,
+        CompatRelease, ControlNode, Distance, EventStore, HookEvent, HookFallback, HookFormat,
+        LogFormat, PublishPolicy, ReviewFallback, Role,
     },
     layers::{Layers, Places, Problems},
     record::{App, AppRetention, AppVisibility, RecordMode, RecordStore, RecordVisibility},
@@ -583,6 +583,13 @@ sections! {
         ca: Option<PathBuf> = "",
         /// Percentage of traces to export. Nodes with the same value sample the same traces.
         sample_percent: Number<0, 100> = "100",
+    }
+
+    /// Compatibility with programs that were written for an earlier release.
+    compat: Compat {
+        /// The release whose [behaviour](upgrading.md#behaviour-of-earlier-releases) applies where releases contradict
+        /// each other. `auto` keeps the behaviour that the cluster had before its upgrade.
+        release: CompatRelease = "auto",
     }
 
     /// Logging to stderr.

@@ -9,6 +9,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use base::Release;
 use cluster::facts::{Facts, MAX_VALUE_BYTES, Setting, bounded};
 use recording::settings::{Policy, longer};
 use wire::NodeId;
@@ -64,6 +65,12 @@ pub const KEYS: &[Key] = {
         key("auth.take_over", Settable, origin, |c| c.auth.take_over.to_string()),
         key("auth.allow_guests", Settable, edge, |c| c.auth.allow_guests.to_string()),
         key("room.open_gifts", Settable, origin, |c| c.room.open_gifts.to_string()),
+        key(
+            "compat.release",
+            Settable,
+            |_| true,
+            |c| c.compat.release.chosen().map_or("auto".to_owned(), |release| release.to_string()),
+        ),
         key("hls.part", Settable, origin, |c| show(*c.hls.part)),
         key("hls.segment", Settable, origin, |c| show(*c.hls.segment)),
         key("hls.target_duration", Settable, origin, |c| show(*c.hls.target_duration)),
@@ -164,6 +171,12 @@ impl Config {
     #[must_use]
     pub fn names_itself_for_ledger(&self) -> bool {
         self.node.id.as_ref().is_some_and(|id| self.ledger_nodes().contains(id))
+    }
+
+    /// The release whose behaviour applies under this effective configuration.
+    #[must_use]
+    pub fn release(&self, facts: Option<&Facts>) -> Release {
+        self.compat.release.chosen().or(facts.map(Facts::baseline)).unwrap_or_default()
     }
 
     /// This node's values of the cluster-wide keys that it uses.

@@ -63,6 +63,7 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("analytics.mmdb", NONE),
     ("analytics.", MEDIA),
     ("export.", CONTROL),
+    ("compat.", ALL),
     ("traces.", ALL),
     ("log.", ALL),
 ];

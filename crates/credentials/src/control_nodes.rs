@@ -5,10 +5,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::ensure;
 use cluster::Client;
 use futures_util::future::BoxFuture;
+use wire::version::V0_2;
 use wire::{
     Links, NodeId, StreamKind,
     control::{NodeState, Roles},
-    credentials::{CREDENTIALS_SINCE, MAX_MESSAGE_BYTES, Request, Response},
+    credentials::{MAX_MESSAGE_BYTES, Request, Response},
 };
 
 /// Time limit for a request on a LAN.
@@ -49,7 +50,7 @@ impl ControlNodes {
         }
         let exchange = async {
             let peer = self.links.get(node, *address).await?;
-            ensure!(peer.version() >= CREDENTIALS_SINCE, "it runs an older release");
+            ensure!(peer.version() >= V0_2, "it runs an older release");
             let (mut sender, mut receiver) = peer.open_bi(StreamKind::Credentials).await?;
             sender.write_message(&request).await?;
             sender.finish();

@@ -55,12 +55,22 @@ pub struct Keeper {
     remembered: Option<Record>,
     /// Whether the store is open; none before the first decision.
     open: watch::Sender<Option<bool>>,
+    /// How the first attempts to open the store have ended.
+    first_opening: watch::Sender<FirstOpening>,
     /// Held while the store is opened or closed.
     state: tokio::sync::Mutex<Option<Opened>>,
 }
 
 /// Id and generation under which the store is open; none without checks.
 type Opened = Option<(String, u64)>;
+
+#[derive(Default)]
+enum FirstOpening {
+    #[default]
+    Pending,
+    Refused(String),
+    Done,
+}
 
 /// Reasons why a store stays closed.
 enum Closed {
@@ -70,6 +80,8 @@ enum Closed {
     Waiting(Location, String),
     /// Until an operator acts.
     Fault(Location, String),
+    /// As a fault: it can be read, but is not the cluster's ledger.
+    Refused(Location, String),
 }
 
 impl Keeper {
@@ -96,9 +108,10 @@ impl Keeper {
             events::check_file(file)?;
         }
         let (open, state) = (watch::Sender::default(), tokio::sync::Mutex::default());
+        let first_opening = watch::Sender::default();
         let remembered =
             parts.cluster.facts().borrow().as_ref().and_then(|facts| facts.get(NAME).ok()?);
-        Ok(Arc::new(Self { parts, configured, remembered, open, state }))
+        Ok(Arc::new(Self { parts, configured, remembered, open, first_opening, state }))
     }
 
     /// Sends copies of the ledger to its next node.
@@ -111,6 +124,15 @@ impl Keeper {
     #[must_use]
     pub fn is_open(&self) -> watch::Receiver<Option<bool>> {
         self.open.subscribe()
+    }
+
+    /// The reason why the store that the node found at its start is not the cluster's ledger, while that is so.
+    #[must_use]
+    pub fn refusal_since_start(&self) -> Option<String> {
+        match &*self.first_opening.borrow() {
+            FirstOpening::Refused(why) => Some(why.clone()),
+            FirstOpening::Pending | FirstOpening::Done => None,
+        }
     }
 
     /// Keeps the store until it is dropped.
@@ -253,7 +275,7 @@ impl Keeper {
         match &found {
             _ if self.parts.shares_stores => {}
             // An older release creates the file at its first start.
-            Content::Missing if !facts.is_upgraded() => {
+            Content::Missing if !facts.is_upgraded_to(base::Release::V0_2) => {
                 return Err(refused(location, "is missing"));
             }
             Content::Identified(found) if found.cluster != cluster => {
@@ -356,6 +378,7 @@ impl Keeper {
             Err(panic) => return Err(Closed::Fault(location, panic.to_string())),
         }
         self.parts.cluster.report_fault(NAME, None);
+        self.first_opening.send_replace(FirstOpening::Done);
         self.open.send_replace(Some(true));
         Ok(())
     }
@@ -363,15 +386,24 @@ impl Keeper {
     async fn close(&self, state: &mut Option<Opened>, closed: Closed) {
         let Parts { cluster, store, .. } = &self.parts;
         *state = None;
+        self.first_opening.send_modify(|first| match (&*first, &closed) {
+            (FirstOpening::Done, _) | (_, Closed::Waiting(..) | Closed::Fault(..)) => {}
+            (_, Closed::Elsewhere) => *first = FirstOpening::Done,
+            (_, Closed::Refused(_, why)) => *first = FirstOpening::Refused(why.clone()),
+        });
         self.open.send_if_modified(|open| open.replace(false) != Some(false));
         match &closed {
             Closed::Elsewhere => store.suspend(None).await,
-            Closed::Waiting(location, why) | Closed::Fault(location, why) => {
+            Closed::Waiting(location, why)
+            | Closed::Fault(location, why)
+            | Closed::Refused(location, why) => {
                 store.suspend(Some((location, why))).await;
             }
         }
         match closed {
-            Closed::Fault(_, why) => cluster.report_fault(NAME, Some(&why)),
+            Closed::Fault(_, why) | Closed::Refused(_, why) => {
+                cluster.report_fault(NAME, Some(&why))
+            }
             Closed::Elsewhere => cluster.report_fault(NAME, None),
             Closed::Waiting(..) => {}
         }
@@ -426,5 +458,5 @@ fn refused(location: &Location, mismatch: &str) -> Closed {
         "{location} {mismatch}, so gifts, counters and history are refused; {restore}. To \
          continue with this store as it is, run: tidewater cluster ledger accept-loss"
     );
-    Closed::Fault(location.clone(), why)
+    Closed::Refused(location.clone(), why)
 }

@@ -134,6 +134,7 @@ struct Rules {
     access: Arc<Access>,
     limits: Arc<Limits>,
     guests: Guests,
+    compat: base::Compat,
     hooks: Option<::hooks::Hooks>,
     /// Follows the keys of an issuer of tokens.
     _issuer: Option<AbortOnDropHandle<()>>,
@@ -154,6 +155,7 @@ impl Rules {
             access,
             limits,
             guests,
+            compat: base::Compat::new(config.release(client.facts().borrow().as_deref())),
             hooks: hooks::start(plan, config, metrics)?,
             _issuer: issuer,
         })

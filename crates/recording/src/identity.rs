@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{ClusterId, Compat, Release};
 use cluster::Client;
 use cluster::facts::{Facts, Source};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,14 @@ pub struct Identity {
     /// The id of the store.
     pub id: String,
     sequence: u64,
+}
+
+/// The fact: an identity, and the incarnation of the cluster that wrote it. A restore starts another.
+#[derive(Serialize, Deserialize)]
+struct Published {
+    #[serde(flatten)]
+    identity: Identity,
+    written_by: Option<ClusterId>,
 }
 
 struct Marker {
@@ -77,6 +86,7 @@ pub struct Verifier {
     store: Store,
     markers: Store,
     claim: Claim,
+    compat: Compat,
     is_open: bool,
     /// The newest marker that this node has listed while the store has been open.
     listed: Option<Identity>,
@@ -96,11 +106,18 @@ impl Verifier {
             store,
             markers,
             claim,
+            compat: Compat::default(),
             is_open: false,
             listed: None,
             has_changed: false,
             seen: None,
         }
+    }
+
+    /// With the behaviour of the release that `compat` names.
+    #[must_use]
+    pub fn with_compat(self, compat: Compat) -> Self {
+        Self { compat, ..self }
     }
 
     /// Verifies the store and reports its failures, until it is dropped.
@@ -177,11 +194,26 @@ impl Verifier {
                 None
             }
             Some(_) => Some("is an older copy of the cluster's store"),
+            None if found.is_empty() && self.adopt_after_restore(facts).await? => None,
             None if found.is_empty() => {
                 Some("is empty, not mounted, or not the store that the cluster uses")
             }
             None => Some("is not the store that the cluster uses"),
         })
+    }
+
+    /// Makes an empty store the cluster's if none has been written since a restore, as the manual of 0.1 gives a
+    /// restored cluster a new store. Returns whether it did.
+    async fn adopt_after_restore(&self, facts: &Facts) -> Result<bool> {
+        let fact = facts.get::<Published>(NAME).map_err(Error::unavailable)?;
+        let Some(written_by) = fact.and_then(|fact| fact.written_by) else { return Ok(false) };
+        let may_adopt = self.compat.get() == Release::V0_1 && self.claim != Claim::None;
+        if !may_adopt || self.client.cluster_id().is_none_or(|current| current == written_by) {
+            return Ok(false);
+        }
+        let identity = publish(&self.client, &self.markers, facts, None).await?;
+        tracing::info!(id = identity.id, "empty recording store adopted after a restore");
+        Ok(true)
     }
 
     async fn claim(&self, facts: &Facts, found: Vec<Marker>) -> Option<&'static str> {
@@ -248,8 +280,9 @@ async fn publish(
     let new = || Identity { id: format!("{:016x}", cluster::fresh_incarnation()), sequence: 0 };
     let marker = Marker::new(facts, identity.unwrap_or_else(new));
     markers.put_json(&marker.key(), &marker.identity).await?;
-    client.swap_fact(facts, NAME, &marker.identity).await.map_err(Error::unavailable)?;
-    Ok(marker.identity)
+    let fact = Published { identity: marker.identity, written_by: client.cluster_id() };
+    client.swap_fact(facts, NAME, &fact).await.map_err(Error::unavailable)?;
+    Ok(fact.identity)
 }
 
 fn markers(store: &Store) -> Store {

@@ -18,10 +18,9 @@ use tracing::{debug, info};
 use wire::audience::total;
 use wire::egress::FlowState;
 use wire::endpoint::Peer;
-use wire::replica::{
-    BEAT_INTERVAL_MS, FromEdge, FromHome, MAX_REQUEST_BYTES, Resume, SUSPENSION_SINCE, Subscribe,
-};
+use wire::replica::{BEAT_INTERVAL_MS, FromEdge, FromHome, MAX_REQUEST_BYTES, Resume, Subscribe};
 use wire::stream::{Receiver, Sender};
+use wire::version::V0_2;
 
 use self::segments::Segments;
 use crate::subscriber::{SubscriberSlot, uncounted};
@@ -52,7 +51,7 @@ pub async fn serve(
     info!(feed = %request.feed, edge = %peer.node(), "edge subscribed");
     sender.write_message(&FromHome::Accepted { epoch: source.epoch() }).await?;
     let subscription = Subscription {
-        knows_suspension: peer.version() >= SUSPENSION_SINCE,
+        knows_suspension: peer.version() >= V0_2,
         segments: Segments::new(Arc::clone(&source), peer, request.subscription),
         source,
         sender,

@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tracing::debug;
 use wire::service::Serving;
-use wire::webrtc::{MAX_MESSAGE_BYTES, Publish, Response, Signal, WEBRTC_SINCE};
+use wire::version::V0_2;
+use wire::webrtc::{MAX_MESSAGE_BYTES, Publish, Response, Signal};
 use wire::{NodeId, Peer, Service, Stream, StreamKind};
 
 use crate::Port;
@@ -74,7 +75,7 @@ impl Service for Signalling {
 /// # Errors
 /// If the node does not respond.
 pub async fn request(peer: &Peer, signal: &Signal) -> Result<Response, wire::Error> {
-    if peer.version() < WEBRTC_SINCE {
+    if peer.version() < V0_2 {
         return Ok(disabled());
     }
     let (mut sender, mut receiver) = peer.open_bi(StreamKind::Signal).await?;

@@ -16,7 +16,8 @@ use media::frame::Frame;
 use media::manifest::{Config, PartNumber, TrackTimes};
 use media::track::{Track, TrackId};
 use tokio::time::Instant;
-use wire::transcode::{self as message, AUDIO_SINCE};
+use wire::transcode::{self as message};
+use wire::version::V0_2;
 use wire::{Peer, Receiver, RoomId, Sender, StreamKind};
 
 use self::clock::Clock;
@@ -60,7 +61,7 @@ impl AudioJob {
     /// # Errors
     /// If the transcoder does not accept it.
     pub async fn open(peer: &Peer, room: &RoomId, source: Track) -> Result<Self, Error> {
-        if peer.version() < AUDIO_SINCE {
+        if peer.version() < V0_2 {
             return Err(Error::Outdated);
         }
         let is_flv = flv_flags(source.codec).is_some();

@@ -16,7 +16,8 @@ use media::rendition::{Transcoded, timeline_stamp};
 use media::segmenter::Sample;
 use media::track::{Track, TrackId};
 use tokio::time::Instant;
-use wire::transcode::{self as message, PREROLL_SINCE, Preroll};
+use wire::transcode::{self as message, Preroll};
+use wire::version::V0_2;
 use wire::{Peer, Receiver, Sender, StreamKind};
 
 use crate::exchange::{TIMEOUT, accepted, read_output, write_input};
@@ -80,8 +81,8 @@ impl Job {
         let (mut sender, mut receiver) = peer.open_bi(StreamKind::Transcode).await?;
         sender.set_timeout(TIMEOUT);
         sender.write_message(job).await?;
-        let start = start.filter(|_| peer.version() >= PREROLL_SINCE);
-        if peer.version() >= PREROLL_SINCE {
+        let start = start.filter(|_| peer.version() >= V0_2);
+        if peer.version() >= V0_2 {
             let frames = start.map_or(0, |start| start.preroll_frames);
             sender.write_message(&Preroll { frames }).await?;
         }

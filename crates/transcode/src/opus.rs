@@ -11,7 +11,7 @@ use media::frame::Frame;
 use media::manifest::{Config, PartNumber, TrackTimes};
 use media::track::{Params, Track};
 use tokio::time::Instant;
-use wire::webrtc::WEBRTC_SINCE;
+use wire::version::V0_2;
 use wire::{Peer, Receiver, RoomId, Sender, StreamKind};
 
 use crate::Error;
@@ -44,7 +44,7 @@ impl OpusJob {
     /// # Errors
     /// If the transcoder does not accept it.
     pub async fn open(peer: &Peer, room: &RoomId, source: Track) -> Result<Self, Error> {
-        if peer.version() < WEBRTC_SINCE {
+        if peer.version() < V0_2 {
             return Err(Error::Outdated);
         }
         let (mut sender, mut receiver) = peer.open_bi(StreamKind::EncodeOpus).await?;

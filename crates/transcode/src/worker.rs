@@ -18,7 +18,8 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 use wire::service::Serving;
-use wire::transcode::{AudioJob, Job, MAX_FRAME_BYTES, PREROLL_SINCE, Preroll, Reply};
+use wire::transcode::{AudioJob, Job, MAX_FRAME_BYTES, Preroll, Reply};
+use wire::version::V0_2;
 use wire::{Peer, Receiver, Sender, Service, Stream, StreamKind};
 
 use crate::{Error, Ffmpeg, ffmpeg};
@@ -140,7 +141,7 @@ impl Worker {
     ) -> Result<(), Error> {
         let job: Job = receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await?;
         let preroll = match peer.version() {
-            PREROLL_SINCE.. => receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await?,
+            V0_2.. => receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await?,
             _ => Preroll { frames: 0 },
         };
         let _slot = self.slots.try_acquire().or(Err(Error::Full))?;

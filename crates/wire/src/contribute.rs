@@ -27,15 +27,6 @@ pub const MAX_CONTROL_BYTES: usize = 4 << 10;
 /// The longest [`MediaMessage`]: the largest frame that an origin accepts, and its headers.
 pub const MAX_MEDIA_BYTES: usize = (8 << 20) + MAX_CONTROL_BYTES;
 
-/// The first wire version with [`MediaKind::Packet`].
-pub const PACKETS_SINCE: u16 = 5;
-
-/// The first wire version with packets of timed data and of failed audio conversion.
-pub const DATA_SINCE: u16 = 9;
-
-/// The first wire version with statistics of the publisher's connection, and with the original of converted Opus.
-pub const UPLINK_SINCE: u16 = 11;
-
 /// Kind and timestamp.
 const MEDIA_HEADER_BYTES: usize = 5;
 

@@ -44,9 +44,9 @@ pub use self::status::{ClusterStatus, MemberInfo, NodeStatus, RaftRole};
 pub use self::watch::{WatchEvent, WatchRequest};
 use crate::{ClusterId, Epoch, NodeId, RoomId};
 
-/// Version of these messages. 1: first release. 2: denials and the terms of keys. 3: relays. 4: clocks. 5: room
-/// records and transcoders. 6: facts.
-pub const CONTROL_VERSION: u16 = 6;
+/// Version of these messages: the wire version. Earlier releases count separately: ee0f98a has 3, 0.1.0 has 5, and
+/// 0.2.0 has 6.
+pub const CONTROL_VERSION: u16 = crate::version::CURRENT;
 /// From which version on a node knows of relays: before all nodes do, none is named and none is told of.
 pub const RELAYS_SINCE: u16 = 3;
 /// From which version on a control node answers [`Request::Clock`] and [`Request::Clocks`].

@@ -5,8 +5,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The wire version from which nodes serve these requests.
-pub const CREDENTIALS_SINCE: u16 = 10;
 /// Longest message.
 pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
 

@@ -35,6 +35,7 @@ pub use self::kind::{AddressClass, ClientKind, EventKind};
 pub use self::log::{LogOffset, LogRequest};
 pub use self::stats::{Location, MINUTE_MS, RoomCounts, RoomStats, StatsShare, WatchTime};
 pub use self::text::{BoundedText, TextError};
+use crate::version::{V0_1, V0_2};
 use crate::{Epoch, NodeId, Region, RoomId};
 
 /// Longest frame the ledger accepts: a full batch of long events.
@@ -514,9 +515,11 @@ impl Request {
     #[must_use]
     pub fn since(&self) -> u16 {
         match self {
-            Self::Counters { change: CounterChange::Update(_), .. } | Self::Attendance { .. } => {
-                crate::hello::SALES_SINCE
-            }
+            Self::Counters { change: CounterChange::Update(_), .. }
+            | Self::Attendance { .. }
+            | Self::ReadCatalog(_)
+            | Self::ChangeCatalog(_)
+            | Self::StatsByProtocol { .. } => V0_2,
             Self::Counters { .. }
             | Self::CounterEntries { .. }
             | Self::History { .. }
@@ -524,9 +527,7 @@ impl Request {
             | Self::Reports { .. }
             | Self::Erase(_)
             | Self::Log(_)
-            | Self::Order(_) => crate::hello::APPS_SINCE,
-            Self::ReadCatalog(_) | Self::ChangeCatalog(_) => crate::hello::CATALOG_SINCE,
-            Self::StatsByProtocol { .. } => stats::PROTOCOL_ROWS_SINCE,
+            | Self::Order(_) => V0_1,
             _ => 1,
         }
     }

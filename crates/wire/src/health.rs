@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::node_api::Warning;
-
 /// Effect of a fault on viewers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -27,6 +25,17 @@ impl Severity {
             Self::Error => "error",
         }
     }
+}
+
+/// Something wrong with a push that is served all the same.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    /// Its name, for programs.
+    pub code: String,
+    /// The problem and its remedy.
+    pub text: String,
+    /// Its effect on viewers.
+    pub severity: Severity,
 }
 
 /// Quality of a publisher's connection, where its protocol measures it.

@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Error, NodeId, Region, control::Roles, error::CloseCode};
+use crate::{ClusterId, Error, NodeId, Region, control::Roles, error::CloseCode, version};
 
 /// The application protocol of the TLS handshake (RFC 7301). Its number changes only if the hello
 /// itself has to; everything else is negotiated by [`WIRE_VERSIONS`].
@@ -16,26 +16,8 @@ pub const ALPN: &[u8] = b"tidewater/1";
 
 /// The wire versions this build speaks. They include those of all releases, so that a
 /// cluster can be upgraded node by node.
-///
-/// * 1: hello, control, watch, subscribe, fetch, contribute, raft, segment.
-/// * 2: audiences by kind, what rooms are made of, the standing of pushes.
-/// * 3: warnings about pushes, and what let them in; application events, named counters and history of rooms.
-/// * 4: suspended subscriptions, statistics of links, overloaded nodes.
-/// * 5: pushes as protocol-neutral packets, watch time of any playback protocol.
-/// * 6: facts about the cluster, its lineage after the hello, copies of the ledger, the size of room records.
-/// * 7: values of gifts from the API, partial updates of counters, erasure from rooms, attendance; penalties and
-///   receipts of moderation; the session registry.
-/// * 8: the catalog of recordings.
-/// * 9: titles of rooms; conversion of audio; renditions that continue at a new home or transcoder; AMF data.
-/// * 10: renewal of certificates; self-checks of nodes.
-/// * 11: WebRTC signalling and Opus; statistics of publishers' connections.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { oldest: 2, newest: 11 };
-/// The first version whose ledger has the catalog of recordings.
-pub const CATALOG_SINCE: u16 = 8;
-/// The first wire version with values of gifts from the API, updates of counters, erasure from rooms and attendance.
-pub const SALES_SINCE: u16 = 7;
-/// The first wire version with application events, named counters, history and replies.
-pub const APPS_SINCE: u16 = 3;
+pub const WIRE_VERSIONS: VersionRange =
+    VersionRange { oldest: version::FIRST, newest: version::CURRENT };
 
 /// Longest hello frame, in bytes. Several times what this build sends, for later fields.
 pub const MAX_HELLO_BYTES: usize = 2048;
@@ -72,7 +54,8 @@ impl Hello {
         // The versions alone first: what follows them may be of a version not known here.
         let (wire, _) = postcard::take_from_bytes::<VersionRange>(frame)
             .map_err(|error| refused(CloseCode::BadHello, format!("no versions: {error}")))?;
-        let Some(version) = self.wire.highest_common(wire) else {
+        let common = self.wire.highest_common(wire);
+        let Some(version) = common.filter(|common| !version::UNRELEASED.contains(common)) else {
             let why = format!("this node speaks wire versions {}, the peer {wire}", self.wire);
             return Err(refused(CloseCode::Incompatible, why));
         };
@@ -194,6 +177,16 @@ mod tests {
     }
 
     #[test]
+    fn only_versions_of_releases_are_spoken() {
+        let ours = Hello { wire: WIRE_VERSIONS, ..hello() };
+        let agrees = |&newest: &u16| {
+            let theirs = Hello { wire: VersionRange { oldest: 1, newest }, ..hello() };
+            ours.negotiate(&postcard::to_allocvec(&theirs).unwrap(), &ours.node).is_ok()
+        };
+        assert_eq!(Vec::from_iter((1..=version::CURRENT).filter(agrees)), [2, 3, 11, 12]);
+    }
+
+    #[test]
     fn fields_of_later_versions_are_ignored() {
         let mut bytes = postcard::to_allocvec(&hello()).unwrap();
         bytes.extend_from_slice(b"more to come");
@@ -233,7 +226,7 @@ mod tests {
     proptest! {
         #[test]
         fn hello_round_trips(
-            oldest in 0u16..9, more in 0u16..9, bits in any::<u8>(), cluster in any::<Option<u128>>(),
+            oldest in 11u16..20, more in 0u16..9, bits in any::<u8>(), cluster in any::<Option<u128>>(),
             node in "[a-z][a-z0-9]{0,30}", region in "[A-Za-z0-9]{1,63}", software in "[ -~]{0,64}",
         ) {
             let wire = VersionRange { oldest, newest: oldest + more };

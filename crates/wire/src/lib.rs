@@ -13,7 +13,7 @@
 //!
 //! | Modules | Subject |
 //! | --- | --- |
-//! | [`identity`], [`hello`] | certificates, agreement on a version |
+//! | [`identity`], [`hello`], [`version`] | certificates, agreement on a version |
 //! | [`frame`], [`stream`], [`service`] | messages in streams, their transfer, kinds of streams |
 //! | [`endpoint`], [`links`] | accepting, dialling and dispatching; one connection per node |
 //! | [`egress`] | congestion control, and the order in which a connection sends |
@@ -32,6 +32,7 @@ pub mod egress;
 pub mod endpoint;
 pub mod error;
 pub mod events;
+mod extensible;
 pub mod frame;
 pub mod health;
 pub mod hello;
@@ -44,6 +45,7 @@ pub mod sessions;
 pub mod stream;
 mod stream_kind;
 pub mod transcode;
+pub mod version;
 pub mod webrtc;
 
 pub use base::{
@@ -52,6 +54,7 @@ pub use base::{
 };
 pub use endpoint::{Endpoint, Limits, LinkStats, Peer, metrics, service};
 pub use error::Error;
+pub use extensible::Extensible;
 pub use hello::Hello;
 pub use identity::{Identity, IdentityFiles};
 pub use links::Links;

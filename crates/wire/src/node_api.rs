@@ -6,26 +6,29 @@
 //!
 //! Any node of the cluster may send them: the certificate of the cluster's CA is the authorisation.
 
+mod report;
+
 use std::net::SocketAddr;
 
 pub use base::text::{MAX_TEXT_BYTES, clip};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::report::{PositionalReport, RoomReport};
 use crate::audience::Count;
-use crate::contribute::{Admission, UPLINK_SINCE};
 use crate::control::RecordKind;
-use crate::health::{Health, Severity, Uplink};
+use crate::health::Uplink;
+pub use crate::health::Warning;
 use crate::room::model::Mode;
 use crate::room::relay::{MessageContent, ModerationAction, Verdict};
-use crate::{Epoch, LinkStats, NodeId, Region, RoomId};
+use crate::{Epoch, Extensible, LinkStats, NodeId, Region, RoomId};
 
 /// Most rooms in one request: a page of the API.
 pub const MAX_ROOMS: usize = crate::control::MAX_PAGE as usize;
 /// Longest request: [`MAX_ROOMS`] of the longest names.
 pub const MAX_NODE_REQUEST_BYTES: usize = 128 << 10;
-/// Longest response: [`MAX_ROOMS`] reports.
-pub const MAX_NODE_RESPONSE_BYTES: usize = 2 << 20;
+/// Longest response: [`MAX_ROOMS`] reports in which every character is escaped.
+pub const MAX_NODE_RESPONSE_BYTES: usize = 16 << 20;
 /// Longest frame of a backup.
 pub const BACKUP_FRAME_BYTES: usize = 1 << 20;
 /// Most groups of viewers in one answer.
@@ -34,15 +37,11 @@ pub const MAX_GROUPS: usize = 2_000;
 pub const MAX_WARNINGS: usize = 8;
 /// Most links in one response; better ones are left out.
 pub const MAX_LISTED_LINKS: u16 = crate::control::MAX_PAGE;
-/// The first wire version that has [`NodeRequest::Links`].
-pub const LINKS_SINCE: u16 = 4;
-/// The first wire version with [`NodeRequest::TitledRooms`].
-pub const TITLES_SINCE: u16 = 9;
 
 /// A request to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeRequest {
-    /// Asks for the state of these rooms, at most [`MAX_ROOMS`]. Sent to their home.
+    /// [`Self::RoomReports`] of earlier releases: only the state.
     Rooms {
         /// The rooms.
         rooms: Vec<RoomId>,
@@ -87,7 +86,7 @@ pub enum NodeRequest {
         /// The room.
         room: RoomId,
     },
-    /// As [`NodeRequest::Rooms`], with what their streams are made of. Of nodes that speak wire version 2.
+    /// [`Self::RoomReports`] of ee0f98a.
     Streams {
         /// The rooms.
         rooms: Vec<RoomId>,
@@ -111,7 +110,7 @@ pub enum NodeRequest {
         /// Status and body.
         answer: Option<(u16, Bytes)>,
     },
-    /// As [`NodeRequest::Streams`], with warnings about the pushes. Of nodes that speak wire version 3.
+    /// [`Self::RoomReports`] of 0.1.0.
     Reports {
         /// The rooms.
         rooms: Vec<RoomId>,
@@ -133,40 +132,42 @@ pub enum NodeRequest {
         /// The room.
         room: RoomId,
     },
-    /// Asks for the node's worst links. Of nodes that speak wire version [`LINKS_SINCE`].
+    /// Asks for the node's worst links. Of nodes that run 0.2.0 or later.
     Links {
         /// Only the link to this node.
         to: Option<NodeId>,
         /// Most links in the response; at most [`MAX_LISTED_LINKS`] are returned.
         limit: u16,
     },
-    /// Reports sessions of viewers. Sent to a control node that speaks [`crate::sessions::SESSIONS_SINCE`].
+    /// Reports sessions of viewers. Sent to a control node that runs 0.2.0 or later.
     Sessions(crate::sessions::Report),
     /// Erases a user from the chat of an origin's rooms; the response is [`NodeResponse::Moderated`]. Of nodes that
-    /// speak wire version [`crate::room::relay::SALES_SINCE`].
+    /// run 0.2.0 or later.
     EraseUser {
         /// The user.
         user: String,
     },
-    /// As [`Self::Rooms`], with titles. Of homes that speak wire version [`TITLES_SINCE`].
+    /// [`Self::RoomReports`] of 0.2.0: only the state and the title.
     TitledRooms {
         /// At most [`MAX_ROOMS`].
         rooms: Vec<RoomId>,
     },
-    /// Asks for the node's self-check. Of nodes that speak wire version [`CHECKUP_SINCE`].
+    /// Asks for the node's self-check. Of nodes that run 0.2.0 or later.
     Checkup {
         /// Key for the fingerprints of secrets.
         salt: u64,
     },
-    /// As [`Self::Reports`], with [`RoomReport::uplink`]. Of homes that speak wire version [`UPLINK_SINCE`].
+    /// [`Self::RoomReports`] of 0.2.0: all but the title.
     UplinkReports {
         /// At most [`MAX_ROOMS`].
         rooms: Vec<RoomId>,
     },
+    /// Asks a home for all that it knows of these rooms. [`Self::reports`] chooses the form for its release.
+    RoomReports {
+        /// At most [`MAX_ROOMS`].
+        rooms: Vec<RoomId>,
+    },
 }
-
-/// The wire version from which nodes respond to [`NodeRequest::Checkup`].
-pub const CHECKUP_SINCE: u16 = 10;
 
 /// The response to a [`NodeRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -234,7 +235,7 @@ pub enum NodeResponse {
     /// As asked: a report of each room, none for one that is not at home here.
     Reports {
         /// One for each room asked for.
-        rooms: Vec<Option<RoomReport>>,
+        rooms: Vec<Option<PositionalReport>>,
     },
     /// The tasks of a room, by id.
     Tasks {
@@ -273,34 +274,13 @@ pub enum NodeResponse {
     /// To [`NodeRequest::UplinkReports`].
     UplinkReports {
         /// One for each room asked for.
-        rooms: Vec<Option<(RoomReport, Option<Uplink>)>>,
+        rooms: Vec<Option<(PositionalReport, Option<Uplink>)>>,
     },
-}
-
-impl NodeRequest {
-    /// The request for the fullest reports that a home of this wire version has; [`RoomReport::SINCE`] or later.
-    #[must_use]
-    pub fn reports(version: u16, rooms: Vec<RoomId>) -> Self {
-        match version {
-            UPLINK_SINCE.. => Self::UplinkReports { rooms },
-            _ => Self::Reports { rooms },
-        }
-    }
-}
-
-impl NodeResponse {
-    /// The reports in a response to [`NodeRequest::reports`].
-    #[must_use]
-    pub fn into_reports(self) -> Option<Vec<Option<RoomReport>>> {
-        let join = |(report, uplink)| RoomReport { uplink, ..report };
-        match self {
-            Self::Reports { rooms } => Some(rooms),
-            Self::UplinkReports { rooms } => {
-                Some(rooms.into_iter().map(|it| it.map(join)).collect())
-            }
-            _ => None,
-        }
-    }
+    /// To [`NodeRequest::RoomReports`].
+    RoomReports {
+        /// One for each room asked for; none for a room whose home is elsewhere.
+        rooms: Vec<Option<Extensible<RoomReport>>>,
+    },
 }
 
 /// Status of a task of a room's home: a push to another server, a pull from one, or a transcoded rendition.
@@ -331,46 +311,6 @@ pub enum TaskState {
     Live,
     /// It failed and will be tried again.
     Failed,
-}
-
-/// All that the home of a room tells of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RoomReport {
-    /// Its state.
-    pub facts: RoomInfo,
-    /// Properties of its stream, once there is one.
-    pub stream: Option<StreamInfo>,
-    /// Advice for the streamer; at most [`MAX_WARNINGS`].
-    pub warnings: Vec<Warning>,
-    /// Age of its newest part at the home, in milliseconds; none unless the stream is live.
-    pub lag_ms: Option<u64>,
-    /// The key or user that let the present push in.
-    pub admission: Admission,
-    /// Quality of the publisher's connection. It is sent beside the report, whose encoding is older.
-    #[serde(skip)]
-    pub uplink: Option<Uplink>,
-}
-
-impl RoomReport {
-    /// The first wire version that has it.
-    pub const SINCE: u16 = 3;
-
-    /// The status of the stream.
-    #[must_use]
-    pub fn health(&self) -> Health {
-        Health::of(self.facts.state != RoomState::Idle, &self.warnings)
-    }
-}
-
-/// Something wrong with a push that is served all the same.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Warning {
-    /// Its name, for programs.
-    pub code: String,
-    /// The problem and its remedy.
-    pub text: String,
-    /// Its effect on viewers.
-    pub severity: Severity,
 }
 
 /// Activity of a room's members.
@@ -510,8 +450,10 @@ pub enum RoomState {
 mod tests {
     use super::*;
     use crate::audience::Protocol;
+    use crate::contribute::Admission;
     use crate::control::KeyId;
     use crate::events::ClientKind;
+    use crate::health::Severity;
 
     fn hex<T: Serialize>(message: &T) -> String {
         let bytes = postcard::to_allocvec(message).unwrap();
@@ -626,7 +568,7 @@ mod tests {
         }];
         let admission = Admission { key: Some(KeyId(5)), user: None };
         let lag_ms = Some(300);
-        let report = RoomReport { facts, stream: None, warnings, lag_ms, admission, uplink: None };
+        let report = PositionalReport { facts, stream: None, warnings, lag_ms, admission };
         let found = NodeResponse::Reports { rooms: vec![Some(report), None] };
         assert_eq!(
             hex(&found),
@@ -726,14 +668,14 @@ mod tests {
         let rooms = vec![Some((longest(), Some(stream(u64::MAX)))); MAX_ROOMS];
         let streams = NodeResponse::Streams { rooms };
         assert!(postcard::to_allocvec(&streams).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
-        let text = clip(&"x".repeat(MAX_TEXT_BYTES));
+        let text = clip(&"\u{1}".repeat(MAX_TEXT_BYTES));
         let admission = Admission { key: Some(KeyId(u64::MAX)), user: Some(text.clone()) };
-        let warnings =
-            vec![Warning { code: "c".repeat(32), text, severity: Severity::Error }; MAX_WARNINGS];
-        let (stream, lag_ms) = (Some(stream(u64::MAX)), Some(u64::MAX));
-        let report =
-            RoomReport { facts: longest(), stream, warnings, lag_ms, admission, uplink: None };
-        let reports = NodeResponse::Reports { rooms: vec![Some(report); MAX_ROOMS] };
+        let (code, title) = ("c".repeat(32), Some(text.clone()));
+        let warnings = vec![Warning { code, text, severity: Severity::Error }; MAX_WARNINGS];
+        let (facts, stream, lag_ms) = (longest(), Some(stream(u64::MAX)), Some(u64::MAX));
+        let report = RoomReport { facts, stream, warnings, lag_ms, admission, uplink: None, title };
+        let reports =
+            NodeResponse::RoomReports { rooms: vec![Some(Extensible(report)); MAX_ROOMS] };
         assert!(postcard::to_allocvec(&reports).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
         let count = Count { protocol: Protocol(9), client: ClientKind(9), viewers: u32::MAX };
         let region = Region::new(&"r".repeat(63)).unwrap();

@@ -101,7 +101,7 @@ pub enum FromHome {
     /// The stream is over and everything was sent.
     Finished,
     /// The link lacks capacity for the room. The manifest and heartbeats continue; media that arrives is a probe and
-    /// may stop again. Since [`SUSPENSION_SINCE`].
+    /// may stop again. Since 0.2.0.
     Suspended,
     /// Media is live again.
     Resumed {
@@ -109,9 +109,6 @@ pub enum FromHome {
         msn: u64,
     },
 }
-
-/// The first wire version with [`FromHome::Suspended`], [`FromHome::Resumed`] and [`FromEdge::Refused`].
-pub const SUSPENSION_SINCE: u16 = 4;
 
 /// Milliseconds between two [`FromHome::Beat`]s.
 pub const BEAT_INTERVAL_MS: u64 = 250;
@@ -163,12 +160,9 @@ pub enum Donate {
     Manifest(RoomId),
     /// The bytes of a segment.
     Segment(Fetch),
-    /// The manifests of the room's renditions. Since [`RENDITION_PASTS_SINCE`].
+    /// The manifests of the room's renditions. Since 0.2.0.
     Renditions(RoomId),
 }
-
-/// The first wire version in which renditions are donated.
-pub const RENDITION_PASTS_SINCE: u16 = 9;
 
 /// The answer to a [`Donate`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,8 +5,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The first wire version that has these messages.
-pub const SESSIONS_SINCE: u16 = 7;
 /// Most claims, and most spans, in one report. Both together fit a request.
 pub const MAX_BATCH: usize = 1_500;
 

@@ -30,18 +30,12 @@ pub struct Job {
     pub frame_rate_milli: u32,
 }
 
-/// The first wire version in which [`Preroll`] follows a [`Job`].
-pub const PREROLL_SINCE: u16 = 9;
-
 /// The start of a job within a group of pictures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preroll {
     /// Frames that are decoded but not encoded.
     pub frames: u32,
 }
-
-/// The first wire version with [`AudioJob`].
-pub const AUDIO_SINCE: u16 = 9;
 
 /// An audio track to convert to AAC-LC or Opus, in stereo at 48 kHz.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::RoomId;
 
-/// The first wire version with these messages.
-pub const WEBRTC_SINCE: u16 = 11;
 /// Longest SDP offer. Chromium's has about 8 KiB.
 pub const MAX_SDP_BYTES: usize = 64 << 10;
 /// Longest message: an offer, and the credentials of its request.

@@ -8,7 +8,7 @@ use base::RoomId;
 use chat::edge::{CloseReason, JoinGate, JoinRejected};
 use futures_util::future::BoxFuture;
 
-use super::webhooks::Play;
+use super::webhooks::{CHAT, Play};
 use super::{Sessions, ViewError, viewer};
 
 /// The client of a request for chat.
@@ -53,13 +53,21 @@ impl JoinGate for Gate {
                 _ => self.query.clone(),
             };
             let play = Play {
-                protocol: "chat",
+                protocol: CHAT,
                 room,
                 address: self.peer,
                 viewer: viewer::key(self.peer.ip(), &query, &self.agent),
                 claims: token.map(|(_, claims)| claims),
                 query: &query,
             };
+            let guest = viewer::key(self.peer.ip(), "", &self.agent);
+            if self.sessions.webhooks.vouches_for_member(Play {
+                viewer: guest,
+                claims: None,
+                ..play
+            }) {
+                return Ok(());
+            }
             self.sessions.webhooks.check(play).await.map_err(|error| {
                 let is_final =
                     matches!(&error, ViewError::Denied(why) if why != hooks::UNAVAILABLE);

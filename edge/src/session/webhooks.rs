@@ -4,6 +4,9 @@
 //! polling viewer causes one `on_play`, and `on_stop` after [`audience::SILENCE`]. Other requests share the decision
 //! on a viewer that plays at this edge. Without one they cause a check: `on_play`, and `on_stop` at once.
 //!
+//! `compat.release` changes this. With 0.1, only playback causes `on_play`. From 0.3 on, the check of a chat member
+//! stays open, and playback that follows continues it, so that a page with both causes one `on_play`.
+//!
 //! Without a webhook for either event all of this is one comparison.
 
 use std::net::SocketAddr;
@@ -12,7 +15,7 @@ use std::time::Duration;
 
 use audience::shared_hash;
 use auth::Claims;
-use base::RoomId;
+use base::{Compat, Release, RoomId};
 use dashmap::{DashMap, Entry};
 use hooks::{Decision, Event, Hooks, Kind};
 use media::playlist::query;
@@ -28,6 +31,8 @@ const MAX_POLLING: usize = 100_000;
 const NO_FOR: Duration = Duration::from_secs(10);
 /// Time for which a successful check is cached.
 const CHECKED_FOR: Duration = Duration::from_secs(60);
+/// The `protocol` of a chat member's `on_play`.
+pub(super) const CHAT: &str = "chat";
 
 /// A room and a viewer.
 type Key = (RoomId, u64);
@@ -38,7 +43,9 @@ type Playing = DashMap<Key, usize>;
 #[derive(Debug)]
 pub(super) struct PlaybackHooks {
     hooks: Option<Hooks>,
-    covers_all: bool,
+    /// Whether the configuration lets `on_play` cover more than playback.
+    may_cover_all: bool,
+    compat: Compat,
     playing: Arc<Playing>,
     polling: DashMap<Key, Arc<Session>>,
     /// Also by the query, where the application receives it.
@@ -109,17 +116,19 @@ impl Drop for StopNotifier {
 struct Session {
     /// The application's decision, once there is one; for a viewer, with the end to report.
     verdict: OnceCell<Result<Option<StopNotifier>, String>>,
+    /// The approval of a check that playback may continue.
+    open: Mutex<Option<StopNotifier>>,
     seen: Mutex<Instant>,
     since: Instant,
 }
 
 impl PlaybackHooks {
-    pub(super) fn new(hooks: Option<Hooks>, skips_checks: bool) -> Self {
+    pub(super) fn new(hooks: Option<Hooks>, skips_checks: bool, compat: Compat) -> Self {
         let hooks = hooks.filter(|hooks| hooks.wants(Kind::Play) || hooks.wants(Kind::Stop));
-        let covers_all =
+        let may_cover_all =
             !skips_checks && hooks.as_ref().is_some_and(|hooks| hooks.wants(Kind::Play));
         let (playing, polling, checks) = Default::default();
-        Self { hooks, covers_all, playing, polling, checks }
+        Self { hooks, may_cover_all, compat, playing, polling, checks }
     }
 
     /// Whether a webhook is configured.
@@ -129,18 +138,29 @@ impl PlaybackHooks {
 
     /// Whether the application decides on every request of a room.
     pub(super) fn covers_all(&self) -> bool {
-        self.covers_all
+        self.may_cover_all && self.compat.get() >= Release::V0_2
+    }
+
+    /// Whether one decision serves a viewer's playback and chat, whichever comes first.
+    fn shares_approvals(&self) -> bool {
+        self.may_cover_all && self.compat.get() >= Release::V0_3
+    }
+
+    /// Whether a member needs no check because `viewer`, a guest with its address and user agent, is playing. A
+    /// back-end that reads the playback URL would refuse the member: chat clients do not have that URL.
+    pub(super) fn vouches_for_member(&self, viewer: Play<'_>) -> bool {
+        self.shares_approvals() && self.needs_query() && self.playing.contains_key(&viewer.key())
     }
 
     /// Whether that decision may depend on any parameter of the query.
     pub(super) fn needs_query(&self) -> bool {
-        self.covers_all && self.hooks.as_ref().is_some_and(Hooks::sends_query)
+        self.covers_all() && self.hooks.as_ref().is_some_and(Hooks::sends_query)
     }
 
     /// Calls `on_play` for a viewer with a connection.
     pub(super) async fn begin(&self, play: Play<'_>) -> Result<Option<StopNotifier>, ViewError> {
         let Some(hooks) = &self.hooks else { return Ok(None) };
-        self.request(hooks, play).await.map(Some).map_err(ViewError::Denied)
+        self.begin_playback(hooks, play).await.map(Some).map_err(ViewError::Denied)
     }
 
     /// Notes a request of a polling viewer, and calls `on_play` for its first.
@@ -151,7 +171,7 @@ impl PlaybackHooks {
             return if hooks.wants(Kind::Play) { Err(full()) } else { Ok(()) };
         };
         *session.seen.lock() = now;
-        session.decide(async || self.request(hooks, play).await.map(Some)).await
+        session.decide(async || self.begin_playback(hooks, play).await.map(Some)).await
     }
 
     /// [`Self::poll`] for a viewer that is already admitted; returns whether it is.
@@ -165,7 +185,7 @@ impl PlaybackHooks {
 
     /// Whether [`Self::check`] would succeed without waiting.
     pub(super) fn is_checked(&self, play: Play<'_>) -> bool {
-        if !self.covers_all {
+        if !self.covers_all() {
             return true;
         }
         let key = play.key();
@@ -184,7 +204,34 @@ impl PlaybackHooks {
             return Ok(());
         };
         let check = session(&self.checks, self.check_key(play), Instant::now()).ok_or_else(full)?;
-        check.decide(async || self.request(hooks, play).await.map(|_| None)).await
+        let request = async || {
+            let notifier = self.request(hooks, play).await?;
+            *check.open.lock() =
+                (play.protocol == CHAT && self.shares_approvals()).then_some(notifier);
+            Ok(None)
+        };
+        check.decide(request).await
+    }
+
+    /// Continues the viewer's open check, or calls `on_play`.
+    async fn begin_playback(&self, hooks: &Hooks, play: Play<'_>) -> Result<StopNotifier, String> {
+        let check = self
+            .shares_approvals()
+            .then(|| session(&self.checks, self.check_key(play), Instant::now()));
+        if let Some(check) = check.flatten() {
+            // Chat that begins meanwhile waits for this response, and asks for itself after a denial.
+            let request = async || {
+                let notifier = self.request(hooks, play).await?;
+                *check.open.lock() = Some(notifier);
+                Ok::<_, String>(Ok(None))
+            };
+            check.verdict.get_or_try_init(request).await?;
+            if let Some(mut notifier) = check.open.lock().take() {
+                notifier.event.protocol = play.protocol;
+                return Ok(notifier);
+            }
+        }
+        self.request(hooks, play).await
     }
 
     fn check_key(&self, play: Play<'_>) -> Key {
@@ -251,7 +298,14 @@ fn session(table: &DashMap<Key, Arc<Session>>, key: Key, now: Instant) -> Option
     if table.len() >= MAX_POLLING {
         return None;
     }
-    let fresh = || Arc::new(Session { verdict: OnceCell::new(), seen: now.into(), since: now });
+    let fresh = || {
+        Arc::new(Session {
+            verdict: OnceCell::new(),
+            open: None.into(),
+            seen: now.into(),
+            since: now,
+        })
+    };
     Some(match table.entry(key) {
         Entry::Vacant(free) => Arc::clone(&free.insert(fresh())),
         Entry::Occupied(mut known) => {
@@ -326,7 +380,7 @@ mod tests {
     #[tokio::test]
     async fn polls_of_a_viewer_share_one_hook() {
         let (hooks, mut notifier) = backend().await;
-        let playback = PlaybackHooks::new(Some(hooks), false);
+        let playback = PlaybackHooks::new(Some(hooks), false, Compat::new(Release::V0_2));
         let (yes, no) = (RoomId::parse("live/yes").unwrap(), RoomId::parse("live/no").unwrap());
         let polls = (0..20).map(|_| playback.poll(play(&yes, 1)));
         assert!(futures_util::future::join_all(polls).await.iter().all(Result::is_ok));
@@ -353,5 +407,32 @@ mod tests {
             (notifier.recv().await, notifier.recv().await),
             (Some("on_play".into()), Some("on_stop".into()))
         );
+    }
+
+    #[tokio::test]
+    async fn chat_and_playback_share_one_approval() {
+        let (hooks, mut heard) = backend().await;
+        let playback = PlaybackHooks::new(Some(hooks), false, Compat::new(Release::V0_3));
+        let room = RoomId::parse("live/yes").unwrap();
+        let chat = |viewer| playback.check(Play { protocol: CHAT, ..play(&room, viewer) });
+        // Chat first, playback first, and both at once in either order.
+        chat(1).await.unwrap();
+        let first = playback.begin(play(&room, 1)).await.unwrap();
+        playback.poll(play(&room, 2)).await.unwrap();
+        chat(2).await.unwrap();
+        tokio::try_join!(chat(3), playback.poll(play(&room, 3))).unwrap();
+        tokio::try_join!(playback.poll(play(&room, 4)), chat(4)).unwrap();
+        chat(5).await.unwrap();
+        // An approval is good for one playback.
+        let second = playback.begin(play(&room, 1)).await.unwrap();
+        let calls = std::iter::from_fn(|| heard.try_recv().ok());
+        assert_eq!(Vec::from_iter(calls), ["on_play"; 6]);
+
+        drop((first, second));
+        playback.sweep(Instant::now() + CHECKED_FOR);
+        assert!(playback.playing.is_empty());
+        for _ in 0..6 {
+            assert_eq!(heard.recv().await.as_deref(), Some("on_stop"));
+        }
     }
 }

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use wire::node_api::{NodeRequest, NodeResponse, RoomReport};
+use wire::node_api::{NodeRequest, NodeResponse};
+use wire::version::V0_1;
 use wire::{FeedId, RoomId};
 
 use super::directory::request;
@@ -77,7 +78,7 @@ impl Upstreams {
             None => client.claim(room, client.node()).await.ok()?,
         };
         let home = self.inner.links.get(&grant.home, grant.home_addr).await.ok();
-        let home = home.filter(|home| home.version() >= RoomReport::SINCE)?;
+        let home = home.filter(|home| home.version() >= V0_1)?;
         let answer =
             request(&home, NodeRequest::Pull { room: room.clone() }, OPEN_TIMEOUT).await.ok()?;
         if answer != (NodeResponse::Pulled { is_live: true }) {

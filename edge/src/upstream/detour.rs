@@ -19,7 +19,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use wire::NodeId;
 use wire::control::NodeInfo;
-use wire::replica::{Resume, SUSPENSION_SINCE};
+use wire::replica::Resume;
+use wire::version::V0_2;
 
 use super::choice::{BackOff, Target};
 use super::downlink::{self, Meter, Rates};
@@ -99,11 +100,11 @@ fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
     }));
 }
 
-/// Time for which a candidate of this wire version leaves others to go first; none if it is of no use. Released builds
+/// Time for which a candidate of this wire version leaves others to go first; none if it is of no use. Edges of 0.1
 /// deliver almost nothing on a lossy link and cannot suspend rooms, so they are the last resort for a cut path.
 fn further_wait(cause: Cause, version: u16) -> Option<Duration> {
     match cause {
-        _ if version >= SUSPENSION_SINCE => Some(Duration::ZERO),
+        _ if version >= V0_2 => Some(Duration::ZERO),
         Cause::Cut => Some(HEAD_START * 2 * CANDIDATES as u32),
         Cause::Slow => None,
     }
@@ -216,7 +217,7 @@ mod tests {
         assert!(further_wait(Cause::Cut, 3).unwrap() > last_place);
         assert_eq!(further_wait(Cause::Slow, 3), None);
         for cause in [Cause::Cut, Cause::Slow] {
-            assert_eq!(further_wait(cause, 4), Some(Duration::ZERO));
+            assert_eq!(further_wait(cause, V0_2), Some(Duration::ZERO));
         }
     }
 }

@@ -17,6 +17,7 @@ use wire::control::MAX_PAGE;
 use wire::links::Links;
 use wire::node_api::{self, MAX_NODE_RESPONSE_BYTES, NodeRequest, NodeResponse};
 use wire::service::StreamKind;
+use wire::version::V0_1;
 use wire::{NodeId, RoomId};
 
 use crate::room::{OpenError, RoomState, RoomSummary};
@@ -99,9 +100,7 @@ impl Directory {
             let located = self.client.locate(room).await.or(Err(UNAVAILABLE))?;
             let grant = located.placement.ok_or(OpenError::Unknown)?;
             let peer = self.links.get(&grant.home, grant.home_addr).await.ok();
-            let peer = peer
-                .filter(|peer| peer.version() >= node_api::RoomReport::SINCE)
-                .ok_or(UNAVAILABLE)?;
+            let peer = peer.filter(|peer| peer.version() >= V0_1).ok_or(UNAVAILABLE)?;
             request(&peer, question(peer.version()), limit).await.or(Err(UNAVAILABLE))
         };
         timeout(limit, asked).await.unwrap_or(Err(UNAVAILABLE))
@@ -144,26 +143,19 @@ impl Directory {
     async fn ask(&self, home: &NodeId, address: SocketAddr, rooms: &[RoomId]) -> Vec<RoomSummary> {
         let asked = async {
             let peer = self.links.get(home, address).await?;
-            let rooms = rooms.to_vec();
-            let question = match peer.version() {
-                node_api::TITLES_SINCE.. => NodeRequest::TitledRooms { rooms },
-                _ => NodeRequest::Rooms { rooms },
-            };
-            request(&peer, question, ANSWER_TIMEOUT).await
+            request(&peer, NodeRequest::titles(peer.version(), rooms.to_vec()), ANSWER_TIMEOUT)
+                .await
         };
-        let facts = match timeout(ANSWER_TIMEOUT, asked).await {
-            Ok(Ok(NodeResponse::TitledRooms { rooms })) => rooms,
-            Ok(Ok(NodeResponse::Rooms { facts })) => {
-                facts.into_iter().map(|it| (it, None)).collect()
-            }
-            Ok(Ok(_)) | Err(_) => return Vec::new(),
+        let reports = match timeout(ANSWER_TIMEOUT, asked).await {
+            Ok(Ok(response)) => response.into_reports().unwrap_or_default(),
+            Err(_) => return Vec::new(),
             Ok(Err(error)) => {
                 debug!(%home, %error, "rooms of a home unknown");
                 return Vec::new();
             }
         };
-        let summary = |(room, (facts, title)): (&RoomId, (Option<node_api::RoomInfo>, _))| {
-            let facts = facts?;
+        let summary = |(room, report): (&RoomId, Option<node_api::RoomReport>)| {
+            let node_api::RoomReport { facts, title, .. } = report?;
             let state = match facts.state {
                 node_api::RoomState::Live => RoomState::Live,
                 node_api::RoomState::Grace => RoomState::Grace,
@@ -171,7 +163,7 @@ impl Directory {
             };
             Some(RoomSummary { room: room.clone(), state, viewers: Some(facts.viewers), title })
         };
-        rooms.iter().zip(facts).filter_map(summary).collect()
+        rooms.iter().zip(reports).filter_map(summary).collect()
     }
 }
 

@@ -15,7 +15,8 @@ use wire::NodeId;
 use wire::control::Roles;
 use wire::links::Links;
 use wire::node_api::{NodeRequest, NodeResponse};
-use wire::sessions::{Credit, MAX_BATCH, Report, SESSIONS_SINCE, Verdicts};
+use wire::sessions::{Credit, MAX_BATCH, Report, Verdicts};
+use wire::version::V0_2;
 
 use super::directory::request;
 
@@ -110,7 +111,7 @@ impl Registrar {
     ) -> Option<Verdicts> {
         let response = async {
             let peer = self.links.get(node, *address).await?;
-            if peer.version() < SESSIONS_SINCE {
+            if peer.version() < V0_2 {
                 return Ok(None);
             }
             request(&peer, NodeRequest::Sessions(report), SKIP_FOR).await.map(Some)

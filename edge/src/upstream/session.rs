@@ -11,9 +11,10 @@ use media::feed::Feed;
 use replication::{Error, Input, Upstream};
 use tokio::time::{Instant, sleep_until};
 use wire::audience::{Audience, Count, MAX_COUNTS};
-use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, SUSPENSION_SINCE, Subscribe};
+use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Subscribe};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
+use wire::version::V0_2;
 use wire::{Epoch, NodeId, Peer, Region};
 
 use super::choice::{RoleGuard, Target};
@@ -124,7 +125,7 @@ impl Session {
     /// The node's next message, or what else comes until `deadline`. Cancel-safe.
     pub(super) async fn next(&mut self, deadline: Instant) -> Input {
         // A relay of a released build stays silent when it has lost the home.
-        let may_be_busy = self.route == Route::Home || self.peer.version() >= SUSPENSION_SINCE;
+        let may_be_busy = self.route == Route::Home || self.peer.version() >= V0_2;
         let (peer, check, overdue) = (&self.peer, &mut self.check, self.heard + OVERDUE);
         let is_alive = async {
             sleep_until(overdue).await;

@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use wire::control::NodeSpec;
-use wire::webrtc::{MAX_MESSAGE_BYTES, Opus, Response, Signal, WEBRTC_SINCE};
+use wire::version::V0_2;
+use wire::webrtc::{MAX_MESSAGE_BYTES, Opus, Response, Signal};
 use wire::{NodeId, RoomId, StreamKind};
 
 use super::Inner;
@@ -111,7 +112,7 @@ async fn receive(
     out: &mpsc::Sender<Opus>,
 ) -> Result<(), wire::Error> {
     let home = inner.links.get(&grant.home, grant.home_addr).await?;
-    if home.version() < WEBRTC_SINCE {
+    if home.version() < V0_2 {
         let _ =
             out.send(Opus::Unavailable("the room's home runs an older release".to_owned())).await;
         return Ok(());

@@ -9,9 +9,8 @@ use media::flv::reader::Tag;
 use media::flv::{self, TagKind};
 use media::packet::{ORIGINAL_OPUS_TRACK, Packet, Unusable};
 use media::track::TrackId;
-use wire::contribute::{
-    DATA_SINCE, MediaKind, MediaMessage, MediaMessageError, PACKETS_SINCE, UPLINK_SINCE,
-};
+use wire::contribute::{MediaKind, MediaMessage, MediaMessageError};
+use wire::version::V0_2;
 
 use crate::ingest::IngestMessage;
 
@@ -38,7 +37,7 @@ impl Encoder {
                 let ignored = Packet::Unusable { kind: TrackId::Audio, track: 0, reason };
                 return self.encode(&ignored.into());
             }
-            IngestMessage::Packet(packet) if self.version >= PACKETS_SINCE => {
+            IngestMessage::Packet(packet) if self.version >= V0_2 => {
                 let payload = packet.data().cloned().unwrap_or_default();
                 let message = MediaMessage { kind: MediaKind::Packet, timestamp_ms: 0, payload };
                 let mut head = Vec::with_capacity(32);
@@ -64,9 +63,10 @@ impl Encoder {
 /// The first wire version whose homes know `packet`.
 fn since(packet: &Packet) -> u16 {
     match packet {
-        Packet::Data { .. } | Packet::Unconverted(_) => DATA_SINCE,
-        Packet::Uplink(_)
-        | Packet::Frame { track: ORIGINAL_OPUS_TRACK, codec: Codec::Opus, .. } => UPLINK_SINCE,
+        Packet::Data { .. }
+        | Packet::Unconverted(_)
+        | Packet::Uplink(_)
+        | Packet::Frame { track: ORIGINAL_OPUS_TRACK, codec: Codec::Opus, .. } => V0_2,
         _ => 0,
     }
 }
@@ -165,9 +165,9 @@ pub(crate) mod tests {
     fn packet_encoding_is_stable() {
         for (packet, bytes) in golden() {
             let message = IngestMessage::from(packet);
-            let frame = Encoder::new(PACKETS_SINCE).encode(&message).concat();
+            let frame = Encoder::new(V0_2).encode(&message).concat();
             assert_eq!(frame, [b"\x05\0\0\0\0", bytes].concat());
-            assert_eq!(carried(&message, PACKETS_SINCE), message);
+            assert_eq!(carried(&message, V0_2), message);
         }
     }
 
@@ -177,14 +177,12 @@ pub(crate) mod tests {
             (ORIGINAL_OPUS_TRACK, Timing::from_ms(1, 0), Bytes::from_static(b"x"));
         let original = Packet::Frame { track, codec: Codec::Opus, timing, key: true, data };
         for message in [original, Packet::Uplink(Uplink::default())].map(IngestMessage::from) {
-            assert_eq!(carried(&message, UPLINK_SINCE), message);
-            for version in [3, UPLINK_SINCE - 1] {
-                let IngestMessage::Packet(packet) = carried(&message, version) else { panic!() };
-                assert!(
-                    matches!(packet, Packet::Unusable { reason: Unusable::Ignored(_), .. }),
-                    "{packet:?}"
-                );
-            }
+            assert_eq!(carried(&message, V0_2), message);
+            let IngestMessage::Packet(packet) = carried(&message, 3) else { panic!() };
+            assert!(
+                matches!(packet, Packet::Unusable { reason: Unusable::Ignored(_), .. }),
+                "{packet:?}"
+            );
         }
     }
 

@@ -23,10 +23,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info, warn};
 use wire::endpoint::{Endpoint, Peer};
 use wire::links::allowance;
-use wire::replica::{
-    Donate, Donated, MAX_CONTROL_BYTES, OFFER, RENDITION_PASTS_SINCE, Resume, Subscribe,
-};
+use wire::replica::{Donate, Donated, MAX_CONTROL_BYTES, OFFER, Resume, Subscribe};
 use wire::service::StreamKind;
+use wire::version::V0_2;
 use wire::{FeedId, NodeId, Rendition, RoomId};
 
 use self::candidates::{Candidate, Candidates, RECOVERY_TIMEOUT_MS, choose};
@@ -249,7 +248,7 @@ fn ask_for_renditions(
         let room = room.clone();
         async move { (donor.clone(), renditions(room, &donor).await) }
     };
-    asked.into_iter().filter(|donor| donor.0.version() >= RENDITION_PASTS_SINCE).map(ask).collect()
+    asked.into_iter().filter(|donor| donor.0.version() >= V0_2).map(ask).collect()
 }
 
 async fn renditions(room: RoomId, donor: &Donor) -> Result<Vec<(Rendition, Manifest)>, Error> {

@@ -9,10 +9,11 @@ use config::{Config, Role};
 use futures_util::future::join_all;
 use ring::hmac;
 use tokio::time::{Instant, timeout_at};
+use wire::version::V0_2;
 use wire::{
     control::NodeInfo,
     identity::enrol::Fingerprint,
-    node_api::{CHECKUP_SINCE, NodeRequest, NodeResponse},
+    node_api::{NodeRequest, NodeResponse},
 };
 
 use super::{Inner, NodeApi, links::GATHER_TIMEOUT};
@@ -41,9 +42,7 @@ impl NodeApi {
     async fn checkup_of(&self, node: &NodeInfo, salt: u64) -> Result<NodeCheckup, MissingReason> {
         let response = match node.spec.id == self.inner.node {
             true => self.inner.own_checkup(salt).await,
-            false => {
-                self.survey(node, false, CHECKUP_SINCE, &NodeRequest::Checkup { salt }).await?
-            }
+            false => self.survey(node, false, V0_2, &NodeRequest::Checkup { salt }).await?,
         };
         let NodeResponse::Checkup { json } = response else {
             return Err(MissingReason::Unreachable);

@@ -4,7 +4,7 @@ use cluster::Client;
 use futures_util::future::join_all;
 use wire::control::{NodeSpec, NodeState, Roles};
 use wire::node_api::{NodeRequest, NodeResponse};
-use wire::room::relay::SALES_SINCE;
+use wire::version::V0_2;
 
 use super::{Error, NodeApi, ROOM_REQUEST_TIMEOUT, unexpected};
 
@@ -24,7 +24,7 @@ impl NodeApi {
         let (node, request) = (&origin.id, NodeRequest::EraseUser { user: user.to_owned() });
         let response = if *node == self.inner.node {
             self.inner.answer_for_room(request).await
-        } else if self.wire_version(node, origin.addr).await? < SALES_SINCE {
+        } else if self.wire_version(node, origin.addr).await? < V0_2 {
             tracing::warn!(%node, "origin of an earlier release keeps an erased user in memory");
             return Ok(());
         } else {

@@ -13,10 +13,11 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout_at},
 };
+use wire::version::V0_2;
 use wire::{
     Endpoint, LinkStats, NodeId,
     control::{NodeInfo, NodeState, Roles},
-    node_api::{LINKS_SINCE, MAX_LISTED_LINKS, NodeRequest, NodeResponse},
+    node_api::{MAX_LISTED_LINKS, NodeRequest, NodeResponse},
 };
 
 use super::{Inner, NodeApi, RESPONSE_TIMEOUT, exchange};
@@ -130,7 +131,7 @@ impl NodeApi {
             self.inner.own_links(to, limit)
         } else {
             let request = NodeRequest::Links { to: to.cloned(), limit };
-            self.survey(node, only == Some(id), LINKS_SINCE, &request).await?
+            self.survey(node, only == Some(id), V0_2, &request).await?
         };
         match response {
             NodeResponse::Links { links, total } => Ok((links, total)),
@@ -207,7 +208,7 @@ mod tests {
             region: wire::Region::default(),
             address: "127.0.0.1:1".parse().unwrap(),
             is_dialled: false,
-            version: LINKS_SINCE,
+            version: V0_2,
             rtt_us: 1_000,
             min_rtt_us: 1_000,
             queue_delay_us: 0,

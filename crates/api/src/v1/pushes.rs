@@ -126,7 +126,13 @@ async fn resume(
     let room = room_of(&app, &name)?;
     set_push_denial(&state, &room, &headers, None).await?;
     // Without looking: this node may not have heard of a closure yet.
-    if state.client.facts().borrow().as_ref().is_some_and(|facts| facts.is_upgraded()) {
+    if state
+        .client
+        .facts()
+        .borrow()
+        .as_ref()
+        .is_some_and(|facts| facts.is_upgraded_to(base::Release::V0_2))
+    {
         close_chat(&state, &room, None).await?;
     }
     tracing::info!(%room, "pushes allowed again by the operator");

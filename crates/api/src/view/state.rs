@@ -131,6 +131,19 @@ pub struct Upgrade {
     pub older_nodes: Vec<String>,
     /// Features that remain disabled until the upgrade is finished.
     pub waiting: Vec<String>,
+    /// The release whose behaviour the responding node keeps, such as `0.2`: the value of `compat.release` in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compat_release: Option<String>,
+}
+
+impl Upgrade {
+    /// A sentence that names the earlier release whose behaviour is in force, if there is one.
+    #[must_use]
+    pub fn earlier_behaviour(&self) -> Option<String> {
+        let kept = self.compat_release.as_ref()?;
+        (!self.version.starts_with(&format!("{kept}.")))
+            .then(|| format!("the cluster keeps the behaviour of release {kept}"))
+    }
 }
 
 /// A node fault that requires operator action.

@@ -22,8 +22,9 @@ use wire::events::EventKind;
 use wire::room::model::{
     Accepted, Emit, History, Moderate, NewReport, Position, Refused, Say, Welcome,
 };
-use wire::room::relay::{APPS_SINCE, AppEvent, FrameId, MessageContent, ModerationAction};
+use wire::room::relay::{AppEvent, FrameId, MessageContent, ModerationAction};
 use wire::room::{Client, Code, Role, Server, User, text};
+use wire::version::V0_1;
 
 use self::shard::{ShardMessage, Shards};
 use super::core::Core;
@@ -70,7 +71,7 @@ impl RoomAction {
     /// The same for a home of this wire version; none if it has no such thing.
     pub(super) fn for_version(self, version: u16) -> Option<Self> {
         match self {
-            Self::Send(content) if version < APPS_SINCE => content.for_version_2().map(Self::Send),
+            Self::Send(content) if version < V0_1 => content.for_version_2().map(Self::Send),
             Self::Moderate(_, action) if !action.is_known_to(version) => None,
             known => Some(known),
         }

@@ -154,6 +154,8 @@ pub(crate) enum Count {
 pub(crate) struct Rules {
     /// Whether gifts need no order of a shop.
     pub(crate) open_gifts: bool,
+    /// The release whose rules of moderation and review apply.
+    pub(crate) compat: base::Compat,
     /// Verifier of orders.
     pub(crate) shop: Option<Arc<dyn Shop>>,
     /// Words that may not be said.

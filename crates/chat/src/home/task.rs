@@ -21,11 +21,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use tracing::{debug, info, warn};
 use wire::RoomId;
 use wire::events::{ClientInfo, CounterResults, StoredMessages};
-use wire::room::relay::{
-    APPS_SINCE, EnterRoom, FromHome, MODERATION_SINCE, MemberMessage, ModerationAction, ToHome,
-    Verdict,
-};
+use wire::room::relay::{EnterRoom, FromHome, MemberMessage, ModerationAction, ToHome, Verdict};
 use wire::room::{Code, text};
+use wire::version::{V0_1, V0_2};
 
 use super::core::{
     API, AuthoredMessage, Core, EdgeId, ModerationError, Now, Output, RoomActivity, Rules,
@@ -373,8 +371,8 @@ impl Task {
         for &edge in edges {
             let Some(link) = self.edges.get(&edge) else { continue };
             let bytes = match link.version {
-                ..MODERATION_SINCE if message.is_moderation_detail() => continue,
-                APPS_SINCE.. => current.get_or_insert_with(|| Some(encode(message))),
+                ..V0_2 if message.is_moderation_detail() => continue,
+                V0_1.. => current.get_or_insert_with(|| Some(encode(message))),
                 _ => older
                     .get_or_insert_with(|| message.clone().for_version_2().as_ref().map(encode)),
             };
@@ -387,7 +385,7 @@ impl Task {
     }
 
     fn send_state_to_older_edges(&mut self) {
-        let older = self.edges.iter().filter(|(_, link)| link.version < MODERATION_SINCE);
+        let older = self.edges.iter().filter(|(_, link)| link.version < V0_2);
         let older = Vec::from_iter(older.map(|(edge, _)| *edge));
         // Without the room's past, the state would lift bans.
         if !older.is_empty() && self.core.is_ready() {

@@ -182,7 +182,7 @@ async fn dropped_events_are_logged_once_per_outage() {
 
 #[tokio::test]
 async fn statistics_suit_the_version_of_the_ledger_node() {
-    for (newest, watched_ms) in [(4, 500), (WIRE_VERSIONS.newest, 570)] {
+    for (newest, watched_ms) in [(wire::version::V0_1, 500), (WIRE_VERSIONS.newest, 570)] {
         let dir = tempfile::tempdir().unwrap();
         let cluster = Cluster { wire: VersionRange { newest, ..WIRE_VERSIONS }, ..Cluster::new() };
         let (_ledger_node, store) = cluster.ledger_node(&dir.path().join("events.db"));

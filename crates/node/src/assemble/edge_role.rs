@@ -63,6 +63,7 @@ pub(super) fn start(
         router: Some(router),
         webrtc: parts.webrtc.cloned(),
         allow_guests: rules.guests.clone(),
+        compat: rules.compat.clone(),
         ..edge::Config::new(config.clone())
     };
     let source = Arc::clone(&upstreams) as Arc<dyn edge::room::Source>;

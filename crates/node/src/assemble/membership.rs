@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use anyhow::Context as _;
+use base::Release;
 use cluster::{
     Client, ClientConfig, Control, ControlConfig, Founding, Memory, facts::Facts as ClusterFacts,
 };
@@ -51,7 +52,10 @@ pub(super) fn join(
         // Nobody can know a port that was just chosen.
         let is_known = !plan.is_dev && plan.cluster_listen.port() != 0;
         let wait = if is_known { FOUNDING_WAIT } else { Duration::ZERO };
-        let founding = Founding { memory: remembered.clone(), wait, skips_upgrade: true };
+        // A file that `init` did not write may be from any release, and must not become less strict.
+        let is_new = plan.is_dev || config.cluster.managed;
+        let baseline = if is_new { Release::CURRENT } else { Release::V0_2 };
+        let founding = Founding { memory: remembered.clone(), wait, skips_upgrade: true, baseline };
         let control = Control::start_with(own, founding, links.clone(), metrics.clone())?;
         let client = Client::local(&control, client, links.clone(), metrics)?;
         (Some(control), client)

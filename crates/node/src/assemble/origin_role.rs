@@ -93,9 +93,10 @@ pub(super) fn named(error: origin::Error, config: &Config) -> anyhow::Error {
 }
 
 fn chat_config(config: &Config, parts: RoleParts<'_>) -> chat::home::Config {
-    let RoleParts { ledger, settings, .. } = parts;
+    let RoleParts { rules, ledger, settings, .. } = parts;
     chat::home::Config {
         open_gifts: config.room.open_gifts,
+        compat: rules.compat.clone(),
         shop: Some(ledger::shop(settings.subscribe())),
         filter: config.room.filter.clone(),
         ledger: Some(ledger.handle()),

@@ -134,7 +134,11 @@ impl recording::catalog::Cluster for Cluster {
     }
 
     fn is_upgraded(&self) -> bool {
-        self.client.facts().borrow().as_ref().is_some_and(|facts| facts.is_upgraded())
+        self.client
+            .facts()
+            .borrow()
+            .as_ref()
+            .is_some_and(|facts| facts.is_upgraded_to(base::Release::V0_2))
     }
 
     fn title<'a>(&'a self, room: &'a wire::RoomId) -> BoxFuture<'a, Option<String>> {

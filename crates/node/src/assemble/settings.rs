@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use auth::{Access, Guests, limits::Limits};
+use base::Compat;
 use cluster::Client;
 use meter::Meter as _;
 use prometheus::{IntGauge, IntGaugeVec, Registry};
@@ -39,6 +40,7 @@ pub(super) struct Follower {
     pub(super) access: Arc<Access>,
     pub(super) limits: Arc<Limits>,
     pub(super) guests: Guests,
+    pub(super) compat: Compat,
     pub(super) rooms: Option<origin::Rooms>,
     pub(super) library: Option<Arc<Library>>,
     pub(super) events: events::Store,
@@ -88,6 +90,7 @@ impl Follower {
             let known = facts.borrow_and_update().clone();
             let effective = self.own.effective(known.as_deref());
             let config = Arc::new(effective.config);
+            self.compat.set(config.release(known.as_deref()));
             if self.guests.are_allowed() != config.auth.allow_guests {
                 self.guests.set(config.auth.allow_guests);
                 self.client.denylist().recheck();

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use base::Release;
 use cluster::{Backups, Control, Health};
 use ledger::{Keeper, backups::ControlRole};
 use origin::Origin;
@@ -41,8 +42,10 @@ impl Stores {
         facts: &Facts,
     ) -> anyhow::Result<Self> {
         let RoleParts { client, rules, ledger, library, metrics, settings, .. } = parts;
-        let verifier =
-            library.map(|library| record::verifier(plan, &own, client, library.store().clone()));
+        let verifier = library.map(|library| {
+            record::verifier(plan, &own, client, library.store().clone())
+                .with_compat(rules.compat.clone())
+        });
         let follower = Follower {
             own,
             client: client.clone(),
@@ -50,6 +53,7 @@ impl Stores {
             access: Arc::clone(&rules.access),
             limits: Arc::clone(&rules.limits),
             guests: rules.guests.clone(),
+            compat: rules.compat.clone(),
             rooms: origin.map(Origin::rooms),
             library: library.cloned(),
             events: ledger.store(),
@@ -62,6 +66,11 @@ impl Stores {
                 && registration.borrow().is_registered
                 && since.get_or_init(Instant::now).elapsed() < OPEN_WAIT;
             is_opening.then(|| "the ledger is being verified".to_owned())
+        }));
+        // The recovery scripts of 0.1 replace the ledger's file, and then check nothing but readiness.
+        let (compat, keeper) = (rules.compat.clone(), ledger.keeper());
+        facts.add_condition(Box::new(move || {
+            keeper.refusal_since_start().filter(|_| compat.get() == Release::V0_1)
         }));
         let control = control.map(|control| (control.backups(), control.health()));
         let prepared = Prepared { follower, keeper: ledger.keeper(), verifier, control };

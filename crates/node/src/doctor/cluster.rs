@@ -39,6 +39,11 @@ pub(crate) fn status(cluster: &Cluster) -> Vec<Finding> {
     } else if !versions.is_empty() {
         findings.push(Check::Versions.ok(format!("all nodes run {names}")));
     }
+    // No warning: it is a valid choice, and scripts that expect a clean result must pass after an upgrade.
+    if let Some(kept) = cluster.upgrade.as_ref().and_then(|upgrade| upgrade.earlier_behaviour()) {
+        let advice = "raise compat.release once your back-end is ready; see docs/upgrading.md";
+        findings.push(Check::Settings.ok(format!("{kept}; {advice}")));
+    }
     if let Some(node) = cluster.ledger.as_ref().and_then(|ledger| ledger.node.as_deref())
         && cluster.members.len() > 1
     {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterId, NodeId};
 
-/// The wire and control version from which nodes exchange facts.
+/// The control version from which nodes exchange facts.
 pub const FACTS_SINCE: u16 = 6;
 
 /// A node's description of its configuration and faults.

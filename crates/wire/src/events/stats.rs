@@ -9,8 +9,6 @@ use super::BoundedText;
 
 /// Length of a row of statistics.
 pub const MINUTE_MS: u64 = 60_000;
-/// The first wire version with [`super::Request::StatsByProtocol`].
-pub(super) const PROTOCOL_ROWS_SINCE: u16 = 5;
 /// Protocols whose watch time has a field, and a column in the store, because released builds read it there.
 const FIELD_PROTOCOLS: u8 = 5;
 /// The protocols with this number or a higher one share one sum.

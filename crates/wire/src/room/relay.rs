@@ -17,11 +17,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::compat::OLDER_HOME;
-pub use self::moderation::{FrameId, MODERATION_SINCE, Penalty, PenaltyKind, Rank, Receipt};
+pub use self::moderation::{FrameId, Penalty, PenaltyKind, Rank, Receipt};
 use super::census::Census;
 use super::model::{Code, Mode, Set};
 use crate::events::{ClientInfo, Counter, CounterRules, CounterUpdate, HistoryCursor};
-pub use crate::hello::{APPS_SINCE, SALES_SINCE};
 use crate::{Epoch, NodeId, RoomId};
 
 /// The longest message either way: a whole ring.

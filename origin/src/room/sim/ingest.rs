@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use media::packet::Packet;
 use rand::Rng as _;
-use wire::contribute::PACKETS_SINCE;
+use wire::version::{V0_1, V0_2};
 
 use super::super::core::Decision;
 use super::super::life::PublishId;
@@ -247,7 +247,7 @@ impl World {
             }
             let Some((_, message)) = link.under_way.pop_front() else { return Ok(()) };
             // Every other node is of the version before packets, so pushes move between both forms.
-            let message = carried(&message, PACKETS_SINCE - node as u16 % 2);
+            let message = carried(&message, [V0_2, V0_1][node % 2]);
             let taken =
                 self.with_core(node, |core, now_ms, out| core.message(now_ms, message, out))?;
             if let Some(Err(error)) = taken {

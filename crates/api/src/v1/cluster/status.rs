@@ -81,7 +81,7 @@ fn with_facts(state: &AdminState, cluster: view::Cluster, nodes: &[NodeStatus]) 
     view::Cluster {
         ledger: super::ledger::record(&facts).as_ref().map(super::ledger::ledger_view),
         recordings: recordings.map(|store| view::RecordingStore { id: store.id }),
-        upgrade: Some(super::upgrade::upgrade_view(&facts, nodes)),
+        upgrade: Some(super::upgrade::upgrade_view(state, &facts, nodes)),
         warnings: super::ledger::warnings(&facts, nodes),
         ..cluster
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use auth::AdminScope::{Cluster, Read};
 use axum::{Json, extract::State};
+use base::Release;
 use cluster::facts::{CURRENT_LEVEL, Facts, UPGRADE, Upgrade};
 use http::StatusCode;
 use wire::control::{NodeState, NodeStatus, Roles};
@@ -11,8 +12,8 @@ use wire::control::{NodeState, NodeStatus, Roles};
 use crate::v1::{ApiResult, Routes, control, router};
 use crate::{AdminState, problem::Problem, view};
 
-/// Features whose effect a node of the previous release would ignore or undo.
-const WAITING: [&str; 6] = [
+/// Features whose effect a node of 0.1 would ignore or undo.
+const WAITING_FOR_0_2: [&str; 6] = [
     "cluster config set",
     "moving the ledger to another node or to PostgreSQL",
     "room visibility",
@@ -37,7 +38,7 @@ async fn upgrade_status(State(state): State<AdminState>) -> ApiResult<Json<view:
     let refreshed = control(state.client.refresh_facts()).await;
     let facts =
         refreshed.or_else(|problem| state.client.facts().borrow().clone().ok_or(problem))?;
-    Ok(Json(upgrade_view(&facts, &status.nodes)))
+    Ok(Json(upgrade_view(&state, &facts, &status.nodes)))
 }
 
 /// Finish the upgrade. Nodes of older releases are rejected afterwards; this cannot be undone.
@@ -67,16 +68,22 @@ async fn finish_upgrade(State(state): State<AdminState>) -> ApiResult<Json<view:
     Ok(Json(view::Upgrade { finished: true, waiting: Vec::new(), ..upgrade }))
 }
 
-pub(super) fn upgrade_view(facts: &Facts, nodes: &[NodeStatus]) -> view::Upgrade {
+pub(super) fn upgrade_view(
+    state: &AdminState,
+    facts: &Facts,
+    nodes: &[NodeStatus],
+) -> view::Upgrade {
     let finished = facts.is_upgraded();
     let rows = nodes.iter().map(|node| &node.info).filter(|_| !finished);
     let rows =
         rows.filter(|row| row.state != NodeState::Down || row.spec.roles.has(Roles::CONTROL));
     let older = rows.filter(|row| row.spec.versions.control < CURRENT_LEVEL);
+    let waiting = WAITING_FOR_0_2.iter().filter(|_| !facts.is_upgraded_to(Release::V0_2));
     view::Upgrade {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         finished,
         older_nodes: older.map(|row| row.spec.id.to_string()).collect(),
-        waiting: WAITING.iter().filter(|_| !finished).map(|&feature| feature.to_owned()).collect(),
+        waiting: waiting.map(|&feature| feature.to_owned()).collect(),
+        compat_release: Some(state.config.borrow().release(Some(facts)).to_string()),
     }
 }

@@ -18,10 +18,10 @@ use tracing::{debug, info};
 use wire::events::EventKind;
 use wire::room::model::{Accepted, Held, HistoryPage};
 use wire::room::relay::{
-    APPS_SINCE, EnterRoom, FromHome, MODERATION_SINCE, MemberMessage, MessageContent, OLDER_HOME,
-    ToHome, Verdict,
+    EnterRoom, FromHome, MemberMessage, MessageContent, OLDER_HOME, ToHome, Verdict,
 };
 use wire::room::{Code, Item, Role, Server, User};
+use wire::version::{V0_1, V0_2};
 
 use super::shard::ShardMessage;
 use super::{ChatRoom, Phase, ReplyTo, RoomAction, RoomRequest, explained_refusal, refusal};
@@ -205,11 +205,11 @@ impl RoomTask {
     async fn handle(&mut self, message: FromHome) {
         match message {
             FromHome::RequestHistory => {
-                if self.home_version() >= MODERATION_SINCE {
+                if self.home_version() >= V0_2 {
                     let receipts = self.room.core.lock().receipts.all();
                     self.send(ToHome::Receipts(receipts));
                 }
-                if self.home_version() >= APPS_SINCE {
+                if self.home_version() >= V0_1 {
                     let backlog = self.room.core.lock().backlog();
                     self.send(ToHome::Backlog(backlog));
                 }
@@ -327,9 +327,7 @@ impl RoomTask {
                             MemberMessage { request, user, address, cid: cid.clone(), content };
                         ToHome::MessageFrom(say, client_info)
                     }
-                    RoomAction::Moderate(frame, action)
-                        if self.home_version() >= MODERATION_SINCE =>
-                    {
+                    RoomAction::Moderate(frame, action) if self.home_version() >= V0_2 => {
                         ToHome::ModerateOnce {
                             request,
                             user,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use base::Release;
 use wire::room::model::{App, Chat, Gift};
 use wire::room::relay::{ModerationAction, ModerationTarget, PenaltyKind, Rank};
 use wire::room::{Body, Item, Role, User};
@@ -28,10 +29,20 @@ pub(super) type Staff = BTreeMap<String, StaffMember>;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Actor<'a> {
     pub(super) id: &'a str,
+    /// Decides whom it may moderate.
     pub(super) rank: Rank,
+    /// Decides whose penalties, keys and events it may change.
+    pub(super) overrules_as: Rank,
 }
 
 impl Core {
+    /// A member that moderates. 0.1 protects the staff from moderators, but not what the staff has decided.
+    pub(super) fn actor<'a>(&self, user: &'a User) -> Actor<'a> {
+        let rank = ranks::acting(user.r());
+        let overrules_as = if self.rules.compat.get() == Release::V0_1 { Rank::Host } else { rank };
+        Actor { id: &user.id, rank, overrules_as }
+    }
+
     /// Notes the role in a member's token.
     pub(super) fn observe(&mut self, now: Now, user: &User) {
         let (rank, known) = (ranks::of(user.r()), self.staff.get(&user.id).copied());
@@ -71,7 +82,7 @@ impl Core {
             let penalties = self.sanctions.get(target).iter();
             let mut meant = penalties.filter(|it| kind.is_none_or(|kind| it.kind == kind));
             user_of(target).is_some_and(|uid| uid != actor.id || actor.rank >= Rank::Host)
-                && meant.all(|penalty| ranks::may_overrule(actor.rank, penalty.by))
+                && meant.all(|penalty| ranks::may_overrule(actor.overrules_as, penalty.by))
         };
         match action {
             ModerationAction::Clear(uid) | ModerationAction::Kick(ModerationTarget::User(uid)) => {
@@ -87,10 +98,10 @@ impl Core {
             ModerationAction::Delete(ids) => ids.iter().all(|id| self.may_delete(actor, id)),
             ModerationAction::Mode(mode) => {
                 let floor = serde_json::from_str(self.protected_value("mode")).unwrap_or_default();
-                actor.rank >= Rank::Host || ranks::is_as_strict(mode, &floor)
+                actor.overrules_as >= Rank::Host || ranks::is_as_strict(mode, &floor)
             }
             ModerationAction::Set(key, _) | ModerationAction::SetFor { key, .. } => {
-                actor.rank >= Rank::Host || self.protected_value(key).is_empty()
+                actor.overrules_as >= Rank::Host || self.protected_value(key).is_empty()
             }
             ModerationAction::Approve(_) | ModerationAction::Reject(_) => true,
         }
@@ -114,8 +125,8 @@ impl Core {
         match self.find(id).map(|item| author(item)) {
             Some(Some(author)) => author.id == actor.id || ranks::of(author.r()) < actor.rank,
             // The back-end's events have no author.
-            Some(None) => actor.rank >= Rank::Host,
-            None => actor.rank >= Rank::Host || !is_protected_id(id),
+            Some(None) => actor.overrules_as >= Rank::Host,
+            None => actor.overrules_as >= Rank::Host || !is_protected_id(id),
         }
     }
 }

@@ -16,7 +16,7 @@ use super::{Core, Count, EdgeId, Now, Output, answer, refused};
 use crate::home::StreamState;
 use crate::home::ledger::EventKind;
 use crate::home::records::Name;
-use crate::{ranks, sanctions};
+use crate::sanctions;
 
 /// Items deleted at once.
 const MAX_IDS: usize = 100;
@@ -89,7 +89,7 @@ impl Core {
         if let Some(refusal) = self.penalised(now, &user, address.unwrap_or([0; 4].into())) {
             return Err(refusal);
         }
-        let actor = Actor { id: &user.id, rank: ranks::acting(user.r()) };
+        let actor = self.actor(&user);
         if !self.permits(now, actor, &action) {
             return Err(refused(Code::Forbidden, None));
         }
@@ -113,7 +113,8 @@ impl Core {
         action: ModerationAction,
         out: &mut Vec<Output>,
     ) -> Result<(), ModerationError> {
-        self.moderate_by(now, Actor { id: by, rank: Rank::Backend }, action, out)
+        let actor = Actor { id: by, rank: Rank::Backend, overrules_as: Rank::Backend };
+        self.moderate_by(now, actor, action, out)
     }
 
     /// Whether the room has its records and what edges knew of its past.
@@ -136,7 +137,7 @@ impl Core {
         }
         self.persistence.changed.clear();
         let (action, targets) =
-            self.perform(now, actor.rank, action, out).map_err(ModerationError::Invalid)?;
+            self.perform(now, actor, action, out).map_err(ModerationError::Invalid)?;
         // Events outlive the erasure of a user, so they hold no address. The webhook is not stored.
         let (target, with_addresses) = match targets {
             Targets::Text(text) => (text.clone(), text),
@@ -156,11 +157,12 @@ impl Core {
     fn perform(
         &mut self,
         now: Now,
-        by: Rank,
+        actor: Actor<'_>,
         action: ModerationAction,
         out: &mut Vec<Output>,
     ) -> Result<(&'static str, Targets), &'static str> {
         use Targets::{Members, Text};
+        let by = actor.overrules_as;
         let with_address = matches!(action, ModerationAction::SanctionWithAddress(_));
         Ok(match action {
             ModerationAction::Delete(ids) if ids.is_empty() || ids.len() > MAX_IDS => {
@@ -178,7 +180,7 @@ impl Core {
             }
             ModerationAction::Sanction(sanction)
             | ModerationAction::SanctionWithAddress(sanction) => {
-                let targets = self.impose(now, by, &sanction, with_address, out)?;
+                let targets = self.impose(now, actor, &sanction, with_address, out)?;
                 (sanctions::penalty(&sanction, None).kind.name(), Members(targets))
             }
             ModerationAction::Pardon(target) => {

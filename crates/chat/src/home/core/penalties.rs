@@ -7,7 +7,7 @@ use wire::room::relay::{
 };
 use wire::room::{Code, Role, User};
 
-use super::authority::user_of;
+use super::authority::{Actor, user_of};
 use super::{Core, MAX_USER_BYTES, Now, Output, refused};
 use crate::home::records::Name;
 use crate::sanctions;
@@ -22,12 +22,12 @@ impl Core {
     pub(super) fn impose(
         &mut self,
         now: Now,
-        by: Rank,
+        actor: Actor<'_>,
         sanction: &Sanction,
         with_address: bool,
         out: &mut Vec<Output>,
     ) -> Result<Vec<ModerationTarget>, &'static str> {
-        let (target, penalty) = (&sanction.target, sanctions::penalty(sanction, Some(by)));
+        let (target, penalty) = (&sanction.target, sanctions::penalty(sanction, Some(actor.rank)));
         let (uid, kind) = (user_of(target), penalty.kind);
         if !is_valid(target) {
             return Err("a user id must be at most 128 bytes");
@@ -49,7 +49,7 @@ impl Core {
         }
         for each in &targets {
             let user = uid.filter(|_| each != target).map(str::to_owned);
-            self.remove_penalties(by, each, |known| known.kind == kind);
+            self.remove_penalties(actor.overrules_as, each, |known| known.kind == kind);
             self.expiry.start(now, each, &penalty);
             self.sanctions.restore(each, Penalty { user, ..penalty.clone() });
             self.persistence.mark(Name::Sanction(each.clone()));

@@ -1,6 +1,7 @@
 //! The rule for text that members write and others see, beside messages: chosen names, the names of open gifts, and
 //! reports. Such text passes the word filter and the link restriction, and names pass the back-end's review.
 
+use base::Release;
 use bytes::Bytes;
 use prost::Message as _;
 use wire::room::relay::{MessageContent, Verdict};
@@ -51,7 +52,7 @@ impl Core {
             return false;
         }
         let is_unreviewed =
-            self.rules.reviews && !goes_to_review && self.approved.members.get(&user.n).is_none();
+            self.reviews_names() && !goes_to_review && self.approved.members.get(&user.n).is_none();
         let is_hidden = is_unreviewed || self.text_violation(&user.n).is_some();
         if is_hidden {
             user.n = format!("guest-{}", user.id.get(1..5).unwrap_or_default());
@@ -80,7 +81,8 @@ impl Core {
                 if let Some(code) = self.text_violation(&name) {
                     return Some(refused(code, None));
                 }
-                let is_unreviewed = self.rules.reviews && self.approved.gifts.get(&name).is_none();
+                let is_unreviewed =
+                    self.reviews_names() && self.approved.gifts.get(&name).is_none();
                 if is_unreviewed && self.sanctioned(now, &message.user, &message.message).is_none()
                 {
                     return self.request_review(now, edge, message, out);
@@ -88,6 +90,11 @@ impl Core {
             }
         }
         self.handle_gift(now, edge, &message, out)
+    }
+
+    /// Back-ends of 0.1 expect only messages, and may hold every one.
+    fn reviews_names(&self) -> bool {
+        self.rules.reviews && self.rules.compat.get() >= Release::V0_2
     }
 
     /// The reason why others may not see a member's text.

@@ -30,7 +30,8 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
     };
     let waiting =
         upgrade.waiting.iter().map(|feature| format!("\navailable after the upgrade: {feature}"));
-    done(ask, &upgrade, &(text(&upgrade) + &waiting.collect::<String>()))
+    let kept = upgrade.earlier_behaviour().map(|kept| format!("\n{kept}"));
+    done(ask, &upgrade, &(text(&upgrade) + &waiting.chain(kept).collect::<String>()))
 }
 
 pub(super) fn text(upgrade: &Upgrade) -> String {

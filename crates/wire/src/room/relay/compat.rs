@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 
-use super::{APPS_SINCE, FromHome, MODERATION_SINCE, MessageContent, ModerationAction, Verdict};
+use super::{FromHome, MessageContent, ModerationAction, Verdict};
 use crate::room::model::{Body, Del, Item};
+use crate::version::{V0_1, V0_2};
 
 /// Cause of the refusal of a request that such a home cannot read.
 pub const OLDER_HOME: &str = "the room's home runs an older release";
 
 impl MessageContent {
-    /// Whether only homes of wire version [`super::SALES_SINCE`] or later can read it.
+    /// Whether only homes of 0.2.0 or later can read it.
     #[must_use]
     pub fn needs_sales_version(&self) -> bool {
         matches!(self, Self::Sale { .. } | Self::UpdateCounter(_))
@@ -31,8 +32,8 @@ impl ModerationAction {
     #[must_use]
     pub fn is_known_to(&self, version: u16) -> bool {
         match self {
-            Self::SetFor { .. } => version >= APPS_SINCE,
-            Self::Lift(..) => version >= MODERATION_SINCE,
+            Self::SetFor { .. } => version >= V0_1,
+            Self::Lift(..) => version >= V0_2,
             _ => true,
         }
     }
@@ -50,7 +51,7 @@ impl Verdict {
 }
 
 impl FromHome {
-    /// Whether it is only for edges of [`MODERATION_SINCE`] or later. Older ones receive [`Self::State`].
+    /// Whether it is only for edges of 0.2.0 or later. Older ones receive [`Self::State`].
     #[must_use]
     pub fn is_moderation_detail(&self) -> bool {
         matches!(self, Self::Penalties(_) | Self::Receipts(_))

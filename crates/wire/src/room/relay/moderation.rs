@@ -4,9 +4,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The first wire version with penalties, receipts and [`super::ModerationAction::Lift`].
-pub const MODERATION_SINCE: u16 = 7;
-
 /// Authority in a room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rank {
