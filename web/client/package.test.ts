@@ -18,15 +18,17 @@ const TSC_5 = createRequire(join(modules, '@arethetypeswrong/core/package.json')
 const APPLICATION = `declare const edge: string, room: string;
 declare function show(text: string): void;
 declare function tokenFromYourBackEnd(): Promise<string>;`;
-/** The values that release 0.1.0 exports. */
+/** The values that the releases export. */
 const RELEASED = {
-  'tidewater-client': ['RoomClient', 'followNetwork', 'reasonOf'],
-  'tidewater-client/player': ['Player', 'play'],
+  'tidewater-client': ['LivePlayerQoe', 'RoomClient', 'followNetwork', 'postsOf', 'reasonOf', 'socketsOf'],
+  'tidewater-client/player': ['Player', 'faultSentence', 'play'],
+  'tidewater-client/replay': ['ChatReplay', 'RecordingError', 'clipId', 'playRecording', 'recordingsOf'],
   'tidewater-client/mini-program': ['LivePlayerQoe', 'RoomClient', 'postsOf', 'reasonOf', 'socketsOf'],
 };
 
 const samples = [...readFileSync(join(import.meta.dirname, 'README.md'), 'utf8').matchAll(/^```\w*\n(.*?)^```/gms)].map(([, code = '']) => code);
 const isForWeChat = (code: string): boolean => /\bwx\b/.test(code);
+const isReleaseDeclaration = (code: string): boolean => code.includes('interface TidewaterCompat');
 let tarball = '';
 
 function run(program: string, ...args: string[]): string {
@@ -38,6 +40,14 @@ function run(program: string, ...args: string[]): string {
 function write(name: string, text: string): string {
   writeFileSync(join(app, name), text);
   return name;
+}
+
+function released(program: string, extension: string): string {
+  return write(`${program}.${extension}`, readFileSync(join(import.meta.dirname, `released/${program}.txt`), 'utf8'));
+}
+
+function compile(...files: string[]): void {
+  run(TSC, '--noEmit', '--skipDefaultLibCheck', '--strict', '--module', 'nodenext', '--types', '', ...files);
 }
 
 beforeAll(() => {
@@ -60,18 +70,23 @@ test('every module resolution finds the right types', () => {
 });
 
 test.each(['require', 'await import'])('%s loads every entry in Node, with all released exports', (load) => {
-  for (const [entry, names] of Object.entries({ ...RELEASED, 'tidewater-client/replay': ['playRecording'] })) {
+  for (const [entry, names] of Object.entries(RELEASED)) {
     const script = `(async () => console.log(Object.keys(${load}('${entry}')).join()))()`;
     expect(run('node', '--eval', script).split(',')).toEqual(expect.arrayContaining(names));
   }
 });
 
 test("the README's code for browsers compiles, and so does code for the released types", () => {
-  const files = samples.filter((code) => !isForWeChat(code)).map((code, at) => write(`sample-${at}.mts`, code));
+  const files = samples.filter((code) => !isForWeChat(code) && !isReleaseDeclaration(code)).map((code, at) => write(`sample-${at}.mts`, code));
   expect(files).toHaveLength(3);
   files.push(write('video.d.ts', 'declare const video: HTMLVideoElement;'));
-  files.push(write('released.cts', readFileSync(join(import.meta.dirname, 'released-usage.txt'), 'utf8')));
-  run(TSC, '--noEmit', '--skipDefaultLibCheck', '--strict', '--module', 'nodenext', '--types', '', 'application.d.ts', ...files);
+  files.push(released('0.1', 'cts'), released('0.2', 'mts'));
+  compile('application.d.ts', ...files);
+});
+
+test('code that depends on the unions of 0.1 compiles with the declaration in the README', () => {
+  const declaration = write('release.d.ts', samples.find(isReleaseDeclaration) ?? '');
+  compile(declaration, released('0.1', 'cts'), released('0.1-unions', 'cts'), released('0.1-unions', 'mts'));
 });
 
 test("the README's code for mini programs compiles with WeChat's typings, as CommonJS and without the DOM", () => {

@@ -534,13 +534,19 @@ var RoomClient = class {
 		this.token = token;
 		if (this.phase === "expired") this.start();
 		else if (this.inRoomSince !== null) this.presentToken(token, () => this.connect());
-		else this.wake(true);
+		else if (this.isStarted) this.wake(true);
+	}
+	/** Whether it is connected or connecting. */
+	get isStarted() {
+		return this.phase === "running";
 	}
 	/**
 	* Tries now rather than later: the device has woken up, or is back on a network. A connection over another
-	* network than before, or one that has said nothing for too long, is replaced.
+	* network than before, or one that has said nothing for too long, is replaced. With a new network it also starts a
+	* client that was never started.
 	*/
 	wake(isNetworkNew = false) {
+		if (this.phase === "new" && isNetworkNew) return this.start();
 		if (this.phase !== "running" || this.retry?.isBidden === true) return;
 		if (this.retry !== null) {
 			clearTimeout(this.retry.timer);
@@ -613,7 +619,7 @@ var RoomClient = class {
 			message
 		});
 	}
-	/** Changes a guest's name. */
+	/** Changes a guest's name. It starts a client that was never started. */
 	rename(name) {
 		this.name = name;
 		this.wake(true);
@@ -1300,8 +1306,11 @@ function followNetwork(client) {
 		target.addEventListener(name, listener);
 		lifetime.signal.addEventListener("abort", () => target.removeEventListener(name, listener));
 	};
-	on(window, "online", () => client.wake(true));
-	on(window, "offline", () => client.wake(true));
+	const reconnect = () => {
+		if (client.isStarted) client.wake(true);
+	};
+	on(window, "online", reconnect);
+	on(window, "offline", reconnect);
 	on(window, "pageshow", () => client.wake());
 	on(document, "visibilitychange", () => {
 		if (!document.hidden) client.wake();

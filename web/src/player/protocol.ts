@@ -3,14 +3,15 @@
  *
  * In: a query parameter, the browser's abilities. Out: a {@link Protocol} and the words for it.
  */
+import type { Since02 } from '../base/release';
 
 export const PROTOCOLS = ['llhls', 'hls', 'flv', 'wsflv', 'webrtc'] as const;
-export type Protocol = (typeof PROTOCOLS)[number];
+export type Protocol = 'llhls' | 'hls' | 'flv' | 'wsflv' | Since02<'webrtc'>;
 
 export const DEFAULT_PROTOCOL: Protocol = 'llhls';
 
 /** What plays a protocol. */
-export type Library = 'hls.js' | 'mpegts.js' | 'native' | 'webrtc';
+export type Library = 'hls.js' | 'mpegts.js' | 'native' | Since02<'webrtc'>;
 
 /** What the browser brings along. */
 export interface Abilities {

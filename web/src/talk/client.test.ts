@@ -387,16 +387,23 @@ test('a handler that closes the client is the last one until the next start', ()
   expect(keys).toHaveBeenCalledOnce();
 });
 
-test('no call connects or leaves a timer before start or after close', () => {
+test('no call connects or leaves a timer after close, and no token or wake-up before start', () => {
   const unstarted = new RoomClient({ edges: ['https://e1.example'], room: 'live/a', events: {}, open: () => expect.unreachable() });
   client.close();
   client.like();
+  client.wake(true);
+  client.rename('Mei');
   for (const idle of [client, unstarted]) {
-    idle.wake(true);
-    idle.rename('Mei');
+    idle.wake();
     idle.setToken('new');
   }
   expect([sockets.length, vi.getTimerCount()]).toEqual([1, 0]);
+});
+
+test.each([(it: RoomClient) => it.rename('Mei'), (it: RoomClient) => it.wake(true)])('a name or a new network starts a new client', (call) => {
+  const open = vi.fn(() => ({ send: () => undefined, close: () => undefined }));
+  call(new RoomClient({ edges: ['https://e1.example'], room: 'live/a', events: {}, open }));
+  expect(open).toHaveBeenCalledOnce();
 });
 
 test('a final close ends the timer of likes', () => {

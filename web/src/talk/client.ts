@@ -175,14 +175,21 @@ export class RoomClient<I extends Item = Item> {
     if (this.phase === 'expired') this.start();
     else if (this.inRoomSince !== null) void this.presentToken(token, () => this.connect());
     // The hello of a connection that is being opened may have the old token.
-    else this.wake(true);
+    else if (this.isStarted) this.wake(true);
+  }
+
+  /** Whether it is connected or connecting. */
+  get isStarted(): boolean {
+    return this.phase === 'running';
   }
 
   /**
    * Tries now rather than later: the device has woken up, or is back on a network. A connection over another
-   * network than before, or one that has said nothing for too long, is replaced.
+   * network than before, or one that has said nothing for too long, is replaced. With a new network it also starts a
+   * client that was never started.
    */
   wake(isNetworkNew = false): void {
+    if (this.phase === 'new' && isNetworkNew) return this.start();
     if (this.phase !== 'running' || this.retry?.isBidden === true) return;
     if (this.retry !== null) {
       clearTimeout(this.retry.timer);
@@ -228,7 +235,7 @@ export class RoomClient<I extends Item = Item> {
     return this.send({ t: 'report', c: this.newId(), reason, note, message });
   }
 
-  /** Changes a guest's name. */
+  /** Changes a guest's name. It starts a client that was never started. */
   rename(name: string): void {
     this.name = name;
     this.wake(true);

@@ -3,6 +3,7 @@
  *
  * In: the text of a frame. Out: its fields. A field that is null is absent: older servers write both.
  */
+import type { Since02 } from '../base/release';
 
 /** A user as others see them. */
 export interface User {
@@ -133,9 +134,9 @@ export interface ListedSanction {
 /** What a moderator does. */
 export type Act =
   | { readonly a: 'delete' | 'approve' | 'reject'; readonly ids: readonly string[] }
-  | { readonly a: 'clear' | 'pardon' | 'unban' | 'unmute' | 'kick'; readonly uid: string }
+  | { readonly a: 'clear' | 'pardon' | Since02<'unban' | 'unmute'> | 'kick'; readonly uid: string }
   /** A page of bans and mutes; `uid` is the `next` of the previous page. */
-  | { readonly a: 'list'; readonly uid?: string }
+  | Since02<{ readonly a: 'list'; readonly uid?: string }>
   /** For `s` seconds, or until a pardon; with `net` the address the user spoke from, too. */
   | { readonly a: 'mute' | 'ban'; readonly uid: string; readonly s?: number; readonly net?: boolean }
   | { readonly a: 'mode'; readonly mode: Mode }

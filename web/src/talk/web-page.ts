@@ -15,9 +15,12 @@ export function followNetwork(client: RoomClient): () => void {
     target.addEventListener(name, listener);
     lifetime.signal.addEventListener('abort', () => target.removeEventListener(name, listener));
   };
-  on(window, 'online', () => client.wake(true));
+  const reconnect = (): void => {
+    if (client.isStarted) client.wake(true);
+  };
+  on(window, 'online', reconnect);
   // A connection without a network is not closed, only silent.
-  on(window, 'offline', () => client.wake(true));
+  on(window, 'offline', reconnect);
   on(window, 'pageshow', () => client.wake());
   on(document, 'visibilitychange', () => {
     if (!document.hidden) client.wake();

@@ -620,14 +620,20 @@ var RoomClient = class {
 		this.token = token;
 		if (this.phase === "expired") this.start();
 		else if (this.inRoomSince !== null) this.presentToken(token, () => this.connect());
-		else this.wake(true);
+		else if (this.isStarted) this.wake(true);
+	}
+	/** Whether it is connected or connecting. */
+	get isStarted() {
+		return this.phase === "running";
 	}
 	/**
 	* Tries now rather than later: the device has woken up, or is back on a network. A connection over another
-	* network than before, or one that has said nothing for too long, is replaced.
+	* network than before, or one that has said nothing for too long, is replaced. With a new network it also starts a
+	* client that was never started.
 	*/
 	wake(isNetworkNew = false) {
 		var _this$retry;
+		if (this.phase === "new" && isNetworkNew) return this.start();
 		if (this.phase !== "running" || ((_this$retry = this.retry) === null || _this$retry === void 0 ? void 0 : _this$retry.isBidden) === true) return;
 		if (this.retry !== null) {
 			clearTimeout(this.retry.timer);
@@ -701,7 +707,7 @@ var RoomClient = class {
 			message
 		});
 	}
-	/** Changes a guest's name. */
+	/** Changes a guest's name. It starts a client that was never started. */
 	rename(name) {
 		this.name = name;
 		this.wake(true);
