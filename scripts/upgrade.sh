@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # The latest release; RELEASE names the commit of another.
-release=${RELEASE:-6562e98}
+release=${RELEASE:-393b417f}
 folder=$PWD/target/released/$release
 binary=$folder/target/debug/tidewater
 if [ ! -x "$binary" ]; then

@@ -1,6 +1,7 @@
 //! Compatibility with released builds. `tests/released/README.md` describes the fixtures.
 
 mod documented;
+mod programs;
 mod released;
 mod transcript;
 mod upgrade;

@@ -3,6 +3,7 @@
 mod founding;
 mod ledger;
 mod recordings;
+mod released_recovery;
 mod settings;
 mod upgrade;
 

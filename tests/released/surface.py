@@ -2,7 +2,7 @@
 """Lists what programs can depend on, one item a line, sorted by bytes.
 
     surface.py BINARY             prints the list; save it as COMMIT.surface.txt for a release
-    surface.py BINARY RELEASED    prints the lines of the file RELEASED that BINARY has lost, and fails if there are any
+    surface.py BINARY RELEASED…   prints the lines of these files that BINARY has lost, and fails if there are any
 
 Lines are promises, so a stricter build loses one, too: a request field that becomes required loses its "optional" line, a
 response field that may be absent loses its "always" line. Everything comes from the binary: commands by --help, configuration
@@ -37,7 +37,8 @@ LATE_METRICS = [
     "tidewater_record_uploaded_bytes_total", "tidewater_rtmp_certificate_expiry_timestamp_seconds",
     "tidewater_thumbnails_total", "tidewater_traces_spans_total", "tidewater_transcode_jobs",
     "tidewater_transcode_max_jobs", "tidewater_wire_connections_refused_total", "tidewater_wire_dials_failed_total",
-    "tidewater_wire_streams_refused_total",
+    "tidewater_wire_streams_refused_total", "tidewater_record_store_requests_total",
+    "tidewater_record_unrecorded_rooms", "tidewater_wire_ca_expiry_timestamp_seconds",
 ]
 
 
@@ -182,10 +183,10 @@ def served(image, expected):
 
 
 if __name__ == "__main__":
-    if len(sys.argv) not in (2, 3):
+    if len(sys.argv) < 2:
         sys.exit(__doc__)
     BINARY = os.path.abspath(shutil.which(sys.argv[1]) or sys.argv[1])
-    released = set(Path(sys.argv[2]).read_text().splitlines()) if len(sys.argv) == 3 else set()
+    released = {line for name in sys.argv[2:] for line in Path(name).read_text().splitlines()}
     with open(BINARY, "rb") as binary, tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         image = binary.read()

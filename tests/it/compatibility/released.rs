@@ -11,15 +11,21 @@ use testkit::{process, tool};
 
 use super::fixture;
 
-/// Runs a script of a release's archive against this build, and compares its output with a file of that archive.
-///
-/// There is no time limit here: that of the test runner also ends the nodes that the script has started.
-fn check_data(release: &str, script: &str, expected: &str) -> Result<()> {
+/// Unpacks a release's archive.
+fn unpack(release: &str) -> Result<tempfile::TempDir> {
     let dir = tempfile::tempdir()?;
     let mut tar = Command::new("tar");
     tar.args(["--extract", "--strip-components=1", "--no-same-owner", "--file"]);
     let status = tar.arg(fixture(&format!("{release}.tar.gz"))).current_dir(&dir).status()?;
     ensure!(status.success(), "tar: {status}");
+    Ok(dir)
+}
+
+/// Runs a script of a release's archive against this build, and compares its output with a file of that archive.
+///
+/// There is no time limit here: that of the test runner also ends the nodes that the script has started.
+fn check_data(release: &str, script: &str, expected: &str) -> Result<()> {
+    let dir = unpack(release)?;
 
     // The scripts look for PostgreSQL where Debian installs it, but it may only be unpacked.
     let postgres = tool::postgres_bin()?.display().to_string();
@@ -70,10 +76,36 @@ fn data_of_6562e98_opens_whole_in_postgres() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
+fn data_of_393b417f_opens_whole() -> Result<()> {
+    check_data("393b417f", "check.sh", "expected.txt")
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn data_of_393b417f_opens_whole_in_postgres() -> Result<()> {
+    check_data("393b417f", "check-postgres.sh", "expected-postgres.txt")
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn data_of_each_release_keeps_its_behaviour() -> Result<()> {
+    for (release, expected) in [("6562e98", "0.1 ok"), ("393b417f", "0.2 forbidden")] {
+        let (dir, mut script) = (unpack(release)?, Command::new("bash"));
+        script.arg(fixture("behaviour.sh")).arg(process::binary()).arg(release).current_dir(&dir);
+        let output = script.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
+        let seen = String::from_utf8(output.stdout)?;
+        ensure!(Vec::from_iter(seen.lines()) == [expected; 2], "{release}: {seen}");
+    }
+    Ok(())
+}
+
+#[test]
 #[ignore = "needs Python"]
-fn surface_of_6562e98_is_kept() -> Result<()> {
-    let arguments = [fixture("surface.py"), process::binary(), fixture("6562e98.surface.txt")];
-    let output = Command::new("python3").args(arguments).output();
+fn surfaces_of_the_releases_are_kept() -> Result<()> {
+    let surfaces = ["6562e98.surface.txt", "393b417f.surface.txt"].map(fixture);
+    let mut python = Command::new("python3");
+    let output = python.arg(fixture("surface.py")).arg(process::binary()).args(surfaces).output();
     let output = output.context("python3 is needed: run make setup")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())

@@ -110,6 +110,8 @@ fn move_ledger(from: &Path, to: &Path) -> Result<()> {
 }
 
 struct Cluster {
+    /// The release that founds it, such as `0.2`.
+    release: String,
     places: [Place; 5],
     nodes: [Option<Tidewater>; 5],
     /// Steps after each of which an order was paid and a guest was banned.
@@ -193,11 +195,14 @@ impl Cluster {
     /// Finishes the upgrade; an edge and a voter of the release are then refused, and say why.
     async fn finish(&mut self, released: &str) -> Result<()> {
         let set = ["cluster", "config", "set", "record.retention=90d"];
-        let waits = self.places[0].command(&set).await?;
-        ensure!(waits.0 == Some(1) && waits.2.contains("cluster upgrade finish"), "{waits:?}");
+        let (code, _, error) = self.places[0].command(&set).await?;
+        let waits = code == Some(1) && error.contains("cluster upgrade finish");
+        ensure!(if self.release == "0.1" { waits } else { code == Some(0) }, "{code:?} {error}");
         let finish = async || self.places[0].json(&["cluster", "upgrade", "finish"]).await.ok();
         eventually("the upgrade is finished", finish).await?;
         self.places[0].json(&set).await?;
+        let status = self.places[0].json(&["cluster", "upgrade", "status"]).await?;
+        ensure!(status["compat_release"] == self.release, "{status}");
         for at in [4, 0] {
             self.nodes[at].take().context("it runs")?.terminate().await?;
             // As on a machine that was replaced from an old image.
@@ -265,13 +270,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks that `cluster links` at an upgraded node names all nodes that are not upgraded yet.
+    /// Checks that `cluster links` at an upgraded node names the nodes that cannot report theirs: those of 0.1.
     async fn links(&self, at: usize, upgraded: usize) -> Result<()> {
         eventually("nodes of the release are named", async || {
             let links = self.places[at].json(&["cluster", "links"]).await.ok()?;
             let missing = links["missing"].as_array()?;
             let are_older = missing.iter().all(|node| node["reason"] == "older_release");
-            (are_older && missing.len() + upgraded == self.places.len()).then_some(())
+            let expected = if self.release == "0.1" { self.places.len() - upgraded } else { 0 };
+            (are_older && missing.len() == expected).then_some(())
         })
         .await
     }
@@ -307,7 +313,16 @@ async fn release_is_upgraded_and_taken_back() -> Result<()> {
         place.append("[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\n")?;
     }
     let (steps, recorded) = Default::default();
-    let mut cluster = Cluster { places, nodes: Default::default(), steps, recorded };
+    let version =
+        String::from_utf8(Command::new(&released).arg("--version").output().await?.stdout)?;
+    let release = version
+        .split(' ')
+        .nth(1)
+        .and_then(|it| it.rsplit_once('.'))
+        .context("a version")?
+        .0
+        .to_owned();
+    let mut cluster = Cluster { release, places, nodes: Default::default(), steps, recorded };
     // A majority of the voters must start together.
     let [o1, o2, o3, ..] = &cluster.places;
     let start = |place: &Place| {

@@ -97,7 +97,7 @@ async fn gifts_keep_their_value_and_pay_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "scripts/upgrade.sh gifts_keep_their_value"]
+#[ignore = "RELEASE=6562e98 scripts/upgrade.sh gifts_keep_their_value"]
 async fn gifts_keep_their_value_at_a_released_home() -> Result<()> {
     let released = std::env::var_os("TIDEWATER_RELEASED").context("TIDEWATER_RELEASED")?;
     let mut cluster = Cluster::with_home("on_gift", released.as_ref()).await?;
