@@ -117,7 +117,12 @@ impl Links {
         let peer = self.get_or_dial(node, address).await?;
         // Such a node may serve an empty ledger under the name of the ledger's node.
         if !self.endpoint.membership().admits(peer.version()) {
-            let reason = format!("{node} runs an older release, which this cluster refuses");
+            // A connection has the lower version of its two ends.
+            let reason = if self.endpoint.membership().admits(crate::version::CURRENT) {
+                format!("{node} runs an older release, which this cluster refuses")
+            } else {
+                "this node runs an older release, and its cluster has finished its upgrade".into()
+            };
             return Err(Error::Refused { code: CloseCode::Incompatible, reason });
         }
         Ok(peer)

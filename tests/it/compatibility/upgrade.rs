@@ -212,7 +212,13 @@ impl Cluster {
             let mut older = Command::new(released);
             older.args(["run", "--config"]).arg(&self.places[at].config);
             let older = Tidewater::spawn(older, [""; 0])?;
-            older.log().says(&["has finished its upgrade"]).await?;
+            // 0.2.0 finds the finished upgrade in its own data, and refuses its peers before they can tell it.
+            let reason = if self.release == "0.2" {
+                "which this cluster refuses"
+            } else {
+                "has finished its upgrade"
+            };
+            older.log().says(&["runs an older release", reason]).await?;
             ensure!(http::get(self.places[at].at(8081), "/readyz").await?.status == 503);
             if has_ledger {
                 let until = Instant::now() + Duration::from_secs(10);
