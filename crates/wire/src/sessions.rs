@@ -33,10 +33,22 @@ pub struct SessionId {
     pub user: u64,
     /// The client's IPv4 address or IPv6 /64 network.
     pub network: u64,
-    /// The client's user agent.
+    /// The client's user agent; below [`Self::PLAYER_IDS`], the ID that the player has chosen for itself.
     pub agent: u64,
     /// A random number for a connection; 0 for a client that polls.
     pub connection: u64,
+}
+
+impl SessionId {
+    /// The number of values of `agent` that stand for a player's own ID. Release 0.2 takes them for user agents.
+    pub const PLAYER_IDS: u64 = 1 << 32;
+
+    /// Whether both are of one player: by its own ID in any network, or else by its user agent in one.
+    #[must_use]
+    pub fn is_same_player(&self, other: &Self) -> bool {
+        self.agent == other.agent
+            && (self.network == other.network || self.agent < Self::PLAYER_IDS)
+    }
 }
 
 /// A request for one of a user's concurrent sessions.

@@ -1,7 +1,11 @@
 //! Concurrent sessions by user. Pure; times are monotonic.
 //!
 //! At the limit, a session from another network is refused. One from the same network replaces an older one there:
-//! that is a player that reconnects, changes its protocol or renews its token.
+//! that is a player that reconnects, changes its protocol or renews its token. A player with an ID of its own does so
+//! from any network.
+//!
+//! Two players may look the same, and would replace each other for ever. They show by replaced sessions that go on
+//! running; after a few of these, the session stays where it is until the other player has given up.
 //!
 //! A registry that takes over from another learns of running sessions only by their renewals. A session that has begun
 //! meanwhile yields to them.
@@ -16,6 +20,9 @@ const POLLING_LEASE_MS: u64 = 15_000;
 const CONNECTED_LEASE_MS: u64 = 8_000;
 /// Time for which a replaced player is refused, so that two players cannot take turns on one session.
 const REPLACED_MS: u64 = 15_000;
+/// Replaced sessions of one player that went on running, from which it is taken for two. One that fell silent on a bad
+/// link runs on at its edge too.
+const MAX_CONTESTS: usize = 3;
 /// Time for which a new session yields to a running one: three renewals.
 const PROVISIONAL_MS: u64 = 6_000;
 /// Replaced players that are remembered for a user; the oldest is forgotten first.
@@ -32,7 +39,15 @@ pub(super) struct SessionLimits {
 struct User {
     /// Oldest first.
     sessions: Vec<Session>,
-    replaced: Vec<Session>,
+    replaced: Vec<Replaced>,
+}
+
+#[derive(Debug)]
+struct Replaced {
+    id: SessionId,
+    /// Its share of [`MAX_CONTESTS`].
+    contests: usize,
+    until_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,8 +98,9 @@ impl User {
             *known = Session { has_media: known.has_media || has_media, until_ms, ..*known };
             return true;
         }
-        let is_near = |session: &Session| session.id.network == id.network;
-        let is_same_player = |session: &Session| is_near(session) && session.id.agent == id.agent;
+        let is_same_player = |session: &Session| session.id.is_same_player(&id);
+        let is_near =
+            |session: &Session| session.id.network == id.network || is_same_player(session);
         let has_neighbor = self.sessions.iter().any(is_near);
         if !has_media && has_neighbor {
             return true;
@@ -97,19 +113,38 @@ impl User {
             let Some(newest) = newest else { return false };
             self.sessions.remove(newest);
         } else if self.sessions.len() >= usize::from(limit) {
-            let may_replace = step == Step::Begin && !self.replaced.iter().any(is_same_player);
             let older = find(&is_same_player).or_else(|| find(&is_near));
-            let Some(older) = older.filter(|_| may_replace) else { return false };
-            let older = self.sessions.remove(older);
-            if !is_same_player(&older) {
-                if self.replaced.len() >= MAX_REPLACED {
-                    self.replaced.remove(0);
-                }
-                self.replaced.push(Session { until_ms: now_ms + REPLACED_MS, ..older });
+            let Some(older) = older else { return false };
+            if step != Step::Begin {
+                let own = self.replaced.iter_mut().rfind(|replaced| replaced.id == id);
+                own.into_iter().for_each(|replaced| replaced.contests = replaced.contests.max(1));
+                return false;
+            }
+            if !self.replace(now_ms, older, id) {
+                return false;
             }
         }
         let provisional_until_ms = if is_running { 0 } else { now_ms + PROVISIONAL_MS };
         self.sessions.push(Session { id, has_media, provisional_until_ms, until_ms });
+        true
+    }
+
+    /// Removes the session at `older` for `id`, unless that player has been replaced itself.
+    fn replace(&mut self, now_ms: u64, older: usize, id: SessionId) -> bool {
+        let until_ms = now_ms + REPLACED_MS;
+        let own = |replaced: &&mut Replaced| replaced.id.is_same_player(&id);
+        let contests: usize = self.replaced.iter_mut().filter(own).map(|it| it.contests).sum();
+        if contests >= MAX_CONTESTS {
+            let contested = self.replaced.iter_mut().filter(own).filter(|it| it.contests == 1);
+            contested.for_each(|replaced| replaced.until_ms = until_ms);
+            return false;
+        }
+        let older = self.sessions.remove(older).id;
+        if self.replaced.len() >= MAX_REPLACED {
+            self.replaced.remove(0);
+        }
+        let contests = if older.is_same_player(&id) { 0 } else { MAX_CONTESTS };
+        self.replaced.push(Replaced { id: older, contests, until_ms });
         true
     }
 }
@@ -124,7 +159,11 @@ mod tests {
     /// Network, user agent and connection.
     type Id = (u64, u64, u64);
 
+    /// In place of a user agent: the player's own ID.
+    const NAMED: u64 = 2;
+
     fn claim(limit: u16, (network, agent, connection): Id, step: Step) -> Claim {
+        let agent = if agent == NAMED { agent } else { SessionId::PLAYER_IDS + agent };
         Claim { session: SessionId { user: 7, network, agent, connection }, limit, step }
     }
 
@@ -171,7 +210,7 @@ mod tests {
 
     #[test]
     fn page_and_native_player_share_a_session_but_two_players_do_not() {
-        let (page, native, other) = ((1, 1, 0), (1, 2, 0), (1, 3, 0));
+        let (page, native, other) = ((1, 1, 0), (1, 4, 0), (1, 3, 0));
         replay(
             1,
             &[
@@ -185,6 +224,36 @@ mod tests {
                 (7, other, Continue, true),
             ],
         );
+    }
+
+    #[test]
+    fn named_player_keeps_its_session_in_another_network() {
+        replay(
+            1,
+            &[
+                (0, (1, NAMED, 0), Begin, true),
+                (1, (2, 0, 0), Look, false),
+                (1, (2, NAMED, 0), Look, true),
+                (2, (2, NAMED, 0), Begin, true),
+                (3, (1, NAMED, 0), Continue, false),
+                (4, (1, NAMED, 9), Begin, true),
+            ],
+        );
+    }
+
+    #[test]
+    fn equal_players_stop_replacing_each_other() {
+        let at = |connection: u64| (2_000 * connection, (1, 0, connection));
+        let mut steps = vec![(0, at(1).1, Begin, true)];
+        for (now_ms, id) in (2..=4).map(at) {
+            let older = (1, 0, id.2 - 1);
+            steps.extend([(now_ms, id, Begin, true), (now_ms, older, Continue, false)]);
+        }
+        for (now_ms, id) in (5..30).map(at) {
+            steps.extend([(now_ms, id, Begin, false), (now_ms, at(4).1, Continue, true)]);
+        }
+        steps.extend([(60_000, at(4).1, End, true), (60_000, at(30).1, Begin, true)]);
+        replay(1, &steps);
     }
 
     #[test]

@@ -6,8 +6,11 @@
 
 use std::fmt::Write as _;
 
+/// The parameter with a random ID that a player has chosen for itself.
+pub const PLAYER: &str = "tw_player";
+
 /// Parameters that let a viewer in.
-const CREDENTIALS: [&str; 3] = ["token", "txSecret", "txTime"];
+const CREDENTIALS: [&str; 4] = ["token", "txSecret", "txTime", PLAYER];
 
 /// The parameter that removes the audio-only variant from a multivariant playlist, as tvOS requires.
 pub const NO_AUDIO_ONLY: &str = "audio_only=false";
@@ -37,6 +40,12 @@ pub fn to_files(query: &str) -> String {
     let is_added =
         |pair: &str| ["_HLS_", "CMCD=", "via="].iter().any(|name| pair.starts_with(name));
     joined(query.split('&').filter(|pair| !is_added(pair)))
+}
+
+/// `query` without [`PLAYER`].
+#[must_use]
+pub fn without_player(query: &str) -> String {
+    Vec::from_iter(query.split('&').filter(|pair| pair.split('=').next() != Some(PLAYER))).join("&")
 }
 
 /// A media playlist whose URIs, in lines and in attributes, end with `query`.
@@ -89,6 +98,7 @@ mod tests {
             ("token=a.b-c_d&_HLS_msn=5", "?token=a.b-c_d"),
             ("txTime=5C&x=1&txSecret=f8&token=t", "?token=t&txSecret=f8&txTime=5C"),
             ("token=a&token=b&tokens=c&token", "?token=a"),
+            ("tw_player=7&token=t", "?token=t&tw_player=7"),
             ("token=a%22b", "?token=a%22b"),
             ("token=a\"b&txTime=a b&txSecret={$x}", ""),
         ] {
