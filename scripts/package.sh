@@ -23,6 +23,7 @@ stage() {
     sed -i "s|/usr/local/bin/|$bin/|g" "$prefix/lib/systemd/system/${unit##*/}"
   done
   install -D -m 644 -t "$prefix/lib/sysctl.d" deploy/systemd/90-tidewater.conf
+  install -D -m 644 -t "$prefix/lib/modules-load.d" deploy/systemd/tidewater-modules.conf
 
   install -d "$prefix/share/man/man1"
   "$work/tidewater" manual "$prefix/share/man/man1"

@@ -125,6 +125,13 @@ impl Config {
         }
     }
 
+    /// Applies `http.congestion_control` to a viewer's connection.
+    pub(crate) fn select_congestion_control(&self, tcp: &tokio::net::TcpStream) {
+        if let Some(algorithm) = self.settings.http.congestion_control.algorithm() {
+            transport::congestion::select(tcp, algorithm);
+        }
+    }
+
     /// Tasks that write FLV per room at most.
     pub(crate) fn writer_tasks(&self) -> usize {
         match self.writers {

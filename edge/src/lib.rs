@@ -46,8 +46,8 @@ pub use transport::certificate::TlsFiles;
 
 use crate::http::App;
 use crate::metrics::Metrics;
-use crate::protocols::flv::FlvContext;
 use crate::protocols::hls::recorded::Recorded;
+use crate::protocols::push::PushContext;
 use crate::room::Source;
 use crate::room::registry::Rooms;
 use crate::server::Server;
@@ -142,8 +142,8 @@ impl Edge {
             ending.drain.clone(),
         );
         let shedder = Shedder { rooms: Arc::clone(&rooms), seats: Arc::clone(&sessions.seats) };
-        let flv = flv_context(&config, &metrics, &ending, &tasks);
-        let players = RtmpPlayers { sessions: Arc::clone(&sessions), flv: Arc::clone(&flv) };
+        let push = push_context(&config, &metrics, &ending, &tasks);
+        let players = RtmpPlayers { sessions: Arc::clone(&sessions), push: Arc::clone(&push) };
         let drain = Drain { sender: watch::Sender::default() };
         let chat = homes.map(|homes| {
             let chat = chat_config(&config, refused, &metrics);
@@ -165,7 +165,7 @@ impl Edge {
             permits: ending.capacity.permits(),
             addresses: Arc::clone(&sessions.addresses),
             turned: Turned::new(tasks.clone(), config.tls.is_some()),
-            app: Arc::new(Server { app, flv, recorded, tasks: tasks.clone() }),
+            app: Arc::new(Server { app, push, recorded, tasks: tasks.clone() }),
             ending: ending.clone(),
             tasks: tasks.clone(),
         };
@@ -243,22 +243,23 @@ fn lifecycle(ending: &Ending, drain: &Drain, tasks: &TaskTracker) -> Lifecycle {
     Lifecycle { drain: drained, abort: aborted, leaving, tasks }
 }
 
-fn flv_context(
+fn push_context(
     config: &Config,
     metrics: &Arc<Metrics>,
     ending: &Ending,
     tasks: &TaskTracker,
-) -> Arc<FlvContext> {
-    let (drained, aborted) = ending.tokens();
-    FlvContext::new(
-        Arc::clone(metrics),
-        config.writer_tasks(),
-        *config.settings.http.flv_max_flush,
-        config.timeouts,
-        drained,
-        aborted,
-        tasks.clone(),
-    )
+) -> Arc<PushContext> {
+    let (drain, abort) = ending.tokens();
+    Arc::new(PushContext {
+        metrics: Arc::clone(metrics),
+        cpus: config.writer_tasks(),
+        max_flush: *config.settings.http.flv_max_flush,
+        timeouts: config.timeouts,
+        viewers: 0.into(),
+        drain,
+        abort,
+        tasks: tasks.clone(),
+    })
 }
 
 fn chat_config(config: &Config, refused: &IntCounterVec, metrics: &Metrics) -> chat::edge::Config {

@@ -2,6 +2,7 @@
 //! closed sets, never from rooms, viewers or addresses.
 
 mod labels;
+mod push;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -16,6 +17,7 @@ use prometheus::{
 };
 
 pub(crate) use labels::{Close, Refusal, RequestKind, Resource};
+pub(crate) use push::PushMetrics;
 
 /// Period of the limit on lines about refused viewers.
 const LOG_PERIOD: Duration = Duration::from_secs(10);
@@ -34,14 +36,15 @@ pub(crate) struct Metrics {
     pub(crate) log_limit: Arc<LogLimit>,
     /// 500 and 503, by what was asked for.
     errors: [[IntCounter; 2]; RequestKind::ALL.len()],
-    flv_closed: [IntCounter; Close::ALL.len()],
+    /// Of FLV and RTMP viewers.
+    pub(crate) flv: PushMetrics,
+    /// Of the pushed stream.
+    pub(crate) stream: PushMetrics,
     /// From the moment a part was published to the moment a held playlist request has its answer.
     pub(crate) wake_seconds: Histogram,
     /// The largest media lag of any live room: wall clock minus the program date-time of the end of
     /// the newest part. It contains the clock difference between this node and the room's home.
     pub(crate) media_lag_seconds: Gauge,
-    /// FLV viewers moved on to a later key frame because they lagged.
-    pub(crate) flv_skips: IntCounter,
     /// FLV rooms that jumped over a segment whose bytes did not come.
     pub(crate) flv_jumps: IntCounter,
     /// Connections open now, FLV and WebSocket ones included.
@@ -99,11 +102,6 @@ impl Metrics {
         );
         let responses = responses.buckets(RESPONSE_BUCKETS.to_vec());
         let responses = registry.add(HistogramVec::new(responses, &["resource"])?)?;
-        let closed = registry.counters(
-            "tidewater_edge_flv_closed_total",
-            "Ended FLV and RTMP playback sessions, by reason.",
-            &["reason"],
-        )?;
         let wake_seconds = registry.histogram(
             "tidewater_edge_wake_seconds",
             "Time from publishing a part to responding to a blocking playlist request.",
@@ -122,13 +120,10 @@ impl Metrics {
             refused_over: refused.clone(),
             log_limit: Arc::new(LogLimit::new(LOG_PERIOD)),
             errors: errors(registry)?,
-            flv_closed: Close::ALL.map(|c| closed.with_label_values(&[c.label()])),
+            flv: PushMetrics::flv(registry)?,
+            stream: PushMetrics::stream(registry)?,
             wake_seconds,
             media_lag_seconds: registry.add(media_lag_seconds)?,
-            flv_skips: registry.counter(
-                "tidewater_edge_flv_skips_total",
-                "Times a slow FLV or RTMP viewer was skipped to a later keyframe.",
-            )?,
             flv_jumps: registry.counter(
                 "tidewater_edge_flv_jumps_total",
                 "Times a room's FLV stream skipped a missing segment.",
@@ -214,10 +209,6 @@ impl Metrics {
             tracing::debug!(%viewer, path, status, description, "request refused");
         }
     }
-
-    pub(crate) fn flv_closed(&self, reason: Close) {
-        self.flv_closed[reason as usize].inc();
-    }
 }
 
 #[cfg(test)]
@@ -247,7 +238,7 @@ mod tests {
         .unwrap();
         let metrics = Metrics::new(&registry, &refused).unwrap();
         metrics.refuse(Refusal::BadRequest);
-        metrics.flv_closed(Close::Failed);
+        metrics.flv.closed(Close::Failed);
         metrics.response(Resource::Part).observe(0.1);
         let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
         for protocol in ["hls", "llhls", "flv", "wsflv", "rtmp"] {

@@ -2,5 +2,7 @@
 
 pub mod flv;
 pub(crate) mod hls;
+pub(crate) mod push;
 pub(crate) mod rtmp;
+pub(crate) mod stream;
 pub(crate) mod webrtc;

@@ -305,6 +305,11 @@ impl Room {
         &self.id
     }
 
+    /// The name of its rendition; `main` for the stream itself.
+    pub(crate) fn rendition(&self) -> &str {
+        self.id.rendition.as_ref().map_or(Playlist::MAIN.name, |name| name.as_str())
+    }
+
     /// The tracks of its feed that it shows.
     pub(crate) fn tracks(&self) -> Tracks {
         tracks_of(&self.id)

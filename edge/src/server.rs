@@ -35,17 +35,17 @@ use crate::http::{
     App, Caller, analytics, chat_events, chat_socket, pages, refusal, route, stream_health,
 };
 use crate::metrics::{Refusal, RequestKind};
-use crate::protocols::flv::{self, FlvContext};
 use crate::protocols::hls::recorded::{self, Recorded};
 use crate::protocols::hls::{Asset, steering};
-use crate::protocols::webrtc;
+use crate::protocols::push::PushContext;
+use crate::protocols::{self, flv, webrtc};
 use crate::query::canonical;
 use crate::session::{Content, ViewError};
 
 /// The state of all handlers: what they share, and that of the protocols.
 pub(crate) struct Server {
     pub(crate) app: App,
-    pub(crate) flv: Arc<FlvContext>,
+    pub(crate) push: Arc<PushContext>,
     pub(crate) recorded: Recorded,
     /// Runs the sessions of WebRTC viewers.
     pub(crate) tasks: TaskTracker,
@@ -101,6 +101,8 @@ enum Route<'a> {
     Steering(RoomId),
     /// `/{app}/{name}.flv`
     Flv(RoomId),
+    /// `/{app}/{name}/stream`
+    Stream(RoomId),
     /// DVR, replays, clips and the thumbnail of a room.
     Recorded(RoomId, recorded::Resource),
     /// `/{app}/{name}/replay`
@@ -136,6 +138,13 @@ impl<'a> Route<'a> {
                 {
                     Self::Studio
                 }
+                // These were the studio and the WebRTC endpoints of rooms named `stream` first.
+                Self::Stream(room)
+                    if room.app() == "studio" && RoomId::new(room.name(), "stream").is_ok() =>
+                {
+                    Self::Studio
+                }
+                Self::Stream(_) if let Some(route) = webrtc() => route,
                 Self::None(why) => webrtc().unwrap_or(Self::None(why)),
                 route => route,
             }),
@@ -177,6 +186,7 @@ impl<'a> Route<'a> {
             [Some(app), Some(name), Some(steering::FILE), None, _] => {
                 room(app, name, Self::Steering)
             }
+            [Some(app), Some(name), Some("stream"), None, _] => room(app, name, Self::Stream),
             [Some(app), Some(name), Some("replay"), None, _] => {
                 room(app, name, |_| Self::ReplayPage)
             }
@@ -230,6 +240,7 @@ impl<'a> Route<'a> {
             Self::Hls(_, asset) => asset.request_kind(),
             Self::Steering(_) => RequestKind::Playlist,
             Self::Flv(_) => RequestKind::Flv,
+            Self::Stream(_) => RequestKind::Stream,
             Self::WebRtc(_) => RequestKind::WebRtc,
             Self::Recorded(..) | Self::ReplayPage | Self::Studio => RequestKind::Page,
             Self::HealthPage | Self::Health(_) | Self::Qoe(_) => RequestKind::Page,
@@ -317,6 +328,9 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         Route::WebRtc(resource) => {
             Box::pin(webrtc::answer(app, &app.tasks, &caller, &resource, request.body)).await
         }
+        Route::Stream(room) => {
+            Box::pin(protocols::stream::http::answer(app, &app.push, &caller, path, &room)).await
+        }
         Route::Studio => pages::studio(),
         Route::Where(room) => route::answer(app, &caller, &room),
         Route::Events(room) if method == Method::POST => {
@@ -383,7 +397,7 @@ async fn media(
     }
     match route {
         Route::Hls(_, asset) => app.recorded.live_or_stored(app, caller, &viewer, asset).await,
-        Route::Flv(_) => flv::http::answer(app, &app.flv, caller, viewer).await,
+        Route::Flv(_) => flv::http::answer(app, &app.push, caller, viewer).await,
         Route::Steering(_) => viewer.check().await.map(|()| steering::answer(app, caller, room)),
         Route::Recorded(_, resource) => {
             Box::pin(app.recorded.answer(app, caller, &viewer, *resource)).await
@@ -434,6 +448,7 @@ mod tests {
             ("/live/demo/480p.m3u8", low(Asset::Playlist)),
             ("/live/demo/480p/s7-3.m4s", low(Asset::Segment(Msn(7), Epoch(3)))),
             ("/live/demo.flv", Route::Flv(demo())),
+            ("/live/demo/stream", Route::Stream(demo())),
         ] {
             assert_eq!(Route::parse(path), route, "{path}");
         }
@@ -445,6 +460,8 @@ mod tests {
         assert!(matches!(find("GET", "/whep/a/main.m3u8"), Some(Route::Hls(..))));
         assert_eq!(find("GET", "/studio/a/health"), Some(Route::HealthPage));
         assert_eq!(find("GET", "/studio/live/a"), Some(Route::Studio));
+        assert_eq!(find("GET", "/studio/live/stream"), Some(Route::Studio));
+        assert!(matches!(find("GET", "/whep/live/stream"), Some(Route::WebRtc(_))));
         for (method, path) in
             [("POST", "/whip/a/health"), ("GET", "/whep/live/a"), ("DELETE", "/whep/a/main/x.e1")]
         {

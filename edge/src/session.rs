@@ -36,6 +36,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::room::Viewing;
 use crate::room::registry::Rooms;
+pub(crate) use connected::AUTO;
 pub use connected::{SessionEnd, ViewerSession};
 pub(crate) use content::Content;
 pub use credentials::Credentials;
@@ -73,8 +74,8 @@ pub struct ViewRequest<'a> {
 
 /// Admits the viewers of one edge.
 pub struct Sessions {
-    config: Arc<Config>,
-    rooms: Arc<Rooms>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) rooms: Arc<Rooms>,
     metrics: Arc<Metrics>,
     pub(crate) seats: Arc<Seats>,
     webhooks: PlaybackHooks,

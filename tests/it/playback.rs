@@ -9,6 +9,7 @@ mod load;
 mod pages;
 mod players;
 pub(crate) mod proxies;
+mod pushed;
 mod real_size;
 mod renditions;
 mod smoke;

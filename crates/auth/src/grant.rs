@@ -1,12 +1,13 @@
 //! Grants, by which running sessions find out that they must end.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::RoomId;
 use base::clock::unix_s;
 
-use crate::{Access, Capability, Claims, Guests};
+use crate::{Access, Capability, Claims, Credentials, Guests};
 
 /// Grant of a running push. It is cheap to check again and again: as long as nothing has been denied since, that
 /// is a comparison of two numbers.
@@ -97,6 +98,25 @@ impl ViewerGrant {
         let seen = AtomicU64::new(access.denylist.version().wrapping_sub(1));
         let (access, guests, claims) = (Arc::clone(access), guests.clone(), claims.map(Box::new));
         Self { access, guests, claims, room, is_member: false, seen }
+    }
+
+    /// Continues under a newer token of the same user, presented from `address`. Returns false, and changes nothing, if
+    /// the token is invalid or needs an admission of its own: it is another user's, or has another session limit.
+    pub fn renew(&mut self, token: &str, address: IpAddr) -> bool {
+        let credentials = Credentials { token: Some(token), query: "", from: Some(address) };
+        let (Some(old), Ok(new)) =
+            (&mut self.claims, self.access.watch(&self.room, credentials, unix_s()))
+        else {
+            return false;
+        };
+        // Without a user, a limit belongs to the token.
+        let keeps_session = (&new.user, new.max_sessions) == (&old.user, old.max_sessions)
+            && (new.user.is_some() || new.max_sessions.is_none());
+        let is_renewal = keeps_session && (new.has(Capability::Live) || !old.has(Capability::Live));
+        if is_renewal {
+            **old = new;
+        }
+        is_renewal
     }
 
     /// The same for the room's chat.

@@ -66,10 +66,8 @@ const SCOPES: usize = 5;
 /// Rate of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Rate {
-    /// In the long run; 0 is no limit.
+    /// In the long run, and at once after a silence; 0 is no limit.
     per_minute: u32,
-    /// After a silence; at most as many.
-    at_once: u32,
 }
 
 /// Rates of each operation on each account.
@@ -80,30 +78,15 @@ impl Default for Rates {
     /// Without limits, except those that have no setting.
     fn default() -> Self {
         let none = Self([[Rate::default(); SCOPES]; OPERATIONS]);
-        none.with(Operation::Open, LimitScope::Address, 10).with_burst(
-            Operation::RouteLookup,
-            LimitScope::Address,
-            300,
-            20,
-        )
+        none.with(Operation::Open, LimitScope::Address, 10)
     }
 }
 
 impl Rates {
     /// These, with so many operations a minute on such an account, all of which may come at once.
     #[must_use]
-    pub fn with(self, operation: Operation, scope: LimitScope, per_minute: u32) -> Self {
-        self.with_burst(operation, scope, per_minute, per_minute)
-    }
-
-    fn with_burst(
-        mut self,
-        operation: Operation,
-        scope: LimitScope,
-        per_minute: u32,
-        at_once: u32,
-    ) -> Self {
-        self.0[operation as usize][scope as usize] = Rate { per_minute, at_once };
+    pub fn with(mut self, operation: Operation, scope: LimitScope, per_minute: u32) -> Self {
+        self.0[operation as usize][scope as usize] = Rate { per_minute };
         self
     }
 }
@@ -298,7 +281,7 @@ impl Accounts {
     }
 
     fn left(&self, key: (u8, u64), rate: Rate, now: Instant) -> f64 {
-        let most = f64::from(rate.at_once);
+        let most = f64::from(rate.per_minute);
         let Some(left) = self.young.get(&key).or_else(|| self.old.get(&key)) else { return most };
         let passed = now.saturating_duration_since(left.at).as_secs_f64();
         (left.acts + passed * f64::from(rate.per_minute) / REFILL.as_secs_f64()).min(most)

@@ -35,4 +35,5 @@ protocols! {
     WSFLV = 3 "wsflv",
     RTMP = 4 "rtmp",
     WEBRTC = 5 "webrtc",
+    STREAM = 6 "stream",
 }

@@ -60,6 +60,48 @@ choice! {
 }
 
 choice! {
+    /// Congestion control of viewers' connections.
+    CongestionControl {
+        /// The host's default.
+        System = "system",
+        /// BBR, where the host has it.
+        Bbr = "bbr",
+    }
+}
+
+impl CongestionControl {
+    /// The name of the algorithm to select, if any.
+    #[must_use]
+    pub const fn algorithm(self) -> Option<&'static str> {
+        match self {
+            Self::System => None,
+            Self::Bbr => Some("bbr"),
+        }
+    }
+}
+
+choice! {
+    /// The protocol that the watch page begins with.
+    PageProtocol {
+        /// LL-HLS, which a CDN can cache.
+        Llhls = "llhls",
+        /// The pushed stream where it works, else LL-HLS.
+        Auto = "auto",
+    }
+}
+
+impl PageProtocol {
+    /// Its name in the player.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Llhls => "llhls",
+            Self::Auto => "auto",
+        }
+    }
+}
+
+choice! {
     /// The release whose behaviour is kept.
     CompatRelease {
         /// The one that the cluster has recorded.
@@ -399,6 +441,7 @@ impl Limits {
             (Op::Publish, Per::Key, self.pushes_per_key),
             (Op::Publish, Per::Room, self.pushes_per_room),
             (Op::Publish, Per::Node, self.pushes_per_node),
+            (Op::RouteLookup, Per::Address, self.questions_per_address),
             (Op::Qoe, Per::Address, self.qoe_per_address),
         ];
         rates.into_iter().fold(Rates::default(), |rates, (operation, scope, per_minute)| {

@@ -12,8 +12,8 @@ use super::{
     Change,
     acme::Domain,
     domain::{
-        CompatRelease, ControlNode, Distance, EventStore, HookEvent, HookFallback, HookFormat,
-        LogFormat, PublishPolicy, ReviewFallback, Role,
+        CompatRelease, CongestionControl, ControlNode, Distance, EventStore, HookEvent,
+        HookFallback, HookFormat, LogFormat, PageProtocol, PublishPolicy, ReviewFallback, Role,
     },
     layers::{Layers, Places, Problems},
     record::{App, AppRetention, AppVisibility, RecordMode, RecordStore, RecordVisibility},
@@ -171,6 +171,9 @@ sections! {
         /// open. Keep it above your load balancer's idle timeout (600s on Google Cloud, 60s on AWS), or the load
         /// balancer returns 502 when the edge closes a connection first.
         keep_alive: DurationMs<{ 5 * SECOND }, DAY> = "620s",
+        /// TCP congestion control for viewers. `bbr` keeps its rate on [mobile links](mobile.md#congestion-control) that
+        /// lose packets; where the host lacks it, the system's applies. `init` sets `bbr`.
+        congestion_control: CongestionControl = "system",
         /// Maximum time for which frames are batched into one FLV chunk on a fully loaded node. Lower values reduce
         /// latency and increase CPU usage.
         flv_max_flush: DurationMs<20, 2_000> = "350ms",
@@ -376,6 +379,8 @@ sections! {
         pushes_per_room: Number<0, 1_000_000_000> = "120" [reload],
         /// Publish attempts to all rooms.
         pushes_per_node: Number<0, 1_000_000_000> = "6000" [reload],
+        /// Requests from one address for `/route`, a stream's health and WebRTC sessions.
+        questions_per_address: Number<0, 1_000_000_000> = "3000" [reload],
         /// Player quality (QoE) reports from one address; a player sends two per minute.
         qoe_per_address: Number<0, 1_000_000_000> = "600" [reload],
     }
@@ -449,6 +454,9 @@ sections! {
         name: Option<String> = "",
         /// Logo of the site: a PNG, JPEG, WebP, GIF or SVG file of up to 1 MiB.
         logo: Option<PathBuf> = "",
+        /// Protocol of the watch page, unless its URL names one. `auto` prefers the [pushed stream](stream.md), which a
+        /// CDN cannot cache. `init` sets `auto`.
+        protocol: PageProtocol = "llhls",
     }
 
     /// Recording, DVR, video on demand (VOD) and clips: see [recording](recording.md). Use the same values on all
@@ -610,10 +618,13 @@ pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("webrtc.listen", "127.0.0.1:8189"),
     ("webrtc.convert_audio", "true"),
     ("http.listen", "127.0.0.1:8080"),
+    ("http.congestion_control", "bbr"),
     ("http.drain_delay", "0s"),
+    ("pages.protocol", "auto"),
     ("auth.publish", "open"),
     ("auth.allow_guests", "true"),
     ("room.open_gifts", "true"),
+    ("room.max_guests_per_address", "5000"),
 ];
 
 /// Keys that cannot be set for `tidewater dev`, which names its nodes and makes their certificates.

@@ -8,6 +8,7 @@
 //! Knows neither media nor chat.
 
 pub mod certificate;
+pub mod congestion;
 pub mod documents;
 pub mod http_client;
 pub mod http_url;

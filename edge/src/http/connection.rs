@@ -1,5 +1,6 @@
 //! The state of one viewer connection that its handlers and its driver share.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +25,7 @@ pub(crate) struct Conn {
     http1: bool,
     progress: Progress,
     handover: Mutex<Option<HandoverSlot>>,
-    condemned: AtomicBool,
+    speeds_up: AtomicBool,
     dismissed: AtomicBool,
     driver: AtomicWaker,
     last_poll: LastPoll,
@@ -45,7 +46,7 @@ impl Conn {
             http1,
             progress: Progress::new(),
             handover: Mutex::new(None),
-            condemned: AtomicBool::new(false),
+            speeds_up: AtomicBool::new(false),
             dismissed: AtomicBool::new(false),
             driver: AtomicWaker::new(),
             last_poll: LastPoll::default(),
@@ -75,10 +76,14 @@ impl Conn {
         *self.handover.lock() = Some(HandoverSlot(handover));
     }
 
-    /// Ends the connection from outside: a response on it stands still and hyper does not look.
-    pub(crate) fn condemn(&self) {
-        self.condemned.store(true, Ordering::Release);
-        self.driver.wake();
+    /// Tells the driver that a response is about to need more bandwidth.
+    pub(crate) fn speed_up(&self) {
+        self.speeds_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::speed_up`] was called since the last time.
+    pub(crate) fn take_speed_up(&self) -> bool {
+        self.speeds_up.load(Ordering::Relaxed) && self.speeds_up.swap(false, Ordering::Relaxed)
     }
 
     /// Lets an HTTP/2 connection finish its streams and take no other: the peer opens its next ones on
@@ -93,13 +98,13 @@ impl Conn {
         self.dismissed.swap(false, Ordering::AcqRel)
     }
 
-    /// Resolves once the connection is condemned.
-    pub(crate) async fn condemned(&self) {
+    /// Has [`Self::dismiss`] wake the current task. Never resolves.
+    pub(crate) async fn wake_on_dismissal(&self) -> Infallible {
         std::future::poll_fn(|cx| {
             self.driver.register(cx.waker());
-            if self.condemned.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+            Poll::Pending
         })
-        .await;
+        .await
     }
 
     pub(crate) fn is_http1(&self) -> bool {

@@ -120,7 +120,7 @@ pub(crate) fn file(path: &str, headers: &HeaderMap) -> Reply {
 /// `/assets/site.json`: the operator's name and logo.
 pub(crate) fn site(app: &App) -> Reply {
     let (name, logo) = (&app.config.settings.pages.name, app.config.logo.as_ref().map(|_| LOGO));
-    let text = serde_json::json!({"name": name, "logo": logo}).to_string();
+    let text = serde_json::json!({"name": name, "logo": logo, "protocol": app.config.settings.pages.protocol.name()}).to_string();
     reply::ok(JSON, FIVE_MINUTES, Body::full(text))
 }
 

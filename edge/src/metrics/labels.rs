@@ -44,10 +44,12 @@ pub(crate) enum RequestKind {
     Health,
     /// WHIP and WHEP.
     WebRtc,
+    /// The pushed stream.
+    Stream,
 }
 
 impl RequestKind {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Playlist,
         Self::Segment,
         Self::Part,
@@ -56,6 +58,7 @@ impl RequestKind {
         Self::Page,
         Self::Health,
         Self::WebRtc,
+        Self::Stream,
     ];
 
     pub(super) fn label(self) -> &'static str {
@@ -68,11 +71,12 @@ impl RequestKind {
             Self::Page => "page",
             Self::Health => "health",
             Self::WebRtc => "webrtc",
+            Self::Stream => "stream",
         }
     }
 }
 
-/// Reason for the end of an FLV response; the label `reason`.
+/// Reason for the end of an FLV response or a pushed stream; the label `reason`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Close {
     /// The stream is over.

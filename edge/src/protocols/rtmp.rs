@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use transport::socket::{ConnectionGuard, Socket, Transport};
 use wire::events::ClientKind;
 
-use super::flv::{self, FlvContext, Framing, Player, ViewerGuard};
+use super::flv;
+use super::push::{self, Framing, Player, PushContext, ViewerGuard};
 use crate::metrics::RequestKind;
 use crate::query::Query;
 use crate::session::{Content, Credentials, Sessions, ViewError, ViewRequest, ViewerSession};
@@ -24,17 +25,16 @@ use crate::session::{Content, Credentials, Sessions, ViewError, ViewRequest, Vie
 #[derive(Debug, Clone)]
 pub struct RtmpPlayers {
     pub(crate) sessions: Arc<Sessions>,
-    pub(crate) flv: Arc<FlvContext>,
+    pub(crate) push: Arc<PushContext>,
 }
 
 /// A player that may watch.
 #[derive(Debug)]
 pub struct AdmittedPlayer {
-    viewer: ViewerSession,
-    viewing_guard: ViewerGuard,
+    players: RtmpPlayers,
+    admitted: (ViewerSession, ViewerGuard),
     connection: ConnectionGuard,
-    /// Whether it starts at the newest key frame rather than at the next one.
-    gop: bool,
+    query: String,
 }
 
 impl RtmpPlayers {
@@ -50,8 +50,8 @@ impl RtmpPlayers {
         let (room, description) = (&request.address.room, error.to_string());
         self.sessions.refuse(&error, room).await;
         // Metrics and logs list RTMP players with the other viewers of FLV.
-        self.flv.metrics.count_error(RequestKind::Flv, error.status());
-        self.flv.metrics.log_failure(
+        self.push.metrics.count_error(RequestKind::Flv, error.status());
+        self.push.metrics.log_failure(
             request.peer,
             &format!("/{room}.flv"),
             error.status(),
@@ -78,9 +78,8 @@ impl RtmpPlayers {
         // Browsers cannot play RTMP.
         viewer.client = Some(ClientKind::APP);
         let form = if play.knows_hevc { TagForm::FourCc } else { TagForm::HevcAsCodec12 };
-        let (viewer, viewing_guard) = viewer.connect(|room| self.flv.prepare(room, form)).await?;
-        let gop = Query::new(Some(query)).get("gop") != Some("0");
-        Ok(AdmittedPlayer { viewer, viewing_guard, connection, gop })
+        let admitted = viewer.connect(|room| self.push.prepare(room, flv::format(form))).await?;
+        Ok(AdmittedPlayer { players: self.clone(), admitted, connection, query: query.to_owned() })
     }
 }
 
@@ -88,12 +87,12 @@ impl AdmittedPlayer {
     /// Serves the player in tasks of the edge. `session` has not yet accepted the playback; `unread` are bytes that it
     /// has not consumed.
     pub fn serve(self, stream: Transport, session: Session, unread: Bytes) {
-        let Self { viewer, viewing_guard, connection, gop } = self;
+        let Self { players, admitted, connection, query } = self;
         let (player, responses) = Player::accept(session, Instant::now());
-        let outlet =
-            viewing_guard.outlet(viewer, Framing::Rtmp, gop, responses).with_player(player);
+        let (sessions, query) = (&players.sessions, Query::new(Some(&query)));
+        let outlet = flv::outlet(&sessions.rooms, admitted, query, Framing::Rtmp, responses);
+        sessions.config.select_congestion_control(stream.tcp());
         let socket = Socket { stream, ahead: unread, guard: connection };
-        let tasks = viewing_guard.tasks().clone();
-        tasks.spawn(flv::serve(socket, viewing_guard, outlet));
+        players.push.tasks.spawn(push::serve(socket, outlet.with_player(player)));
     }
 }

@@ -171,7 +171,7 @@ pub(super) fn join(
 ) -> PendingResponse {
     let room = &request.room;
     // Without writes there is little work to spread, and one queue keeps the requests of a connection together.
-    let tasks = if socket.is_some() { app.flv.cpus() } else { 1 };
+    let tasks = if socket.is_some() { app.push.cpus } else { 1 };
     let BlockedRequests(queues) = room.state(BlockedRequests::default);
     let queue = queues[usize::from(socket.is_some())].lock().pick(app, room, tasks);
     let (feed, in_flight) = (room.feed().clone(), InFlight::begin(conn));
@@ -224,7 +224,7 @@ fn begin(app: &Arc<Server>, room: &Viewing) -> Arc<Queue> {
     let (app_, walk_) = (Arc::clone(app), Arc::clone(&queue));
     let worker =
         Worker { app: app_, queue: walk_, ahead: VecDeque::new(), behind: VecDeque::new() };
-    app.flv.tasks().spawn(worker.run(room.feed().published(), room.retired().clone()));
+    app.push.tasks.spawn(worker.run(room.feed().published(), room.retired().clone()));
     queue
 }
 

@@ -130,7 +130,7 @@ async fn watch(conn: Arc<Conn>, ending: Ending, limits: Timeouts) -> End {
     tokio::select! {
         () = drain => End::Politely,
         () = ending.abort.cancelled() => End::Now(None),
-        () = conn.condemned() => End::Now(Some(Refusal::SlowReader)),
+        never = conn.wake_on_dismissal() => match never {},
         end = clock => end,
     }
 }

@@ -20,6 +20,9 @@ use h2::{Ping, PingPong, Reason, RecvStream};
 use http::header::{HOST, RANGE, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request};
+use socket2::SockRef;
+use tokio::io::AsyncWriteExt as _;
+use transport::congestion;
 use transport::signal::Signal;
 use transport::socket::{ConnectionGuard, Corked, Transport};
 
@@ -33,8 +36,9 @@ use crate::http::connection::Conn;
 use crate::http::progress::InFlight;
 use crate::http::request_body::RequestBody;
 use crate::http::{accept, client_info};
+use crate::metrics::Refusal;
 use muted::MutedWaker;
-use response::{Chunk, Responder};
+use response::{Chunk, Queued, Responder, Unread};
 
 /// Concurrent streams of a connection; further ones are refused. A player needs a handful.
 const MAX_STREAMS: usize = 64;
@@ -44,6 +48,11 @@ const MAX_SEND_BUFFER_BYTES: usize = 64 * 1024;
 const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Interval of pings, and time limit for the peer's response.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
+/// Unsent bytes in the kernel from which writes wait. Behind a long queue, a cancelled response would still be sent, and
+/// would delay the one that replaces it.
+const NOTSENT_LOWAT_BYTES: u32 = 32 * 1024;
+/// Time for which a connection that has ended in order waits for the peer to close.
+const LINGER: Duration = Duration::from_secs(5);
 
 type Framing = h2::server::Connection<Watched<Corked>, Chunk>;
 
@@ -56,26 +65,50 @@ pub(super) async fn serve(
     ending: &Ending,
     _guard: ConnectionGuard,
 ) {
+    if SockRef::from(stream.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES).is_err() {
+        return;
+    }
     let mut driver =
         Driver { socket: Corked::new(stream), ends: Ends::new(&conn, ending, app.config.timeouts) };
     let io = Watched::new(driver.socket.clone(), ahead, Arc::clone(&conn));
     let Some(mut framing) = Box::pin(driver.handshake(&app, io)).await else { return };
     let mut silence = Signal::new(until_silent(framing.ping_pong().expect("taken only here")));
     let waker = MutedWaker::of_task().await;
-    let mut requests =
-        Requests { app: &app, conn: &conn, blocked: Vec::new(), handlers: FuturesUnordered::new() };
+    let mut requests = Requests {
+        app: &app,
+        conn: &conn,
+        blocked: Vec::new(),
+        queued: Vec::new(),
+        handlers: FuturesUnordered::new(),
+    };
+    let socket = driver.socket.clone();
     let served = driver.run(&app, |cx, shuts_down| {
+        if conn.take_speed_up() {
+            congestion::restart(socket.tcp());
+        }
         if shuts_down {
             framing.graceful_shutdown();
         }
         if silence.poll_unpin(cx).is_ready() {
-            return Poll::Ready(Ok(()));
+            return Poll::Ready(Ok(false));
         }
-        requests.poll(cx, &mut framing, &waker)
+        requests.poll(cx, &mut framing, &waker).map_ok(|()| true)
     });
-    if let Some(Err(error)) = served.await {
-        tracing::debug!(peer = %conn.peer(), %error, "connection failed");
+    match served.await {
+        Some(Ok(true)) => drop(ending.abort.run_until_cancelled(linger(driver.socket)).await),
+        Some(Err(error)) => tracing::debug!(peer = %conn.peer(), %error, "connection failed"),
+        Some(Ok(false)) | None => {}
     }
+}
+
+/// Reads until the peer closes. A frame that reached a closed socket would cause a reset, which discards the responses
+/// that the peer has not read yet (RFC 9112, 9.6).
+async fn linger(mut socket: Corked) {
+    let closed = async {
+        socket.shutdown().await.ok();
+        tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
+    };
+    let _ = tokio::time::timeout(LINGER, closed).await;
 }
 
 /// Flushes the socket and applies the time limits.
@@ -88,6 +121,8 @@ impl Driver {
     async fn handshake(&mut self, app: &Server, io: Watched<Corked>) -> Option<Box<Framing>> {
         let mut handshake = h2::server::Builder::new()
             .max_concurrent_streams(MAX_STREAMS as u32)
+            // A proxy may cancel all of them in one write.
+            .max_pending_accept_reset_streams(MAX_STREAMS)
             .max_header_list_size(MAX_HEAD_BYTES as u32)
             .max_send_buffer_size(MAX_SEND_BUFFER_BYTES)
             .initial_connection_window_size(RECEIVE_WINDOW_BYTES)
@@ -145,6 +180,8 @@ struct Requests<'a> {
     app: &'a Arc<Server>,
     conn: &'a Arc<Conn>,
     blocked: Vec<(PendingResponse, Box<Parts>, Responder)>,
+    /// Responses of this turn. Most are written in it, and need no timer.
+    queued: Vec<Queued>,
     handlers: FuturesUnordered<BoxFuture<'a, ()>>,
 }
 
@@ -165,11 +202,23 @@ impl Requests<'_> {
                 }
                 while !self.handlers.is_empty() && self.handlers.poll_next_unpin(cx).is_ready() {}
             });
-            match ready!(framing.poll_accept(&mut waker.context())) {
-                Some(request) => next = Some(request?),
-                None => return Poll::Ready(Ok(())),
+            match framing.poll_accept(&mut waker.context()) {
+                Poll::Ready(Some(request)) => next = Some(request?),
+                Poll::Ready(None) => return Poll::Ready(Ok(())),
+                Poll::Pending if self.watch_unwritten() => {}
+                Poll::Pending => return Poll::Pending,
             }
         }
+    }
+
+    /// Gives the queued responses that are not written yet a time limit. Returns whether there are any.
+    fn watch_unwritten(&mut self) -> bool {
+        let (app, before) = (self.app, self.handlers.len());
+        for queued in self.queued.drain(..).filter(|queued| !queued.is_written()) {
+            let finished = queued.finish(app.config.timeouts.response);
+            self.handlers.push(Box::pin(finished.map(|result| count_unread(app, result))));
+        }
+        self.handlers.len() > before
     }
 
     fn accept(&mut self, cx: &Context<'_>, request: Request<RecvStream>, responder: Responder) {
@@ -178,7 +227,11 @@ impl Requests<'_> {
             Some(FastPath::Respond(request, document))
                 if let Some(reply) = request.reply(self.app, &document) =>
             {
-                response::send_whole(responder, reply, InFlight::begin(self.conn));
+                self.queued.extend(response::send_whole(
+                    responder,
+                    reply,
+                    InFlight::begin(self.conn),
+                ));
             }
             Some(FastPath::Block(request, seen)) => {
                 // Cancelled streams do not count towards the limit that `h2` enforces.
@@ -227,7 +280,9 @@ impl Requests<'_> {
                 _ => None,
             };
             match reply {
-                Some(reply) => response::send_whole(responder, reply, seat.in_flight),
+                Some(reply) => {
+                    self.queued.extend(response::send_whole(responder, reply, seat.in_flight))
+                }
                 None => self.handle(*head, RequestBody::Empty, responder),
             }
         }
@@ -252,10 +307,19 @@ impl Requests<'_> {
                 reply = handler => reply,
             };
             match reply {
-                Some(reply) => response::send(responder, reply, in_flight).await,
+                Some(reply) => count_unread(
+                    app,
+                    response::send(responder, reply, in_flight, app.config.timeouts).await,
+                ),
                 None => responder.send_reset(Reason::INTERNAL_ERROR),
             }
         }));
+    }
+}
+
+fn count_unread(app: &Server, result: Result<(), Unread>) {
+    if result.is_err() {
+        app.refuse(Refusal::SlowReader);
     }
 }
 

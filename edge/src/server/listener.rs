@@ -156,6 +156,7 @@ impl Listener {
         if tcp.set_nodelay(true).is_err() {
             return; // it is gone already
         }
+        self.app.config.select_congestion_control(&tcp);
         let connection =
             Connection { app: Arc::clone(&self.app), ending: self.ending.clone(), peer };
         let certificate = self.certificate.clone();

@@ -1,5 +1,6 @@
 //! Viewers with a connection: the session lasts as long as it does.
 
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,8 @@ use crate::metrics::Metrics;
 use crate::query::Query;
 use crate::room::{Missed, Viewing};
 
+/// The value of `q` with which the edge chooses the rendition, beginning with the stream itself.
+pub(crate) const AUTO: &str = "auto";
 /// Pause before a room that has just changed is opened again.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// Interval at which [`ViewerSession::ended`] checks for revocation and shedding.
@@ -147,7 +150,7 @@ impl Viewer<'_> {
     /// that they are this player's.
     fn connection_key(&self) -> u64 {
         let has_token = Query::new(Some(self.request.credentials.query)).get("token").is_some();
-        if has_token || !self.request.agent.is_empty() { self.key } else { !self.key }
+        if has_token || !self.request.agent.is_empty() { self.player_key } else { !self.player_key }
     }
 
     /// The address and the node are charged first, so that one address cannot use up the limit of a room.
@@ -167,7 +170,7 @@ impl Viewer<'_> {
         let invalid =
             || ViewError::Invalid(format!("q={name} is not a rendition name, such as 480p"));
         self.request.feed.rendition = match name {
-            "" | "main" => None,
+            "" | "main" | AUTO => None,
             name => Some(Rendition::new(name).ok_or_else(invalid)?),
         };
         Ok(())
@@ -216,7 +219,23 @@ impl ViewerSession {
 
     /// See [`SessionEnd::Revoked`]. Cheap, for writers that have no task per viewer.
     pub(crate) fn is_revoked(&self) -> bool {
-        self.grant.end().is_some() || self.lease.as_ref().is_some_and(|lease| lease.is_lost())
+        self.grant.end().is_some() || self.is_replaced()
+    }
+
+    /// Whether another session of the user has taken its place.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| lease.is_lost())
+    }
+
+    /// See [`ViewerGrant::renew`].
+    pub(crate) fn renew(&mut self, token: &str, address: IpAddr) -> bool {
+        self.grant.renew(token, address)
+    }
+
+    /// Counts the viewer in another rendition of its room.
+    pub(crate) fn move_to(&mut self, room: &Viewing) {
+        room.joined(self.presence.kind);
+        std::mem::replace(&mut self.presence.room, room.clone()).left(self.presence.kind);
     }
 
     pub(crate) fn seat(&self) -> &Seat {

@@ -3,7 +3,6 @@
 //! The registry decides each new session. This edge caches the decision and renews all its sessions in one report, so
 //! that no later request waits for another node.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
@@ -12,13 +11,15 @@ use audience::{Coordinator, shared_hash};
 use auth::Claims;
 use auth::limits::client_prefix;
 use dashmap::DashMap;
+use media::playlist::query;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::{MissedTickBehavior, interval};
 use wire::sessions::{Claim, Report, SessionId, Step};
 
-use super::ViewError;
 use super::viewer::octets;
+use super::{ViewError, ViewRequest};
+use crate::query::Query;
 
 /// Interval of renewals, and the longest time for which a refusal is cached.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
@@ -59,12 +60,16 @@ pub(super) struct ConnectionLease {
 pub(super) fn claim(
     claims: &Claims,
     key: u64,
-    (address, agent): (IpAddr, &[u8]),
+    request: &ViewRequest<'_>,
     step: Step,
 ) -> Option<Claim> {
     let limit = claims.max_sessions?.get();
     let user = claims.user.as_ref().map_or(key, |user| shared_hash(&[user.as_bytes()]));
-    let (network, agent) = (shared_hash(&[&octets(client_prefix(address))]), shared_hash(&[agent]));
+    let network = shared_hash(&[&octets(client_prefix(request.peer.ip()))]);
+    let agent = match Query::new(Some(request.credentials.query)).get(query::PLAYER) {
+        Some(id) => shared_hash(&[id.as_bytes()]) % SessionId::PLAYER_IDS,
+        None => shared_hash(&[request.agent]),
+    };
     Some(Claim { session: SessionId { user, network, agent, connection: 0 }, limit, step })
 }
 

@@ -54,7 +54,7 @@ impl Viewer<'_> {
         is_entry: bool,
     ) -> Result<(Viewing, Instant), ViewError> {
         let (seats, feed) = (&self.sessions.seats, &self.request.feed);
-        let key = seats.key(&feed.room, self.key);
+        let key = seats.key(&feed.room, self.player_key);
         let has_seat = if is_entry {
             seats.continue_connection(&last.seat, key)
         } else {
@@ -75,7 +75,7 @@ impl Viewer<'_> {
     /// [`Self::poll`] for a media playlist of an open room. Returns false if that would wait or fail.
     pub(crate) fn may_poll_now(&self, last: &LastPoll) -> bool {
         let seats = &self.sessions.seats;
-        seats.continue_session(&last.seat, seats.key(&self.request.feed.room, self.key))
+        seats.continue_session(&last.seat, seats.key(&self.request.feed.room, self.player_key))
             && self.sessions.webhooks.is_polling(self.play())
             && self.claim(Step::Look).is_none_or(|claim| self.sessions.limits.has(claim))
     }
@@ -130,12 +130,12 @@ impl Viewer<'_> {
 
     /// Counts a request for a media playlist of `room`.
     pub(crate) fn count(&self, last: &LastPoll, room: &Room, protocol: Protocol) {
-        last.count(room, self.key, audience::Viewer { protocol, ..self.audience() });
+        last.count(room, self.player_key, audience::Viewer { protocol, ..self.audience() });
     }
 
     /// Notes that its player has sent a report.
     pub(crate) fn touch(&self, room: &Room) {
-        room.audience().touch(self.key, false);
+        room.audience().touch(self.player_key, false);
     }
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Viewer<'a> {
     is_public: bool,
     /// See [`key`].
     pub(super) key: u64,
+    /// The same, but different for the players of guests that have named themselves: for seats, counts and watch time.
+    pub(super) player_key: u64,
     /// The kind of program, where the protocol determines it rather than the user agent.
     pub(crate) client: Option<ClientKind>,
 }
@@ -40,7 +42,10 @@ impl<'a> Viewer<'a> {
         is_public: bool,
     ) -> Self {
         let key = key(request.peer.ip(), request.credentials.query, request.agent);
-        Self { sessions, request, claims, is_public, key, client: None }
+        let query = Query::new(Some(request.credentials.query));
+        let player = query.get(query::PLAYER).filter(|_| query.get("token").is_none());
+        let player_key = player.map_or(key, |id| shared_hash(&[&key.to_le_bytes(), id.as_bytes()]));
+        Self { sessions, request, claims, is_public, key, player_key, client: None }
     }
 
     /// Whether it has a viewing right. In a public room every client has all of them but `Archive`.
@@ -71,7 +76,7 @@ impl<'a> Viewer<'a> {
     pub(super) fn claim(&self, step: Step) -> Option<Claim> {
         let claims =
             self.claims.as_ref().filter(|_| !self.is_public || self.sessions.webhooks.is_on())?;
-        limit::claim(claims, self.key, (self.request.peer.ip(), self.request.agent), step)
+        limit::claim(claims, self.key, &self.request, step)
     }
 
     pub(super) fn user(&self) -> Option<&str> {
@@ -129,7 +134,7 @@ impl<'a> Viewer<'a> {
     }
 }
 
-/// The identity of a viewer across requests and edges, for seats, webhooks, counts and watch time: a hash of its token, or else
+/// The identity of a viewer across requests and edges: a hash of its token, or else
 /// of its address and user agent.
 pub(super) fn key(address: IpAddr, query: &str, agent: &[u8]) -> u64 {
     match Query::new(Some(query)).get("token") {

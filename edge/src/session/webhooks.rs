@@ -236,7 +236,11 @@ impl PlaybackHooks {
 
     fn check_key(&self, play: Play<'_>) -> Key {
         let (room, viewer) = play.key();
-        let query = query::to_files(if self.needs_query() { play.query } else { "" });
+        let query = query::to_files(&query::without_player(if self.needs_query() {
+            play.query
+        } else {
+            ""
+        }));
         (room, shared_hash(&[&viewer.to_le_bytes(), query.as_bytes()]))
     }
 
@@ -253,7 +257,7 @@ impl PlaybackHooks {
             user: play.user().unwrap_or_default().to_owned(),
             protocol: play.protocol,
             session: format!("{:016x}", rand::random::<u64>()),
-            query: play.query.to_owned(),
+            query: query::without_player(play.query),
             ..Event::new(Kind::Play, play.room.app(), play.room.name())
         };
         if let Decision::Deny(why) = hooks.decide(event.clone()).await {

@@ -2,18 +2,28 @@
 
 use std::io::Read as _;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use http::{Method, Request};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use super::support::client::Answer;
 use super::support::reel::Reel;
-use super::support::{House, demo, eventually, soon};
+use super::support::{House, PATIENCE, demo, soon};
 
 const MAIN: &str = "/live/demo/main.m3u8";
 const SEGMENT: &str = "/live/demo/main/s100-7.m4s";
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef";
+// Kinds of frames (RFC 9113, 6).
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const GOAWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
 
 struct Browser(SendRequest<Bytes>);
 
@@ -174,14 +184,95 @@ async fn blocked_request_times_out_or_follows_the_room() {
     assert!(gunzip(&read(blocked).await).contains("s103-7.m4s"));
 }
 
+/// Reads a response up to its reset.
+async fn reset_reason(response: http::Response<h2::RecvStream>) -> Option<h2::Reason> {
+    let mut body = response.into_body();
+    loop {
+        if let Err(error) = soon(body.data()).await? {
+            return error.reason();
+        }
+    }
+}
+
 #[tokio::test]
-async fn closed_window_ends_the_connection() {
+async fn unread_response_costs_only_its_stream() {
     let house = House::with(|config| config.timeouts.response = config.timeouts.write);
     let _reel = live(&house);
-    let browser = Browser::connect(&house, 10).await;
-    let _unread = soon(browser.request(SEGMENT).await).await.unwrap();
-    house.reaches("tidewater_refused_total{reason=\"slow_reader\",role=\"edge\"}", 1.0).await;
-    eventually("the close", || house.metric("tidewater_edge_connections") == 0.0).await;
+    let proxy = Browser::connect(&house, 10).await;
+    let mut unread = Vec::new();
+    // The second request for a segment takes the fast path.
+    for path in [SEGMENT, SEGMENT, "/live/demo.flv"] {
+        unread.push(soon(proxy.request(path).await).await.unwrap());
+    }
+    house.reaches("tidewater_refused_total{reason=\"slow_reader\",role=\"edge\"}", 3.0).await;
+    house.reaches("tidewater_edge_flv_closed_total{reason=\"stuck\"}", 1.0).await;
+    for response in unread {
+        assert_eq!(reset_reason(response).await, Some(h2::Reason::CANCEL));
+    }
+    assert_eq!(proxy.get("/healthz").await.status, 200);
+}
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// Kind, flags and payload of the next frame; none at the end.
+async fn read_frame(socket: &mut TcpStream) -> Option<(u8, u8, Vec<u8>)> {
+    let mut head = [0; 9];
+    soon(socket.read_exact(&mut head)).await.ok()?;
+    let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+    soon(socket.read_exact(&mut payload)).await.ok()?;
+    Some((head[3], head[4], payload))
+}
+
+/// A connection that has sent its preface and `frames`.
+async fn raw(house: &House, frames: &[u8]) -> TcpStream {
+    let mut socket = house.client.raw().await;
+    let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[]), frames];
+    socket.write_all(&preface.concat()).await.unwrap();
+    socket
+}
+
+fn get_root(stream: u32) -> Vec<u8> {
+    // The static table of HPACK has `GET`, `http` and `/`; the flags end the headers and the stream.
+    frame(HEADERS, 0b101, stream, b"\x82\x86\x84\x01\x01e")
+}
+
+#[tokio::test]
+async fn proxy_may_cancel_all_its_streams_at_once() {
+    let house = House::open();
+    let cancelled =
+        |stream| [get_root(stream), frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat();
+    let frames = Vec::from_iter((0..60).flat_map(|at| cancelled(2 * at + 1)).chain(get_root(121)));
+    let mut socket = raw(&house, &frames).await;
+    loop {
+        let (kind, _, payload) = read_frame(&mut socket).await.expect("a response");
+        assert_ne!(kind, GOAWAY, "{}", String::from_utf8_lossy(&payload));
+        if kind == HEADERS {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn late_frames_do_not_reset_a_drained_connection() {
+    let house = House::open();
+    let mut socket = raw(&house, &[]).await;
+    read_frame(&mut socket).await.unwrap();
+    let shutdown = tokio::spawn(house.edge.shutdown(PATIENCE));
+    while let Some((kind, flags, payload)) = read_frame(&mut socket).await {
+        if (kind, flags) == (PING, 0) {
+            socket.write_all(&frame(PING, 1, 0, &payload)).await.unwrap();
+        }
+    }
+    // The first write to a closed socket causes the reset, and a later one reports it.
+    for _ in 0..10 {
+        socket.write_all(&frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes())).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    drop(socket);
+    soon(shutdown).await.unwrap();
 }
 
 #[tokio::test]

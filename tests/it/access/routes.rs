@@ -209,6 +209,11 @@ async fn status(edge: SocketAddr, request: &str, token: &str) -> Result<u16> {
         });
     }
     let query = if token.is_empty() { String::new() } else { format!("?token={token}") };
+    if let Some(path) = request.strip_prefix("GET ").filter(|path| path.ends_with("/stream")) {
+        let mut viewer = testkit::stream::Viewer::open(edge, &format!("{path}{query}")).await?;
+        let Err(error) = viewer.part().await else { return Ok(200) };
+        return Ok(error.downcast::<Closed>()?.0 - 4000);
+    }
     if let Some(path) = request.strip_prefix("POST ").filter(|path| path.starts_with("/whep/")) {
         let (_, offer) = rtc::client::Player::offer(&[rtc::Kind::Video]);
         let (path, headers) = (format!("{path}{query}"), [("content-type", "application/sdp")]);

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use testkit::player::Player;
+use testkit::process::Tidewater;
 use testkit::{eventually, http};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -33,6 +34,40 @@ async fn open(edge: SocketAddr, host: u8, path: &str) -> Result<(u16, TcpStream)
 async fn until(edge: SocketAddr, host: u8, path: &str, status: u16) -> Result<TcpStream> {
     let look = async || open(edge, host, path).await.ok().filter(|(found, _)| *found == status);
     Ok(eventually(&format!("{status} for host {host}"), look).await?.1)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn player_is_known_by_its_id_and_not_by_its_address() -> Result<()> {
+    let (data, secret) = (tempfile::tempdir()?, format!("auth.token_secret={SECRET}"));
+    let settings = ["--set", &secret, "--set", "http.trusted_proxies=127.0.0.0/8"];
+    let (_node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let (admin, edge) = (ready.admin, ready.http[0]);
+    super::set_visibility(admin, "paid/*", false).await?;
+    publish(ready.rtmp, "paid", "c").await?;
+    publish(ready.rtmp, "live", "c").await?;
+    responds(edge, "/paid/c.m3u8", 401).await?;
+
+    let ann = token(admin, "ann", json!({"max_sessions": 1})).await?;
+    let flv = |player: &str| format!("/paid/c.flv?token={ann}&tw_player={player}");
+    let at_home = until(edge, 1, &flv("phone"), 200).await?;
+    ensure!(open(edge, 2, &flv("other")).await?.0 == 403);
+    let (status, _outdoors) = open(edge, 2, &flv("phone")).await?;
+    ensure!(status == 200, "a new address needs no spare session");
+    ends(at_home).await?;
+
+    until(edge, 3, "/live/c/main.m3u8?tw_player=0", 200).await?;
+    eventually("every guest behind the address is counted", async || {
+        for player in 0..30 {
+            open(edge, 3, &format!("/live/c/main.m3u8?tw_player={player}")).await.ok()?;
+        }
+        let room = http::get(admin, "/api/v1/rooms/live/c").await.ok()?;
+        (serde_json::from_slice::<Value>(&room.body).ok()?["viewers"] == 30).then_some(())
+    })
+    .await?;
+    for _ in 0..500 {
+        ensure!(open(edge, 3, "/route/live/c").await?.0 != 429);
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -124,6 +124,7 @@ async fn control_group_grows_under_load() -> Result<()> {
 async fn rooms_are_managed_from_any_node() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    places[1].append("[limits]\nquestions_per_address = 20\n")?;
     let [o1, e1, e2] = &places;
     let origin = o1.start().await?;
     let (one, two) = tokio::try_join!(e1.start(), e2.start())?;

@@ -22,6 +22,7 @@ async fn all_protocols_are_served(http2: bool) -> Result<()> {
         http2,
         flv: Some(2),
         wsflv: Some(2),
+        stream: Some(2),
         hls: Some(2),
         llhls: Some(2),
         members: Some(10),
@@ -31,7 +32,7 @@ async fn all_protocols_are_served(http2: bool) -> Result<()> {
         ..Options::default()
     })?;
     let report = tokio::task::spawn_blocking(move || run(&scenario, Show::Nothing)).await??;
-    ensure!(report.rows.len() == 5);
+    ensure!(report.rows.len() == 6);
     for row in &report.rows {
         ensure!(
             row.started == u64::from(row.viewers) && row.bytes > 0 && row.errors == 0,

@@ -18,6 +18,7 @@ pub mod player;
 pub mod process;
 pub mod publisher;
 pub mod raw;
+pub mod stream;
 pub mod tool;
 
 use std::time::Duration;

@@ -91,6 +91,7 @@ impl Process {
             let expires_unix_s = gauge(&format!("tidewater_{metric}_expiry_timestamp_seconds"))?;
             Some(CertificateExpiry { key: key.to_owned(), expires_unix_s, automatic })
         });
+        let wanted = self.http.map(|_| config.http.congestion_control.algorithm());
         let udp = std::fs::read_to_string("/proc/sys/net/core/rmem_max");
         NodeCheckup {
             open_access: config.open_access().into_iter().map(str::to_owned).collect(),
@@ -99,6 +100,9 @@ impl Process {
             file_limit: gauge("process_max_fds"),
             max_connections: config.max_connections(),
             udp_buffer_bytes: udp.ok().and_then(|bytes| bytes.trim().parse().ok()),
+            congestion_control: wanted
+                .and_then(|wanted| transport::congestion::effective(wanted).ok()),
+            requests_bbr: wanted.map(|wanted| wanted.is_some()),
             disk_free_bytes: gauge("tidewater_disk_free_bytes"),
             control_backup_unix_s: time("tidewater_control_backup_timestamp_seconds"),
             ledger_backup_unix_s: time("tidewater_events_backup_timestamp_seconds"),

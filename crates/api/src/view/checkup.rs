@@ -38,6 +38,12 @@ pub struct NodeCheckup {
     pub max_connections: u64,
     /// The kernel's limit for the receive buffer of a UDP socket, in bytes.
     pub udp_buffer_bytes: Option<u64>,
+    /// TCP congestion control that an edge's viewers get, such as `bbr` or `cubic`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub congestion_control: Option<String>,
+    /// Whether `http.congestion_control` asks for BBR; absent unless the node is an edge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests_bbr: Option<bool>,
     /// Free space on the disk of `node.data`, in bytes.
     pub disk_free_bytes: Option<u64>,
     /// Time of the last control plane backup that the node has served since it started, in Unix seconds.

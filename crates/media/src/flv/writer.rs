@@ -72,7 +72,13 @@ impl Syntax {
 /// and RTMP carry them.
 #[must_use]
 pub fn timestamp_ms(track: &Track, ticks: u64) -> u32 {
-    milliseconds(ticks, track.timescale) as u32
+    time_ms(track, ticks) as u32
+}
+
+/// The same before it wraps.
+#[must_use]
+pub fn time_ms(track: &Track, ticks: u64) -> u64 {
+    milliseconds(ticks, track.timescale)
 }
 
 impl TagForm {

@@ -131,11 +131,23 @@ fn limits(node: &NodeCheckup) -> Vec<Finding> {
             Check::Limits.warning(format!("net.core.rmem_max is only {bytes} bytes"), remedy),
         );
     }
+    findings.extend(congestion_control(node.congestion_control.as_deref(), node.requests_bbr));
     if let Some(bytes) = node.disk_free_bytes.filter(|bytes| *bytes < MIN_FREE_BYTES) {
         let message = format!("the disk of node.data has {} MiB free", bytes >> 20);
         findings.push(Check::Limits.warning(message, "free or add space"));
     }
     findings
+}
+
+/// Only a setting without effect is a warning: scripts that expect a clean result must pass after an upgrade.
+fn congestion_control(algorithm: Option<&str>, requests_bbr: Option<bool>) -> Option<Finding> {
+    let algorithm = algorithm.filter(|name| !name.starts_with("bbr"))?;
+    let message = format!("viewers get TCP {algorithm}, which is slow on mobile links");
+    let load = "run modprobe tcp_bbr, and install tidewater-modules.conf in /etc/modules-load.d";
+    Some(match requests_bbr? {
+        true => Check::Limits.warning(message, load),
+        false => Check::Limits.ok(format!("{message}; set http.congestion_control = \"bbr\"")),
+    })
 }
 
 /// Secrets that differ between the nodes that use them.
@@ -186,6 +198,18 @@ mod tests {
     use crate::doctor::Status;
 
     const NOW_S: u64 = 1000 * DAY_S;
+
+    #[test]
+    fn missing_bbr_names_its_remedy() {
+        let status = |algorithm, requests| {
+            congestion_control(Some(algorithm), Some(requests)).map(|it| it.status)
+        };
+        assert_eq!([status("bbr", true), status("bbr", false)], [None; 2]);
+        assert_eq!(
+            [status("cubic", true), status("cubic", false)],
+            [Some(Status::Warning), Some(Status::Ok)]
+        );
+    }
 
     #[test]
     fn expiry_is_judged_by_who_renews() {

@@ -67,6 +67,11 @@ fn add_listeners(draft: &mut Draft, given: &Config, advertise: &str) {
         SocketAddr::new(http.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), 8189),
     );
     draft.default_to("webrtc.convert_audio", true);
+    draft.default_to("http.congestion_control", "bbr");
+    draft.default_to("pages.protocol", "auto");
+    // Thousands of phones share the address of a carrier's NAT.
+    draft.default_to("room.max_guests_per_address", 5_000);
+    draft.default_to("limits.qoe_per_address", 10_000);
     draft.default_to(
         "http.listen",
         if given.http.tls().is_some() { "[::]:443" } else { "[::]:8080" },

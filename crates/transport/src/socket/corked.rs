@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 
 use super::Transport;
 use super::tcp::NonBlocking;
@@ -22,6 +23,12 @@ impl Corked {
     #[must_use]
     pub fn new(stream: Transport) -> Self {
         Self(Arc::new(stream))
+    }
+
+    /// The socket below.
+    #[must_use]
+    pub fn tcp(&self) -> &TcpStream {
+        self.0.tcp()
     }
 
     /// Sends what has collected.

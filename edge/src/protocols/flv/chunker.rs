@@ -4,6 +4,7 @@
 //! configuration begins, where one is full, and where the caller says so.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use media::feed::Timed;
@@ -12,7 +13,8 @@ use media::manifest::{Config, TrackTimes};
 use media::track::TrackId;
 use tokio::time::Instant;
 
-use super::chunk::{Chunk, FrameBuffer, Preamble};
+use super::headers::FlvHeaders;
+use crate::protocols::push::chunk::{Chunk, FrameBuffer, Preamble};
 
 /// A chunk goes out when it has this many bytes, whatever the flush interval: at 25 Mbit/s after
 /// 80 ms. It holds at least one frame, however large.
@@ -39,6 +41,7 @@ pub(super) struct Chunker {
     last: TrackTimes,
     /// Frames are passed over until decoding can start.
     needs_key: bool,
+    end_ms: u64,
     sequence: u64,
     offset: u64,
 }
@@ -47,7 +50,8 @@ pub(super) struct Chunker {
 struct Open {
     buffer: FrameBuffer,
     key: bool,
-    timestamp_ms: u32,
+    /// From its first frame to just after its last picture.
+    span: Range<u64>,
 }
 
 impl Chunker {
@@ -59,6 +63,7 @@ impl Chunker {
             form,
             last: TrackTimes::default(),
             needs_key: true,
+            end_ms: 0,
             sequence: 0,
             offset: 0,
         }
@@ -91,11 +96,16 @@ impl Chunker {
         if (key && has_video) || self.open.as_ref().is_some_and(|o| o.buffer.len() >= FULL_BYTES) {
             self.seal(now);
         }
+        let time_ms = writer::time_ms(track, frame.dts);
         let open = self.open.get_or_insert_with(|| Open {
             buffer: FrameBuffer::with_capacity(self.form.tag_len(track, frame)),
             key,
-            timestamp_ms: writer::timestamp_ms(track, frame.dts),
+            span: time_ms..self.end_ms,
         });
+        if frame.track == TrackId::Video || !has_video {
+            self.end_ms = time_ms + 1;
+            open.span.end = self.end_ms;
+        }
         debug_assert!(Arc::ptr_eq(self.preamble.as_ref().unwrap_or(&preamble), &preamble));
         open.buffer.tags().reserve(self.form.tag_len(track, frame));
         self.form.write_frame(open.buffer.tags(), track, frame).map_err(Broken::Unwritable)
@@ -118,7 +128,7 @@ impl Chunker {
             self.sequence,
             self.offset,
             open.key,
-            open.timestamp_ms,
+            open.span,
             Arc::clone(preamble),
             now,
             open.buffer.finish(),
@@ -149,9 +159,10 @@ impl Chunker {
             Some(now) => now.generation + 1,
         };
         self.seal(now);
-        let preamble = Preamble::new(generation, Arc::clone(config), self.form, frame_rate_milli)
-            .map(Arc::new)
-            .map_err(Broken::Unwritable)?;
+        let headers = FlvHeaders::new(Arc::clone(config), self.form, frame_rate_milli);
+        let (config, headers) =
+            (Arc::clone(config), Box::new(headers.map_err(Broken::Unwritable)?));
+        let preamble = Arc::new(Preamble { generation, config, headers });
         self.preamble = Some(Arc::clone(&preamble));
         Ok(preamble)
     }

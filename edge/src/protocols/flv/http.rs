@@ -13,11 +13,11 @@ use http::{HeaderValue, Method};
 use media::flv::writer::TagForm;
 use transport::websocket;
 
-use super::{FlvContext, Framing, body, serve};
 use crate::http::body::Body;
 use crate::http::reply::{self, NO_STORE, Reply};
 use crate::http::{App, Caller};
 use crate::metrics::Refusal;
+use crate::protocols::push::{Framing, PushContext, body, serve, upgrade_head};
 use crate::query::Query;
 use crate::session::{ViewError, Viewer};
 
@@ -31,7 +31,7 @@ pub(crate) fn protocol(caller: &Caller<'_>) -> Protocol {
 /// Responds to a request for a room's FLV. On HTTP/1.x a successful call does not return.
 pub(crate) async fn answer(
     app: &App,
-    flv: &Arc<FlvContext>,
+    push: &Arc<PushContext>,
     caller: &Caller<'_>,
     viewer: Viewer<'_>,
 ) -> Result<Reply, ViewError> {
@@ -48,24 +48,20 @@ pub(crate) async fn answer(
     let query = Query::new(caller.query);
     let form =
         if query.get("hevc") == Some("12") { TagForm::HevcAsCodec12 } else { TagForm::FourCc };
-    let prepare = |room| flv.prepare(room, form);
+    let prepare = |room| push.prepare(room, super::format(form));
     if caller.method == Method::HEAD {
         viewer.probe(prepare).await?;
         return Ok(stream_reply(Body::endless(futures_util::stream::empty().boxed())));
     }
-    let (session, viewing_guard) = viewer.connect(prepare).await?;
-    let gop = query.get("gop") != Some("0");
+    let admitted = viewer.connect(prepare).await?;
     let framing = if upgrade.is_some() { Framing::WebSocket } else { Framing::Plain };
+    let outlet = |head| super::outlet(&app.rooms, admitted, query, framing, head);
     if caller.conn.can_hand_over() {
-        let head = upgrade.map_or_else(response_head, |accept| upgrade_head(&accept));
-        caller.conn.hand_over(Box::new(move |socket| {
-            let outlet = viewing_guard.outlet(session, framing, gop, head);
-            Box::pin(serve(socket, viewing_guard, outlet))
-        }));
+        let outlet = outlet(upgrade.map_or_else(response_head, |accept| upgrade_head(&accept)));
+        caller.conn.hand_over(Box::new(move |socket| Box::pin(serve(socket, outlet))));
         return std::future::pending().await;
     }
-    let outlet = viewing_guard.outlet(session, framing, gop, Bytes::new());
-    let body = Body::endless(body::stream(viewing_guard, outlet, caller.conn));
+    let body = Body::endless(body::stream(outlet(Bytes::new()), caller.conn));
     Ok(stream_reply(body.counted(app.metrics.sent_bytes(protocol))))
 }
 
@@ -87,13 +83,4 @@ fn response_head() -> Bytes {
     let date = httpdate::fmt_http_date(SystemTime::now());
     head.extend_from_slice(format!("connection: close\r\ndate: {date}\r\n\r\n").as_bytes());
     head.into()
-}
-
-/// The head that opens a WebSocket (RFC 6455, 4.2.2).
-fn upgrade_head(accept: &str) -> Bytes {
-    format!(
-        "HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\nconnection: Upgrade\r\n\
-         sec-websocket-accept: {accept}\r\n\r\n"
-    )
-    .into()
 }

@@ -12,9 +12,15 @@ use proptest::prelude::*;
 
 use media::flv::writer::TagForm;
 
-use super::chunk::{Chunk, Framing};
-use super::cursor::{Before, Step};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
 use super::*;
+use crate::config::Timeouts;
+use crate::metrics::Metrics;
+use crate::protocols::push::chunk::Chunk;
+use crate::protocols::push::cursor::{Before, Step};
+use crate::protocols::push::ring::{self, Ring};
 
 fn config(record: u8, audio: bool) -> Arc<Config> {
     let video = Track {
@@ -115,15 +121,26 @@ fn tags(bytes: &[u8]) -> Vec<Tag> {
     std::iter::from_fn(|| reader.next_tag().unwrap()).collect()
 }
 
+fn context(cpus: usize, max_flush: Duration) -> Arc<PushContext> {
+    Arc::new(PushContext {
+        metrics: Metrics::for_tests(),
+        cpus,
+        max_flush,
+        timeouts: Timeouts::default(),
+        viewers: 0.into(),
+        drain: CancellationToken::new(),
+        abort: CancellationToken::new(),
+        tasks: TaskTracker::new(),
+    })
+}
+
 #[test]
 fn the_flush_interval_follows_the_crowd() {
     const FULL: Duration = Duration::from_millis(350);
-    let token = CancellationToken::new;
-    let (metrics, timeouts) = (Metrics::for_tests(), Timeouts::default());
-    let context = FlvContext::new(metrics, 2, FULL, timeouts, token(), token(), TaskTracker::new());
+    let context = context(2, FULL);
     let at = |viewers: usize| {
         context.viewers.store(viewers, Ordering::Relaxed);
-        context.flush_interval()
+        flush_interval(&context)
     };
     assert_eq!(at(0), MIN_FLUSH);
     assert_eq!(at(2 * RELAXED_VIEWERS), MIN_FLUSH);
@@ -136,15 +153,10 @@ fn the_flush_interval_follows_the_crowd() {
 #[tokio::test(start_paused = true)]
 async fn key_frame_flushes_and_restarts_the_interval() {
     const INTERVAL: Duration = Duration::from_millis(350);
-    let (token, room) = (CancellationToken::new, crate::room::tests::empty_room());
-    let (metrics, timeouts) = (Metrics::for_tests(), Timeouts::default());
-    let context =
-        FlvContext::new(metrics, 1, INTERVAL, timeouts, token(), token(), TaskTracker::new());
+    let (context, room) = (context(1, INTERVAL), crate::room::tests::empty_room());
     context.viewers.store(CROWDED_VIEWERS, Ordering::Relaxed);
     let (form, config) = (TagForm::default(), config(0x4d, false));
-    let broadcast = FlvBroadcast::begin(&context, &room, form);
-    let (feed, tracks) = (room.feed().clone(), Tracks::All);
-    let task = FlvMuxTask { broadcast, context, feed, tracks, retired: token(), form };
+    let task = FlvMuxTask { producer: Producer::new(&context, &room), form };
     let mut state = task.initial_state();
     // Returns the number of chunks that viewers have afterwards.
     let mut after = async |ms, frames: std::ops::Range<u64>| {
@@ -153,7 +165,7 @@ async fn key_frame_flushes_and_restarts_the_interval() {
             state.chunker.push(&picture(&config, index, 10, 100), None, Instant::now()).unwrap();
         }
         task.flush(&mut state, None);
-        let ring = task.broadcast.ring();
+        let ring = task.producer.broadcast.ring();
         (0..).take_while(|sequence| ring.get(*sequence).is_some()).count()
     };
     assert_eq!(after(0, 0..12).await, 2, "a new broadcast sends all it has");

@@ -40,15 +40,19 @@ impl NalCodec {
         out.into()
     }
 
-    /// Whether the access unit has CEA-608 data of the first field. Padding, which broadcast encoders always send, does
-    /// not count.
+    /// Whether the access unit has [`Self::caption_pairs`].
     pub(crate) fn has_captions(self, payload: &[u8]) -> bool {
+        self.caption_pairs(payload).next().is_some()
+    }
+
+    /// The CEA-608 byte pairs of the first field in an access unit, with their parity bits. Padding, which broadcast
+    /// encoders always send, is left out.
+    pub fn caption_pairs(self, payload: &[u8]) -> impl Iterator<Item = u16> {
         let units = nal_units(payload, 4).map_while(Result::ok);
-        units.filter_map(|nal| caption_packets(self.sei(nal)?)).flatten().any(|packet| {
-            let is_valid_in_first_field = packet[0] & 0b111 == 0b100;
-            // The highest bits are parity.
-            is_valid_in_first_field && (packet[1] | packet[2]) & 0x7f != 0
-        })
+        let packets = units.filter_map(move |nal| caption_packets(self.sei(nal)?)).flatten();
+        let valid_in_first_field = packets.filter(|packet| packet[0] & 0b111 == 0b100);
+        let pairs = valid_in_first_field.map(|packet| u16::from_be_bytes([packet[1], packet[2]]));
+        pairs.filter(|pair| pair & 0x7f7f != 0)
     }
 }
 

@@ -1,21 +1,21 @@
-//! A chunk: a run of FLV tags in one buffer, as every viewer of a room is sent it.
+//! A chunk: a run of media in one buffer, as every viewer of a room is sent it.
 //!
-//! The buffer has room for a WebSocket frame header before the tags, so that HTTP-FLV and WS-FLV
-//! viewers are sent slices of the same bytes. The first RTMP player has them made into messages, for all such players. A chunk starts at a key frame or contains none, and
-//! never splits a tag: viewers join, skip and change configuration at chunk boundaries.
+//! The buffer of FLV tags has room for a WebSocket frame header before them, so that HTTP-FLV and WS-FLV viewers are sent
+//! slices of the same bytes. The first RTMP player has them made into messages, for all such players. Viewers join,
+//! skip, and change configuration or rendition at chunk boundaries.
 
+use std::fmt::Debug;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use media::Error;
-use media::flv::writer::TagForm;
 use media::manifest::Config;
 use rtmp::playback::messages;
 use tokio::time::Instant;
 
 use transport::websocket::frame::{self, MAX_HEADER_BYTES, Opcode};
 
-/// Framing of FLV bytes for a viewer.
+/// Framing of a chunk for a viewer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Framing {
     /// As they are: HTTP-FLV.
@@ -24,9 +24,17 @@ pub(crate) enum Framing {
     WebSocket,
     /// As RTMP messages.
     Rtmp,
+    /// As they are, being WebSocket messages: the pushed stream.
+    Messages,
 }
 
-/// A run of tags.
+impl Framing {
+    pub(super) fn is_websocket(self) -> bool {
+        matches!(self, Self::WebSocket | Self::Messages)
+    }
+}
+
+/// A run of media.
 #[derive(Debug)]
 pub(crate) struct Chunk {
     /// Counts the chunks of a broadcast.
@@ -35,8 +43,8 @@ pub(crate) struct Chunk {
     pub(crate) key: bool,
     /// Headers that its tags need; viewers at another generation are sent them first.
     pub(crate) preamble: Arc<Preamble>,
-    /// Timestamp of its first tag.
-    timestamp_ms: u32,
+    /// Its media time in milliseconds, which is the same in all renditions.
+    pub(crate) span: Range<u64>,
     pub(crate) made: Instant,
     /// Bytes of all chunks of the broadcast up to the start of this one.
     pub(crate) offset: u64,
@@ -46,11 +54,11 @@ pub(crate) struct Chunk {
 }
 
 impl Chunk {
-    pub(super) fn new(
+    pub(crate) fn new(
         sequence: u64,
         offset: u64,
         key: bool,
-        timestamp_ms: u32,
+        span: Range<u64>,
         preamble: Arc<Preamble>,
         made: Instant,
         framed: Framed,
@@ -59,7 +67,7 @@ impl Chunk {
             sequence,
             key,
             preamble,
-            timestamp_ms,
+            span,
             made,
             offset,
             framed,
@@ -68,98 +76,74 @@ impl Chunk {
         }
     }
 
-    /// Length of its tags.
+    /// The middle of its span, which rounding cannot move into that of another chunk.
+    pub(super) fn middle_ms(&self) -> u64 {
+        self.span.start.midpoint(self.span.end)
+    }
+
+    /// Length of its media.
     pub(crate) fn len(&self) -> usize {
         self.framed.len
     }
 
-    /// Its tags.
+    /// Its media.
     pub(crate) fn bytes(&self, framing: Framing) -> &Bytes {
         self.framed.get(framing)
     }
 
-    /// Bytes in front of this chunk for a viewer that starts with it: file header, metadata, sequence headers, at
-    /// the chunk's timestamp.
+    /// Bytes in front of this chunk for a viewer that starts with it.
     pub(crate) fn head(&self, framing: Framing) -> &Bytes {
-        self.head.get_or_init(|| self.preamble.head(self.timestamp_ms)).get(framing)
+        self.head.get_or_init(|| self.preamble.headers.head(self.span.start)).get(framing)
     }
 
-    /// The sequence headers alone, for a viewer with another configuration.
+    /// The same for a viewer that had another configuration.
     pub(crate) fn headers(&self, framing: Framing) -> &Bytes {
-        self.headers.get_or_init(|| self.preamble.headers(self.timestamp_ms)).get(framing)
+        self.headers.get_or_init(|| self.preamble.headers.change(self.span.start)).get(framing)
     }
 }
 
-/// Headers that players need before frames of a configuration.
+/// What players need before frames of a configuration.
 #[derive(Debug)]
 pub(crate) struct Preamble {
     /// Counts the configurations of a broadcast.
     pub(crate) generation: u64,
-    pub(super) config: Arc<Config>,
-    form: TagForm,
-    frame_rate_milli: Option<u32>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) headers: Box<dyn Headers>,
 }
 
-impl Preamble {
-    /// Checked here once, so that rendering it at any timestamp cannot fail.
-    pub(super) fn new(
-        generation: u64,
-        config: Arc<Config>,
-        form: TagForm,
-        frame_rate_milli: Option<u32>,
-    ) -> Result<Self, Error> {
-        let preamble = Self { generation, config, form, frame_rate_milli };
-        let mut buffer = FrameBuffer::with_capacity(1024);
-        form.write_preamble(buffer.tags(), &preamble.config, frame_rate_milli, 0)?;
-        Ok(preamble)
-    }
+/// A configuration in one format.
+pub(crate) trait Headers: Debug + Send + Sync {
+    /// For a viewer that starts at this media time.
+    fn head(&self, time_ms: u64) -> Framed;
 
-    /// The head for a viewer that starts with the next chunk.
-    pub(super) fn head(&self, timestamp_ms: u32) -> Framed {
-        let capacity = self.form.preamble_len(&self.config, self.frame_rate_milli);
-        let mut buffer = FrameBuffer::with_capacity(capacity);
-        let written = self.form.write_preamble(
-            buffer.tags(),
-            &self.config,
-            self.frame_rate_milli,
-            timestamp_ms,
-        );
-        debug_assert!(written.is_ok(), "checked in new");
-        buffer.finish()
-    }
-
-    fn headers(&self, timestamp_ms: u32) -> Framed {
-        let mut buffer = FrameBuffer::with_capacity(self.form.sequence_headers_len(&self.config));
-        let written = self.form.write_sequence_headers(buffer.tags(), &self.config, timestamp_ms);
-        debug_assert!(written.is_ok(), "checked in new");
-        buffer.finish()
-    }
+    /// For a viewer that had another configuration until this media time.
+    fn change(&self, time_ms: u64) -> Framed;
 }
 
 /// Tags being written, with room before them.
 #[derive(Debug)]
-pub(super) struct FrameBuffer(BytesMut);
+pub(crate) struct FrameBuffer(BytesMut);
 
 impl FrameBuffer {
     /// For this many bytes of tags.
-    pub(super) fn with_capacity(capacity: usize) -> Self {
+    pub(crate) fn with_capacity(capacity: usize) -> Self {
         let mut buffer = BytesMut::with_capacity(MAX_HEADER_BYTES + capacity);
         buffer.put_bytes(0, MAX_HEADER_BYTES);
         Self(buffer)
     }
 
     /// Buffer to which tags are appended.
-    pub(super) fn tags(&mut self) -> &mut BytesMut {
+    pub(crate) fn tags(&mut self) -> &mut BytesMut {
         &mut self.0
     }
 
     /// Bytes of tags written.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len() - MAX_HEADER_BYTES
     }
 
     /// Puts the WebSocket header right before the tags.
-    pub(super) fn finish(self) -> Framed {
+    pub(crate) fn finish(self) -> Framed {
         let Self(mut buffer) = self;
         let len = buffer.len() - MAX_HEADER_BYTES;
         let (header, header_len) = frame::header(Opcode::Binary, len);
@@ -177,9 +161,9 @@ impl FrameBuffer {
     }
 }
 
-/// The same tags for all kinds of viewers.
+/// The same media for all kinds of viewers.
 #[derive(Debug)]
-pub(super) struct Framed {
+pub(crate) struct Framed {
     len: usize,
     plain: Bytes,
     websocket: Bytes,
@@ -187,9 +171,14 @@ pub(super) struct Framed {
 }
 
 impl Framed {
+    /// For [`Framing::Messages`] alone.
+    pub(crate) fn messages(plain: Bytes) -> Self {
+        Self { len: plain.len(), plain, websocket: Bytes::new(), rtmp: OnceLock::new() }
+    }
+
     pub(super) fn get(&self, framing: Framing) -> &Bytes {
         match framing {
-            Framing::Plain => &self.plain,
+            Framing::Plain | Framing::Messages => &self.plain,
             Framing::WebSocket => &self.websocket,
             Framing::Rtmp => self.rtmp.get_or_init(|| messages(&self.plain)),
         }

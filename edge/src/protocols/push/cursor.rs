@@ -25,6 +25,12 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 const MAX_SKIPS: usize = 3;
 /// See [`MAX_SKIPS`].
 const SKIP_WINDOW: Duration = Duration::from_secs(30);
+/// Distance from the next chunk up to which a viewer continues without a key chunk: less than a frame is missing.
+const MAX_GAP_MS: u64 = 10;
+/// How far a viewer that comes from another edge may be ahead of this one.
+const MAX_LEAD_MS: u64 = 3_000;
+/// The generation of a viewer whose configuration is from another ring.
+const OTHER_RING: u64 = u64::MAX;
 
 /// A place in a ring.
 #[derive(Debug, Clone)]
@@ -85,18 +91,51 @@ impl Cursor {
         }
     }
 
+    /// Position of a viewer that has this rendition up to the media time `from_ms`, and needs no key chunk to continue.
+    /// Where the ring does not have that time, the viewer joins anew.
+    pub(crate) fn continue_from(ring: &Ring, from_ms: u64, now: Instant) -> Self {
+        let is_near = |time_ms: u64, limit_ms| time_ms.abs_diff(from_ms) <= limit_ms;
+        let next = match ring.chunks().find(|chunk| chunk.middle_ms() >= from_ms) {
+            Some(chunk) => is_near(chunk.span.start, MAX_GAP_MS).then_some(chunk.sequence),
+            None => ring
+                .chunks()
+                .next_back()
+                .filter(|last| is_near(last.span.end, MAX_LEAD_MS))
+                .map(|_| ring.next()),
+        };
+        let mut cursor = Self::join(ring, true, now);
+        if let Some(next) = next {
+            (cursor.next, cursor.needs_key) = (next, false);
+        }
+        cursor
+    }
+
+    /// Continues at this key chunk of another ring.
+    pub(super) fn move_to(&mut self, key: u64, now: Instant) {
+        (self.next, self.needs_key) = (key, false);
+        self.generation = self.generation.map(|_| OTHER_RING);
+        self.forgiven_until = Some(now + CATCH_UP);
+    }
+
+    /// The chunks that it has been sent last and would be sent next, as far as the ring has them.
+    pub(super) fn neighbors<'a>(&self, ring: &'a Ring) -> [Option<&'a Chunk>; 2] {
+        let last = self.awaits().and_then(|next| next.checked_sub(1));
+        [last, Some(self.next)].map(|sequence| ring.get(sequence?).map(|chunk| &**chunk))
+    }
+
     /// Number of the next chunk, for a viewer that has been sent the one before.
-    pub(super) fn awaits(&self) -> Option<u64> {
-        (self.generation.is_some() && !self.needs_key).then_some(self.next)
+    pub(crate) fn awaits(&self) -> Option<u64> {
+        (self.generation.is_some_and(|told| told != OTHER_RING) && !self.needs_key)
+            .then_some(self.next)
     }
 
     /// The viewer has been sent what it awaited, and now awaits this.
-    pub(super) fn resume(&mut self, awaited: u64) {
+    pub(crate) fn resume(&mut self, awaited: u64) {
         self.next = awaited;
     }
 
     /// The viewer has paused: it goes on where it was, or at a later key chunk if there is one.
-    pub(super) fn go_on(&mut self, ring: &Ring, now: Instant) {
+    pub(crate) fn go_on(&mut self, ring: &Ring, now: Instant) {
         self.next = ring.newest_key().map_or(self.next, |key| key.max(self.next));
         self.forgiven_until = Some(now + CATCH_UP);
     }

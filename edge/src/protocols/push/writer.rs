@@ -1,4 +1,4 @@
-//! Writes FLV to sockets that have left hyper: a few tasks per room walk all its viewers.
+//! Writes chunks to sockets that have left hyper: a few tasks per room walk all its viewers.
 //!
 //! In: viewers with their sockets, and a ring that wakes the walk. Out: one `send` per viewer and chunk.
 //! No task is woken per viewer and no buffer is kept for one: between walks a viewer is its
@@ -10,8 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::Protocol;
+use futures_util::future::BoxFuture;
 use socket2::SockRef;
 use tokio::time::Instant;
+use transport::congestion;
 use transport::signal::Signal;
 use transport::socket::{ConnectionGuard, Transport};
 use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
@@ -19,7 +21,7 @@ use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
 use super::chunk::{Chunk, Framing};
 use super::outlet::{MAX_BATCH_BYTES, MAX_SLICES, Outlet};
 use super::ring::Ring;
-use super::{FlvBroadcast, FlvContext, ViewerGuard};
+use super::{Broadcast, PushContext};
 use crate::metrics::Close;
 
 /// Viewers of a room per writer before another writer begins, up to one per CPU.
@@ -27,7 +29,7 @@ const VIEWERS_PER_WRITER: usize = 64;
 /// Viewers that have joined and wait for their writer; over it joining waits.
 const JOIN_QUEUE: usize = 256;
 /// Interval between two tries to write to a socket that was full.
-const RETRY: Duration = Duration::from_millis(20);
+const RETRY: Duration = Duration::from_millis(10);
 /// Interval between full checks of each viewer: whether it has left, sent something, or may stay. In between new
 /// chunks are only sent to viewers that are up to date.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -38,8 +40,11 @@ const WALK_BUDGET: Duration = Duration::from_millis(350);
 /// Unsent bytes the kernel keeps per viewer beyond what is in flight: what is more shows as lag here,
 /// where it can be acted on.
 const NOTSENT_LOWAT_BYTES: u32 = 64 * 1024;
+/// The same for a viewer that may switch down: 64 KiB are 0.7 s on the link that makes it.
+const ADAPTIVE_NOTSENT_LOWAT_BYTES: u32 = 16 * 1024;
 /// Protocols in the order of [`Framing`].
-const BY_FRAMING: [Protocol; 3] = [Protocol::FLV, Protocol::WSFLV, Protocol::RTMP];
+const BY_FRAMING: [Protocol; 4] =
+    [Protocol::FLV, Protocol::WSFLV, Protocol::RTMP, Protocol::STREAM];
 
 /// Size of a room's pool of writers.
 pub(super) fn pool(cpus: usize) -> WorkerPool<Viewer> {
@@ -48,10 +53,9 @@ pub(super) fn pool(cpus: usize) -> WorkerPool<Viewer> {
 }
 
 /// Gives a viewer to one of its room's writers. If that has just ended, the viewer is dropped and reconnects.
-pub(crate) async fn join(viewer: Viewer) {
-    let viewing_guard = &viewer.rest.viewing_guard;
-    let (broadcast, context) =
-        (Arc::clone(&viewing_guard.broadcast), Arc::clone(&viewing_guard.context));
+pub(super) async fn join(viewer: Viewer) {
+    let outlet = &viewer.rest.outlet;
+    let (broadcast, context) = (Arc::clone(outlet.broadcast()), Arc::clone(outlet.context()));
     let start = |joined| {
         let writer = Writer {
             broadcast: Arc::clone(&broadcast),
@@ -64,6 +68,11 @@ pub(crate) async fn join(viewer: Viewer) {
         context.tasks.spawn(writer.run());
     };
     broadcast.writers.assign(viewer, start).await;
+}
+
+/// [`join`] for a writer's own task. Boxed, because joining may start a writer.
+fn rejoin(viewer: Viewer) -> BoxFuture<'static, ()> {
+    Box::pin(join(viewer))
 }
 
 /// One socket and its place in the stream. What a new chunk needs of it lies in one cache line: a walk over thousands
@@ -89,10 +98,9 @@ const _: () = assert!(size_of::<Viewer>() <= 64);
 /// State that only a full check needs.
 #[derive(Debug)]
 struct Rest {
-    viewing_guard: ViewerGuard,
     _guard: ConnectionGuard,
     outlet: Outlet,
-    /// Its socket was full at the last try.
+    /// Its socket was full at the last try, or it waits for something else than a chunk.
     blocked: bool,
     /// Closes once everything pending is taken.
     closing: Option<Close>,
@@ -103,11 +111,12 @@ impl Viewer {
     pub(crate) fn new(
         stream: Transport,
         guard: ConnectionGuard,
-        viewing_guard: ViewerGuard,
         outlet: Outlet,
     ) -> io::Result<Self> {
-        SockRef::from(stream.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES)?;
-        let rest = Rest { viewing_guard, _guard: guard, outlet, blocked: false, closing: None };
+        let unsent =
+            if outlet.is_adaptive() { ADAPTIVE_NOTSENT_LOWAT_BYTES } else { NOTSENT_LOWAT_BYTES };
+        SockRef::from(stream.tcp()).set_tcp_notsent_lowat(unsent)?;
+        let rest = Rest { _guard: guard, outlet, blocked: false, closing: None };
         Ok(Self { stream, awaits: None, rest: Box::new(rest) })
     }
 
@@ -133,18 +142,27 @@ impl Viewer {
             self.rest.outlet.resume(awaited.sequence, None, now);
         }
         let served = self.write(ring, now, scratch);
+        self.rest.blocked |= self.rest.outlet.is_busy(now);
         let (outlet, is_closing) = (&self.rest.outlet, self.rest.closing.is_some());
-        let awaited = outlet.awaits().filter(|_| !is_closing);
+        let awaited = outlet.awaits(now).filter(|_| !is_closing);
         self.awaits = awaited.map(|sequence| Awaited { sequence, framing: outlet.framing() });
         served
     }
 
     fn write(&mut self, ring: &Ring, now: Instant, scratch: &mut [u8]) -> Served {
-        let left = self.receive(scratch);
-        let mut served = Served { bytes: 0, close: left.or_else(|| self.rest.outlet.revoked()) };
+        let ended = self.receive(scratch, now).or_else(|| self.rest.outlet.revoked());
+        let mut served = Served { bytes: 0, close: ended, has_moved: false };
+        if ended.is_none() && self.rest.outlet.tend(now) {
+            congestion::restart(self.stream.tcp());
+        }
         while served.close.is_none() {
             if self.rest.outlet.is_empty() {
-                served.close = self.rest.outlet.fill(ring, now, self.rest.viewing_guard.metrics());
+                let broadcast = Arc::as_ptr(self.rest.outlet.broadcast());
+                served.close = self.rest.outlet.fill(ring, now);
+                served.has_moved = broadcast != Arc::as_ptr(self.rest.outlet.broadcast());
+                if served.has_moved {
+                    break;
+                }
                 if self.rest.outlet.is_empty() {
                     self.rest.blocked = false;
                     break;
@@ -170,7 +188,8 @@ impl Viewer {
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     self.rest.blocked = true;
-                    if self.rest.outlet.untaken_for(now) >= self.rest.viewing_guard.timeouts().write
+                    if self.rest.outlet.untaken_for(now)
+                        >= self.rest.outlet.context().timeouts.write
                     {
                         served.close = Some(Close::Stuck);
                     }
@@ -194,13 +213,13 @@ impl Viewer {
     }
 
     /// Reads what the viewer has to say, which is little.
-    fn receive(&mut self, scratch: &mut [u8]) -> Option<Close> {
+    fn receive(&mut self, scratch: &mut [u8], now: Instant) -> Option<Close> {
         loop {
             match self.stream.try_read(scratch) {
                 Ok(0) => return Some(Close::Left),
                 Ok(n) => {
                     if let Some(why) =
-                        self.rest.outlet.received(scratch.get(..n).unwrap_or_default())
+                        self.rest.outlet.received(scratch.get(..n).unwrap_or_default(), now)
                     {
                         return Some(why);
                     }
@@ -218,12 +237,14 @@ impl Viewer {
 struct Served {
     bytes: usize,
     close: Option<Close>,
+    /// It belongs to another broadcast now.
+    has_moved: bool,
 }
 
 /// One task that walks sockets.
 struct Writer {
-    broadcast: Arc<FlvBroadcast>,
-    context: Arc<FlvContext>,
+    broadcast: Arc<Broadcast>,
+    context: Arc<PushContext>,
     joined: WorkerQueue<Viewer>,
     viewers: Vec<Viewer>,
     /// Time of the last full check.
@@ -271,7 +292,9 @@ impl Writer {
                 self.viewers.push(viewer);
             }
             any_blocked = self.walk(walk).await;
-            sweep.as_mut().reset(Instant::now() + SWEEP);
+            if walk == Walk::All {
+                sweep.as_mut().reset(Instant::now() + SWEEP);
+            }
             if self.viewers.is_empty() && self.broadcast.ring().ended().is_some() {
                 self.joined.messages.close();
                 // Viewers that joined in the meantime are served what is there, and then end.
@@ -290,7 +313,7 @@ impl Writer {
         let ring = self.broadcast.ring();
         let began = Instant::now();
         let mut now = began;
-        let mut sent = [0_u64; 3];
+        let mut sent = [0_u64; BY_FRAMING.len()];
         let mut index = match walk {
             Walk::From(index) => index,
             Walk::All | Walk::Blocked => 0,
@@ -315,8 +338,11 @@ impl Writer {
                 let served = viewer.serve(&ring, now, &mut self.scratch);
                 sent[viewer.rest.outlet.framing() as usize] += served.bytes as u64;
                 if let Some(why) = served.close {
-                    self.context.metrics.flv_closed(why);
+                    viewer.rest.outlet.metrics().closed(why);
                     drop(self.viewers.swap_remove(index));
+                    self.joined.client_left();
+                } else if served.has_moved {
+                    self.context.tasks.spawn(rejoin(self.viewers.swap_remove(index)));
                     self.joined.client_left();
                 } else {
                     any_blocked |= viewer.rest.blocked;
@@ -343,8 +369,8 @@ impl Writer {
     }
 
     fn leave(mut self, why: Close) {
-        for _ in self.viewers.drain(..) {
-            self.context.metrics.flv_closed(why);
+        for viewer in self.viewers.drain(..) {
+            viewer.rest.outlet.metrics().closed(why);
         }
     }
 }

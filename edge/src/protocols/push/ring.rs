@@ -18,7 +18,7 @@ const KEEP: Duration = MAX_LAG.saturating_add(Duration::from_secs(1));
 
 /// Most bytes of chunks kept, 10 s of a 25 Mbit/s stream. A longer GOP cannot be joined in the middle: new viewers
 /// wait for the next key frame.
-pub(super) const MAX_RING_BYTES: u64 = 32 << 20;
+pub(crate) const MAX_RING_BYTES: u64 = 32 << 20;
 
 /// A window of chunks.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +33,7 @@ pub(crate) struct Ring {
 
 impl Ring {
     /// Adds the next chunk and drops those that no viewer needs.
-    pub(super) fn push(&mut self, chunk: Chunk, now: Instant) {
+    pub(crate) fn push(&mut self, chunk: Chunk, now: Instant) {
         debug_assert_eq!(chunk.sequence, self.next);
         self.next = chunk.sequence + 1;
         self.end_offset = chunk.offset + chunk.len() as u64;
@@ -58,7 +58,7 @@ impl Ring {
     }
 
     /// Nothing follows.
-    pub(super) fn end(&mut self, why: Close) {
+    pub(crate) fn end(&mut self, why: Close) {
         self.ended.get_or_insert(why);
     }
 
@@ -68,35 +68,40 @@ impl Ring {
     }
 
     /// Headers of the newest chunk; none before the first.
-    pub(super) fn preamble(&self) -> Option<&Arc<Preamble>> {
+    pub(crate) fn preamble(&self) -> Option<&Arc<Preamble>> {
         self.preamble.as_ref()
     }
 
     /// The chunk with this number.
-    pub(super) fn get(&self, sequence: u64) -> Option<&Arc<Chunk>> {
+    pub(crate) fn get(&self, sequence: u64) -> Option<&Arc<Chunk>> {
         let first = self.chunks.front()?.sequence;
         self.chunks.get(usize::try_from(sequence.checked_sub(first)?).ok()?)
     }
 
     /// The newest chunk, if a viewer that has the one before needs nothing else for it.
-    pub(super) fn follower(&self) -> Option<&Arc<Chunk>> {
+    pub(crate) fn follower(&self) -> Option<&Arc<Chunk>> {
         let mut newest = self.chunks.iter().rev();
         let (last, before) = (newest.next()?, newest.next()?);
         (last.preamble.generation == before.preamble.generation).then_some(last)
     }
 
     /// The number the next chunk will have.
-    pub(super) fn next(&self) -> u64 {
+    pub(crate) fn next(&self) -> u64 {
         self.next
     }
 
     /// The newest chunk at which decoding can start.
-    pub(super) fn newest_key(&self) -> Option<u64> {
+    pub(crate) fn newest_key(&self) -> Option<u64> {
         self.key
     }
 
+    /// Its chunks, oldest first.
+    pub(crate) fn chunks(&self) -> impl DoubleEndedIterator<Item = &Chunk> {
+        self.chunks.iter().map(|chunk| &**chunk)
+    }
+
     /// Bytes from the start of `chunk` to the end of the newest.
-    pub(super) fn bytes_from(&self, chunk: &Chunk) -> u64 {
+    pub(crate) fn bytes_from(&self, chunk: &Chunk) -> u64 {
         self.end_offset - chunk.offset
     }
 }
