@@ -25,6 +25,8 @@ pub enum Protocol {
     Flv,
     /// FLV over WebSocket.
     WsFlv,
+    /// The pushed stream.
+    Stream,
     /// HLS by whole segments.
     Hls,
     /// HLS by parts and blocking reload.
@@ -42,6 +44,7 @@ impl Protocol {
         match self {
             Self::Flv => "flv",
             Self::WsFlv => "wsflv",
+            Self::Stream => "stream",
             Self::Hls => "hls",
             Self::LlHls => "llhls",
             Self::Rtmp => "rtmp",
@@ -128,7 +131,14 @@ impl Scenario {
     /// # Errors
     /// As [`Self::new`].
     pub(crate) fn share(options: Options) -> Result<Self> {
-        let over_http = [options.flv, options.wsflv, options.hls, options.llhls, options.members];
+        let over_http = [
+            options.flv,
+            options.wsflv,
+            options.stream,
+            options.hls,
+            options.llhls,
+            options.members,
+        ];
         let needs_target = over_http.iter().any(|n| n.unwrap_or(0) > 0);
         ensure!(
             !needs_target || !options.target.is_empty(),

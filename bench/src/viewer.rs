@@ -12,6 +12,7 @@ mod playhead;
 mod qoe;
 mod rtmp;
 mod stamps;
+mod stream;
 mod ws;
 
 use std::sync::Arc;
@@ -31,6 +32,8 @@ use crate::visit::{self, Visits};
 pub(crate) use flv::BUFFER_MICROS as FLV_BUFFER_MICROS;
 pub(crate) use llhls::{Completed, DEFAULT_HOLD_BACK_S};
 
+/// Path of the pushed stream.
+pub(crate) const STREAM_PATH: &str = "/{app}/{name}/stream";
 /// Time for which a disconnected viewer waits before it returns.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
 
@@ -39,6 +42,8 @@ const RETURN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Stage {
     /// Path of FLV, query included.
     pub(crate) flv: String,
+    /// Path of the pushed stream, query included.
+    pub(crate) stream: String,
     /// Path of the first HLS playlist, query included.
     pub(crate) hls: String,
     /// App and name for RTMP, query included.
@@ -131,6 +136,7 @@ impl Viewer {
         loop {
             let watched = match self.tally.protocol {
                 Protocol::Flv | Protocol::WsFlv => flv::watch(self, began).await,
+                Protocol::Stream => stream::watch(self, began).await,
                 Protocol::Hls => hls::watch(self, began).await,
                 Protocol::LlHls => llhls::watch(self, began).await,
                 Protocol::Rtmp => rtmp::watch(self, began).await,

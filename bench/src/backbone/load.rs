@@ -112,6 +112,7 @@ impl Load {
         let stage = Stage {
             qoe: None,
             flv: room.path(FLV_PATH, ""),
+            stream: room.path(crate::viewer::STREAM_PATH, ""),
             hls: room.path(HLS_PATH, ""),
             rtmp: (room.app, room.name),
             completed: Completed::default(),

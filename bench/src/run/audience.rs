@@ -147,6 +147,7 @@ impl Run<'_> {
         let query = options.view_query.as_deref().unwrap_or("");
         Stage {
             flv: room.path(options.flv_path.as_deref().unwrap_or(FLV_PATH), query),
+            stream: room.path(crate::viewer::STREAM_PATH, query),
             hls: room.path(options.hls_path.as_deref().unwrap_or(HLS_PATH), query),
             rtmp: (room.app.clone(), room.path("{name}", query)),
             qoe: options.qoe.then(|| room.path("/qoe/{app}/{name}", query)),

@@ -49,6 +49,9 @@ pub struct Options {
     /// Number of WebSocket-FLV viewers
     #[arg(long, value_name = "N")]
     pub wsflv: Option<u32>,
+    /// Number of viewers of the pushed stream
+    #[arg(long, value_name = "N")]
+    pub stream: Option<u32>,
     /// Number of HLS viewers
     #[arg(long, value_name = "N")]
     pub hls: Option<u32>,
@@ -171,6 +174,7 @@ impl Options {
         let asked = [
             (Protocol::Flv, self.flv),
             (Protocol::WsFlv, self.wsflv),
+            (Protocol::Stream, self.stream),
             (Protocol::Hls, self.hls),
             (Protocol::LlHls, self.llhls),
             (Protocol::Rtmp, self.rtmpplay),
@@ -215,6 +219,7 @@ impl Options {
             room: self.room.or(preset.room),
             flv: self.flv.or(preset.flv),
             wsflv: self.wsflv.or(preset.wsflv),
+            stream: self.stream.or(preset.stream),
             hls: self.hls.or(preset.hls),
             llhls: self.llhls.or(preset.llhls),
             rtmpplay: self.rtmpplay.or(preset.rtmpplay),

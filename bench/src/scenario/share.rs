@@ -24,6 +24,7 @@ impl Options {
         Self {
             flv: dealt(self.flv),
             wsflv: dealt(self.wsflv),
+            stream: dealt(self.stream),
             hls: dealt(self.hls),
             llhls: dealt(self.llhls),
             rtmpplay: dealt(self.rtmpplay),
@@ -49,7 +50,8 @@ impl Options {
 
     /// Viewers and members of all protocols.
     fn viewers(&self) -> u32 {
-        let all = [self.flv, self.wsflv, self.hls, self.llhls, self.rtmpplay, self.members];
+        let all =
+            [self.flv, self.wsflv, self.stream, self.hls, self.llhls, self.rtmpplay, self.members];
         all.into_iter().flatten().sum()
     }
 }

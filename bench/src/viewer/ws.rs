@@ -1,6 +1,6 @@
-//! The client side of WebSocket as far as a viewer of FLV needs it (RFC 6455).
+//! The client side of WebSocket as far as a viewer needs it (RFC 6455).
 //!
-//! In: bytes after the upgrade. Out: the payloads of binary frames. It never speaks, so that it must
+//! In: bytes after the upgrade. Out: the payloads of data frames. It never speaks, so that it must
 //! not be pinged for an answer: media servers see a viewer's life in what it takes.
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -15,8 +15,15 @@ pub(super) const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n\
 const MAX_FRAME_BYTES: u64 = 64 * 1024 * 1024;
 
 const CONTINUATION: u8 = 0;
+const TEXT: u8 = 1;
 const BINARY: u8 = 2;
 const CLOSE: u8 = 8;
+
+/// The payload of a data frame.
+pub(super) enum Message {
+    Text(Bytes),
+    Binary(Bytes),
+}
 
 /// Takes frames apart as they come.
 #[derive(Debug, Default)]
@@ -29,6 +36,16 @@ impl Frames {
 
     /// The payload of the next media frame; none when more bytes are needed.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, Trouble> {
+        while let Some(message) = self.message()? {
+            if let Message::Binary(payload) = message {
+                return Ok(Some(payload));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The next data frame; none when more bytes are needed.
+    pub(super) fn message(&mut self) -> Result<Option<Message>, Trouble> {
         while let Some([first, second]) = self.0.first_chunk().copied() {
             let (head, length) = match second {
                 126 => (4, self.0.get(2..4).map(|mut b| u64::from(b.get_u16()))),
@@ -47,7 +64,8 @@ impl Frames {
             self.0.advance(head);
             let payload = self.0.split_to(length).freeze();
             match first & 0x0f {
-                CONTINUATION | BINARY => return Ok(Some(payload)),
+                CONTINUATION | BINARY => return Ok(Some(Message::Binary(payload))),
+                TEXT => return Ok(Some(Message::Text(payload))),
                 CLOSE => return Err(Trouble::Ended),
                 _ => {}
             }
