@@ -238,6 +238,10 @@ faults: ## measure how long viewers wait after each single failure (root); half 
 bad-networks: ## lose, limit and delay packets on each link (root); prints stalls and latency (12 minutes; ROWS=viewer)
 	@scripts/lab.sh network '$(ROWS)'
 
+.PHONY: last-mile
+last-mile: ## the watch page on a phone's links (root); prints first frame, freezes and latency (30 minutes; ROWS=^auto)
+	@scripts/lab.sh mobile '$(ROWS)'
+
 .PHONY: backbone
 backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 35 minutes a seed; ROWS=loss)
 	@scripts/compare.sh

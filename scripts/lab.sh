@@ -2,6 +2,7 @@
 # Runs real encoders and players against a cluster and prints a table of what they did. Needs root.
 #
 #   sudo scripts/lab.sh network [PATTERN]   bad networks; PATTERN chooses rows, as in 'viewer.*loss'
+#   sudo scripts/lab.sh mobile [PATTERN]    the watch page on a phone's links, as in '^auto.*loss'; LAB_RUNS=3
 #   sudo scripts/lab.sh players [PATTERN]   codecs and mid-stream changes × players, as in 'Opus|slate' or '^change'
 #
 # The run has namespaces of its own for network, mounts and processes: it reaches no other host and leaves nothing
@@ -10,7 +11,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-case ${1:-} in network | players) ;; *) echo "usage: $0 network|players [PATTERN]" >&2; exit 2 ;; esac
+case ${1:-} in network | mobile | players) ;; *) echo "usage: $0 network|mobile|players [PATTERN]" >&2; exit 2 ;; esac
 if [ "$(id -u)" != 0 ]; then
   echo "lab: needs root, for network namespaces" >&2
   exit 1

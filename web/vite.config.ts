@@ -55,6 +55,8 @@ function watchDepth(): Plugin {
         const page = bundle[name];
         if (page?.type !== 'asset') throw new Error(`${name} is not in the build`);
         page.source = String(page.source).replaceAll('"./assets/', '"../../assets/');
+        // Playback waits for it, so it is loaded beside the scripts.
+        if (name === 'watch.html') page.source = page.source.replace('</head>', '  <link rel="preload" href="../../assets/site.json" as="fetch" crossorigin>\n  </head>');
       }
     },
   };

@@ -9,7 +9,7 @@ import { delimiter, join } from 'node:path';
 import { chromium } from 'playwright-core';
 
 const onPath = (name) => (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, name));
-const BROWSER = process.env.CHROMIUM ?? ['chromium', 'chromium-browser'].flatMap(onPath).find(existsSync);
+export const BROWSER = process.env.CHROMIUM ?? ['chromium', 'chromium-browser'].flatMap(onPath).find(existsSync);
 if (BROWSER === undefined) throw new Error('chromium is not in PATH; run make setup, or set CHROMIUM');
 const FLAGS = [
   '--no-sandbox',
@@ -29,16 +29,16 @@ const MAX_COMPLAINTS = 50;
 
 /**
  * Opens a browser with one page. `autoplay`: sound without a tap, which people's browsers mostly forbid.
- * `complaints` gathers what the console and the network said against the page.
+ * `launcher` is a program that starts {@link BROWSER}. `complaints` gathers what the console and the network said against the page.
  */
-export async function openBrowser({ phone = false, autoplay = true, camera = false } = {}) {
+export async function openBrowser({ phone = false, autoplay = true, camera = false, flags = /** @type {string[]} */ ([]), launcher = BROWSER } = {}) {
   const profile = await mkdtemp(join(tmpdir(), 'tidewater-e2e-'));
   const policy = autoplay ? 'no-user-gesture-required' : 'document-user-activation-required';
   const context = await chromium
     .launchPersistentContext(profile, {
-      executablePath: BROWSER,
+      executablePath: launcher,
       headless: true,
-      args: [...FLAGS, ...(camera ? CAMERA_FLAGS : []), `--autoplay-policy=${policy}`],
+      args: [...FLAGS, ...flags, ...(camera ? CAMERA_FLAGS : []), `--autoplay-policy=${policy}`],
       ...(phone ? PHONE : DESKTOP),
     })
     .catch(async (error) => {

@@ -1,53 +1,4 @@
-import Hls, { ErrorDetails, ErrorTypes, Events } from "./hls.js";
-// src/player/renditions.ts
-/**
-* Renditions of a stream: what the multivariant playlist offers beside the stream itself, and where each is.
-*
-* In: the playlist's text, the URLs of a room. Out: names as the server has them (`main`, `480p`, `audio`) and URLs of
-* single renditions. Which one suits the network is decided by the engine and `adapter.ts`.
-*/
-/** The stream as the encoder sends it. */
-var MAIN = "main";
-/** Its sound alone. */
-var AUDIO = "audio";
-/** The renditions in a multivariant playlist, in its order. `missingOf` gets the CODECS attribute of each. */
-function readRenditions(text, missingOf) {
-	const lines = text.split(/\r?\n/);
-	return lines.flatMap((line, index) => {
-		if (!line.startsWith("#EXT-X-STREAM-INF:")) return [];
-		const name = renditionOf(lines[index + 1] ?? "");
-		const height = /RESOLUTION=\d+x(\d+)/.exec(line)?.[1];
-		const bitrateBps = Number(/[:,]BANDWIDTH=(\d+)/.exec(line)?.[1] ?? 0);
-		if (name === null) return [];
-		const rendition = {
-			name,
-			height: height === void 0 ? null : Number(height),
-			bitrateBps
-		};
-		const missingCodec = missingOf?.(/[:,]CODECS="([^"]*)"/.exec(line)?.[1] ?? "");
-		return [missingCodec === void 0 ? rendition : {
-			...rendition,
-			missingCodec
-		}];
-	});
-}
-/** The name in a media playlist's URL; null if it is none of ours. */
-function renditionOf(url) {
-	return /\/([^/?]+)\.m3u8(\?|$)/.exec(url)?.[1] ?? null;
-}
-/** The media playlist of one rendition, by the URL of the multivariant playlist. */
-function playlistUrl(multivariantUrl, name) {
-	return multivariantUrl.replace(/\.m3u8(\?|$)/, `/${name}.m3u8$1`);
-}
-/** The reverse of {@link playlistUrl}. */
-function multivariantUrl(mediaUrl) {
-	return mediaUrl.replace(/\/[^/?]+\.m3u8(\?|$)/, ".m3u8$1");
-}
-/** The FLV of one rendition, by that of the stream. */
-function flvUrl(url, quality) {
-	if (quality === null || quality === "main") return url;
-	return `${url}${url.includes("?") ? "&" : "?"}q=${quality}`;
-}
+import { A as playlistUrl, C as startBps, D as MAIN, E as AUDIO, O as flvUrl, S as firstCeiling, T as latencyOf, a as withToken, b as discardedFrames, c as CounterMeter, d as faultOfStatus, f as faultSentence, g as Chaser, h as readDetail, i as withPlayer, j as readRenditions, l as SpanMeter, n as parseRoom, o as bufferedAheadS, r as roomLabel, s as bufferedEndS, t as endpoints, u as faultKindOfStatus, v as follow, w as NO_FIGURES, x as Adapter } from "./room-D-S_UsTf.js";
 // src/player/codecs.ts
 /**
 * Video codecs: their names, and which renditions this browser can decode.
@@ -86,712 +37,6 @@ function decodableQuality(renditions, quality) {
 }
 function bestDecodable(renditions) {
 	return renditions.filter((rendition) => rendition.height !== null && rendition.missingCodec === void 0).sort((a, b) => b.bitrateBps - a.bitrateBps)[0];
-}
-// src/player/quirks.ts
-/**
-* False in WebKit's GStreamer ports (GTK, WPE). A change of rate there flushes the decoder and unmutes the element,
-* which the autoplay policy then pauses. No feature reveals that before it happens.
-*/
-function canChangeRate() {
-	const { vendor, platform } = globalThis.navigator ?? {};
-	return !(vendor?.startsWith("Apple") && /Linux|BSD/.test(platform ?? ""));
-}
-/**
-* Frames that Firefox has read without decoding them; 0 in other browsers. When its decoder reaches the end of the
-* buffer in a stream with B-frames, it starts again at the last key frame and loses frames, but reports no drops.
-*/
-function discardedFrames(video) {
-	return (video.mozParsedFrames ?? 0) - (video.mozDecodedFrames ?? 0);
-}
-// src/player/chaser.ts
-/**
-* The latency chaser: keeps playback at its target distance from the live edge.
-*
-* In: latency, target and buffer, every {@link CHASE_PERIOD_MS}. Out: a playback rate, or the advice to
-* jump. Pure; the engine reads the figures and sets the rate. It replaces the chaser of hls.js, which
-* speeds up only with more than a second buffered and so never gets below that second.
-*/
-/** Faster than life while behind: 10 % is not heard as a change of pitch. */
-var CHASE_RATE = 1.1;
-/** With less than this in the buffer, speeding up would buy a stall. */
-var MIN_AHEAD_S = .3;
-/** Spare buffer from which playback speeds up, */
-var CHASE_FROM_S = .03;
-/** Time for which buffer must have gone unused before it is given up: at first, and after many stalls. */
-var PATIENCE_MS = {
-	least: 1500,
-	most: 24e3
-};
-/** Stalls closer together than this have one cause. */
-var EPISODE_MS = 3e3;
-/** The decoder needs more buffer if it discards frames in so many readings within this time; a seek causes fewer. */
-var STARVED = {
-	readings: 4,
-	withinMs: 2e3
-};
-/** The buffer then grows by a step, at this playback rate. */
-var WIDEN = {
-	stepS: .2,
-	mostS: .6,
-	rate: .9
-};
-/** Whether to seek to the live edge rather than to chase it. */
-function shouldJump(latencyS, targetS) {
-	return latencyS > targetS + 5;
-}
-/**
-* One skip per start. hls.js starts at the beginning of a segment, up to a second before the target; inside
-* the buffer a skip is hardly seen in the first moments, while chasing would take ten times as long.
-*/
-var StartSkip = class {
-	startedMs = null;
-	done = false;
-	/** Seconds to go forward by now; 0 for none. */
-	skipS(nowMs, { latencyS, targetS, aheadS }) {
-		this.startedMs ??= nowMs;
-		if (this.done || nowMs - this.startedMs > 2e3) return 0;
-		const behindS = latencyS - targetS;
-		if (behindS < .15 || aheadS - behindS < .45) return 0;
-		this.done = true;
-		return behindS;
-	}
-};
-/**
-* Gives up the buffer that the network has not needed lately. So latency stays as high as a bad network requires, and is
-* back at its target soon after the network is. A stall soon after catching up doubles what counts as lately.
-*/
-var Chaser = class {
-	readDiscarded;
-	/** End of the buffer minus the clock: constant while media arrives in real time. */
-	leads = [];
-	patienceMs = PATIENCE_MS.least;
-	stalledMs = -Infinity;
-	/** The playhead minus the clock: now, and at the last stall. */
-	playheadS = 0;
-	stalledAtS = 0;
-	spareS = 0;
-	isChasing = false;
-	discarded = 0;
-	discardsMs = [];
-	widenedS = 0;
-	isWidening = false;
-	/** `readDiscarded` counts the frames that the decoder has discarded. */
-	constructor(readDiscarded = () => 0) {
-		this.readDiscarded = readDiscarded;
-	}
-	/** Buffer that the decoder has turned out to need beyond {@link MIN_AHEAD_S}. */
-	get extraS() {
-		return this.widenedS;
-	}
-	/** Takes a reading with the playhead at `timeS`. */
-	advise(nowMs, timeS, { latencyS, targetS, aheadS }) {
-		if (nowMs - this.stalledMs >= 6e4) this.patienceMs = PATIENCE_MS.least;
-		const playheadS = this.playheadS = timeS - nowMs / 1e3;
-		this.leads = this.leads.filter((lead) => nowMs - lead.nowMs < this.patienceMs);
-		this.leads.push({
-			nowMs,
-			leadS: playheadS + aheadS
-		});
-		const leastAheadS = Math.min(...this.leads.map(({ leadS }) => leadS)) - playheadS;
-		this.watchDecoder(nowMs, leastAheadS);
-		const spareS = Math.min(leastAheadS - MIN_AHEAD_S - this.widenedS, latencyS - targetS);
-		this.isChasing = spareS > (this.isChasing ? 0 : CHASE_FROM_S);
-		const isGrowing = spareS > this.spareS + CHASE_FROM_S;
-		this.spareS = spareS;
-		if (this.isWidening) return {
-			rate: WIDEN.rate,
-			skipS: 0
-		};
-		if (spareS >= .4 && !isGrowing) return {
-			rate: 1,
-			skipS: spareS
-		};
-		return {
-			rate: this.isChasing ? CHASE_RATE : 1,
-			skipS: 0
-		};
-	}
-	/** A stall began. */
-	stalled(nowMs) {
-		const sinceMs = nowMs - this.stalledMs;
-		if (sinceMs >= EPISODE_MS && sinceMs < 6e4 && this.playheadS > this.stalledAtS - .15) this.patienceMs = Math.min(PATIENCE_MS.most, this.patienceMs * 2);
-		this.stalledMs = nowMs;
-		this.stalledAtS = this.playheadS;
-	}
-	watchDecoder(nowMs, leastAheadS) {
-		const discarded = this.readDiscarded();
-		this.discardsMs = this.discardsMs.filter((ms) => nowMs - ms < STARVED.withinMs);
-		if (discarded > this.discarded && !this.isWidening) this.discardsMs.push(nowMs);
-		this.discarded = discarded;
-		if (this.discardsMs.length >= STARVED.readings) {
-			this.discardsMs = [];
-			this.widenedS = Math.min(WIDEN.mostS, this.widenedS + WIDEN.stepS);
-			this.isWidening = true;
-		}
-		if (leastAheadS >= .3 + this.widenedS) this.isWidening = false;
-	}
-};
-/** Does as advised. */
-function follow(video, { rate, skipS }) {
-	if (skipS > 0) video.currentTime += skipS;
-	if (video.playbackRate !== rate && canChangeRate()) video.playbackRate = rate;
-}
-// src/player/engine.ts
-var NO_FIGURES = {
-	latency: null,
-	edgeLatencyS: null,
-	targetS: null,
-	bitrateBps: null,
-	codecs: null,
-	rendition: null
-};
-// src/player/fault.ts
-var SENTENCES = {
-	"not-found": "Nobody is streaming here right now.",
-	busy: "The server is not ready to send this stream yet.",
-	denied: "You are not allowed to watch this stream. Ask whoever sent you the link for a new one.",
-	network: "The connection to the server was lost.",
-	server: "The server sent an invalid response.",
-	frozen: "The video froze.",
-	decode: "Your browser could not decode the stream. Another protocol may work better.",
-	codec: "Your browser cannot play the video or audio format of this stream.",
-	unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
-};
-/** A human sentence for `fault`. */
-function faultSentence(fault) {
-	if (fault.status === 403 && fault.reason !== void 0) return `The server refused playback. ${sentenceOf(fault.reason)}`;
-	return fault.codec === void 0 ? SENTENCES[fault.kind] : codecSentence(fault.codec);
-}
-function codecSentence(codec) {
-	return `Your browser cannot decode ${codec} video.`;
-}
-/** Problem details are lowercase fragments. */
-function sentenceOf(reason) {
-	return reason.charAt(0).toUpperCase() + reason.slice(1) + (reason.endsWith(".") ? "" : ".");
-}
-/** The fault that a failed response stands for. */
-function faultOfStatus(status, detail, reason) {
-	const kind = faultKindOfStatus(status);
-	if (kind !== "denied") return {
-		kind,
-		detail
-	};
-	return reason === void 0 ? {
-		kind,
-		detail,
-		status
-	} : {
-		kind,
-		detail: `${detail}: ${reason}`,
-		status,
-		reason
-	};
-}
-/** The kind that an HTTP status stands for; status 0 is a request that got no answer. */
-function faultKindOfStatus(status) {
-	if (status === 404 || status === 410) return "not-found";
-	if (status === 401 || status === 403) return "denied";
-	if (status === 429 || status === 503) return "busy";
-	if (status === 0) return "network";
-	return "server";
-}
-// src/base/problem.ts
-/** Problem documents (RFC 9457), in which an edge explains a refusal. */
-var PROBLEM = "application/problem+json";
-/** A longer `detail` is truncated: pages display it. */
-var MAX_DETAIL_CHARS = 300;
-/** Whether a response with this content type is a problem document. Other errors come from a proxy. */
-function isProblem(contentType) {
-	return contentType?.startsWith(PROBLEM) ?? false;
-}
-/** The `detail` of a problem document; undefined if `body` has none. */
-function detailOf(body) {
-	try {
-		const { detail } = JSON.parse(body);
-		return typeof detail === "string" && detail !== "" ? detail.slice(0, MAX_DETAIL_CHARS) : void 0;
-	} catch {
-		return;
-	}
-}
-/** The `detail` of a failed response. Never rejects. */
-async function readDetail(response) {
-	return isProblem(response.headers.get("content-type")) ? detailOf(await response.text().catch(() => "")) : void 0;
-}
-// src/player/room.ts
-/** The app of a name typed without one. */
-var DEFAULT_APP = "live";
-/** First path parts that the server keeps for itself. */
-var RESERVED_APPS = /* @__PURE__ */ new Set([
-	"api",
-	"assets",
-	"console",
-	"healthz",
-	"metrics",
-	"readyz",
-	"route",
-	"sse",
-	"watch",
-	"ws"
-]);
-var PART = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
-var RESERVED_ENDING = /\.(m3u8|flv)$/;
-/** Reads `app/name` or a bare `name`; null if the server would not take it. */
-function parseRoom(text) {
-	const parts = text.trim().split("/");
-	const [app, name] = parts.length === 1 ? [DEFAULT_APP, parts[0]] : [parts[0], parts[1]];
-	if (parts.length > 2 || !isPart(app) || !isPart(name) || RESERVED_APPS.has(app)) return null;
-	return {
-		app,
-		name
-	};
-}
-/** `app/name`. */
-function roomLabel(room) {
-	return `${room.app}/${room.name}`;
-}
-/** The room's streams on the server with this base URL, for the holder of a token. */
-function endpoints(room, server, token = null) {
-	const path = `/${room.app}/${room.name}`;
-	const socketServer = server.replace(/^http/, "ws");
-	const query = token === null ? "" : `?token=${encodeURIComponent(token)}`;
-	return {
-		hls: `${server}${path}.m3u8${query}`,
-		flv: `${server}${path}.flv${query}`,
-		wsflv: `${socketServer}${path}.flv${query}`,
-		whep: `${server}/whep${path}${query}`
-	};
-}
-/** `url` with another token. A URL without one stays as it is, so the token reaches no further hosts. */
-function withToken(url, token) {
-	return token === null ? url : url.replace(/([?&]token=)[^&#]*/, `$1${encodeURIComponent(token)}`);
-}
-function isPart(part) {
-	return part !== void 0 && PART.test(part) && !RESERVED_ENDING.test(part);
-}
-// src/player/hls-access.ts
-var HlsAccess = class {
-	/** Replaces the token of the URLs; null while theirs is the newest. */
-	token = null;
-	/** The setting of hls.js with this name. */
-	xhrSetup = (xhr, url) => xhr.open("GET", withToken(url, this.token), true);
-	/** Whether the failed request had a token that has been replaced since. */
-	isStale({ networkDetails: xhr }) {
-		return xhr instanceof XMLHttpRequest && withToken(xhr.responseURL, this.token) !== xhr.responseURL;
-	}
-	/** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */
-	refusalOf(error) {
-		const xhr = error.networkDetails;
-		if (!(xhr instanceof XMLHttpRequest) || !isProblem(xhr.getResponseHeader("content-type")) || this.isStale(error)) return null;
-		const body = xhr.response;
-		const reason = detailOf(body instanceof ArrayBuffer ? new TextDecoder().decode(body) : String(body));
-		const fault = faultOfStatus(xhr.status, `${error.details} (HTTP ${xhr.status})`, reason);
-		return fault.kind === "denied" ? fault : null;
-	}
-};
-// src/player/meter.ts
-/**
-* Rates over a short sliding window, for the overlay: bits per second of media, frames per second.
-*
-* In: amounts as they come. Out: an average over the last few seconds. Pure and bounded.
-*/
-/** Samples kept at most; at 5 parts a second it is about 12 s. */
-var MAX_SAMPLES = 64;
-/** Amount per second, over samples that each cover a span: bytes of a part over its duration. */
-var SpanMeter = class {
-	windowS;
-	samples = [];
-	/** Averages over the newest `windowS` seconds of spans. */
-	constructor(windowS) {
-		this.windowS = windowS;
-	}
-	add(amount, spanS) {
-		if (!(spanS > 0) || !(amount >= 0)) return;
-		this.samples.push({
-			amount,
-			spanS
-		});
-		let total = this.samples.reduce((sum, sample) => sum + sample.spanS, 0);
-		while (this.samples.length > 1 && (this.samples.length > MAX_SAMPLES || total - this.samples[0].spanS >= this.windowS)) total -= this.samples.shift().spanS;
-	}
-	/** Null until there is a sample. */
-	perSecond() {
-		const spanS = this.samples.reduce((sum, sample) => sum + sample.spanS, 0);
-		if (spanS === 0) return null;
-		return this.samples.reduce((sum, sample) => sum + sample.amount, 0) / spanS;
-	}
-};
-/** Growth per second of a counter that is read now and then: frames shown. */
-var CounterMeter = class {
-	windowMs;
-	readings = [];
-	constructor(windowMs) {
-		this.windowMs = windowMs;
-	}
-	read(nowMs, count) {
-		const last = this.readings.at(-1);
-		if (last !== void 0 && count < last.count) this.readings = [];
-		this.readings.push({
-			nowMs,
-			count
-		});
-		while (this.readings.length > 2 && (this.readings.length > MAX_SAMPLES || nowMs - this.readings[1].nowMs >= this.windowMs)) this.readings.shift();
-	}
-	perSecond() {
-		const first = this.readings[0];
-		const last = this.readings.at(-1);
-		if (first === void 0 || last === void 0 || last.nowMs - first.nowMs < 500) return null;
-		return (last.count - first.count) * 1e3 / (last.nowMs - first.nowMs);
-	}
-};
-// src/player/playhead.ts
-/**
-* Where the playhead is in what is buffered. Reads a media element's ranges; changes nothing.
-*/
-/** Ranges closer than this are one to a player, which steps over the gap. */
-var GAP_S = .1;
-/** Seconds buffered without a gap from `timeS` on. */
-function bufferedAheadS(ranges, timeS) {
-	let endS = null;
-	for (let i = 0; i < ranges.length; i++) {
-		const reached = endS ?? timeS;
-		if (ranges.start(i) <= reached + GAP_S && ranges.end(i) > reached) endS = ranges.end(i);
-	}
-	return endS === null ? 0 : endS - timeS;
-}
-/** The end of everything buffered; null if nothing is. */
-function bufferedEndS(ranges) {
-	return ranges.length === 0 ? null : ranges.end(ranges.length - 1);
-}
-// src/player/prefetch.ts
-/**
-* Loads parts side by side on links with a long round trip.
-*
-* hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
-* Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks.
-*/
-/** Round trip from which parts are prefetched, as a share of a part's duration. */
-var FAR = .7;
-/** Requests at a time; browsers open six connections to a host. */
-var MAX_REQUESTS = 3;
-var Prefetcher = class {
-	lifetime = new AbortController();
-	known = [];
-	requests = 0;
-	/** The last two, so that one lost packet starts nothing. */
-	roundTripsMs = [0, 0];
-	/** hls.js has loaded `url`, and waited so long for its first byte. */
-	loaded(url, firstByteMs) {
-		if (!this.known.includes(url)) this.measured(firstByteMs);
-	}
-	/** A playlist lists these parts beyond the buffer. */
-	listed(urls, partMs) {
-		if (Math.min(...this.roundTripsMs) < partMs * FAR) return;
-		const missing = urls.filter((url) => !this.known.includes(url));
-		for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) this.load(url);
-	}
-	destroy() {
-		this.lifetime.abort();
-	}
-	async load(url) {
-		this.known = [...this.known, url].slice(-32);
-		this.requests += 1;
-		try {
-			const beganMs = performance.now();
-			const response = await fetch(url, { signal: this.lifetime.signal });
-			this.measured(performance.now() - beganMs);
-			await response.arrayBuffer();
-		} catch {}
-		this.requests -= 1;
-	}
-	measured(roundTripMs) {
-		this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
-	}
-};
-// src/player/hls-engine.ts
-/**
-* LL-HLS and classic HLS by hls.js.
-*
-* In: a multivariant playlist URL and a video element. Out: pictures, figures, one fault or end. hls.js
-* loads and buffers; the distance to the live edge is ours (`chaser.ts`), because its own catch-up needs a
-* second in the buffer and so holds LL-HLS a second behind. Where MediaSource is missing it uses
-* ManagedMediaSource (iOS 17.1 and later).
-*/
-/** Seconds of media that the bitrate is averaged over. */
-var BITRATE_WINDOW_S = 4;
-/** Played media kept in the buffer; nobody rewinds here. */
-var BACK_BUFFER_S = 10;
-/** Classic HLS is not sped up, and skips no less than this. */
-var CLASSIC_SKIP_FROM_S = .5;
-/** Media buffered ahead at most. */
-var AHEAD_BUFFER_S = 30;
-/**
-* A broadcast clock further from the playlist's edge than this is a clock set wrong, here or there; the
-* distance to the edge is shown then.
-*/
-var PLAUSIBLE_CLOCK_S = {
-	earlier: .2,
-	later: 10
-};
-/**
-* Inside one playlist or segment request hls.js retries by itself, so that an edge replaced under the same
-* URL is not seen at all: a refused connection (status 0) and 5xx, but never a 4xx, which is an answer.
-* Where content steering offers another edge, a refused connection leads there at once.
-*/
-var requestRetry = (hasOtherEdge) => ({
-	maxNumRetry: 4,
-	retryDelayMs: 250,
-	maxRetryDelayMs: 2e3,
-	shouldRetry: (config, count, _isTimeout, response, retry) => retry || count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0 && !hasOtherEdge()
-});
-var TIMEOUT_RETRY = {
-	maxNumRetry: 1,
-	retryDelayMs: 0,
-	maxRetryDelayMs: 0
-};
-/** A blocking playlist request is held for up to three target durations, which are at most 10 s. */
-var PLAYLIST_FIRST_BYTE_MS = 32e3;
-var SEGMENT_FIRST_BYTE_MS = 1e4;
-var CODEC_ERRORS = /* @__PURE__ */ new Set([
-	ErrorDetails.MANIFEST_INCOMPATIBLE_CODECS_ERROR,
-	ErrorDetails.BUFFER_ADD_CODEC_ERROR,
-	ErrorDetails.BUFFER_INCOMPATIBLE_CODECS_ERROR
-]);
-var PLAYLIST_ERRORS = /* @__PURE__ */ new Set([ErrorDetails.MANIFEST_LOAD_ERROR, ErrorDetails.LEVEL_LOAD_ERROR]);
-var HlsEngine = class {
-	video;
-	url;
-	lowLatency;
-	events;
-	library = "hls.js";
-	hls;
-	chaser = new Chaser(() => discardedFrames(this.video));
-	prefetcher = new Prefetcher();
-	bitrate = new SpanMeter(BITRATE_WINDOW_S);
-	startSkip = new StartSkip();
-	access = new HlsAccess();
-	over = false;
-	/** Whether hls.js can run in this browser. */
-	static isSupported() {
-		return Hls.isSupported();
-	}
-	constructor(video, url, lowLatency, quality, ceiling, events) {
-		this.video = video;
-		this.url = url;
-		this.lowLatency = lowLatency;
-		this.events = events;
-		const retry = requestRetry(() => this.hls.pathways.length > 1);
-		this.hls = new Hls({
-			...config(lowLatency, retry),
-			xhrSetup: this.access.xhrSetup
-		});
-		this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
-		let hasVideo = false;
-		this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => hasVideo = levels.some(({ height }) => height));
-		this.hls.on(Events.MANIFEST_PARSED, (_event, { levels }) => {
-			if (hasVideo && !levels.some(({ height }) => height)) {
-				this.fail({
-					kind: "codec",
-					detail: "no video variant can be decoded"
-				});
-				return;
-			}
-			this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
-			this.setQuality(quality);
-			this.setCeiling(ceiling);
-		});
-		this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
-		this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
-		this.hls.on(Events.LEVEL_UPDATED, (_event, data) => {
-			markLoaded(data.details);
-			this.prefetch(data.details);
-		});
-		this.hls.on(Events.FRAG_LOADED, (_event, data) => {
-			const { url, duration, stats } = data.part ?? data.frag;
-			this.bitrate.add(data.payload.byteLength * 8, duration);
-			this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
-		});
-		this.hls.on(Events.LEVEL_LOADED, (_event, data) => {
-			if (!data.details.live && !this.started()) this.finish(true);
-		});
-		this.video.addEventListener("ended", this.onEnded);
-	}
-	attach() {
-		this.hls.attachMedia(this.video);
-		this.hls.loadSource(this.url);
-	}
-	tick(nowMs) {
-		const edgeLatencyS = this.edgeLatencyS();
-		const targetS = this.hls.targetLatency;
-		if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
-		if (shouldJump(edgeLatencyS, targetS)) return this.goLive();
-		const chase = {
-			latencyS: edgeLatencyS,
-			targetS,
-			aheadS: bufferedAheadS(this.video.buffered, this.video.currentTime)
-		};
-		const { rate, skipS } = this.chaser.advise(nowMs, this.video.currentTime, chase);
-		if (this.lowLatency) follow(this.video, {
-			rate,
-			skipS: this.startSkip.skipS(nowMs, chase) || skipS
-		});
-		else if (skipS >= CLASSIC_SKIP_FROM_S) follow(this.video, {
-			rate,
-			skipS
-		});
-	}
-	stalled(nowMs) {
-		this.chaser.stalled(nowMs);
-	}
-	goLive() {
-		const edgeLatencyS = this.edgeLatencyS();
-		const position = this.hls.liveSyncPosition;
-		if (position === null || edgeLatencyS === null || position < this.video.currentTime + .5) return;
-		this.video.currentTime = position;
-	}
-	setQuality(quality) {
-		const level = this.levelOf(quality);
-		if (quality !== null && level < 0) return false;
-		this.hls.loadLevel = level;
-		return true;
-	}
-	setCeiling(ceiling) {
-		this.hls.autoLevelCapping = this.levelOf(ceiling);
-		return true;
-	}
-	setToken(token) {
-		this.access.token = token;
-		return true;
-	}
-	figures() {
-		if (!this.started()) return NO_FIGURES;
-		const edgeLatencyS = this.edgeLatencyS();
-		const level = this.hls.levels[Math.max(0, this.hls.currentLevel)];
-		const codecs = [level?.videoCodec, level?.audioCodec].filter((codec) => codec !== void 0).join(", ");
-		return {
-			latency: this.latency(edgeLatencyS),
-			edgeLatencyS,
-			targetS: this.hls.targetLatency,
-			bitrateBps: this.bitrate.perSecond(),
-			codecs: codecs === "" ? null : codecs,
-			rendition: renditionOf(level?.uri ?? "")
-		};
-	}
-	destroy() {
-		this.over = true;
-		this.video.removeEventListener("ended", this.onEnded);
-		this.hls.destroy();
-		this.prefetcher.destroy();
-		this.video.playbackRate = 1;
-	}
-	onEnded = () => this.finish(true);
-	started() {
-		return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
-	}
-	/** Computed anew rather than taken from hls.js, which refreshes its figure four times a second. */
-	edgeLatencyS() {
-		const details = this.hls.latestLevelDetails;
-		if (!details?.live) return null;
-		return details.edge + details.age - this.video.currentTime;
-	}
-	latency(edgeLatencyS) {
-		if (edgeLatencyS === null) return null;
-		const playingDate = this.hls.playingDate;
-		if (playingDate !== null) {
-			const seconds = (Date.now() - playingDate.getTime()) / 1e3;
-			if (seconds > edgeLatencyS - PLAUSIBLE_CLOCK_S.earlier && seconds < edgeLatencyS + PLAUSIBLE_CLOCK_S.later) return {
-				seconds,
-				basis: "program-date-time"
-			};
-		}
-		return {
-			seconds: edgeLatencyS,
-			basis: "live-edge"
-		};
-	}
-	prefetch({ partList, partTarget }) {
-		const endS = bufferedEndS(this.video.buffered) ?? Infinity;
-		if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
-		const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
-		this.prefetcher.listed(urls, partTarget * 1e3);
-	}
-	onSteering(manifest) {
-		const urlOf = (pathway) => {
-			const main = (manifest["PATHWAY-CLONES"]?.find(({ ID }) => ID === pathway))?.["URI-REPLACEMENT"]["PER-VARIANT-URIS"]?.[MAIN];
-			return main === void 0 ? this.url : multivariantUrl(main);
-		};
-		this.events.steered(manifest["PATHWAY-PRIORITY"].map(urlOf));
-	}
-	levelOf(quality) {
-		return this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
-	}
-	onError(data) {
-		const refusal = this.access.refusalOf(data);
-		if (data.fatal || refusal !== null) this.fail(refusal ?? faultOf$1(data, this.access.isStale(data)));
-	}
-	fail(fault) {
-		if (this.over) return;
-		this.over = true;
-		this.events.fault(fault);
-	}
-	finish(certain) {
-		if (this.over) return;
-		this.over = true;
-		this.events.ended(certain);
-	}
-};
-/**
-* Of parts that hls.js 1.7 loads in a row, some do not count as loaded. It then waits at the end of their segment until
-* the playlist drops its parts, two segments later. A part before a loaded one of the same segment is not needed.
-*/
-function markLoaded({ partList }) {
-	let later;
-	for (const part of [...partList ?? []].reverse()) if (part.loaded) later = part;
-	else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
-}
-function config(lowLatency, errorRetry) {
-	return {
-		lowLatencyMode: lowLatency,
-		enableWorker: false,
-		backBufferLength: BACK_BUFFER_S,
-		maxBufferLength: AHEAD_BUFFER_S,
-		maxLiveSyncPlaybackRate: 1,
-		liveSyncOnStallIncrease: 0,
-		manifestLoadPolicy: { default: {
-			maxTimeToFirstByteMs: Infinity,
-			maxLoadTimeMs: 2e4,
-			timeoutRetry: null,
-			errorRetry: null
-		} },
-		playlistLoadPolicy: { default: {
-			maxTimeToFirstByteMs: PLAYLIST_FIRST_BYTE_MS,
-			maxLoadTimeMs: 4e4,
-			timeoutRetry: TIMEOUT_RETRY,
-			errorRetry
-		} },
-		fragLoadPolicy: { default: {
-			maxTimeToFirstByteMs: SEGMENT_FIRST_BYTE_MS,
-			maxLoadTimeMs: 6e4,
-			timeoutRetry: TIMEOUT_RETRY,
-			errorRetry
-		} }
-	};
-}
-function faultOf$1(data, hadOldToken) {
-	const status = data.response?.code;
-	const detail = `${data.details}${status ? ` (HTTP ${status})` : ""}: ${data.error.message}`;
-	if (CODEC_ERRORS.has(data.details)) return {
-		kind: "codec",
-		detail
-	};
-	if (data.type === ErrorTypes.MEDIA_ERROR || data.type === ErrorTypes.MUX_ERROR) return {
-		kind: "decode",
-		detail
-	};
-	if (PLAYLIST_ERRORS.has(data.details) && !hadOldToken) return faultOfStatus(status ?? 0, detail);
-	return {
-		kind: "network",
-		detail
-	};
 }
 // src/player/native-engine.ts
 /**
@@ -873,18 +118,36 @@ var NativeEngine = class {
 */
 /** What every H.264 + AAC stream needs. */
 var BASELINE = "video/mp4; codecs=\"avc1.42E01E,mp4a.40.2\"";
+/** hls.js runs where MediaSource takes one of these. */
+var HLS_JS_TYPES = [
+	BASELINE,
+	"video/mp4; codecs=\"av01.0.01M.08\"",
+	"video/mp4; codecs=\"vp09.00.50.08\"",
+	"audio/mp4; codecs=\"mp4a.40.2\""
+];
 function detectAbilities(video) {
 	const canStream = typeof fetch === "function" && typeof ReadableStream === "function";
 	return {
-		hlsJs: HlsEngine.isSupported(),
+		hlsJs: HLS_JS_TYPES.some((type) => mediaSourceKind()?.isTypeSupported(type)),
 		nativeHls: NativeEngine.isSupported(video),
 		mpegtsJs: canStream && (mediaSourceKind()?.isTypeSupported(BASELINE) ?? false),
-		webrtc: hasWebRtc()
+		webrtc: hasWebRtc(),
+		stream: typeof WebSocket === "function" && (globalThis.MediaSource?.isTypeSupported(BASELINE) ?? false),
+		isApple: navigator.vendor.startsWith("Apple")
 	};
 }
 function hasWebRtc() {
 	if (typeof RTCPeerConnection !== "function") return false;
 	return RTCRtpReceiver.getCapabilities?.("video")?.codecs.some(({ mimeType }) => mimeType === "video/H264") ?? false;
+}
+// src/base/claims.ts
+/** The claims of a JWT, unverified; none if it is something else. */
+function claimsOf(token) {
+	try {
+		return { ...JSON.parse(atob((token?.split(".")[1] ?? "").replace(/-/g, "+").replace(/_/g, "/"))) };
+	} catch {
+		return {};
+	}
 }
 // src/base/handler.ts
 /** Calls into the application. Uses no global that mini programs lack. */
@@ -1042,91 +305,6 @@ function reportQoe(player, url, signal) {
 		else if (player.video.readyState >= HTMLMediaElement.HAVE_FUTURE_DATA) reporter.enter("playing");
 	};
 }
-// src/player/adapter.ts
-/** Time over which the arrival of media is measured. */
-var ARRIVAL_MS = 1200;
-/** Seconds of media a second below which a link is too slow. */
-var TOO_SLOW = .85;
-/** Share of a link's capacity that a rendition may take. */
-var USABLE = .75;
-/** Least time between downloads for a step down. */
-var DOWN_AFTER_MS = 3e3;
-/** Time until a step up is tried. It doubles with each try, since the download competes with the stream. */
-var UP_AFTER_MS = {
-	first: 1e4,
-	most: 12e4
-};
-var Adapter = class {
-	probe;
-	changed;
-	limit = null;
-	arrivals = [];
-	probing = null;
-	probedMs = -Infinity;
-	upAfterMs = UP_AFTER_MS.first;
-	constructor(probe, changed) {
-		this.probe = probe;
-		this.changed = changed;
-	}
-	/** The highest rendition to play; null for no limit. */
-	get ceiling() {
-		return this.limit;
-	}
-	/** Forgets what was measured of an engine. */
-	interrupt() {
-		this.arrivals = [];
-		this.probing = null;
-	}
-	/** Lifts the limit. */
-	reset() {
-		this.interrupt();
-		this.limit = null;
-	}
-	/** Takes a reading; settles when what follows from it is done. */
-	async observe(nowMs, { ladder, playing, endS, isLow }) {
-		const arrival = this.arrival(nowMs, endS);
-		const rungs = [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps);
-		const at = rungs.findIndex(({ name }) => name === playing);
-		const current = rungs[at];
-		if (this.probing !== null || arrival === null || current === void 0) return;
-		const sinceMs = nowMs - this.probedMs;
-		if (this.limit === null && sinceMs > UP_AFTER_MS.most) this.upAfterMs = UP_AFTER_MS.first;
-		const fitting = (bps) => rungs.find(({ bitrateBps }) => bitrateBps <= bps * USABLE);
-		if (isLow && arrival > 0 && arrival < TOO_SLOW && at + 1 < rungs.length && sinceMs >= DOWN_AFTER_MS) {
-			const speed = await this.measure(nowMs, current);
-			if (speed === null || speed >= TOO_SLOW) return;
-			this.set((fitting(Math.max(speed, arrival) * current.bitrateBps) ?? rungs.at(-1) ?? current).name);
-		} else if (this.limit !== null && sinceMs >= this.upAfterMs) {
-			this.upAfterMs = Math.min(UP_AFTER_MS.most, this.upAfterMs * 2);
-			const higher = rungs[at - 1] ?? current;
-			const next = fitting((await this.measure(nowMs, higher) ?? 0) * higher.bitrateBps + current.bitrateBps);
-			if (next !== void 0 && next.bitrateBps >= higher.bitrateBps) this.set(next === rungs[0] ? null : next.name);
-		}
-	}
-	/** Seconds of media that have arrived in a second; null until there are enough readings. */
-	arrival(nowMs, endS) {
-		const oldest = this.arrivals[0];
-		this.arrivals = [...this.arrivals.filter((reading) => nowMs - reading.nowMs < ARRIVAL_MS), {
-			nowMs,
-			endS
-		}];
-		if (oldest === void 0 || nowMs - oldest.nowMs < 1200) return null;
-		return (endS - oldest.endS) * 1e3 / (nowMs - oldest.nowMs);
-	}
-	async measure(nowMs, { name }) {
-		const probing = this.probing = {};
-		this.probedMs = nowMs;
-		const speed = await this.probe(name);
-		if (this.probing !== probing) return null;
-		this.interrupt();
-		return speed;
-	}
-	set(limit) {
-		if (limit === this.limit) return;
-		this.limit = limit;
-		this.changed();
-	}
-};
 // src/player/cea608.ts
 /**
 * Decodes the caption channel CC1 (CTA-608-E) to lines of text.
@@ -1465,52 +643,120 @@ function retryAfterMs(header) {
 }
 // src/player/probe.ts
 /**
-* Measures the viewer's link by a download of a rendition's newest segment.
+* Measures the viewer's link by a download of a rendition's newest segment, or by those of the page's files.
 */
-/** Time limit for the playlist and the first byte of the segment. */
-var ANSWER_MS = 3e3;
-/** Length of the download: short, since it takes bandwidth from the stream, plus round trips for TCP's slow start. */
-var DOWNLOAD = {
-	ms: 250,
+/** Time limit for the playlist, which may need a connection. One that takes longer waits in the link's queue. */
+var PLAYLIST = {
+	ms: 700,
 	roundTrips: 3
 };
-/** Seconds of media that arrive in a second; null without an answer. */
-async function probe(playlistUrl, signal) {
+/** Time limit for a download, beyond three round trips. */
+var DOWNLOAD_MS = 1e3;
+/** Lengths of the downloads. What has been requested cannot be taken back, and delays the stream. */
+var STAGES_BYTES = [
+	24e3,
+	96e3,
+	384e3
+];
+/** Speeds of a stage that leave doubt, so that the next follows. Short downloads are slower than their link. */
+var DOUBTFUL = {
+	from: .5,
+	to: 3
+};
+/** Seconds of media that arrive in a second: 0 if the link is too full for a playlist, null if that cannot be told. */
+async function probe(playlistUrl, { roundTripS = 0, loadsMedia = true, signal } = {}) {
+	const askedMs = performance.now();
+	const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1e3, Infinity, signal);
+	if (playlist?.isLate) return 0;
+	const [, durationS, uri] = [...(playlist?.pieces.map((piece) => new TextDecoder().decode(piece)).join("") ?? "").matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
+	if (uri === void 0 || !loadsMedia) return null;
+	const roundTripMs = Math.min(performance.now() - askedMs, roundTripS * 1e3 || Infinity);
+	let speed = null;
+	for (const wanted of STAGES_BYTES) {
+		const beganMs = performance.now();
+		const stage = await download(String(new URL(uri, playlistUrl)), DOWNLOAD_MS + 3 * roundTripMs, wanted, signal);
+		if (stage === null || !(stage.length > 0)) break;
+		speed = stage.bytes / stage.length * Number(durationS) * 1e3 / Math.max(1, performance.now() - beganMs - roundTripMs);
+		if (speed < DOUBTFUL.from || speed > DOUBTFUL.to || wanted >= stage.length) break;
+	}
+	return speed;
+}
+/** The first `wanted` bytes of a file, or what has arrived of them in time. Null if it fails. */
+async function download(url, limitMs, wanted, signal) {
 	const abort = new AbortController();
-	const init = {
-		cache: "no-store",
-		signal: abort.signal
+	const got = {
+		pieces: [],
+		bytes: 0,
+		length: NaN,
+		isLate: false
 	};
 	const cancel = () => abort.abort();
-	let timer = setTimeout(cancel, ANSWER_MS);
+	const timer = setTimeout(() => {
+		got.isLate = true;
+		cancel();
+	}, limitMs);
 	signal?.addEventListener("abort", cancel);
 	try {
-		const [, durationS, uri] = [...(await (await fetch(playlistUrl, init)).text()).matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
-		if (uri === void 0) return null;
-		const askedMs = performance.now();
-		const { ok, body, headers } = await fetch(new URL(uri, playlistUrl), init);
-		const length = Number(headers.get("content-length"));
-		if (!ok || body === null || !(length > 0)) return null;
-		const reader = body.getReader();
-		const beganMs = performance.now();
-		clearTimeout(timer);
-		timer = setTimeout(() => void reader.cancel(), DOWNLOAD.ms + DOWNLOAD.roundTrips * (beganMs - askedMs));
-		let bytes = 0;
-		for (let piece = await reader.read(); !piece.done; piece = await reader.read()) bytes += piece.value.length;
-		return bytes / length * Number(durationS) * 1e3 / Math.max(1, performance.now() - beganMs);
+		const range = Number.isFinite(wanted) ? { range: `bytes=0-${wanted - 1}` } : {};
+		const { ok, body, headers } = await fetch(url, {
+			cache: "no-store",
+			signal: abort.signal,
+			headers: range
+		});
+		if (!ok || body === null) return null;
+		got.length = Number(headers.get("content-range")?.split("/")[1] ?? headers.get("content-length"));
+		for (const reader = body.getReader(); got.bytes < wanted;) {
+			const { value } = await reader.read();
+			if (value === void 0) break;
+			got.pieces.push(value);
+			got.bytes += value.length;
+		}
+		return got;
 	} catch {
-		return null;
+		return got.isLate ? got : null;
 	} finally {
 		clearTimeout(timer);
 		signal?.removeEventListener("abort", cancel);
 		cancel();
 	}
 }
+/** Downloads smaller than this say little about a link. */
+var MIN_SAMPLE_BYTES = 16e3;
+/** Older ones may be from another network. */
+var MAX_SAMPLE_AGE_MS = 3e4;
+/** The bits per second at which the page's own files have just arrived from `server`; null if there are none. */
+function recentDownloadBps(server) {
+	const samples = recentFiles(server).filter(({ transferSize }) => transferSize >= MIN_SAMPLE_BYTES);
+	if (samples.length === 0) return null;
+	return Math.max(rateBps(samples), ...samples.map((sample) => rateBps([sample])));
+}
+/** The shortest time in which `server` has just begun to respond with one of them. */
+function recentRoundTripS(server) {
+	const samples = recentFiles(server).map(({ requestStart, responseStart }) => (responseStart - requestStart) / 1e3);
+	return samples.length === 0 ? null : Math.min(...samples);
+}
+/** Without those from the cache. */
+function recentFiles(server) {
+	return (performance.getEntriesByType?.("resource") ?? []).filter(({ name, transferSize, responseEnd }) => {
+		return name.startsWith(`${server}/assets/`) && transferSize > 0 && performance.now() - responseEnd < MAX_SAMPLE_AGE_MS;
+	});
+}
+function rateBps(samples) {
+	const bytes = samples.reduce((sum, { transferSize }) => sum + transferSize, 0);
+	const ms = Math.max(...samples.map(({ responseEnd }) => responseEnd)) - Math.min(...samples.map(({ responseStart }) => responseStart));
+	return bytes * 8e3 / Math.max(1, ms);
+}
 // src/player/protocol.ts
 var DEFAULT_PROTOCOL = "llhls";
+/** The protocol to try first for a choice. */
+function preferred(choice, { stream, isApple }) {
+	if (choice !== "auto") return choice;
+	return stream === true && isApple !== true ? "stream" : DEFAULT_PROTOCOL;
+}
 /** Why `protocol` cannot be played here; null if it can. */
 function unavailable(protocol, abilities) {
 	if (protocol === "webrtc") return abilities.webrtc === true ? null : "This browser cannot play WebRTC";
+	if (protocol === "stream") return abilities.stream === true ? null : "This browser cannot play this protocol";
 	if (protocol === "flv" || protocol === "wsflv") return abilities.mpegtsJs ? null : "This browser cannot play FLV";
 	return abilities.hlsJs || abilities.nativeHls ? null : "This browser cannot play HLS";
 }
@@ -1520,16 +766,746 @@ function unavailable(protocol, abilities) {
 */
 function engineFor(protocol, abilities) {
 	if (unavailable(protocol, abilities) !== null) return null;
-	if (protocol === "webrtc") return "webrtc";
+	if (protocol === "webrtc" || protocol === "stream") return protocol;
 	if (protocol === "flv" || protocol === "wsflv") return "mpegts.js";
 	return abilities.hlsJs ? "hls.js" : "native";
 }
+// src/player/reserve.ts
+/**
+* The buffer that an engine keeps beyond its own target, for a link that delivers unevenly. Pure.
+*
+* In: the link's round trip, and stalls. Out: seconds. It grows at once and shrinks slowly, and outlives engines.
+*/
+/** A lost packet is repaired in one or two round trips, and its retransmission may be lost too. */
+var ROUND_TRIPS = 4;
+/** A round trip below this needs no reserve: every target covers it. */
+var FREE_ROUND_TRIP_S = .02;
+/** What a stall adds: this, or half of the reserve. */
+var STEP_S = .4;
+/** Stalls closer together than this have one cause. */
+var EPISODE_MS = 2e3;
+/** Time without a stall after which it shrinks, and by how much in a second. */
+var HOLD_MS = 3e4;
+var SHRINK_S = .02;
+var Reserve = class {
+	roundTripS = 0;
+	grownS = 0;
+	stalledMs = -Infinity;
+	seconds(nowMs) {
+		const calmS = Math.max(0, nowMs - this.stalledMs - HOLD_MS) / 1e3;
+		const floorS = Math.min(3 / 2, Math.max(0, this.roundTripS - FREE_ROUND_TRIP_S) * ROUND_TRIPS);
+		return Math.max(floorS, this.grownS - calmS * SHRINK_S);
+	}
+	stalled(nowMs) {
+		const before = this.seconds(nowMs);
+		if (nowMs - this.stalledMs < EPISODE_MS) return;
+		this.grownS = Math.min(3, before + Math.max(STEP_S, before / 2));
+		this.stalledMs = nowMs;
+	}
+};
+// src/player/padding-probe.ts
+/**
+* Measures a link with the padding of the pushed stream. Pure.
+*
+* In: the bytes that have arrived. Out: how much padding to request, and the result. Padding delays the media behind it,
+* so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}.
+*/
+/** Delay that a probe may add. */
+var QUEUE_MS = 200;
+var FIRST_BYTES = 16384;
+/** The edge sends padding in messages of this size. */
+var PAD_BYTES = 4096;
+/** A probe ends when the rate has not grown by this factor for one and a half windows, or after so many windows. */
+var GROWTH = 1.1;
+var MAX_WINDOWS = 8;
+/** Padding is requested at no more than this times the goal, which is within the edge's limit. */
+var PACE = 1.2;
+var PaddingProbe = class {
+	goalBps;
+	roundTripMs;
+	beganMs;
+	padBytes;
+	readings;
+	windowMs;
+	requested = 0;
+	best = {
+		bps: 0,
+		grewMs: 0,
+		grownBps: 0
+	};
+	/** `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding. */
+	constructor(goalBps, roundTripMs, beganMs, bytes, padBytes) {
+		this.goalBps = goalBps;
+		this.roundTripMs = roundTripMs;
+		this.beganMs = beganMs;
+		this.padBytes = padBytes;
+		this.readings = [{
+			nowMs: beganMs,
+			bytes,
+			padBytes
+		}];
+		this.windowMs = Math.max(800, 4 * roundTripMs);
+		this.best.grewMs = beganMs + this.windowMs;
+	}
+	/** The bytes to request now, or the bits per second that the link carries. */
+	step(nowMs, bytes, padBytes) {
+		this.readings.push({
+			nowMs,
+			bytes,
+			padBytes
+		});
+		const bps = this.rateBps("bytes", this.windowMs);
+		if (bps > this.best.grownBps * GROWTH) this.best = {
+			bps,
+			grownBps: bps,
+			grewMs: Math.max(nowMs, this.best.grewMs)
+		};
+		this.best.bps = Math.max(this.best.bps, bps);
+		const elapsedMs = nowMs - this.beganMs;
+		const isOver = nowMs - this.best.grewMs >= 1.5 * this.windowMs || elapsedMs >= MAX_WINDOWS * this.windowMs;
+		if (bps >= this.goalBps || isOver) return { bps: this.best.bps };
+		const loopMs = this.roundTripMs + QUEUE_MS;
+		const window = Math.max(FIRST_BYTES, this.rateBps("padBytes", loopMs) * loopMs * 1.5 / 8e3);
+		const allowed = Math.min(window + padBytes - this.padBytes, this.goalBps * PACE * (elapsedMs + loopMs) / 8e3);
+		const request = Math.floor((allowed - this.requested) / (2 * PAD_BYTES)) * 2 * PAD_BYTES;
+		this.requested += Math.max(0, request);
+		return { request: Math.max(0, request) };
+	}
+	/** Over the last `ms`, or as if the probe had run that long. */
+	rateBps(of, ms) {
+		const newest = this.readings.at(-1) ?? {
+			nowMs: 0,
+			bytes: 0,
+			padBytes: 0
+		};
+		const from = this.readings.filter(({ nowMs }) => nowMs <= newest.nowMs - ms).at(-1) ?? this.readings[0] ?? newest;
+		return (newest[of] - from[of]) * 8e3 / Math.max(ms, newest.nowMs - from.nowMs);
+	}
+};
+// src/player/stream-buffer.ts
+/** Played media that is kept: more than a GOP, since a removal takes the frames up to the next key frame too. */
+var BACK_BUFFER_S = 20;
+/** It is removed in steps of this. */
+var TRIM_S = 5;
+var StreamBuffer = class {
+	video;
+	idle;
+	fault;
+	source = new MediaSource();
+	url = URL.createObjectURL(this.source);
+	buffer = null;
+	type = "";
+	queue = [];
+	isEnding = false;
+	isClosed = false;
+	/** `idle` is called whenever all that was added is in the element. */
+	constructor(video, idle, fault) {
+		this.video = video;
+		this.idle = idle;
+		this.fault = fault;
+	}
+	attach() {
+		this.source.addEventListener("sourceopen", () => this.pump(), { once: true });
+		this.video.src = this.url;
+	}
+	add(media) {
+		this.queue.push(...media);
+		this.pump();
+	}
+	/** Lets the element play to the end of what it has. */
+	end() {
+		this.isEnding = true;
+		this.pump();
+	}
+	close() {
+		this.isClosed = true;
+		this.video.removeAttribute("src");
+		this.video.load();
+		URL.revokeObjectURL(this.url);
+	}
+	pump() {
+		if (this.isClosed || this.source.readyState !== "open" || this.buffer?.updating) return;
+		const { buffered, currentTime } = this.video;
+		try {
+			if (buffered.length > 0 && buffered.start(0) < currentTime - BACK_BUFFER_S - TRIM_S) return this.buffer?.remove(0, currentTime - BACK_BUFFER_S);
+			const next = this.queue.shift();
+			if (next !== void 0) return this.bufferFor(next.type).appendBuffer(next.bytes);
+			this.idle();
+			if (this.isEnding) this.source.endOfStream();
+		} catch (error) {
+			const isCodec = error instanceof DOMException && error.name === "NotSupportedError";
+			this.fault({
+				kind: isCodec ? "unsupported" : "decode",
+				detail: String(error)
+			});
+		}
+	}
+	bufferFor(type = this.type) {
+		if (this.buffer === null) {
+			this.source.duration = Infinity;
+			this.buffer = this.source.addSourceBuffer(type);
+			this.buffer.addEventListener("updateend", () => this.pump());
+		} else if (type !== this.type) this.buffer.changeType(type);
+		this.type = type;
+		return this.buffer;
+	}
+};
 /** No wait is longer. */
 var MAX_DELAY_MS = 8e3;
 /** Wait before retry number `attempt` (0 is the first); `random` in [0, 1). */
 function retryDelayMs(attempt, random) {
 	if (attempt <= 0) return random * 300;
 	return Math.min(MAX_DELAY_MS, 500 * 2 ** (attempt - 1)) * (.5 + random / 2);
+}
+// src/player/stream-socket.ts
+/**
+* The connection of the pushed stream (docs/stream.md), for as long as one can be had.
+*
+* In: where to continue, and messages to send. Out: whole init segments and parts, or one fault or end. A connection that
+* closes or falls silent is replaced, at the same edge or another; a silent one stays until its successor is open.
+*/
+/** Time for the first connection. A network that blocks WebSockets may do so in silence. */
+var FIRST_OPEN_MS = 6e3;
+/** Time for a later one, beyond three round trips. */
+var OPEN_MS = 2e3;
+/** Time for which a session limit may still count a connection that was lost. */
+var LOST_SESSION_MS = 25e3;
+/** Longest wait between attempts. */
+var MAX_RETRY_MS = 2e3;
+var CHECK_MS = 200;
+/** No part is larger. */
+var MAX_MEDIA_BYTES = 64 << 20;
+/** Close codes of refusals are this plus an HTTP status. */
+var CLOSE_BASE = 4e3;
+var GOING_AWAY = 1001;
+var StreamSocket = class {
+	token;
+	events;
+	/** Bytes received on all connections: in all, and as padding. */
+	bytes = 0;
+	padBytes = 0;
+	roundTripMs = 0;
+	active = null;
+	candidate = null;
+	incoming = null;
+	/** The given URL, then those at the edges that were offered. */
+	urls;
+	edge = 0;
+	attempt = 0;
+	retryAtMs = 0;
+	heardMs = performance.now();
+	mediaMs = null;
+	abandonedMs = -Infinity;
+	presentedToken = null;
+	timer = setInterval(() => this.check(), CHECK_MS);
+	/** `url` has no query. */
+	constructor(url, token, events) {
+		this.token = token;
+		this.events = events;
+		this.urls = [url];
+	}
+	open() {
+		this.check();
+	}
+	/** Whether a part has begun to arrive and is not whole yet. */
+	get isReceiving() {
+		return this.incoming !== null;
+	}
+	/** Whether the edge has been heard lately. */
+	isAlive(nowMs) {
+		return this.active !== null && nowMs - this.heardMs < 2200 + 2 * this.roundTripMs;
+	}
+	send(message) {
+		this.active?.send(JSON.stringify(message));
+	}
+	setToken(token) {
+		this.token = token;
+		if (this.active !== null) this.present();
+	}
+	close() {
+		clearInterval(this.timer);
+		for (const socket of [this.active, this.candidate?.socket]) drop(socket);
+		[this.active, this.candidate, this.retryAtMs] = [
+			null,
+			null,
+			Infinity
+		];
+	}
+	present() {
+		if (this.token !== this.presentedToken) this.send({
+			t: "token",
+			token: this.token
+		});
+		this.presentedToken = this.token;
+	}
+	check() {
+		const nowMs = performance.now();
+		if (this.isAlive(nowMs)) return;
+		const limitMs = this.mediaMs === null ? FIRST_OPEN_MS : OPEN_MS + 3 * this.roundTripMs;
+		if (this.candidate !== null && nowMs - this.candidate.beganMs >= limitMs) this.failed(nowMs, "no response");
+		else if (this.candidate === null && nowMs >= this.retryAtMs) this.dial(nowMs);
+	}
+	dial(nowMs) {
+		const { token } = this;
+		const parameters = Object.entries({
+			...this.events.query(),
+			...token !== null && { token }
+		});
+		const url = `${this.urls[this.edge % this.urls.length]}?${parameters.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&")}`;
+		let socket;
+		try {
+			socket = new WebSocket(url);
+		} catch (error) {
+			return this.failed(nowMs, String(error));
+		}
+		socket.binaryType = "arraybuffer";
+		this.candidate = {
+			socket,
+			beganMs: nowMs
+		};
+		socket.onopen = () => {
+			const wasSilent = this.mediaMs !== null && performance.now() - this.heardMs >= 2200;
+			if (wasSilent) this.attempt ||= 1;
+			drop(this.active);
+			[this.active, this.candidate, this.incoming, this.heardMs] = [
+				socket,
+				null,
+				null,
+				performance.now()
+			];
+			const roundTripMs = (this.heardMs - nowMs) / (url.startsWith("wss:") ? 3 : 2);
+			if (!wasSilent) this.roundTripMs = roundTripMs;
+			this.presentedToken = token;
+			this.present();
+			this.events.opened(wasSilent);
+		};
+		socket.onmessage = ({ data }) => this.receive(data);
+		socket.onclose = ({ code, reason }) => socket === this.active ? this.closed(code, reason) : this.failed(performance.now(), `closed with ${code}`);
+	}
+	receive(data) {
+		this.heardMs = performance.now();
+		if (this.candidate !== null) {
+			drop(this.candidate.socket);
+			[this.candidate, this.abandonedMs] = [null, this.heardMs];
+		}
+		try {
+			if (typeof data === "string") this.read(data);
+			else this.collect(new Uint8Array(data));
+		} catch (error) {
+			return this.fail({
+				kind: "unsupported",
+				detail: `invalid message: ${String(error)}`
+			});
+		}
+		this.events.progress();
+	}
+	read(text) {
+		const message = JSON.parse(text);
+		this.bytes += text.length;
+		if (message.t === "init" || message.t === "part") this.incoming = {
+			message,
+			bytes: new Uint8Array(Math.min(message.bytes, MAX_MEDIA_BYTES)),
+			filled: 0
+		};
+		else if (message.t === "hello") {
+			const [first = "", current = ""] = [this.urls[0], this.urls[this.edge % this.urls.length]];
+			const path = first.split("/").slice(-3).join("/");
+			const offered = message.edges.map((base) => `${base.replace(/^http/, "ws").replace(/\/$/, "")}/${path}`);
+			this.urls = [.../* @__PURE__ */ new Set([
+				first,
+				...offered,
+				current
+			])];
+			this.edge = this.urls.indexOf(current);
+		} else if (message.t === "renditions") this.events.renditions(message.all);
+		else if (message.t === "pad") this.padBytes += text.length;
+		else if (message.t === "token" && !message.ok) this.retry(performance.now(), false);
+	}
+	collect(piece) {
+		const { incoming } = this;
+		if (incoming === null) throw new Error("unannounced bytes");
+		incoming.bytes.set(piece, incoming.filled);
+		incoming.filled += piece.length;
+		this.bytes += piece.length;
+		if (incoming.filled < incoming.bytes.length) return;
+		[this.incoming, this.attempt, this.mediaMs] = [
+			null,
+			0,
+			this.heardMs
+		];
+		this.events.media(incoming.message, incoming.bytes);
+	}
+	closed(code, reason) {
+		const [nowMs, status] = [performance.now(), code - CLOSE_BASE];
+		const mayBeOwnSession = this.attempt > 0 ? nowMs - (this.mediaMs ?? -Infinity) < LOST_SESSION_MS : nowMs - this.abandonedMs < LOST_SESSION_MS;
+		const hasOtherEdge = this.attempt + 1 < this.urls.length;
+		if (status === 410) {
+			this.close();
+			this.events.ended();
+		} else if (status === 403 && mayBeOwnSession) {
+			this.abandonedMs = -Infinity;
+			this.retry(nowMs, false);
+		} else if ((status === 429 || status === 503) && (hasOtherEdge || this.mediaMs !== null)) this.failed(nowMs, reason, true);
+		else if (status === 400 || status === 500) this.fail({
+			kind: "unsupported",
+			detail: reason
+		});
+		else if (status >= 400) this.fail(faultOfStatus(status, "the server refused", reason));
+		else if (this.mediaMs === null) this.failed(nowMs, `closed with ${code}`);
+		else this.retry(nowMs, code === GOING_AWAY);
+	}
+	/** An attempt has brought no media. */
+	failed(nowMs, detail, wasRefused = false) {
+		if (this.mediaMs === null && !wasRefused) return this.fail({
+			kind: "unsupported",
+			detail: `no WebSocket: ${detail}`
+		});
+		if (nowMs - (this.mediaMs ?? nowMs) >= 6e4) return this.fail({
+			kind: "network",
+			detail
+		});
+		const waitedMs = nowMs - (this.candidate?.beganMs ?? nowMs);
+		if (this.candidate === null) drop(this.active);
+		else drop(this.candidate.socket);
+		this.active = this.candidate === null ? null : this.active;
+		this.candidate = null;
+		this.schedule(nowMs - waitedMs, true);
+	}
+	retry(nowMs, atNextEdge) {
+		drop(this.active);
+		this.active = null;
+		this.schedule(nowMs, atNextEdge);
+	}
+	schedule(fromMs, atNextEdge) {
+		this.incoming = this.active === null ? null : this.incoming;
+		this.edge += Number(atNextEdge);
+		this.retryAtMs = fromMs + Math.min(MAX_RETRY_MS * (.5 + Math.random() / 2), retryDelayMs(this.attempt, Math.random()));
+		this.attempt += 1;
+	}
+	fail(fault) {
+		this.close();
+		this.events.fault(fault);
+	}
+};
+function drop(socket) {
+	if (!socket) return;
+	socket.onopen = socket.onmessage = socket.onclose = null;
+	socket.close();
+}
+// src/player/stream-splicer.ts
+/** A part that begins further before the end of the last is of another timeline. */
+var MAX_OVERLAP_MS = 15e3;
+/** Times of parts are rounded. */
+var ROUNDING_MS = 10;
+var Splicer = class {
+	appended = null;
+	init = null;
+	held = null;
+	/** The rendition and the time from which a new connection continues. */
+	get position() {
+		return this.appended && {
+			q: this.appended.init.rendition,
+			from: this.appended.endMs
+		};
+	}
+	takeInit({ q, type }, bytes) {
+		const known = this.appended?.init;
+		const isKnown = known?.rendition === q && known.bytes.length === bytes.length && known.bytes.every((byte, at) => byte === bytes[at]);
+		[this.init, this.held] = [isKnown ? known : {
+			rendition: q,
+			type,
+			bytes
+		}, null];
+	}
+	/** Null if the buffer cannot continue with this part: the timeline has restarted, or there are other tracks. */
+	takePart({ start, end }, bytes) {
+		const { init, appended } = this;
+		if (init === null) return null;
+		if (appended !== null && (start < appended.endMs - MAX_OVERLAP_MS || tracksOf(init) !== tracksOf(appended.init))) return null;
+		const isCovered = appended !== null && end <= appended.endMs + ROUNDING_MS;
+		if (init !== appended?.init) this.held ??= {
+			startMs: start,
+			media: [init]
+		};
+		const { startMs, media } = this.held ?? {
+			startMs: start,
+			media: []
+		};
+		media.push({ bytes });
+		if (isCovered) return {
+			media: [],
+			replacesFromS: null
+		};
+		[this.appended, this.held] = [{
+			init,
+			endMs: end
+		}, null];
+		return {
+			media,
+			replacesFromS: appended !== null && startMs < appended.endMs - ROUNDING_MS ? startMs / 1e3 : null
+		};
+	}
+};
+function tracksOf({ type }) {
+	return `${type.split("/")[0]} ${type.split(",").length}`;
+}
+// src/player/stream-engine.ts
+/** Behind the end of a part that has just arrived: a part, and the buffer that a decoder needs. */
+var TARGET_S = .5;
+/** Playback is this slow while the latency is further below its target than this. */
+var WIDEN = {
+	rate: .92,
+	belowS: .1
+};
+/** Time over which the earliest arrival of a part is taken for the live edge. */
+var EDGE_WINDOW_MS = 5e3;
+/** Delay above the least from which a part has waited for the link. */
+var QUEUED_MS = 250;
+/** Time without a part after which the stream counts as interrupted. */
+var INTERRUPTED_MS = 1e3;
+/** With less buffered, the playhead has reached a gap. */
+var DRY_S = .15;
+var BITRATE_WINDOW_S = 4;
+var StreamEngine = class {
+	video;
+	events;
+	library = "stream";
+	socket;
+	buffer;
+	splicer = new Splicer();
+	chaser = new Chaser(() => discardedFrames(this.video));
+	bitrate = new SpanMeter(BITRATE_WINDOW_S);
+	listed = [];
+	/** The rendition that was asked for last; null while the edge's choice stands. */
+	asked;
+	newest = null;
+	/** For recent parts, their end minus their arrival. */
+	leads = [];
+	/** The least difference between a part's arrival and the edge's clock, on this connection. */
+	leastDelayMs = Infinity;
+	replacedFromS = null;
+	reserveS = 0;
+	probing = null;
+	over = false;
+	constructor(video, { url, token, player, quality, startBps }, events) {
+		this.video = video;
+		this.events = events;
+		this.asked = quality;
+		this.buffer = new StreamBuffer(video, () => this.onAppended(), (fault) => this.fail(fault));
+		this.socket = new StreamSocket(url, token, {
+			query: () => ({
+				...this.splicer.position ?? (this.asked === null && startBps !== null ? { bps: startBps } : { q: this.asked ?? "main" }),
+				...player !== null && { tw_player: player }
+			}),
+			opened: (wasSilent) => this.onOpened(wasSilent),
+			renditions: (all) => this.onRenditions(all),
+			media: (message, bytes) => message.t === "init" ? this.onInit(message, bytes) : this.onPart(message, bytes),
+			progress: () => this.stepProbe(performance.now()),
+			ended: () => this.newest === null ? this.onEnded() : this.buffer.end(),
+			fault: (fault) => this.fail(fault)
+		});
+	}
+	attach() {
+		this.video.addEventListener("ended", this.onEnded);
+		this.buffer.attach();
+		this.socket.open();
+	}
+	tick(nowMs, reserveS) {
+		this.reserveS = reserveS;
+		this.stepProbe(nowMs);
+		this.crossGap();
+		const { video, targetS } = this;
+		const latencyS = this.edgeLatencyS(nowMs);
+		if (latencyS === null || video.seeking) return;
+		const aheadS = (bufferedEndS(video.buffered) ?? 0) - video.currentTime;
+		const advice = this.chaser.advise(nowMs, video.currentTime, {
+			latencyS,
+			targetS,
+			aheadS
+		});
+		const widens = latencyS < targetS - (video.playbackRate < 1 ? WIDEN.belowS / 2 : WIDEN.belowS);
+		follow(video, widens ? {
+			rate: WIDEN.rate,
+			skipS: 0
+		} : advice);
+	}
+	link(nowMs) {
+		const { newest, socket } = this;
+		const wasQueued = newest !== null && newest.arrivedMs - newest.part.sent - this.leastDelayMs > QUEUED_MS;
+		const isBehind = socket.isReceiving || wasQueued && nowMs - newest.arrivedMs < INTERRUPTED_MS;
+		return {
+			bytes: socket.bytes,
+			isBehind,
+			probe: (goalBps) => this.probe(goalBps)
+		};
+	}
+	cause(nowMs) {
+		const { newest, socket, video } = this;
+		if (newest === null || bufferedAheadS(video.buffered, video.currentTime) > TARGET_S) return void 0;
+		if (!socket.isAlive(nowMs) || this.link(nowMs).isBehind) return "link";
+		return nowMs - newest.arrivedMs >= INTERRUPTED_MS ? "publisher" : void 0;
+	}
+	stalled(nowMs) {
+		this.chaser.stalled(nowMs);
+	}
+	goLive() {
+		const liveS = (bufferedEndS(this.video.buffered) ?? 0) - this.targetS;
+		if (liveS > this.video.currentTime + TARGET_S) this.video.currentTime = liveS;
+	}
+	setQuality(quality) {
+		return this.setCeiling(quality);
+	}
+	setCeiling(ceiling, isUrgent = false) {
+		this.asked = ceiling ?? "main";
+		this.socket.send({
+			t: "switch",
+			q: this.asked,
+			now: isUrgent
+		});
+		return true;
+	}
+	setToken(token) {
+		this.socket.setToken(token);
+		return true;
+	}
+	figures() {
+		const { newest, video } = this;
+		const edgeLatencyS = this.edgeLatencyS(performance.now());
+		if (newest === null || edgeLatencyS === null) return NO_FIGURES;
+		const rendition = this.splicer.position?.q ?? null;
+		return {
+			latency: latencyOf(edgeLatencyS, newest.part.date + video.currentTime * 1e3 - newest.part.start),
+			edgeLatencyS,
+			targetS: this.targetS,
+			bitrateBps: this.bitrate.perSecond(),
+			codecs: this.listed.find(({ q }) => q === rendition)?.codecs.replace(",", ", ") ?? null,
+			rendition
+		};
+	}
+	destroy() {
+		this.over = true;
+		this.endProbe(null);
+		this.video.removeEventListener("ended", this.onEnded);
+		this.socket.close();
+		this.buffer.close();
+		this.video.playbackRate = 1;
+	}
+	get targetS() {
+		return TARGET_S + this.reserveS + this.chaser.extraS;
+	}
+	edgeLatencyS(nowMs) {
+		if (this.leads.length === 0 || this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA) return null;
+		return Math.max(...this.leads.map(({ leadS }) => leadS)) + nowMs / 1e3 - this.video.currentTime;
+	}
+	onOpened(wasSilent) {
+		this.leastDelayMs = Infinity;
+		this.endProbe(null);
+		this.events.roundTrip?.(this.socket.roundTripMs / 1e3);
+		const { asked, splicer: { position } } = this;
+		if (position !== null && asked !== null && asked !== position.q) this.setCeiling(asked, true);
+		if (wasSilent) this.events.reconnected?.();
+	}
+	onRenditions(all) {
+		this.listed = all;
+		const read = ({ q, bps, peak_bps, codecs, height }) => {
+			const missing = missingCodec(this.video, codecs);
+			return {
+				name: q,
+				height: height ?? null,
+				bitrateBps: peak_bps,
+				averageBps: bps,
+				...missing !== void 0 && { missingCodec: missing }
+			};
+		};
+		this.events.offered?.(all.map(read).sort((a, b) => Number(b.name === MAIN) - Number(a.name === MAIN)));
+	}
+	onInit(message, bytes) {
+		if (!MediaSource.isTypeSupported(message.type)) return this.fail({
+			kind: "unsupported",
+			detail: `no decoder for ${message.type}`
+		});
+		if (this.newest === null && this.asked === null) this.events.began?.(message.q === "main" ? null : message.q);
+		this.splicer.takeInit(message, bytes);
+	}
+	onPart(part, bytes) {
+		const nowMs = performance.now();
+		const splice = this.splicer.takePart(part, bytes);
+		if (splice === null) return this.fail({
+			kind: "network",
+			detail: "the stream began anew"
+		});
+		this.newest = {
+			part,
+			arrivedMs: nowMs
+		};
+		this.leastDelayMs = Math.min(this.leastDelayMs, nowMs - part.sent);
+		this.leads = [...this.leads.filter((lead) => nowMs - lead.nowMs < EDGE_WINDOW_MS), {
+			nowMs,
+			leadS: (part.end - nowMs) / 1e3
+		}];
+		this.bitrate.add(bytes.length * 8, (part.end - part.start) / 1e3);
+		if (part.cc !== void 0) this.events.captions?.(part.cc.map(([ms, pairs]) => ({
+			pts: ms / 1e3,
+			bytes: captionData(pairs)
+		})));
+		this.replacedFromS = splice.replacesFromS ?? this.replacedFromS;
+		this.buffer.add(splice.media);
+	}
+	onAppended() {
+		const { replacedFromS, video } = this;
+		this.replacedFromS = null;
+		if (replacedFromS !== null && replacedFromS < video.currentTime + DRY_S) video.currentTime += .001;
+		this.crossGap();
+	}
+	/** Moves the playhead to the first media, and to what follows a skip by the edge. */
+	crossGap() {
+		const { buffered, currentTime } = this.video;
+		const at = Array.from({ length: buffered.length }, (_, at) => buffered.start(at)).findIndex((startS) => startS > currentTime);
+		const isStarved = this.video.readyState < HTMLMediaElement.HAVE_FUTURE_DATA && !this.video.seeking;
+		if (at === 0 || at > 0 && (isStarved || buffered.end(at - 1) - currentTime < DRY_S)) this.video.currentTime = buffered.start(at) + .001;
+	}
+	probe(goalBps) {
+		this.endProbe(null);
+		const { bytes, padBytes, roundTripMs } = this.socket;
+		return new Promise((resolve) => this.probing = {
+			probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes),
+			resolve
+		});
+	}
+	stepProbe(nowMs) {
+		const step = this.probing?.probe.step(nowMs, this.socket.bytes, this.socket.padBytes);
+		if (step === void 0) return;
+		if ("bps" in step) this.endProbe(step.bps);
+		else if (step.request > 0) this.socket.send({
+			t: "pad",
+			bytes: step.request
+		});
+	}
+	endProbe(bps) {
+		this.probing?.resolve(bps);
+		this.probing = null;
+	}
+	onEnded = () => {
+		if (!this.over) this.events.ended(true);
+		this.over = true;
+	};
+	fail(fault) {
+		this.socket.close();
+		if (!this.over) this.events.fault(fault);
+		this.over = true;
+	}
+};
+/** The `cc_data` with these pairs of the first field. */
+function captionData(pairs) {
+	return Uint8Array.from([
+		64 | pairs.length,
+		255,
+		...pairs.flatMap((pair) => [
+			252,
+			pair >> 8,
+			pair & 255
+		])
+	]);
 }
 /** A smaller step is no movement. */
 var MIN_STEP_S = .001;
@@ -1646,6 +1622,8 @@ var Supervisor = class {
 	visible = true;
 	enteredMs = 0;
 	attachedMs = 0;
+	/** The last time at which the engine knew why it received nothing. */
+	excusedMs = -Infinity;
 	attempt = 0;
 	reconnects = 0;
 	/** A look-up is under way whose answer this state waits for. */
@@ -1687,9 +1665,13 @@ var Supervisor = class {
 			expected: sample.expected && this.visible
 		}, stallable);
 		if (this.attached && movement.advanced) this.advanced(nowMs);
+		if (this.attached && sample.cause !== void 0 && this.current.name !== "paused") {
+			this.awaitEngine(nowMs, sample.cause, movement.stillMs);
+			return this.take();
+		}
 		switch (this.current.name) {
 			case "playing":
-				this.judgeStall(movement.stillMs, nowMs);
+				this.judgeStall(Math.min(movement.stillMs, nowMs - this.excusedMs), nowMs);
 				if (nowMs - this.enteredMs >= 1e4 && movement.advanced) this.attempt = 0;
 				break;
 			case "loading":
@@ -1700,6 +1682,7 @@ var Supervisor = class {
 				});
 				break;
 			case "waiting":
+				if (!this.lookingUp) this.lookUpAtMs ??= nowMs + WAITING_POLL_MS;
 				if (this.headMovedMs !== null && nowMs - this.headMovedMs >= 3e3) this.reconnect(nowMs, {
 					kind: "frozen",
 					detail: "did not go on with its publisher"
@@ -1840,6 +1823,25 @@ var Supervisor = class {
 		this.everPlayed = true;
 		const name = this.current.name;
 		if (name === "loading" || name === "reconnecting" || name === "waiting") this.enter(nowMs, { name: "playing" });
+	}
+	/** Only shows what the engine is doing: a look-up would wait on the same link, and a reload would lose the buffer. */
+	awaitEngine(nowMs, cause, stillMs) {
+		[this.attachedMs, this.excusedMs, this.lookUpAtMs, this.lookingUp] = [
+			nowMs,
+			nowMs,
+			null,
+			false
+		];
+		const name = cause === "link" ? "reconnecting" : "waiting";
+		if (stillMs < 3e3 || this.current.name === name || this.current.name === "loading" && cause === "link") return;
+		this.enter(nowMs, name === "waiting" ? { name } : {
+			name,
+			fault: {
+				kind: "network",
+				detail: "nothing arrives"
+			},
+			attempt: this.attempt + 1
+		});
 	}
 	judgeStall(stillMs, nowMs) {
 		if (stillMs === 0) {
@@ -2279,28 +2281,29 @@ function faultOf(error) {
 * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
 */
 var FPS_WINDOW_MS = 2e3;
-/** Share of the target latency below which the buffer is about to run out. */
-var LOW_BUFFER = .5;
 /** Between checks that the rendition on which a browser without the stream's decoder depends is still there. */
 var RENDITION_CHECK_MS = 3e3;
+/** `Player<Choice>` also takes `auto` and `stream`, and may report `stream`. */
 var Player = class {
 	video;
 	room;
 	origin;
 	abilities;
-	chosen;
 	events;
 	token;
 	wanted;
 	supervisor = new Supervisor();
+	id = crypto.getRandomValues(/* @__PURE__ */ new Uint32Array(2)).join("-");
+	chosen;
 	urls;
 	/** The multivariant playlist at the server that the player was given. */
 	entryUrl;
 	/** Those at the edges that content steering has offered. */
 	steered = [];
-	adapter = new Adapter((name) => probe(playlistUrl(this.urls.hls, name), this.lifetime.signal), () => this.applyCeiling());
+	adapter = new Adapter((name) => this.probe(name), (isUrgent) => this.applyCeiling(isUrgent));
+	reserve = new Reserve();
 	isSoundOnly = false;
-	/** Why WebRTC does not work with this broadcast. */
+	/** Why WebRTC or the pushed stream does not work with this broadcast. */
 	fallback = null;
 	/** What {@link decodable} was when the engine started. */
 	attachedQuality = null;
@@ -2330,20 +2333,20 @@ var Player = class {
 		this.room = room;
 		this.origin = origin;
 		this.abilities = abilities;
-		this.chosen = chosen;
 		this.events = events;
 		this.token = token;
 		this.wanted = wanted;
-		this.urls = endpoints(room, origin, token);
+		this.chosen = chosen;
+		this.urls = endpoints(room, origin, token, this.sentId);
 		this.entryUrl = this.urls.hls;
 		this.captions = new Captions(video);
 	}
 	get state() {
 		return this.supervisor.state;
 	}
-	/** The protocol in use: LL-HLS after a fallback from WebRTC. */
+	/** The protocol in use: LL-HLS after a fallback. */
 	get protocol() {
-		return this.fallback === null ? this.chosen : DEFAULT_PROTOCOL;
+		return this.inUse;
 	}
 	/** What the room offers, once that is known. */
 	get renditions() {
@@ -2368,7 +2371,7 @@ var Player = class {
 	start({ qoe = true } = {}) {
 		this.destroy();
 		this.lifetime = new AbortController();
-		const url = () => qoeUrl(this.origin, roomLabel(this.room), this.token);
+		const url = () => withPlayer(qoeUrl(this.origin, roomLabel(this.room), this.token), this.sentId);
 		this.reportState = qoe ? reportQoe(this, url, this.lifetime.signal) : void 0;
 		this.listen();
 		this.timer = setInterval(() => this.tick(), 100);
@@ -2389,7 +2392,7 @@ var Player = class {
 		if (token === this.token) return;
 		const hadToken = this.token !== null;
 		this.token = token;
-		const urls = endpoints(this.room, this.origin, token);
+		const urls = endpoints(this.room, this.origin, token, this.sentId);
 		this.entryUrl = urls.hls;
 		this.urls = hadToken ? {
 			...urls,
@@ -2401,10 +2404,10 @@ var Player = class {
 		if (state.name === "failed" && state.fault.status === 401 || needsReload && state.name !== "paused") this.run(this.supervisor.start(performance.now()));
 	}
 	setProtocol(protocol) {
-		const before = this.protocol;
+		const before = this.inUse;
 		this.chosen = protocol;
 		this.fallback = null;
-		if (protocol === before) return;
+		if (this.inUse === before) return;
 		this.startupMs = null;
 		this.run(this.supervisor.start(performance.now()));
 	}
@@ -2413,7 +2416,8 @@ var Player = class {
 		const isWhole = quality !== "audio" && !this.isSoundOnly;
 		this.wanted = quality;
 		this.adapter.reset();
-		if (isWhole && this.engine?.setCeiling(null) && this.engine.setQuality(quality)) return;
+		const { engine } = this;
+		if (isWhole && (engine?.library === "stream" ? engine.setQuality(this.decodable) : engine?.setCeiling(null) && engine.setQuality(quality))) return;
 		this.run(this.supervisor.start(performance.now()));
 	}
 	/** Tries at once whatever is being waited for, or starts over if nothing is. */
@@ -2436,7 +2440,7 @@ var Player = class {
 		if (this.state.name === "paused") this.run(this.supervisor.resume(performance.now()));
 		else this.engine?.goLive();
 	}
-	/** Captions are off at first, and are shown with HLS only. */
+	/** Captions are off at first, and are not shown with FLV or WebRTC. */
 	showCaptions(isOn) {
 		this.captions.show(isOn);
 	}
@@ -2488,6 +2492,16 @@ var Player = class {
 			volume: video.volume
 		};
 	}
+	/** An ID makes the URLs of playlists unique, which defeats a CDN. So it is sent only where they are, or with `auto`. */
+	get sentId() {
+		return (this.token === null ? this.chosen === "auto" : this.hasSessionLimit) ? this.id : null;
+	}
+	get hasSessionLimit() {
+		return "tw_max_sessions" in claimsOf(this.token);
+	}
+	get inUse() {
+		return this.fallback === null ? preferred(this.chosen, this.abilities) : DEFAULT_PROTOCOL;
+	}
 	listen() {
 		const { signal } = this.lifetime;
 		const { video, supervisor } = this;
@@ -2521,7 +2535,7 @@ var Player = class {
 	/** A decoder's failure is compared with the playlist first: another rendition may play. */
 	async onFault(fault) {
 		const { attachment } = this;
-		if (this.protocol === "webrtc" && (fault.kind === "unsupported" || fault.kind === "decode")) {
+		if ((this.inUse === "webrtc" || this.inUse === "stream") && (fault.kind === "unsupported" || fault.kind === "decode")) {
 			this.fallback = fault.detail;
 			return this.run(this.supervisor.start(performance.now()));
 		}
@@ -2548,12 +2562,16 @@ var Player = class {
 		this.run(supervisor.tick(now, {
 			timeS: video.currentTime,
 			expected: !video.paused && !video.ended,
-			seeking: video.seeking
+			seeking: video.seeking,
+			cause: this.engine?.cause?.(now)
 		}));
 		if (this.state.name === "playing") this.fps.read(now, this.playback().frames);
 		if (this.engine === null || document.hidden || video.paused) return;
-		if (supervisor.stalls > before) this.engine.stalled(now);
-		this.engine.tick(now);
+		if (supervisor.stalls > before) {
+			this.engine.stalled(now);
+			this.reserve.stalled(now);
+		}
+		this.engine.tick(now, this.reserve.seconds(now));
 		if (this.wanted === null) this.adapt(now, this.engine);
 		if (now >= this.renditionCheckMs && this.offered[0]?.missingCodec !== void 0) this.checkRendition();
 	}
@@ -2575,12 +2593,25 @@ var Player = class {
 			ladder,
 			playing: rendition,
 			endS,
-			isLow: endS - currentTime < targetS * LOW_BUFFER
+			aheadS: endS - currentTime,
+			targetS,
+			link: engine.link?.(nowMs)
 		});
 	}
-	applyCeiling() {
+	probe(rendition) {
+		const { engine, reserve: { roundTripS }, lifetime: { signal } } = this;
+		const isConnected = engine?.library === "mpegts.js" || engine?.library === "webrtc";
+		const loadsMedia = !(this.hasSessionLimit && isConnected && rendition === engine.figures().rendition);
+		return probe(playlistUrl(this.urls.hls, rendition), {
+			roundTripS,
+			loadsMedia,
+			signal
+		});
+	}
+	applyCeiling(isUrgent) {
 		const { ceiling } = this.adapter;
-		if (ceiling !== "audio" && !this.isSoundOnly && this.engine?.setCeiling(ceiling)) return;
+		const quality = this.engine?.library === "stream" ? this.decodable : ceiling;
+		if (ceiling !== "audio" && !this.isSoundOnly && this.engine?.setCeiling(quality, isUrgent)) return;
 		this.run(this.supervisor.start(performance.now()));
 	}
 	/** Runs what the supervisor decided and tells the page if that changed its state. */
@@ -2598,7 +2629,9 @@ var Player = class {
 	notice() {
 		const state = this.supervisor.state;
 		if (state === this.shown) return;
+		const wasCut = this.shown?.name === "reconnecting" && this.shown.fault.kind === "network";
 		this.shown = state;
+		if (wasCut && state.name === "playing" && this.engine?.library !== "stream") callHandler(() => this.events.reconnected?.());
 		this.reportState?.();
 		if (state.name === "paused") this.adapter.interrupt();
 		if (state.name === "ended" || state.name === "offline") {
@@ -2607,7 +2640,7 @@ var Player = class {
 		}
 		if (state.name === "playing") {
 			this.startupMs ??= performance.now() - this.attachedMs;
-			this.learnRenditions();
+			if (this.engine?.library !== "stream") this.learnRenditions();
 		}
 		this.notify();
 	}
@@ -2664,6 +2697,13 @@ var Player = class {
 			fault: (fault) => queueMicrotask(() => isCurrent() && void this.onFault(fault)),
 			ended: (certain) => queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain))),
 			captions: (samples) => this.captions.add(samples),
+			began: (ceiling) => this.adapter.began(ceiling),
+			offered: (renditions) => {
+				this.offered = renditions;
+				this.notify();
+			},
+			roundTrip: (seconds) => this.reserve.roundTripS = Math.min(seconds, recentRoundTripS(this.origin) ?? Infinity),
+			reconnected: () => callHandler(() => this.events.reconnected?.()),
 			steered: (urls) => {
 				this.steered = urls.map((url) => withToken(url, this.token));
 				this.urls = {
@@ -2675,6 +2715,7 @@ var Player = class {
 		try {
 			const create = await this.loadEngine();
 			if (!isCurrent()) return;
+			this.reserve.roundTripS = recentRoundTripS(this.origin) ?? this.reserve.roundTripS;
 			this.engine = create(events);
 			if (this.engine === null) return;
 			this.engine.attach();
@@ -2688,22 +2729,47 @@ var Player = class {
 	}
 	/** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
 	async loadEngine() {
-		const library = engineFor(this.protocol, this.abilities);
-		const flv = library === "mpegts.js" ? await import("./flv-engine") : null;
+		const library = engineFor(this.inUse, this.abilities);
+		const flv = library === "mpegts.js" ? await this.loadFlv() : null;
+		const hls = library === "hls.js" ? await import("./hls-engine-De9DfyUl.js") : null;
 		return (events) => {
-			const { video, urls, protocol: chosen, wanted, adapter: { ceiling } } = this;
+			const { video, urls, inUse: chosen, wanted, adapter: { ceiling, isFresh } } = this;
 			const quality = this.attachedQuality = this.decodable;
 			this.isSoundOnly = quality === AUDIO;
+			const downloadBps = isFresh ? recentDownloadBps(this.origin) : null;
+			if (library === "stream") return new StreamEngine(video, {
+				url: urls.stream.replace(/\?.*/, ""),
+				token: this.token,
+				player: this.sentId,
+				quality,
+				startBps: isFresh ? startBps(downloadBps ?? 0) : null
+			}, events);
 			if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === "flv" ? urls.flv : urls.wsflv, quality), events);
 			if (library === "webrtc") return new WebRtcEngine(video, this.isSoundOnly ? urls.whep : flvUrl(urls.whep, quality), this.isSoundOnly, events);
 			if (library === "native") return new NativeEngine(video, quality === null || (wanted ?? ceiling) === null ? urls.hls : playlistUrl(urls.hls, quality), events);
-			if (library === "hls.js") return new HlsEngine(video, quality === "audio" ? playlistUrl(urls.hls, quality) : urls.hls, chosen === "llhls", wanted, ceiling, events);
+			if (hls !== null) {
+				const choice = {
+					quality: wanted,
+					ceiling,
+					startBps: downloadBps === null ? null : startBps(downloadBps)
+				};
+				return new hls.HlsEngine(video, quality === "audio" ? playlistUrl(urls.hls, quality) : urls.hls, chosen === "llhls", choice, events);
+			}
 			events.fault({
 				kind: "unsupported",
 				detail: `no player for ${chosen} in this browser`
 			});
 			return null;
 		};
+	}
+	/** FLV knows no renditions, so they are read while its code loads, and that download tells which to begin with. */
+	async loadFlv() {
+		const chooses = this.adapter.isFresh && this.wanted === null && recentDownloadBps(this.origin) !== null;
+		const [flv, multivariant] = await Promise.all([import("./flv-engine"), chooses ? readPlaylist(this.urls.hls, this.lifetime.signal) : null]);
+		if (multivariant === null || !this.isRunning) return flv;
+		this.learn(multivariant);
+		this.adapter.began(firstCeiling(this.offered, startBps(recentDownloadBps(this.origin) ?? Infinity)));
+		return flv;
 	}
 	detach() {
 		this.attachment += 1;
@@ -2773,14 +2839,16 @@ function aborted() {
 }
 // src/player/index.ts
 /** The player as applications import it: `tidewater-client/player`. */
-/** Plays a room in a video element until `destroy`; waits for its stream and reconnects by itself. */
-function play(video, { edge, room, token, protocol = DEFAULT_PROTOCOL, qoe = true, changed = () => void 0 }) {
+function play(video, given) {
+	const { edge, room, token, protocol = DEFAULT_PROTOCOL, qoe = true, changed = () => void 0, reconnected = () => void 0 } = given;
 	const parsed = parseRoom(room);
 	if (parsed === null) throw new Error(`${room} is no room: use app/name`);
-	const player = new Player(video, parsed, edge.replace(/\/$/, ""), detectAbilities(video), protocol, {
+	const events = {
 		changed: () => changed(player),
-		leaving: () => void 0
-	}, token);
+		leaving: () => void 0,
+		reconnected
+	};
+	const player = new Player(video, parsed, edge.replace(/\/$/, ""), detectAbilities(video), protocol, events, token);
 	player.start({ qoe });
 	return player;
 }

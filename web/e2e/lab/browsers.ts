@@ -57,7 +57,7 @@ async function openFirefox(desktop: Desktop, allowsSound: boolean): Promise<Sess
     await once(socket, 'connect');
     return marionette(socket);
   });
-  await command('WebDriver:NewSession', {});
+  await command('WebDriver:NewSession', { acceptInsecureCerts: true });
   await command('WebDriver:SetWindowRect', WINDOW);
   return {
     navigate: (url) => command('WebDriver:Navigate', { url }),

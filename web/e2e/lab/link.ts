@@ -9,6 +9,8 @@ export interface Impairment {
   readonly lossPercent?: number;
   readonly rateBps?: number;
   readonly roundTripMs?: number;
+  /** Depth of the queue before the rate. */
+  readonly queueMs?: number;
 }
 
 const router = start('router', `'${join(dirname(SERVER), 'netlab')}' route`);
@@ -22,12 +24,18 @@ export class Link {
   private readonly number = ++links;
   readonly serverIp = `10.78.${this.number}.1`;
   readonly clientIp = `10.78.${this.number}.2`;
+  /** The client's address in use, and its spare one. */
+  private addresses = [this.clientIp, `10.78.${this.number}.3`];
   private readonly ends;
+  private restore = '';
 
-  constructor(server: string, client: string) {
+  constructor(
+    private readonly server: string,
+    private readonly client: string,
+  ) {
     this.ends = [
       { host: server, ip: this.serverIp, device: `server${this.number}` },
-      { host: client, ip: this.clientIp, device: `client${this.number}` },
+      { host: client, ip: this.addresses.join(' '), device: `client${this.number}` },
     ];
     for (const { host, ip, device } of this.ends) router.stdin?.write(`host ${device} ${host} ${ip}\n`);
   }
@@ -37,9 +45,41 @@ export class Link {
   }
 
   /** Replaces the impairment; an empty one repairs the link. */
-  set({ lossPercent = 0, rateBps = 1e9, roundTripMs = 0 }: Impairment): void {
-    const conditions = `loss_percent=${lossPercent} kbit=${rateBps / 1000} queue_ms=100 delay_ms=${roundTripMs / 2}`;
+  set({ lossPercent = 0, rateBps = 1e9, roundTripMs = 0, queueMs = 100 }: Impairment): void {
+    const conditions = `loss_percent=${lossPercent} kbit=${rateBps / 1000} queue_ms=${queueMs} delay_ms=${roundTripMs / 2}`;
     for (const { device } of this.ends) router.stdin?.write(`set ${device} * ${conditions}\n`);
+  }
+
+  /** Has the server's connections on this link begin with CUBIC, whatever this machine's default. */
+  useCubic(): void {
+    run(`ip -n ${this.server} route replace 10.78.${this.number}.0/24 dev server${this.number} congctl cubic`);
+  }
+
+  /** Takes the client's address away and gives it another, as a change from Wi-Fi to a mobile network does. */
+  changeAddress(): void {
+    const [old, device] = [this.addresses[0], `client${this.number}`];
+    this.addresses.reverse();
+    run(`ip netns exec ${this.client} sysctl -w net.ipv4.conf.${device}.promote_secondaries=1
+      ip -n ${this.client} address delete ${old}/24 dev ${device}`);
+    this.restore = `ip -n ${this.client} address add ${old}/24 dev ${device}`;
+  }
+
+  /** Drops all packets of the connections that exist, as a NAT does that has forgotten them. */
+  forgetConnections(): void {
+    const ports = run(`ip netns exec ${this.client} ss -tnH dst ${this.serverIp}`).match(/(?<=\.[23]:)\d+/g) ?? [];
+    const rules = (verb: string): string[] =>
+      ports.flatMap((port) => [
+        `ip -n ${this.client} rule ${verb} ipproto tcp sport ${port} blackhole`,
+        `ip -n ${this.server} rule ${verb} to 10.78.${this.number}.0/24 ipproto tcp dport ${port} blackhole`,
+      ]);
+    run(rules('add').join(';'));
+    this.restore = rules('delete').join(';');
+  }
+
+  /** Undoes the last of these two. */
+  reset(): void {
+    run(this.restore);
+    this.restore = '';
   }
 
   /** Bytes that the busier direction has carried. */

@@ -2,6 +2,7 @@
  * A viewer on the player page, watched from outside the player: what its screen shows, ten times a second.
  */
 import type { Page } from 'playwright-core';
+import type { Choice } from '../../src/player/protocol';
 import { STALL_AFTER_MS } from '../../src/player/stall';
 import type { Stats } from '../../src/player/stats';
 import { CELLS, type Camera } from './camera';
@@ -11,7 +12,7 @@ export interface Sample {
   readonly isMoving: boolean;
   /** Age of the picture; without one, the latency that the player reports. */
   readonly latencyS: number;
-  readonly stats: Stats;
+  readonly stats: Stats<Choice>;
 }
 
 type Reading = Omit<Sample, 'latencyS'> & { readonly frame: number | null };

@@ -3,6 +3,11 @@
  *
  * In: `assets/site.json`. Without a usable response, the page keeps the product's own.
  */
+export interface Site {
+  /** The protocol that the operator has chosen for the watch page. */
+  readonly protocol: string | null;
+}
+
 const PRODUCT = 'Tidewater';
 
 let siteName = PRODUCT;
@@ -15,10 +20,10 @@ export function setDocumentTitle(text: string): void {
 }
 
 /** `server` is the edge's base URL, absolute or relative to the page, without a final slash. Never throws. */
-export async function showSite(server: string): Promise<void> {
+export async function showSite(server: string): Promise<Site> {
   const url = new URL(`${server}/assets/site.json`, location.href);
   const site: unknown = await fetch(url).then((response) => (response.ok ? response.json() : null)).catch(() => null);
-  const { name, logo } = (site ?? {}) as Record<string, unknown>;
+  const { name, logo, protocol } = (site ?? {}) as Record<string, unknown>;
   if (typeof name === 'string' && name !== '') {
     siteName = name;
     setDocumentTitle(subject ?? document.title.replace(` · ${PRODUCT}`, ''));
@@ -35,4 +40,5 @@ export async function showSite(server: string): Promise<void> {
     image.addEventListener('error', () => (image.src = src), { once: true });
     image.src = new URL(logo, url).href;
   }
+  return { protocol: typeof protocol === 'string' ? protocol : null };
 }

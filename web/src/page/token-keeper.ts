@@ -3,6 +3,7 @@
  *
  * In: a source of tokens, the server's clock. Out: each new token. It does not know where tokens come from.
  */
+import { claimsOf } from '../base/claims';
 import { callHandler } from '../base/handler';
 
 /** Resolves with a token, or with null if the viewer gets no more. Rejects if it should be asked again. */
@@ -124,13 +125,4 @@ function expiryOf(token: string | null): number {
   if (token === null) return -Infinity;
   const { exp } = claimsOf(token);
   return typeof exp === 'number' ? exp * 1000 : Infinity;
-}
-
-/** The claims of a JWT, unverified; none if it is something else. */
-export function claimsOf(token: string | null): Record<string, unknown> {
-  try {
-    return { ...(JSON.parse(atob((token?.split('.')[1] ?? '').replace(/-/g, '+').replace(/_/g, '/'))) as object) };
-  } catch {
-    return {};
-  }
 }

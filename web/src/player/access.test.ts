@@ -44,6 +44,7 @@ test('streams are asked for with the token', () => {
     hls: 'https://e/live/c.m3u8?token=a.b',
     flv: 'https://e/live/c.flv?token=a.b',
     wsflv: 'wss://e/live/c.flv?token=a.b',
+    stream: 'wss://e/live/c/stream?token=a.b',
     whep: 'https://e/whep/live/c?token=a.b',
   });
 });

@@ -1,25 +1,45 @@
 /**
- * Limits the rendition to what the viewer's link carries.
+ * Chooses the rendition that the viewer's link carries, for every engine. Pure: time and probes come in.
  *
- * In: the buffer, every 100 ms, and a way to measure the link. Out: the highest rendition to play. It covers what
- * hls.js does not: FLV, and the step to sound alone. A buffer also runs dry when the publisher's link is slow, where a
- * lower rendition gains nothing, so each step is decided by a download of media that the edge already has.
+ * In: the buffer and the link, every 100 ms. Out: the highest rendition to play. A buffer also runs dry when the
+ * publisher's link is slow, where a lower rendition gains nothing. So a step down needs evidence about the viewer's own
+ * link: the rate at which it delivered while media waited at the edge, or else a download of media that the edge has.
  */
-import type { Quality, Rendition } from './renditions';
+import { AUDIO, type Quality, type Rendition } from './renditions';
 
 /** Time over which the arrival of media is measured. */
-export const ARRIVAL_MS = 1_200;
+export const ARRIVAL_MS = 1_000;
+/** The same before a step to sound alone, which costs more than a stall does. */
+const LAST_RESORT_MS = 3_000;
 /** Seconds of media a second below which a link is too slow. */
 const TOO_SLOW = 0.85;
 /** Share of a link's capacity that a rendition may take. */
 const USABLE = 0.75;
-/** Least time between downloads for a step down. */
+/** Share of the target latency below which the buffer is about to run out. */
+const LOW_BUFFER = 0.5;
+/** A step down takes about this long, so less is low whatever the target. */
+const MIN_LOW_BUFFER_S = 1;
+/** Share of the target latency from which the buffer can afford a probe. */
+const FULL_BUFFER = 0.7;
+/** Least time between two steps down: a step takes this long to show. */
 const DOWN_AFTER_MS = 3_000;
-/** Time until a step up is tried. It doubles with each try, since the download competes with the stream. */
-export const UP_AFTER_MS = { first: 10_000, most: 120_000 };
+/** Time until a step up is tried: at first, and at most. A probe competes with the stream, so it grows with the wait. */
+export const UP_AFTER_MS = { first: 6_000, most: 120_000 };
+/** The pause between probes, as a share of the time since the last step down. */
+const UP_PATIENCE = 0.3;
 
 /** Seconds of a rendition that the link carries in a second; null if that cannot be measured. */
 export type Probe = (rendition: string) => Promise<number | null>;
+
+/** What an engine knows of the link. */
+export interface Link {
+  /** Bytes received so far. */
+  readonly bytes: number;
+  /** Whether the edge has media that is still on its way. */
+  readonly isBehind: boolean;
+  /** Measures the link in bits per second, up to `goalBps`; null if that fails. */
+  readonly probe: (goalBps: number) => Promise<number | null>;
+}
 
 export interface Reception {
   /** The renditions to choose from. */
@@ -27,20 +47,53 @@ export interface Reception {
   readonly playing: string | null;
   /** Media time up to which the stream has arrived. */
   readonly endS: number;
-  /** Whether the buffer is about to run out. */
-  readonly isLow: boolean;
+  /** Seconds from the playhead to there, and how many the engine wants. */
+  readonly aheadS: number;
+  readonly targetS: number;
+  readonly link?: Link | undefined;
+}
+
+interface Reading {
+  readonly nowMs: number;
+  readonly endS: number;
+  readonly link: Link | undefined;
+}
+
+/** Recent rates: seconds of media a second, and bits per second if media waited all that time. */
+interface Arrival {
+  readonly speed: number;
+  readonly bps: number | null;
+}
+
+const rateOf = ({ averageBps, bitrateBps }: Rendition): number => averageBps ?? bitrateBps;
+
+/** The best of `rungs`, which are sorted, that a link of `bps` carries. */
+function fitting(rungs: readonly Rendition[], bps: number): Rendition | undefined {
+  return rungs.find((rung) => rateOf(rung) <= bps * USABLE);
+}
+
+/** The mean bit rate that a first rendition may have, on a link that has delivered `bps`. */
+export const startBps = (bps: number): number => Math.floor(bps * USABLE);
+
+/** The ceiling below which playback begins at a mean of at most `bps`, or else with the smallest picture. */
+export function firstCeiling(ladder: readonly Rendition[], bps: number): Quality {
+  const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === undefined).sort((a, b) => rateOf(b) - rateOf(a));
+  const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
+  return first === pictures[0] ? null : (first?.name ?? null);
 }
 
 export class Adapter {
   private limit: Quality = null;
-  private arrivals: { nowMs: number; endS: number }[] = [];
+  private hasBegun = false;
+  private readings: Reading[] = [];
   private probing: object | null = null;
   private probedMs = -Infinity;
-  private upAfterMs = UP_AFTER_MS.first;
+  private steppedDownMs = -Infinity;
 
+  /** `changed` is told whether the link is too slow for what is playing. */
   constructor(
     private readonly probe: Probe,
-    private readonly changed: () => void,
+    private readonly changed: (isUrgent: boolean) => void,
   ) {}
 
   /** The highest rendition to play; null for no limit. */
@@ -48,9 +101,20 @@ export class Adapter {
     return this.limit;
   }
 
+  /** Whether nothing is known of the link yet, so that an engine chooses where to begin. */
+  get isFresh(): boolean {
+    return !this.hasBegun;
+  }
+
+  /** An engine has begun below this ceiling. The first probe follows at once. */
+  began(ceiling: Quality): void {
+    if (!this.hasBegun) this.limit = ceiling;
+    this.hasBegun = true;
+  }
+
   /** Forgets what was measured of an engine. */
   interrupt(): void {
-    this.arrivals = [];
+    this.readings = [];
     this.probing = null;
   }
 
@@ -61,49 +125,72 @@ export class Adapter {
   }
 
   /** Takes a reading; settles when what follows from it is done. */
-  async observe(nowMs: number, { ladder, playing, endS, isLow }: Reception): Promise<void> {
-    const arrival = this.arrival(nowMs, endS);
-    const rungs = [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps);
+  async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link }: Reception): Promise<void> {
+    this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
+    const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
-    if (this.probing !== null || arrival === null || current === undefined) return;
-    const sinceMs = nowMs - this.probedMs;
-    if (this.limit === null && sinceMs > UP_AFTER_MS.most) this.upAfterMs = UP_AFTER_MS.first;
-    const fitting = (bps: number) => rungs.find(({ bitrateBps }) => bitrateBps <= bps * USABLE);
+    if (this.probing !== null || current === undefined) return;
+    if (this.limit !== null && this.steppedDownMs === -Infinity) this.steppedDownMs = nowMs - DOWN_AFTER_MS;
+    const arrival = this.arrival(rungs[at + 1]?.name === AUDIO ? LAST_RESORT_MS : ARRIVAL_MS);
+    const isLow = aheadS < Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S));
+    const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
+    const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(UP_AFTER_MS.first, (nowMs - this.steppedDownMs) * UP_PATIENCE));
 
-    if (isLow && arrival > 0 && arrival < TOO_SLOW && at + 1 < rungs.length && sinceMs >= DOWN_AFTER_MS) {
-      const speed = await this.measure(nowMs, current);
-      if (speed === null || speed >= TOO_SLOW) return;
-      this.set((fitting(Math.max(speed, arrival) * current.bitrateBps) ?? rungs.at(-1) ?? current).name);
-    } else if (this.limit !== null && sinceMs >= this.upAfterMs) {
-      this.upAfterMs = Math.min(UP_AFTER_MS.most, this.upAfterMs * 2);
-      const higher = rungs[at - 1] ?? current;
-      const speed = await this.measure(nowMs, higher);
-      const next = fitting((speed ?? 0) * higher.bitrateBps + current.bitrateBps);
-      if (next !== undefined && next.bitrateBps >= higher.bitrateBps) this.set(next === rungs[0] ? null : next.name);
+    if (isStarving) {
+      if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
+    } else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && aheadS >= targetS * FULL_BUFFER && link?.isBehind !== true) {
+      const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
+      const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher);
+      const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
+      const next = fitting(rungs, bps ?? 0);
+      if (next !== undefined && rateOf(next) >= rateOf(higher)) this.set(next === top ? null : next.name, false);
     }
   }
 
-  /** Seconds of media that have arrived in a second; null until there are enough readings. */
-  private arrival(nowMs: number, endS: number): number | null {
-    const oldest = this.arrivals[0];
-    this.arrivals = [...this.arrivals.filter((reading) => nowMs - reading.nowMs < ARRIVAL_MS), { nowMs, endS }];
-    if (oldest === undefined || nowMs - oldest.nowMs < ARRIVAL_MS) return null;
-    return ((endS - oldest.endS) * 1000) / (nowMs - oldest.nowMs);
+  private async stepDown(nowMs: number, current: Rendition, lower: readonly Rendition[], arrival: Arrival, link: Link | undefined): Promise<void> {
+    // The rate is measured at the worst moment, so the smallest picture gets its chance before sound alone.
+    const pictures = lower.filter(({ name }) => name !== AUDIO);
+    let { bps } = arrival;
+    // Downloads arrive whole, so a second without one is not an outage yet.
+    const hasArrived = arrival.speed > 0 || (pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0);
+    if (link === undefined && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
+      const speed = await this.measure(nowMs, this.probe(current.name));
+      // The download has shared the link with the stream.
+      if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
+    }
+    // A link that carries this rendition is busy with a segment or a probe.
+    if (bps === null || bps >= rateOf(current)) return;
+    [this.steppedDownMs, this.probedMs] = [nowMs, nowMs];
+    this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
   }
 
-  private async measure(nowMs: number, { name }: Rendition): Promise<number | null> {
+  /** Over the last `ms`; null until there are enough readings. */
+  private arrival(ms: number): Arrival | null {
+    const newest = this.readings.at(-1);
+    const oldest = this.readings.filter((it) => it.nowMs <= (newest?.nowMs ?? 0) - ms).at(-1);
+    if (newest === undefined || oldest === undefined) return null;
+    const { nowMs, endS, link } = newest;
+    const [all, seconds] = [this.readings.slice(this.readings.indexOf(oldest)), (nowMs - oldest.nowMs) / 1000];
+    // The rate says nothing about the link while it includes an outage.
+    const hasFlowed = all[all.length >> 1]?.link?.bytes !== oldest.link?.bytes;
+    const wasBehind = link !== undefined && hasFlowed && all.every((it) => it.link?.isBehind);
+    return { speed: (endS - oldest.endS) / seconds, bps: wasBehind ? ((link.bytes - (oldest.link?.bytes ?? 0)) * 8) / seconds : null };
+  }
+
+  private async measure(nowMs: number, result: Promise<number | null>): Promise<number | null> {
     const probing = (this.probing = {});
     this.probedMs = nowMs;
-    const speed = await this.probe(name);
+    const value = await result;
     if (this.probing !== probing) return null;
     this.interrupt();
-    return speed;
+    return value;
   }
 
-  private set(limit: Quality): void {
+  private set(limit: Quality, isUrgent: boolean): void {
+    this.hasBegun = true;
     if (limit === this.limit) return;
     this.limit = limit;
-    this.changed();
+    this.changed(isUrgent);
   }
 }

@@ -1,14 +1,16 @@
 /**
- * What the player asks of a playback library: the seam between our logic and hls.js, mpegts.js or the
- * browser's own HLS.
+ * What the player asks of a playback library: the seam between our logic and hls.js, mpegts.js, the
+ * browser's own HLS, WebRTC or the pushed stream.
  *
  * An engine lives for one attempt. It is attached to the element by its constructor's caller, reports at
- * most one fault or end, and never retries by itself beyond what its library does inside one request.
+ * most one fault or end, and never retries by itself unless it can continue without a gap.
  */
+import type { Link } from './adapter';
 import type { CaptionSample } from './captions';
 import type { Fault } from './fault';
 import type { Library } from './protocol';
-import type { Quality } from './renditions';
+import type { Quality, Rendition } from './renditions';
+import type { Cause } from './stall';
 
 /** What a latency was measured against. */
 export type LatencyBasis =
@@ -22,6 +24,19 @@ export type LatencyBasis =
 export interface Latency {
   readonly seconds: number;
   readonly basis: LatencyBasis;
+}
+
+/**
+ * A broadcast clock further from the live edge than this is a clock set wrong, here or there; the distance to the edge
+ * is shown then.
+ */
+const PLAUSIBLE_CLOCK_S = { earlier: 0.2, later: 10 };
+
+/** The latency of a playhead that is `edgeLatencyS` behind the live edge, and shows this program date. */
+export function latencyOf(edgeLatencyS: number, dateMs: number | undefined): Latency {
+  const seconds = (Date.now() - (dateMs ?? NaN)) / 1000;
+  const isPlausible = seconds > edgeLatencyS - PLAUSIBLE_CLOCK_S.earlier && seconds < edgeLatencyS + PLAUSIBLE_CLOCK_S.later;
+  return isPlausible ? { seconds, basis: 'program-date-time' } : { seconds: edgeLatencyS, basis: 'live-edge' };
 }
 
 /** What an engine knows at a moment. */
@@ -54,13 +69,25 @@ export interface EngineEvents {
   steered(urls: readonly string[]): void;
   /** Frames with caption data have been loaded. */
   captions?(samples: readonly CaptionSample[]): void;
+  /** The engine has chosen its first rendition; null for the best. */
+  began?(rendition: Quality): void;
+  /** The engine knows the renditions without a playlist. */
+  offered?(renditions: readonly Rendition[]): void;
+  /** The round trip to the edge was measured. */
+  roundTrip?(seconds: number): void;
+  /** A new connection has replaced one that fell silent, so the page's other connections may be dead too. */
+  reconnected?(): void;
 }
 
 export interface Engine {
   readonly library: Library;
   attach(): void;
-  /** Every 100 ms while the page is visible and the viewer has not paused. */
-  tick(nowMs: number): void;
+  /** Every 100 ms while the page is visible and the viewer has not paused. `reserveS` adds to its target latency. */
+  tick(nowMs: number, reserveS: number): void;
+  /** What it knows of the link; without it, the link is probed by downloads. */
+  link?(nowMs: number): Link;
+  /** Why no media arrives, if it knows, and will go on by itself when that ends. */
+  cause?(nowMs: number): Cause | undefined;
   /** A stall began. */
   stalled(nowMs: number): void;
   /** Seeks to the live edge if it is not there already. */
@@ -68,7 +95,7 @@ export interface Engine {
   /** Changes to another rendition while it plays. False if that takes another engine. */
   setQuality(quality: Quality): boolean;
   /** Limits its own choice of renditions while it plays. False if that takes another engine. */
-  setCeiling(ceiling: Quality): boolean;
+  setCeiling(ceiling: Quality, isUrgent?: boolean): boolean;
   /** Changes to a newer token while it plays. False if that takes another engine. */
   setToken(token: string): boolean;
   figures(): Figures;

@@ -42,6 +42,7 @@ export class FlvEngine implements Engine {
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly chaser = new Chaser(() => discardedFrames(this.video));
   private formatTimer: ReturnType<typeof setTimeout> | undefined;
+  private reserveS = 0;
   private over = false;
 
   constructor(
@@ -74,13 +75,14 @@ export class FlvEngine implements Engine {
     this.player.load();
   }
 
-  tick(nowMs: number): void {
+  tick(nowMs: number, reserveS: number): void {
     const { video } = this;
+    this.reserveS = reserveS;
     const endS = bufferedEndS(video.buffered);
     if (endS === null || video.seeking) return;
     // Over gaps, too: an edge skips ahead for a viewer that lags.
     const aheadS = endS - video.currentTime;
-    follow(video, this.chaser.advise(nowMs, video.currentTime, { latencyS: aheadS, targetS: TARGET_LATENCY_S, aheadS }));
+    follow(video, this.chaser.advise(nowMs, video.currentTime, { latencyS: aheadS, targetS: TARGET_LATENCY_S + reserveS, aheadS }));
   }
 
   stalled(nowMs: number): void {
@@ -90,7 +92,7 @@ export class FlvEngine implements Engine {
   goLive(): void {
     const end = bufferedEndS(this.video.buffered);
     if (end === null) return;
-    const liveS = end - this.chaser.extraS;
+    const liveS = end - this.chaser.extraS - this.reserveS;
     if (liveS - this.video.currentTime > MAX_LATENCY_S) this.video.currentTime = liveS - TARGET_LATENCY_S;
   }
 
@@ -115,7 +117,7 @@ export class FlvEngine implements Engine {
     return {
       latency: { seconds: behindS, basis: 'buffer' },
       edgeLatencyS: behindS,
-      targetS: TARGET_LATENCY_S + this.chaser.extraS,
+      targetS: TARGET_LATENCY_S + this.chaser.extraS + this.reserveS,
       bitrateBps: this.bitrate.perSecond(),
       codecs: codecs === '' ? null : codecs,
       rendition: new URL(this.url).searchParams.get('q') ?? MAIN,

@@ -8,15 +8,16 @@
  */
 import Hls, { ErrorDetails, ErrorTypes, Events } from 'hls.js/light';
 import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
+import { firstCeiling } from './adapter';
 import { Chaser, follow, shouldJump, StartSkip } from './chaser';
-import { NO_FIGURES, type Engine, type EngineEvents, type Figures, type Latency } from './engine';
+import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultOfStatus, type Fault } from './fault';
 import { HlsAccess } from './hls-access';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { Prefetcher } from './prefetch';
 import { discardedFrames } from './quirks';
-import { MAIN, multivariantUrl, renditionOf, type Quality } from './renditions';
+import { MAIN, multivariantUrl, renditionOf, type Quality, type Rendition } from './renditions';
 
 /** Seconds of media that the bitrate is averaged over. */
 const BITRATE_WINDOW_S = 4;
@@ -26,11 +27,12 @@ const BACK_BUFFER_S = 10;
 const CLASSIC_SKIP_FROM_S = 0.5;
 /** Media buffered ahead at most. */
 const AHEAD_BUFFER_S = 30;
-/**
- * A broadcast clock further from the playlist's edge than this is a clock set wrong, here or there; the
- * distance to the edge is shown then.
- */
-const PLAUSIBLE_CLOCK_S = { earlier: 0.2, later: 10 };
+/** Parts are loaded one after the other, so a round trip of more parts than this cannot keep up. */
+const MAX_ROUND_TRIP_PARTS = 1.25;
+/** Reserve from which whole segments serve better than parts: it has taken three stalls or more. */
+const SEGMENTS_FROM_RESERVE_S = 2;
+/** With less buffered, an urgent switch begins anew rather than wait for the downloads that are under way. */
+const RESTART_BELOW_S = 0.5;
 
 /**
  * Inside one playlist or segment request hls.js retries by itself, so that an edge replaced under the same
@@ -59,6 +61,13 @@ const PLAYLIST_ERRORS: ReadonlySet<string> = new Set([
   ErrorDetails.LEVEL_LOAD_ERROR,
 ]);
 
+export interface HlsChoice {
+  readonly quality: Quality;
+  readonly ceiling: Quality;
+  /** Without either: the highest mean bit rate to begin with; null for the stream itself. */
+  readonly startBps: number | null;
+}
+
 export class HlsEngine implements Engine {
   readonly library = 'hls.js';
   private readonly hls: Hls;
@@ -67,19 +76,15 @@ export class HlsEngine implements Engine {
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly startSkip = new StartSkip();
   private readonly access = new HlsAccess();
+  private roundTripMs = Infinity;
+  private reserveS = 0;
   private over = false;
-
-  /** Whether hls.js can run in this browser. */
-  static isSupported(): boolean {
-    return Hls.isSupported();
-  }
 
   constructor(
     private readonly video: HTMLVideoElement,
     private readonly url: string,
-    private readonly lowLatency: boolean,
-    quality: Quality,
-    ceiling: Quality,
+    lowLatency: boolean,
+    { quality, ceiling, startBps }: HlsChoice,
     private readonly events: EngineEvents,
   ) {
     const retry = requestRetry(() => this.hls.pathways.length > 1);
@@ -87,7 +92,8 @@ export class HlsEngine implements Engine {
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
     let hasVideo = false;
     this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => (hasVideo = levels.some(({ height }) => height)));
-    this.hls.on(Events.MANIFEST_PARSED, (_event, { levels }) => {
+    this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
+      this.roundTripMs = stats.loading.first - stats.loading.start;
       // hls.js drops the variants that it cannot decode, and would play the audio-only one that is left.
       if (hasVideo && !levels.some(({ height }) => height)) {
         this.fail({ kind: 'codec', detail: 'no video variant can be decoded' });
@@ -96,8 +102,11 @@ export class HlsEngine implements Engine {
       // Time 0 is the start of the first playlist loaded, and hls.js stalls on one that reaches further back. A young
       // rendition's playlist is shorter than that of the stream.
       this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
-      this.setQuality(quality);
-      this.setCeiling(ceiling);
+      const choosesFirst = quality === null && ceiling === null && startBps !== null;
+      const first = choosesFirst ? firstCeiling(this.ladder, startBps) : ceiling;
+      if (choosesFirst) events.began?.(first);
+      if (quality === null) this.setCeiling(first);
+      else this.setQuality(quality);
     });
     this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
     this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
@@ -109,6 +118,12 @@ export class HlsEngine implements Engine {
       const { url, duration, stats } = data.part ?? data.frag;
       this.bitrate.add(data.payload.byteLength * 8, duration);
       this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
+    });
+    this.hls.once(Events.LEVEL_LOADED, (_event, { stats, details }) => {
+      // Either response may have waited for the room, and the first for its connection.
+      this.roundTripMs = Math.min(this.roundTripMs, stats.loading.first - stats.loading.start);
+      events.roundTrip?.(this.roundTripMs / 1000);
+      if (this.roundTripMs > details.partTarget * 1000 * MAX_ROUND_TRIP_PARTS) this.hls.lowLatencyMode = false;
     });
     this.hls.on(Events.LEVEL_LOADED, (_event, data) => {
       // A list that was complete before we came has nothing live to show; one that completes is played out.
@@ -122,9 +137,10 @@ export class HlsEngine implements Engine {
     this.hls.loadSource(this.url);
   }
 
-  tick(nowMs: number): void {
-    const edgeLatencyS = this.edgeLatencyS();
-    const targetS = this.hls.targetLatency;
+  tick(nowMs: number, reserveS: number): void {
+    this.reserveS = reserveS;
+    if (reserveS >= SEGMENTS_FROM_RESERVE_S) this.hls.lowLatencyMode = false;
+    const [edgeLatencyS, { targetS }] = [this.edgeLatencyS(), this];
     if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
     if (shouldJump(edgeLatencyS, targetS)) return this.goLive();
     const aheadS = bufferedAheadS(this.video.buffered, this.video.currentTime);
@@ -140,23 +156,27 @@ export class HlsEngine implements Engine {
 
   goLive(): void {
     const edgeLatencyS = this.edgeLatencyS();
-    const position = this.hls.liveSyncPosition;
+    const { liveSyncPosition } = this.hls;
+    const position = liveSyncPosition === null ? null : liveSyncPosition - (this.lowLatency ? this.reserveS : 0);
     // Half a second is chased, not jumped: a seek is a visible hitch.
     if (position === null || edgeLatencyS === null || position < this.video.currentTime + 0.5) return;
     this.video.currentTime = position;
   }
 
   setQuality(quality: Quality): boolean {
-    const level = this.levelOf(quality);
+    const { ladder } = this;
+    const best = ladder.find(({ name }) => name === MAIN) ?? [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps)[0];
+    const level = this.levelOf(quality ?? best?.name ?? null);
     if (quality !== null && level < 0) return false;
-    // From the next part on; what is buffered is played. -1 leaves it to hls.js.
+    // From the next part on; what is buffered is played. hls.js chooses by itself only after an error.
     this.hls.loadLevel = level;
     return true;
   }
 
-  setCeiling(ceiling: Quality): boolean {
+  setCeiling(ceiling: Quality, isUrgent = false): boolean {
+    if (isUrgent && bufferedAheadS(this.video.buffered, this.video.currentTime) < RESTART_BELOW_S) return false;
     this.hls.autoLevelCapping = this.levelOf(ceiling);
-    return true;
+    return this.setQuality(ceiling) || this.setQuality(null);
   }
 
   setToken(token: string): boolean {
@@ -170,9 +190,9 @@ export class HlsEngine implements Engine {
     const level = this.hls.levels[Math.max(0, this.hls.currentLevel)];
     const codecs = [level?.videoCodec, level?.audioCodec].filter((codec) => codec !== undefined).join(', ');
     return {
-      latency: this.latency(edgeLatencyS),
+      latency: edgeLatencyS === null ? null : latencyOf(edgeLatencyS, this.hls.playingDate?.getTime()),
       edgeLatencyS,
-      targetS: this.hls.targetLatency,
+      targetS: this.targetS,
       bitrateBps: this.bitrate.perSecond(),
       codecs: codecs === '' ? null : codecs,
       rendition: renditionOf(level?.uri ?? ''),
@@ -189,6 +209,23 @@ export class HlsEngine implements Engine {
 
   private readonly onEnded = (): void => this.finish(true);
 
+  /** False once it has changed to whole segments. */
+  private get lowLatency(): boolean {
+    return this.hls.lowLatencyMode;
+  }
+
+  /** Whole segments are held back by more than any reserve. */
+  private get targetS(): number | null {
+    const { targetLatency } = this.hls;
+    return targetLatency === null ? null : targetLatency + (this.lowLatency ? this.reserveS : 0);
+  }
+
+  private get ladder(): Rendition[] {
+    return this.hls.levels.map(({ uri, height, bitrate, averageBitrate }) => {
+      return { name: renditionOf(uri) ?? MAIN, height: height || null, bitrateBps: bitrate, averageBps: averageBitrate };
+    });
+  }
+
   private started(): boolean {
     return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
   }
@@ -198,18 +235,6 @@ export class HlsEngine implements Engine {
     const details = this.hls.latestLevelDetails;
     if (!details?.live) return null;
     return details.edge + details.age - this.video.currentTime;
-  }
-
-  private latency(edgeLatencyS: number | null): Latency | null {
-    if (edgeLatencyS === null) return null;
-    const playingDate = this.hls.playingDate;
-    if (playingDate !== null) {
-      const seconds = (Date.now() - playingDate.getTime()) / 1000;
-      const isPlausible =
-        seconds > edgeLatencyS - PLAUSIBLE_CLOCK_S.earlier && seconds < edgeLatencyS + PLAUSIBLE_CLOCK_S.later;
-      if (isPlausible) return { seconds, basis: 'program-date-time' };
-    }
-    return { seconds: edgeLatencyS, basis: 'live-edge' };
   }
 
   private prefetch({ partList, partTarget }: LevelDetails): void {

@@ -1,7 +1,7 @@
 /** Room names, their URLs, and the choice of protocol and engine. */
 import { describe, expect, test } from 'vitest';
 import { faultKindOfStatus } from './fault';
-import { engineFor, parseProtocol, PROTOCOLS, unavailable } from './protocol';
+import { engineFor, parseProtocol, preferred, PROTOCOLS, unavailable } from './protocol';
 import { endpoints, parseRoom, RESERVED_APPS, roomFromPath, serverBase } from './room';
 
 describe('room names', () => {
@@ -40,6 +40,7 @@ describe('room names', () => {
       hls: 'http://h:8080/live/demo.m3u8',
       flv: 'http://h:8080/live/demo.flv',
       wsflv: 'ws://h:8080/live/demo.flv',
+      stream: 'ws://h:8080/live/demo/stream',
       whep: 'http://h:8080/whep/live/demo',
     });
     expect(endpoints(room, 'https://h').wsflv).toBe('wss://h/live/demo.flv');
@@ -47,7 +48,7 @@ describe('room names', () => {
 });
 
 describe('protocols', () => {
-  const modern = { hlsJs: true, nativeHls: true, mpegtsJs: true, webrtc: true };
+  const modern = { hlsJs: true, nativeHls: true, mpegtsJs: true, webrtc: true, stream: true };
   const oldPhone = { hlsJs: false, nativeHls: true, mpegtsJs: false };
   const nothing = { hlsJs: false, nativeHls: false, mpegtsJs: false };
 
@@ -57,8 +58,13 @@ describe('protocols', () => {
   });
 
   test('hls.js goes before the browser’s own HLS', () => {
-    expect(PROTOCOLS.map((protocol) => engineFor(protocol, modern))).toEqual(['hls.js', 'hls.js', 'mpegts.js', 'mpegts.js', 'webrtc']);
-    expect(PROTOCOLS.map((protocol) => engineFor(protocol, oldPhone))).toEqual(['native', 'native', null, null, null]);
+    expect(PROTOCOLS.map((protocol) => engineFor(protocol, modern))).toEqual(['stream', 'hls.js', 'hls.js', 'mpegts.js', 'mpegts.js', 'webrtc']);
+    expect(PROTOCOLS.map((protocol) => engineFor(protocol, oldPhone))).toEqual([null, 'native', 'native', null, null, null]);
+  });
+
+  test('auto prefers the pushed stream, except in Apple’s browsers', () => {
+    const browsers = [modern, { ...modern, isApple: true }, oldPhone];
+    expect(browsers.map((abilities) => preferred('auto', abilities))).toEqual(['stream', 'llhls', 'llhls']);
   });
 
   test('say why they cannot be had', () => {

@@ -58,21 +58,22 @@ describe('choosing renditions', () => {
     const speed = (name: string) => linkBps(nowMs) / RATES[name]!;
     const measure = async (name: string) => {
       probes += 1;
-      return speed(name);
+      // A stream that is behind takes half of the link.
+      return speed(adapter.ceiling ?? 'main') < 1 ? speed(name) / 2 : speed(name);
     };
     const adapter: Adapter = new Adapter(measure, () => ceilings.push(adapter.ceiling));
     for (; nowMs < ms; nowMs += 100) {
       const playing = adapter.ceiling ?? 'main';
       const arrival = Math.min(upstream, speed(playing));
       endS += arrival / 10;
-      await adapter.observe(nowMs, { ladder, playing, endS, isLow: arrival < 1 });
+      await adapter.observe(nowMs, { ladder, playing, endS, aheadS: arrival < 1 ? 0.1 : 1, targetS: 1 });
     }
     return { ceilings, probes };
   }
 
   test.each([
     { link: 2_000, upstream: 1, ceilings: ['480p'] },
-    { link: 500, upstream: 1, ceilings: ['audio'] },
+    { link: 500, upstream: 1, ceilings: ['480p', 'audio'] },
     { link: 0, upstream: 1, ceilings: [] },
     { link: 9_000, upstream: 0.5, ceilings: [] },
   ])('link $link, upstream $upstream: $ceilings', async ({ link, upstream, ceilings }) => {
@@ -80,25 +81,43 @@ describe('choosing renditions', () => {
   });
 
   test('returns when the link does', async () => {
-    const { ceilings } = await watch(2 * UP_AFTER_MS.first, (nowMs) => (nowMs < 5_000 ? 500 : 9_000));
-    expect(ceilings).toEqual(['audio', null]);
+    const { ceilings } = await watch(3 * UP_AFTER_MS.first, (nowMs) => (nowMs < 5_000 ? 500 : 9_000));
+    expect(ceilings).toEqual(['480p', 'audio', null]);
   });
 
   test('probes a link that stays slow less and less', async () => {
-    expect(await watch(180_000, () => 2_000)).toEqual({ ceilings: ['480p'], probes: 5 });
+    const [early, all] = [await watch(90_000, () => 2_000), await watch(180_000, () => 2_000)];
+    expect(all.ceilings).toEqual(['480p']);
+    expect([early.probes, all.probes - early.probes]).toEqual([8, 2]);
   });
 
-  test('a probe counts what has arrived at its time limit', async () => {
+  /** The result of a probe and the ranges that it requests, on a link that delivers a segment of 500 kB at `speed`. */
+  async function probed(speed: number, playlistMs = 0) {
     vi.useFakeTimers();
-    const quarter = new ReadableStream({ start: (body) => body.enqueue(new Uint8Array(25)) });
-    const answers: Record<string, Response> = {
-      'http://edge/c/main.m3u8': new Response('#EXTINF:1.0,\nmain/s1.m4s\n#EXTINF:2.0,\nmain/s2.m4s\n'),
-      'http://edge/c/main/s2.m4s': new Response(quarter, { headers: { 'content-length': '100' } }),
-    };
-    vi.stubGlobal('fetch', async (url: URL) => answers[String(url)]);
-    const speed = probe('http://edge/c/main.m3u8');
+    const ranges: string[] = [];
+    vi.stubGlobal('fetch', async (url: string, { headers: { range }, signal }: { headers: { range?: string }; signal: AbortSignal }) => {
+      const bytes = Number(range?.split('-')[1]) + 1;
+      await new Promise((resolve, reject) => {
+        setTimeout(resolve, range ? (bytes / 500_000 / speed) * 2_000 : playlistMs);
+        signal.onabort = reject;
+      });
+      if (range === undefined) return new Response('#EXTINF:1.0,\nmain/s1.m4s\n#EXTINF:2.0,\nmain/s2.m4s\n');
+      ranges.push(`${url} ${range}`);
+      return new Response(new Uint8Array(bytes), { headers: { 'content-range': `bytes 0-${bytes - 1}/500000` } });
+    });
+    const result = probe('http://edge/c/main.m3u8');
     await vi.runAllTimersAsync();
-    expect(await speed).toBe(2);
+    return { speed: Number((await result)?.toFixed(1)), ranges };
+  }
+
+  test('a probe loads more only while its result is in doubt', async () => {
+    expect(await probed(0.3)).toEqual({ speed: 0.3, ranges: ['http://edge/c/main/s2.m4s bytes=0-23999'] });
+    expect((await probed(8)).ranges).toHaveLength(1);
+    expect(await probed(2)).toMatchObject({ speed: 2, ranges: { length: 3 } });
+  });
+
+  test('a probe that waits behind the stream finds the link full', async () => {
+    expect(await probed(8, 2_000)).toEqual({ speed: 0, ranges: [] });
   });
 });
 
@@ -111,8 +130,8 @@ test('parts are prefetched on long round trips only, once, and few at a time', (
   prefetcher.loaded('p2', 200);
   prefetcher.listed(['p3', 'p4'], 200);
   prefetcher.loaded('p3', 1);
-  prefetcher.listed(['p4', 'p5', 'p6'], 200);
-  expect(asked).toEqual(['p3', 'p4', 'p5']);
+  prefetcher.listed(['p4', 'p5', 'p6', 'p7'], 200);
+  expect(asked).toEqual(['p3', 'p4', 'p5', 'p6']);
 });
 
 test('a look-up passes over edges that hang or are gone', async () => {

@@ -5,31 +5,31 @@
  * notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
  * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
  */
+import { claimsOf } from '../base/claims';
 import { callHandler } from '../base/handler';
 import { reportQoe } from '../qoe/browser';
 import { qoeUrl } from '../qoe/reporter';
-import { Adapter } from './adapter';
+import { Adapter, firstCeiling, startBps } from './adapter';
 import { Captions } from './captions';
 import { CHASE_PERIOD_MS } from './chaser';
 import { blockingCodec, decodableQuality, missingCodec } from './codecs';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import type { Fault } from './fault';
-import { HlsEngine } from './hls-engine';
 import { lookUp, lookUpAny, readPlaylist } from './lookup';
 import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
 import { bufferedAheadS, bufferedEndS } from './playhead';
-import { probe } from './probe';
-import { DEFAULT_PROTOCOL, engineFor, type Abilities, type Protocol } from './protocol';
+import { probe, recentDownloadBps, recentRoundTripS } from './probe';
+import { DEFAULT_PROTOCOL, engineFor, preferred, type Abilities, type Accepted, type Choice, type Library, type Playing, type Protocol } from './protocol';
 import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
-import { endpoints, roomLabel, withToken, type Endpoints, type Room } from './room';
+import { Reserve } from './reserve';
+import { endpoints, roomLabel, withPlayer, withToken, type Endpoints, type Room } from './room';
 import type { Stats } from './stats';
+import { StreamEngine } from './stream-engine';
 import { Supervisor, type Action, type State } from './supervisor';
 import { WebRtcEngine } from './webrtc-engine';
 
 const FPS_WINDOW_MS = 2_000;
-/** Share of the target latency below which the buffer is about to run out. */
-const LOW_BUFFER = 0.5;
 /** Between checks that the rendition on which a browser without the stream's decoder depends is still there. */
 const RENDITION_CHECK_MS = 3_000;
 
@@ -39,21 +39,27 @@ export interface PlayerEvents {
   changed(): void;
   /** The picture is about to go: the engine is being dropped. */
   leaving(): void;
+  /** The video has a new connection, because the last was lost. The page's other connections may be dead too. */
+  reconnected?(): void;
 }
 
-export class Player {
+/** `Player<Choice>` also takes `auto` and `stream`, and may report `stream`. */
+export class Player<Chosen extends Choice = Protocol> {
   private readonly supervisor = new Supervisor();
+  private readonly id = crypto.getRandomValues(new Uint32Array(2)).join('-');
+  private chosen: Choice;
   private urls: Endpoints;
   /** The multivariant playlist at the server that the player was given. */
   private entryUrl: string;
   /** Those at the edges that content steering has offered. */
   private steered: readonly string[] = [];
   private readonly adapter = new Adapter(
-    (name) => probe(playlistUrl(this.urls.hls, name), this.lifetime.signal),
-    () => this.applyCeiling(),
+    (name) => this.probe(name),
+    (isUrgent) => this.applyCeiling(isUrgent),
   );
+  private readonly reserve = new Reserve();
   private isSoundOnly = false;
-  /** Why WebRTC does not work with this broadcast. */
+  /** Why WebRTC or the pushed stream does not work with this broadcast. */
   private fallback: string | null = null;
   /** What {@link decodable} was when the engine started. */
   private attachedQuality: Quality = null;
@@ -81,12 +87,13 @@ export class Player {
     readonly room: Room,
     private readonly origin: string,
     private readonly abilities: Abilities,
-    private chosen: Protocol,
+    chosen: Accepted<Chosen>,
     private readonly events: PlayerEvents,
     private token: string | null = null,
     private wanted: Quality = null,
   ) {
-    this.urls = endpoints(room, origin, token);
+    this.chosen = chosen;
+    this.urls = endpoints(room, origin, token, this.sentId);
     this.entryUrl = this.urls.hls;
     this.captions = new Captions(video);
   }
@@ -94,9 +101,9 @@ export class Player {
   get state(): State {
     return this.supervisor.state;
   }
-  /** The protocol in use: LL-HLS after a fallback from WebRTC. */
-  get protocol(): Protocol {
-    return this.fallback === null ? this.chosen : DEFAULT_PROTOCOL;
+  /** The protocol in use: LL-HLS after a fallback. */
+  get protocol(): Playing<Chosen> {
+    return this.inUse as Playing<Chosen>;
   }
   /** What the room offers, once that is known. */
   get renditions(): readonly Rendition[] {
@@ -122,7 +129,7 @@ export class Player {
   start({ qoe = true } = {}): void {
     this.destroy();
     this.lifetime = new AbortController();
-    const url = (): string => qoeUrl(this.origin, roomLabel(this.room), this.token);
+    const url = (): string => withPlayer(qoeUrl(this.origin, roomLabel(this.room), this.token), this.sentId);
     this.reportState = qoe ? reportQoe(this, url, this.lifetime.signal) : undefined;
     this.listen();
     this.timer = setInterval(() => this.tick(), CHASE_PERIOD_MS);
@@ -146,7 +153,7 @@ export class Player {
     if (token === this.token) return;
     const hadToken = this.token !== null;
     this.token = token;
-    const urls = endpoints(this.room, this.origin, token);
+    const urls = endpoints(this.room, this.origin, token, this.sentId);
     this.entryUrl = urls.hls;
     // The edge that content steering has chosen stays.
     this.urls = hadToken ? { ...urls, hls: withToken(this.urls.hls, token) } : urls;
@@ -157,11 +164,11 @@ export class Player {
     if (wasInvalid || (needsReload && state.name !== 'paused')) this.run(this.supervisor.start(performance.now()));
   }
 
-  setProtocol(protocol: Protocol): void {
-    const before = this.protocol;
+  setProtocol(protocol: Accepted<Chosen>): void {
+    const before = this.inUse;
     this.chosen = protocol;
     this.fallback = null;
-    if (protocol === before) return;
+    if (this.inUse === before) return;
     this.startupMs = null;
     this.run(this.supervisor.start(performance.now()));
   }
@@ -172,7 +179,8 @@ export class Player {
     const isWhole = quality !== AUDIO && !this.isSoundOnly;
     this.wanted = quality;
     this.adapter.reset();
-    if (isWhole && this.engine?.setCeiling(null) && this.engine.setQuality(quality)) return;
+    const { engine } = this;
+    if (isWhole && (engine?.library === 'stream' ? engine.setQuality(this.decodable) : engine?.setCeiling(null) && engine.setQuality(quality))) return;
     this.run(this.supervisor.start(performance.now()));
   }
 
@@ -200,7 +208,7 @@ export class Player {
     else this.engine?.goLive();
   }
 
-  /** Captions are off at first, and are shown with HLS only. */
+  /** Captions are off at first, and are not shown with FLV or WebRTC. */
   showCaptions(isOn: boolean): void {
     this.captions.show(isOn);
   }
@@ -219,7 +227,7 @@ export class Player {
     this.setMuted(this.video.volume === 0);
   }
 
-  stats(): Stats {
+  stats(): Stats<Chosen> {
     const { video, supervisor } = this;
     const figures = this.engine?.figures() ?? NO_FIGURES;
     const state = supervisor.state;
@@ -229,7 +237,7 @@ export class Player {
       room: roomLabel(this.room),
       protocol: this.protocol,
       ...(this.fallback === null ? {} : { fallback: this.fallback }),
-      engine: this.engine?.library ?? null,
+      engine: (this.engine?.library ?? null) as Library<Chosen> | null,
       state: state.name,
       fault: fault === null ? null : `${fault.kind}: ${fault.detail}`,
       currentTime: video.currentTime,
@@ -254,6 +262,19 @@ export class Player {
       muted: video.muted,
       volume: video.volume,
     };
+  }
+
+  /** An ID makes the URLs of playlists unique, which defeats a CDN. So it is sent only where they are, or with `auto`. */
+  private get sentId(): string | null {
+    return (this.token === null ? this.chosen === 'auto' : this.hasSessionLimit) ? this.id : null;
+  }
+
+  private get hasSessionLimit(): boolean {
+    return 'tw_max_sessions' in claimsOf(this.token);
+  }
+
+  private get inUse(): Playing {
+    return this.fallback === null ? preferred(this.chosen, this.abilities) : DEFAULT_PROTOCOL;
   }
 
   private listen(): void {
@@ -291,7 +312,8 @@ export class Player {
   /** A decoder's failure is compared with the playlist first: another rendition may play. */
   private async onFault(fault: Fault): Promise<void> {
     const { attachment } = this;
-    if (this.protocol === 'webrtc' && (fault.kind === 'unsupported' || fault.kind === 'decode')) {
+    const hasFallback = this.inUse === 'webrtc' || this.inUse === 'stream';
+    if (hasFallback && (fault.kind === 'unsupported' || fault.kind === 'decode')) {
       this.fallback = fault.detail;
       return this.run(this.supervisor.start(performance.now()));
     }
@@ -323,11 +345,15 @@ export class Player {
       timeS: video.currentTime,
       expected: !video.paused && !video.ended,
       seeking: video.seeking,
+      cause: this.engine?.cause?.(now),
     }));
     if (this.state.name === 'playing') this.fps.read(now, this.playback().frames);
     if (this.engine === null || document.hidden || video.paused) return;
-    if (supervisor.stalls > before) this.engine.stalled(now);
-    this.engine.tick(now);
+    if (supervisor.stalls > before) {
+      this.engine.stalled(now);
+      this.reserve.stalled(now);
+    }
+    this.engine.tick(now, this.reserve.seconds(now));
     if (this.wanted === null) this.adapt(now, this.engine);
     if (now >= this.renditionCheckMs && this.offered[0]?.missingCodec !== undefined) void this.checkRendition();
   }
@@ -351,12 +377,21 @@ export class Player {
     const ladder = this.offered
       .filter((rendition) => rendition.missingCodec === undefined)
       .filter(({ name }) => name !== AUDIO || !muted || this.isSoundOnly);
-    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, isLow: endS - currentTime < targetS * LOW_BUFFER });
+    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link: engine.link?.(nowMs) });
   }
 
-  private applyCeiling(): void {
+  private probe(rendition: string): Promise<number | null> {
+    const { engine, reserve: { roundTripS }, lifetime: { signal } } = this;
+    // Under a session limit, a download ends the connection that plays. Only a better rendition is worth that.
+    const isConnected = engine?.library === 'mpegts.js' || engine?.library === 'webrtc';
+    const loadsMedia = !(this.hasSessionLimit && isConnected && rendition === engine.figures().rendition);
+    return probe(playlistUrl(this.urls.hls, rendition), { roundTripS, loadsMedia, signal });
+  }
+
+  private applyCeiling(isUrgent: boolean): void {
     const { ceiling } = this.adapter;
-    if (ceiling !== AUDIO && !this.isSoundOnly && this.engine?.setCeiling(ceiling)) return;
+    const quality = this.engine?.library === 'stream' ? this.decodable : ceiling;
+    if (ceiling !== AUDIO && !this.isSoundOnly && this.engine?.setCeiling(quality, isUrgent)) return;
     this.run(this.supervisor.start(performance.now()));
   }
 
@@ -380,7 +415,10 @@ export class Player {
   private notice(): void {
     const state = this.supervisor.state;
     if (state === this.shown) return;
+    const wasCut = this.shown?.name === 'reconnecting' && this.shown.fault.kind === 'network';
     this.shown = state;
+    // The pushed stream reports its new connections itself, and earlier.
+    if (wasCut && state.name === 'playing' && this.engine?.library !== 'stream') callHandler(() => this.events.reconnected?.());
     this.reportState?.();
     if (state.name === 'paused') this.adapter.interrupt();
     if (state.name === 'ended' || state.name === 'offline') {
@@ -390,7 +428,7 @@ export class Player {
     }
     if (state.name === 'playing') {
       this.startupMs ??= performance.now() - this.attachedMs;
-      void this.learnRenditions();
+      if (this.engine?.library !== 'stream') void this.learnRenditions();
     }
     this.notify();
   }
@@ -454,6 +492,14 @@ export class Player {
       ended: (certain) =>
         queueMicrotask(() => isCurrent() && this.run(this.supervisor.streamEnded(performance.now(), certain))),
       captions: (samples) => this.captions.add(samples),
+      began: (ceiling) => this.adapter.began(ceiling),
+      offered: (renditions) => {
+        this.offered = renditions;
+        this.notify();
+      },
+      // A handshake or a playlist may have waited for more than the link.
+      roundTrip: (seconds) => (this.reserve.roundTripS = Math.min(seconds, recentRoundTripS(this.origin) ?? Infinity)),
+      reconnected: () => callHandler(() => this.events.reconnected?.()),
       steered: (urls) => {
         this.steered = urls.map((url) => withToken(url, this.token));
         this.urls = { ...this.urls, hls: this.steered[0] ?? this.urls.hls };
@@ -462,6 +508,7 @@ export class Player {
     try {
       const create = await this.loadEngine();
       if (!isCurrent()) return;
+      this.reserve.roundTripS = recentRoundTripS(this.origin) ?? this.reserve.roundTripS;
       this.engine = create(events);
       if (this.engine === null) return;
       this.engine.attach();
@@ -473,24 +520,42 @@ export class Player {
 
   /** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
   private async loadEngine(): Promise<(events: EngineEvents) => Engine | null> {
-    const library = engineFor(this.protocol, this.abilities);
-    const flv = library === 'mpegts.js' ? await import('./flv-engine') : null;
+    const library = engineFor(this.inUse, this.abilities);
+    const flv = library === 'mpegts.js' ? await this.loadFlv() : null;
+    const hls = library === 'hls.js' ? await import('./hls-engine') : null;
     return (events) => {
-      const { video, urls, protocol: chosen, wanted, adapter: { ceiling } } = this;
+      const { video, urls, inUse: chosen, wanted, adapter: { ceiling, isFresh } } = this;
       const quality = (this.attachedQuality = this.decodable);
       this.isSoundOnly = quality === AUDIO;
+      const downloadBps = isFresh ? recentDownloadBps(this.origin) : null;
+      if (library === 'stream') {
+        // It measures the link within a second, so it can afford to begin low where nothing is known.
+        const options = { url: urls.stream.replace(/\?.*/, ''), token: this.token, player: this.sentId, quality, startBps: isFresh ? startBps(downloadBps ?? 0) : null };
+        return new StreamEngine(video, options, events);
+      }
       if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === 'flv' ? urls.flv : urls.wsflv, quality), events);
       if (library === 'webrtc') return new WebRtcEngine(video, this.isSoundOnly ? urls.whep : flvUrl(urls.whep, quality), this.isSoundOnly, events);
       if (library === 'native') {
         const isAutomatic = quality === null || (wanted ?? ceiling) === null;
         return new NativeEngine(video, isAutomatic ? urls.hls : playlistUrl(urls.hls, quality), events);
       }
-      if (library === 'hls.js') {
-        return new HlsEngine(video, quality === AUDIO ? playlistUrl(urls.hls, quality) : urls.hls, chosen === 'llhls', wanted, ceiling, events);
+      if (hls !== null) {
+        const choice = { quality: wanted, ceiling, startBps: downloadBps === null ? null : startBps(downloadBps) };
+        return new hls.HlsEngine(video, quality === AUDIO ? playlistUrl(urls.hls, quality) : urls.hls, chosen === 'llhls', choice, events);
       }
       events.fault({ kind: 'unsupported', detail: `no player for ${chosen} in this browser` });
       return null;
     };
+  }
+
+  /** FLV knows no renditions, so they are read while its code loads, and that download tells which to begin with. */
+  private async loadFlv(): Promise<typeof import('./flv-engine')> {
+    const chooses = this.adapter.isFresh && this.wanted === null && recentDownloadBps(this.origin) !== null;
+    const [flv, multivariant] = await Promise.all([import('./flv-engine'), chooses ? readPlaylist(this.urls.hls, this.lifetime.signal) : null]);
+    if (multivariant === null || !this.isRunning) return flv;
+    this.learn(multivariant);
+    this.adapter.began(firstCeiling(this.offered, startBps(recentDownloadBps(this.origin) ?? Infinity)));
+    return flv;
   }
 
   private detach(): void {

@@ -5,10 +5,10 @@
  * Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks.
  */
 
-/** Round trip from which parts are prefetched, as a share of a part's duration. */
-const FAR = 0.7;
+/** Round trip from which parts are prefetched, as a share of a part's duration: any, and several that are due. */
+const FAR = { any: 0.7, several: 0.2 };
 /** Requests at a time; browsers open six connections to a host. */
-const MAX_REQUESTS = 3;
+const MAX_REQUESTS = 4;
 /** URLs remembered; the oldest is forgotten. */
 const MAX_KNOWN = 32;
 
@@ -26,7 +26,7 @@ export class Prefetcher {
 
   /** A playlist lists these parts beyond the buffer. */
   listed(urls: readonly string[], partMs: number): void {
-    if (Math.min(...this.roundTripsMs) < partMs * FAR) return;
+    if (Math.min(...this.roundTripsMs) < partMs * (urls.length > 1 ? FAR.several : FAR.any)) return;
     const missing = urls.filter((url) => !this.known.includes(url));
     for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) void this.load(url);
   }

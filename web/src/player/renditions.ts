@@ -14,7 +14,9 @@ export interface Rendition {
   readonly name: string;
   /** Lines of the picture; null for sound alone. */
   readonly height: number | null;
+  /** Its peak. */
   readonly bitrateBps: number;
+  readonly averageBps?: number;
   /** The name of its video codec, if this browser has no decoder for it. */
   readonly missingCodec?: string;
 }
@@ -38,7 +40,8 @@ export function readRenditions(text: string, missingOf?: (codecs: string) => str
     const height = /RESOLUTION=\d+x(\d+)/.exec(line)?.[1];
     const bitrateBps = Number(/[:,]BANDWIDTH=(\d+)/.exec(line)?.[1] ?? 0);
     if (name === null) return [];
-    const rendition = { name, height: height === undefined ? null : Number(height), bitrateBps };
+    const averageBps = Number(/AVERAGE-BANDWIDTH=(\d+)/.exec(line)?.[1] ?? 0);
+    const rendition = { name, height: height === undefined ? null : Number(height), bitrateBps, ...(averageBps > 0 && { averageBps }) };
     const missingCodec = missingOf?.(/[:,]CODECS="([^"]*)"/.exec(line)?.[1] ?? '');
     return [missingCodec === undefined ? rendition : { ...rendition, missingCodec }];
   });

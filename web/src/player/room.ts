@@ -19,6 +19,8 @@ export interface Endpoints {
   readonly flv: string;
   /** The same path over WebSocket. */
   readonly wsflv: string;
+  /** The pushed stream. */
+  readonly stream: string;
   /** The WHEP endpoint. */
   readonly whep: string;
 }
@@ -81,15 +83,16 @@ export function watchPath(room: Room): string {
   return `watch/${room.app}/${room.name}`;
 }
 
-/** The room's streams on the server with this base URL, for the holder of a token. */
-export function endpoints(room: Room, server: string, token: string | null = null): Endpoints {
+/** The room's streams on the server with this base URL, for the holder of a token, and a player that has an ID. */
+export function endpoints(room: Room, server: string, token: string | null = null, player: string | null = null): Endpoints {
   const path = `/${room.app}/${room.name}`;
   const socketServer = server.replace(/^http/, 'ws');
-  const query = token === null ? '' : `?token=${encodeURIComponent(token)}`;
+  const query = withPlayer(token === null ? '' : `?token=${encodeURIComponent(token)}`, player);
   return {
     hls: `${server}${path}.m3u8${query}`,
     flv: `${server}${path}.flv${query}`,
     wsflv: `${socketServer}${path}.flv${query}`,
+    stream: `${socketServer}${path}/stream${query}`,
     whep: `${server}/whep${path}${query}`,
   };
 }
@@ -97,6 +100,11 @@ export function endpoints(room: Room, server: string, token: string | null = nul
 /** `url` with another token. A URL without one stays as it is, so the token reaches no further hosts. */
 export function withToken(url: string, token: string | null): string {
   return token === null ? url : url.replace(/([?&]token=)[^&#]*/, `$1${encodeURIComponent(token)}`);
+}
+
+/** `url` with the ID by which edges know a player at any address. */
+export function withPlayer(url: string, player: string | null): string {
+  return player === null ? url : `${url}${url.includes('?') ? '&' : '?'}tw_player=${player}`;
 }
 
 function isPart(part: string | undefined): part is string {

@@ -13,6 +13,9 @@ export const BLIND_MS = 1_500;
 /** A smaller step is no movement. */
 const MIN_STEP_S = 0.001;
 
+/** What keeps media from arriving. */
+export type Cause = 'link' | 'publisher';
+
 export interface PlaybackSample {
   /** The playhead, in seconds of media time. */
   readonly timeS: number;
@@ -20,6 +23,8 @@ export interface PlaybackSample {
   readonly expected: boolean;
   /** A seek is under way: the playhead is where it was put, and nothing has been shown of it yet. */
   readonly seeking: boolean;
+  /** Set by an engine that knows it, and recovers by itself. */
+  readonly cause?: Cause | undefined;
 }
 
 export interface Movement {

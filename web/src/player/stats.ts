@@ -3,16 +3,16 @@
  * for tests and bug reports. The names are a contract; units stand last in them.
  */
 import type { LatencyBasis } from './engine';
-import type { Library, Protocol } from './protocol';
+import type { Choice, Library, Playing, Protocol } from './protocol';
 import type { State } from './supervisor';
 
-export interface Stats {
+export interface Stats<Chosen extends Choice = Protocol> {
   readonly room: string;
-  readonly protocol: Protocol;
-  /** Why LL-HLS plays although WebRTC was chosen; absent otherwise. */
+  readonly protocol: Playing<Chosen>;
+  /** Why LL-HLS plays although WebRTC or the pushed stream was chosen; absent otherwise. */
   readonly fallback?: string;
   /** The library that plays, null while none does. */
-  readonly engine: Library | null;
+  readonly engine: Library<Chosen> | null;
   readonly state: State['name'];
   /** The kind and detail of the fault behind the state, null if there is none. */
   readonly fault: string | null;

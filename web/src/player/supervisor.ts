@@ -12,7 +12,7 @@
 import { retryDelayMs } from './backoff';
 import type { Fault } from './fault';
 import type { Verdict } from './lookup';
-import { StallWatch, type PlaybackSample } from './stall';
+import { StallWatch, type Cause, type PlaybackSample } from './stall';
 
 /** Into a stall, when the server is first asked how the room is. */
 export const SUSPECT_AFTER_MS = 1_500;
@@ -78,6 +78,8 @@ export class Supervisor {
   private visible = true;
   private enteredMs = 0;
   private attachedMs = 0;
+  /** The last time at which the engine knew why it received nothing. */
+  private excusedMs = -Infinity;
   private attempt = 0;
   private reconnects = 0;
   /** A look-up is under way whose answer this state waits for. */
@@ -118,9 +120,13 @@ export class Supervisor {
     const stallable = this.current.name === 'playing';
     const movement = this.watch.observe(nowMs, { ...sample, expected: sample.expected && this.visible }, stallable);
     if (this.attached && movement.advanced) this.advanced(nowMs);
+    if (this.attached && sample.cause !== undefined && this.current.name !== 'paused') {
+      this.awaitEngine(nowMs, sample.cause, movement.stillMs);
+      return this.take();
+    }
     switch (this.current.name) {
       case 'playing':
-        this.judgeStall(movement.stillMs, nowMs);
+        this.judgeStall(Math.min(movement.stillMs, nowMs - this.excusedMs), nowMs);
         if (nowMs - this.enteredMs >= HEALTHY_AFTER_MS && movement.advanced) this.attempt = 0;
         break;
       case 'loading':
@@ -130,6 +136,8 @@ export class Supervisor {
         }
         break;
       case 'waiting':
+        // The engine no longer knows why it waits.
+        if (!this.lookingUp) this.lookUpAtMs ??= nowMs + WAITING_POLL_MS;
         if (this.headMovedMs !== null && nowMs - this.headMovedMs >= FROZEN_AFTER_MS) {
           this.reconnect(nowMs, { kind: 'frozen', detail: 'did not go on with its publisher' });
         }
@@ -291,6 +299,15 @@ export class Supervisor {
     this.everPlayed = true;
     const name = this.current.name;
     if (name === 'loading' || name === 'reconnecting' || name === 'waiting') this.enter(nowMs, { name: 'playing' });
+  }
+
+  /** Only shows what the engine is doing: a look-up would wait on the same link, and a reload would lose the buffer. */
+  private awaitEngine(nowMs: number, cause: Cause, stillMs: number): void {
+    [this.attachedMs, this.excusedMs, this.lookUpAtMs, this.lookingUp] = [nowMs, nowMs, null, false];
+    const name = cause === 'link' ? 'reconnecting' : 'waiting';
+    if (stillMs < FROZEN_AFTER_MS || this.current.name === name || (this.current.name === 'loading' && cause === 'link')) return;
+    const fault: Fault = { kind: 'network', detail: 'nothing arrives' };
+    this.enter(nowMs, name === 'waiting' ? { name } : { name, fault, attempt: this.attempt + 1 });
   }
 
   private judgeStall(stillMs: number, nowMs: number): void {

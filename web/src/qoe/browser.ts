@@ -1,9 +1,10 @@
 /** Connects a player in a browser to a reporter. Events of the element give the times, the player's state the rest. */
 import type { Player } from '../player/player';
+import type { Choice } from '../player/protocol';
 import { CONTENT_TYPE, QoeReporter } from './reporter';
 
 /** Reports until `signal` aborts. Returns the function to call when the player's state changes. */
-export function reportQoe(player: Player, url: () => string, signal: AbortSignal): () => void {
+export function reportQoe(player: Player<Choice>, url: () => string, signal: AbortSignal): () => void {
   const reporter = new QoeReporter({
     send: async (body) => (await fetch(url(), { method: 'POST', headers: { 'content-type': CONTENT_TYPE }, body, keepalive: true })).status,
     now: () => performance.now(),

@@ -9,7 +9,7 @@ import { byId, make } from '../page/element';
 import { t } from '../page/language';
 import type { TokenKeeper } from '../page/token-keeper';
 import { clipId, clock, Recordings, type Dvr } from './api';
-import { Playback } from './playback';
+import type { Playback } from './playback';
 
 const STATUS_INTERVAL_MS = 5_000;
 const DRAW_INTERVAL_MS = 500;
@@ -34,6 +34,8 @@ export class SeekBar {
   private readonly recordings: Recordings;
   private dvr: (Dvr & { readonly receivedAt: number }) | null = null;
   private playback: Playback | null = null;
+  /** Where the viewer wants to be, while the code that plays the past is loading. */
+  private wantedMs: number | null = null;
   private isDragging = false;
   private failure = '';
 
@@ -103,24 +105,32 @@ export class SeekBar {
     if (behindMs === 0 || (behindMs < LIVE_MS && this.playback !== null)) {
       this.close();
       this.player.goLive();
-    } else if (this.playback === null) this.open(timeMs);
+    } else if (this.playback === null) void this.open(timeMs);
     else this.playback.seek(timeMs);
     this.draw();
   }
 
-  private open(timeMs: number): void {
+  private async open(timeMs: number): Promise<void> {
+    this.wantedMs = timeMs;
+    const loaded = await import('./playback').catch(() => null);
+    if (this.wantedMs !== timeMs) return;
+    const fail = (why: string): void => {
+      this.seek(0);
+      this.failure = t(why);
+    };
+    if (loaded === null) return fail('The player could not be loaded');
+    this.wantedMs = null;
     this.player.pause();
     this.copySound();
     this.player.video.after(this.video);
-    this.playback = new Playback(this.video, this.recordings.url('dvr.m3u8'), timeMs, (why) => {
-      this.seek(0);
-      this.failure = t(why);
-    });
+    this.playback = new loaded.Playback(this.video, this.recordings.url('dvr.m3u8'), timeMs, fail);
     document.body.classList.add('time-shifted');
+    this.draw();
     this.changed();
   }
 
   private close(): void {
+    this.wantedMs = null;
     if (this.playback === null) return;
     this.playback.close();
     this.playback = null;
@@ -137,7 +147,7 @@ export class SeekBar {
     const { dvr, endMs, playback, range } = this;
     for (const part of [range, this.offset, this.clip]) part.hidden = dvr === null;
     if (dvr === null) return;
-    const shownMs = playback === null ? endMs : playback.timeMs;
+    const shownMs = playback === null ? (this.wantedMs ?? endMs) : playback.timeMs;
     range.min = String(Math.floor((dvr.start_ms - endMs) / 1000) * 1000);
     if (!this.isDragging && shownMs !== null) range.value = String(shownMs - endMs);
     const behind = range.value === '0' ? '' : `−${clock(-Number(range.value))}`;

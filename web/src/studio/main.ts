@@ -10,7 +10,7 @@ import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
 import { t } from '../page/language';
 import { setDocumentTitle, showSite } from '../page/site';
-import { claimsOf } from '../page/token-keeper';
+import { claimsOf } from '../base/claims';
 import { keepToken, takeToken } from '../player/access';
 import { sentenceOf } from '../player/fault';
 import { parseRoom, roomLabel, watchPath, type Room } from '../player/room';

@@ -2,6 +2,7 @@
 import { byId } from '../page/element';
 import { store, stored } from '../page/storage';
 import type { Player } from '../player/player';
+import type { Choice } from '../player/protocol';
 import { DEFAULT_PROTOCOL, type Protocol } from '../player/protocol';
 import { Cues } from './cues';
 
@@ -11,7 +12,7 @@ export class CaptionButton {
   private isWanted = stored('captions') === 'on';
 
   constructor(
-    private readonly player: Player,
+    private readonly player: Player<Choice>,
     choose: (protocol: Protocol) => void,
   ) {
     this.cues = new Cues(player.video);
@@ -36,7 +37,7 @@ export class CaptionButton {
 
   /** FLV and WebRTC are played without captions. */
   private get isWithoutCaptions(): boolean {
-    return this.player.protocol !== 'llhls' && this.player.protocol !== 'hls';
+    return !['stream', 'llhls', 'hls'].includes(this.player.protocol);
   }
 
   private get isPressed(): boolean {

@@ -5,6 +5,7 @@
  * picture-in-picture.
  */
 import type { Player } from '../player/player';
+import type { Choice } from '../player/protocol';
 import type { State } from '../player/supervisor';
 import { byId, setIcon } from '../page/element';
 import { t } from '../page/language';
@@ -42,7 +43,7 @@ export class Controls {
   private readonly fullscreen = byId('fullscreen', HTMLButtonElement);
 
   constructor(
-    private readonly player: Player,
+    private readonly player: Player<Choice>,
     private readonly seekBar: SeekBar,
     stage: Stage,
     run: (command: Command) => void,

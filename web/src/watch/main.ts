@@ -2,14 +2,14 @@
  * The player page, assembled: finds the room in the address, builds the player and the parts of the page,
  * and connects the two.
  *
- * In: `/watch/{app}/{name}`, optionally `?protocol=llhls|hls|flv|wsflv|webrtc`, `?q=480p`, `#token=…`, and `#renew=…` or
+ * In: `/watch/{app}/{name}`, optionally `?protocol=auto|stream|llhls|hls|flv|wsflv|webrtc`, `?q=480p`, `#token=…`, and `#renew=…` or
  * `#embedder=…`. Out: the page, and `window.tidewater.stats()`. The layout leaves a column for a side panel (`.side` in
  * the style sheet).
  */
 import './watch.css';
 import { detectAbilities } from '../player/abilities';
 import { Player } from '../player/index';
-import { DEFAULT_PROTOCOL, parseProtocol, type Protocol } from '../player/protocol';
+import { DEFAULT_PROTOCOL, parseProtocol, type Choice } from '../player/protocol';
 import { parseQuality, type Quality } from '../player/renditions';
 import { endpoints, roomFromPath, roomLabel, serverBase, type Room } from '../player/room';
 import type { Stats } from '../player/stats';
@@ -19,7 +19,7 @@ import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
 import { keepAccess } from '../page/renewal';
 import { followShape } from '../page/shape';
-import { setDocumentTitle, showSite } from '../page/site';
+import { setDocumentTitle, showSite, type Site } from '../page/site';
 import type { TokenKeeper } from '../page/token-keeper';
 import { SeekBar } from '../recording/dvr';
 import { CaptionButton } from './caption-button';
@@ -41,33 +41,43 @@ import './portrait.css';
 declare global {
   interface Window {
     /** For tests and for people with the console open. */
-    tidewater?: { stats(): Stats };
+    tidewater?: { stats(): Stats<Choice> };
   }
 }
 
 const VOLUME_STEP = 0.05;
+/** Time for which playback waits for the operator's settings. */
+const SITE_WAIT_MS = 3_000;
 
 offerLanguages(chooseLanguage());
 followViewport();
 const server = serverBase(location);
-void showSite(server);
+const protocol = chooseProtocol(showSite(server));
 const room = roomFromPath(location.pathname);
 if (room === null) showBadName();
-else void keepAccess(room, server).then((access) => watch(room, access));
+else void Promise.all([keepAccess(room, server), protocol]).then(([access, wanted]) => watch(room, access, wanted));
 
-function watch(room: Room, access: TokenKeeper): void {
+/** The protocol in the page's address, or else the operator's. */
+async function chooseProtocol(site: Promise<Site>): Promise<Choice> {
+  const named = parseProtocol(new URLSearchParams(location.search).get('protocol'));
+  const late = new Promise<null>((resolve) => setTimeout(() => resolve(null), SITE_WAIT_MS));
+  return named ?? parseProtocol((await Promise.race([site, late]))?.protocol ?? null) ?? DEFAULT_PROTOCOL;
+}
+
+function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
   const { token } = access;
   const video = byId('video', HTMLVideoElement);
   const abilities = detectAbilities(video);
   const query = new URLSearchParams(location.search);
-  const wanted = parseProtocol(query.get('protocol')) ?? DEFAULT_PROTOCOL;
   recallSound(video);
   followShape(video);
 
+  let chat: ReturnType<typeof openPanel> | undefined;
   // The parts below are built before the player first reports, so `refresh` may use them all.
-  const player = new Player(video, room, server, abilities, wanted, {
+  const player = new Player<Choice>(video, room, server, abilities, wanted, {
     changed: () => refresh(),
     leaving: () => still.capture(video),
+    reconnected: () => chat?.wake(true),
   }, token, parseQuality(query.get('q')));
   const still = new Still();
   const card = new Card(() => player.retry());
@@ -97,7 +107,7 @@ function watch(room: Room, access: TokenKeeper): void {
     if (!player.soundBlocked) rememberSound(video);
   }
 
-  function choose(protocol: Protocol): void {
+  function choose(protocol: Choice): void {
     const address = new URL(location.href);
     address.searchParams.set('protocol', protocol);
     history.replaceState(null, '', address);
@@ -128,13 +138,14 @@ function watch(room: Room, access: TokenKeeper): void {
   describe(room);
   window.tidewater = { stats: () => player.stats() };
   player.start();
-  const chat = openPanel(room, server, token, () => player.stats().latency_s);
+  // A browser opens its WebSockets to one host in turn, and the video's is more urgent.
+  setTimeout(() => (chat = openPanel(room, server, access.token, () => player.stats().latency_s)));
   access.subscribe((newer, isRenewal) => (isRenewal ? player.renewToken(newer) : player.setToken(newer)));
-  access.subscribe((newer) => chat.setToken(newer));
+  access.subscribe((newer) => chat?.setToken(newer));
 }
 
 interface Parts {
-  readonly player: Player;
+  readonly player: Player<Choice>;
   readonly seekBar: SeekBar;
   readonly overlay: Overlay;
   readonly stage: Stage;

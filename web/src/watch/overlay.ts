@@ -5,6 +5,7 @@
  */
 import type { LatencyBasis } from '../player/engine';
 import { protocolLabel } from '../player/protocol';
+import type { Choice } from '../player/protocol';
 import type { Stats } from '../player/stats';
 import { byId, make } from '../page/element';
 import { t } from '../page/language';
@@ -21,7 +22,7 @@ const BASIS: Record<LatencyBasis, string> = {
 export type Row = readonly [label: string, value: string, note?: string];
 
 /** The rows to show. */
-export function overlayRows(stats: Stats): readonly Row[] {
+export function overlayRows(stats: Stats<Choice>): readonly Row[] {
   const { latency_basis } = stats;
   const rows: Row[] = [
     ['Protocol', protocolLabel(stats.protocol), stats.engine ?? ''],
@@ -53,7 +54,7 @@ function bitrate(bps: number | null): string {
   return bps >= 1_000_000 ? `${(bps / 1_000_000).toFixed(2)} Mbit/s` : `${Math.round(bps / 1000)} kbit/s`;
 }
 
-function picture({ width, height }: Stats): string {
+function picture({ width, height }: Stats<Choice>): string {
   return width === 0 ? 'none' : `${width} × ${height}`;
 }
 
@@ -61,7 +62,7 @@ export class Overlay {
   private readonly list = byId('overlay', HTMLElement);
   private timer: ReturnType<typeof setInterval> | undefined;
 
-  constructor(private readonly read: () => Stats) {}
+  constructor(private readonly read: () => Stats<Choice>) {}
 
   get shown(): boolean {
     return !this.list.hidden;

@@ -1,11 +1,11 @@
 /** The menu of protocols: which there are, which this browser can play, which is on. */
-import { PROTOCOLS, protocolDetail, protocolLabel, unavailable, type Abilities, type Protocol } from '../player/protocol';
+import { PROTOCOLS, protocolDetail, protocolLabel, unavailable, type Abilities, type Playing } from '../player/protocol';
 import { Menu } from './menu';
 
 export class ProtocolMenu {
   private readonly menu: Menu;
 
-  constructor(abilities: Abilities, onChoice: (protocol: Protocol) => void) {
+  constructor(abilities: Abilities, onChoice: (protocol: Playing) => void) {
     this.menu = new Menu('protocol', (value) => {
       const protocol = PROTOCOLS.find((known) => known === value);
       if (protocol !== undefined) onChoice(protocol);
@@ -22,7 +22,7 @@ export class ProtocolMenu {
     return this.menu.isOpen;
   }
 
-  show(protocol: Protocol): void {
+  show(protocol: Playing): void {
     this.menu.show(protocol, protocolLabel(protocol));
   }
 

@@ -1,0 +1,96 @@
+/** The adaptive policy on network traces, in virtual time: a pushed stream through a link whose rate changes. */
+import { expect, test } from 'vitest';
+import { Adapter, firstCeiling } from './adapter';
+import { PaddingProbe } from './padding-probe';
+import { HOLD_MS, MAX_RESERVE_S, Reserve } from './reserve';
+
+const RATES: Record<string, number> = { main: 2_500_000, '480p': 1_000_000, '240p': 400_000, audio: 70_000 };
+const ladder = Object.entries(RATES).map(([name, bitrateBps]) => ({ name, bitrateBps, height: name === 'audio' ? null : 1 }));
+const [TICK_MS, PART_MS, ROUND_TRIP_MS] = [100, 200, 100];
+
+/** Plays for `seconds`; the edge produces `upstream` seconds of media a second. Returns switches as `second name`. */
+async function watch(seconds: number, linkBps: (second: number) => number, { first = null as string | null, upstream = 1 } = {}) {
+  const [switches, reserve] = [[] as string[], new Reserve()];
+  let queue: { left: number; endS: number | null }[] = [];
+  let [nowMs, bytes, padBytes, producedS, endS, playheadS, frozenS] = [0, 0, 0, 0, 0, -1, 0];
+  let probing: { probe: PaddingProbe; resolve: (bps: number) => void } | null = null;
+  const probe = (goalBps: number) =>
+    new Promise<number>((resolve) => (probing = { probe: new PaddingProbe(goalBps, ROUND_TRIP_MS, nowMs, bytes, padBytes), resolve }));
+  const adapter: Adapter = new Adapter(
+    () => expect.unreachable('an engine with a link downloads nothing'),
+    (isUrgent) => {
+      switches.push(`${Math.floor(nowMs / 1000)} ${adapter.ceiling ?? 'main'}`);
+      if (isUrgent) queue = [];
+    },
+  );
+  adapter.began(first);
+  for (; nowMs < seconds * 1000; nowMs += TICK_MS) {
+    const playing = adapter.ceiling ?? 'main';
+    while (producedS + PART_MS / 1000 <= (nowMs / 1000) * upstream + 1e-6) {
+      queue.push({ left: (RATES[playing]! * PART_MS) / 8_000, endS: (producedS += PART_MS / 1000) });
+    }
+    for (let room = (linkBps(nowMs / 1000) * TICK_MS) / 8_000, next; room > 0 && (next = queue[0]); ) {
+      const taken = Math.min(room, next.left);
+      [room, next.left, bytes, padBytes] = [room - taken, next.left - taken, bytes + taken, padBytes + (next.endS === null ? taken : 0)];
+      if (next.left === 0) endS = queue.shift()?.endS ?? endS;
+    }
+    const running = probing as { probe: PaddingProbe; resolve: (bps: number) => void } | null;
+    const step = running?.probe.step(nowMs, bytes, padBytes);
+    if (step !== undefined && 'bps' in step) probing = running?.resolve(step.bps) ?? null;
+    else if (step?.request) queue.push({ left: step.request, endS: null });
+
+    if (playheadS + TICK_MS / 1000 <= endS + 1e-6) playheadS += TICK_MS / 1000;
+    else {
+      frozenS += TICK_MS / 1000;
+      reserve.stalled(nowMs);
+    }
+    const link = { bytes, isBehind: queue.some((it) => it.endS !== null), probe };
+    void adapter.observe(nowMs, { ladder, playing, endS, aheadS: endS - playheadS, targetS: 1 + reserve.seconds(nowMs), link });
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  return { switches, frozenS: Number(frozenS.toFixed(1)) };
+}
+
+const names = (switches: string[]) => switches.map((it) => it.split(' ')[1]);
+
+test('a link that suffices changes nothing', async () => {
+  expect(await watch(120, () => 3e6)).toEqual({ switches: [], frozenS: 0 });
+});
+
+test('a low start on a fast link is left within seconds', async () => {
+  const { switches, frozenS } = await watch(5, () => 10e6, { first: '240p' });
+  expect([names(switches), frozenS]).toEqual([['main'], 0]);
+});
+
+test('probes of a link that stays slow freeze nothing', async () => {
+  expect(await watch(300, () => 800e3, { first: '240p' })).toEqual({ switches: [], frozenS: 0 });
+});
+
+test('a fall of the rate costs a short stall, and the top rendition returns', async () => {
+  const { switches, frozenS } = await watch(50, (second) => (second >= 10 && second < 30 ? 800e3 : 10e6));
+  expect(switches[0]).toBe('11 240p');
+  expect([names(switches), frozenS < 1]).toEqual([['240p', 'main'], true]);
+});
+
+test('sound alone is the last resort', async () => {
+  expect(names((await watch(30, () => 200e3)).switches)).toEqual(['240p', 'audio']);
+});
+
+test('neither an outage nor a slow publisher changes the rendition', async () => {
+  expect((await watch(30, (second) => (second >= 10 && second < 15 ? 0 : 10e6))).switches).toEqual([]);
+  expect((await watch(30, () => 10e6, { upstream: 0.5 })).switches).toEqual([]);
+});
+
+test('playback begins with the best picture that fits', () => {
+  expect([9e6, 2e6, 0].map((bps) => firstCeiling(ladder, bps))).toEqual([null, '480p', '240p']);
+});
+
+test('the reserve follows the round trip, grows with stalls and shrinks slowly', () => {
+  const reserve = new Reserve();
+  expect(reserve.seconds(0)).toBe(0);
+  reserve.roundTripS = 0.12;
+  [0, 100].forEach((nowMs) => reserve.stalled(nowMs));
+  expect([0, HOLD_MS, HOLD_MS + 10_000, 2 * HOLD_MS].map((nowMs) => reserve.seconds(nowMs).toFixed(1))).toEqual(['0.8', '0.8', '0.6', '0.4']);
+  for (let nowMs = 0; nowMs < 60_000; nowMs += 3_000) reserve.stalled(nowMs);
+  expect(reserve.seconds(60_000)).toBe(MAX_RESERVE_S);
+});

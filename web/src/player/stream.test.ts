@@ -1,0 +1,132 @@
+/** The pushed stream's connection and splicer, against a scripted WebSocket. */
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { FIRST_OPEN_MS, GIVE_UP_MS, SILENCE_MS, StreamSocket } from './stream-socket';
+import { Splicer } from './stream-splicer';
+
+const part = (start: number, bytes = 1) => ({ t: 'part', start, end: start + 200, key: true, date: 0, sent: 0, bytes }) as const;
+
+describe('the connection', () => {
+  class Scripted {
+    static all: Scripted[] = [];
+    onopen: (() => void) | null = null;
+    onmessage: ((event: { data: unknown }) => void) | null = null;
+    onclose: ((event: { code: number; reason: string }) => void) | null = null;
+    readonly send = vi.fn();
+    readonly close = vi.fn();
+
+    constructor(readonly url: string) {
+      Scripted.all.push(this);
+    }
+
+    say(...messages: (object | number)[]): void {
+      for (const it of messages) this.onmessage?.({ data: typeof it === 'number' ? new ArrayBuffer(it) : JSON.stringify(it) });
+    }
+  }
+  const events = { query: () => ({ from: 200 }), opened: vi.fn(), renditions: vi.fn(), media: vi.fn(), progress: vi.fn(), ended: vi.fn(), fault: vi.fn() };
+  const newest = () => Scripted.all.at(-1)!;
+  let socket: StreamSocket;
+
+  beforeEach(() => {
+    vi.useFakeTimers();
+    vi.clearAllMocks();
+    vi.stubGlobal('WebSocket', Scripted);
+    Scripted.all = [];
+    socket = new StreamSocket('wss://e1/live/c/stream', 'one', events);
+    socket.open();
+  });
+
+  afterEach(() => {
+    socket.close();
+    vi.useRealTimers();
+    vi.unstubAllGlobals();
+  });
+
+  function play(): Scripted {
+    newest().onopen?.();
+    newest().say({ t: 'hello', edges: ['https://e2/'] }, { t: 'later' }, part(0, 3), 2, 1);
+    return newest();
+  }
+
+  test('delivers a part when its pieces are there', () => {
+    play();
+    expect(events.media.mock.calls).toEqual([[part(0, 3), new Uint8Array(3)]]);
+  });
+
+  test('continues at the next edge when its own goes away, with the newest token', () => {
+    const first = play();
+    socket.setToken('two');
+    expect(first.send.mock.calls).toEqual([['{"t":"token","token":"two"}']]);
+    first.onclose?.({ code: 1001, reason: '' });
+    vi.advanceTimersByTime(2_000);
+    expect(newest().url).toBe('wss://e2/live/c/stream?from=200&token=two');
+  });
+
+  test('keeps a silent connection until its successor is open', () => {
+    const first = play();
+    vi.advanceTimersByTime(SILENCE_MS + 200);
+    expect([Scripted.all.length, first.close.mock.calls.length]).toEqual([2, 0]);
+    newest().onopen?.();
+    expect([first.close.mock.calls.length, events.opened.mock.lastCall]).toEqual([1, [true]]);
+  });
+
+  test('gives up after a minute without a connection', () => {
+    play();
+    vi.advanceTimersByTime(GIVE_UP_MS - 1_000);
+    expect(events.fault).not.toHaveBeenCalled();
+    vi.advanceTimersByTime(6_000);
+    expect(events.fault.mock.calls).toMatchObject([[{ kind: 'network' }]]);
+  });
+
+  test('is unsupported where a network swallows WebSockets', () => {
+    vi.advanceTimersByTime(FIRST_OPEN_MS + 200);
+    expect(events.fault.mock.calls).toMatchObject([[{ kind: 'unsupported' }]]);
+  });
+
+  test.each([
+    [4401, 'denied'],
+    [4403, 'denied'],
+    [4404, 'not-found'],
+    [4400, 'unsupported'],
+  ])('takes the close code %i as %s', (code, kind) => {
+    play().onclose?.({ code, reason: 'why' });
+    expect(events.fault.mock.calls).toMatchObject([[{ kind }]]);
+  });
+
+  test('refuses bytes that were not announced', () => {
+    play().say(1);
+    expect(events.fault.mock.calls).toMatchObject([[{ kind: 'unsupported' }]]);
+  });
+});
+
+describe('the splicer', () => {
+  const TYPE = 'video/mp4; codecs="avc1.42c01e,mp4a.40.2"';
+  let splicer: Splicer;
+  const init = (q: string, type = TYPE) => splicer.takeInit({ t: 'init', q, type }, Uint8Array.of(q.length));
+  const take = (start: number) => {
+    const splice = splicer.takePart(part(start), Uint8Array.of(0));
+    return splice && [splice.media.length, splice.replacesFromS];
+  };
+
+  beforeEach(() => {
+    splicer = new Splicer();
+    init('main');
+    [20_000, 20_200].forEach(take);
+  });
+
+  test('drops what a new connection repeats', () => {
+    expect(splicer.position).toEqual({ q: 'main', from: 20_400 });
+    init('main');
+    expect([20_200, 20_400].map(take)).toEqual([[0, null], [1, null]]);
+  });
+
+  test('holds another rendition until it reaches beyond the buffer', () => {
+    init('72p');
+    expect([20_000, 20_200, 20_400].map(take)).toEqual([[0, null], [0, null], [4, 20]]);
+  });
+
+  test('cannot continue with another timeline or other tracks', () => {
+    expect(take(0)).toBeNull();
+    init('audio', 'audio/mp4; codecs="mp4a.40.2"');
+    expect(take(20_400)).toBeNull();
+  });
+});
