@@ -35,7 +35,7 @@ export async function bundle({ entry, file, format, target }, folder) {
       target,
       lib: { entry: join(import.meta.dirname, entry), formats: [format], fileName: () => file },
       // The example plays HLS only, with hls.js from a script of its own.
-      rolldownOptions: { external: ['hls.js/light', './flv-engine'], output: { paths: { 'hls.js/light': './hls.js' } } },
+      rolldownOptions: { external: ['hls.js/light', './flv-engine'], output: { codeSplitting: false, paths: { 'hls.js/light': './hls.js' } } },
     },
   });
 }

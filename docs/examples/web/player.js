@@ -1,11 +1,71 @@
-import { A as playlistUrl, C as startBps, D as MAIN, E as AUDIO, O as flvUrl, S as firstCeiling, T as latencyOf, a as withToken, b as discardedFrames, c as CounterMeter, d as faultOfStatus, f as faultSentence, g as Chaser, h as readDetail, i as withPlayer, j as readRenditions, l as SpanMeter, n as parseRoom, o as bufferedAheadS, r as roomLabel, s as bufferedEndS, t as endpoints, u as faultKindOfStatus, v as follow, w as NO_FIGURES, x as Adapter } from "./room-D-S_UsTf.js";
+import Hls, { ErrorDetails, ErrorTypes, Events } from "./hls.js";
+// \0rolldown/runtime.js
+var __defProp = Object.defineProperty;
+var __esmMin = (fn, res, err) => () => {
+	if (err) throw err[0];
+	try {
+		return fn && (res = fn(fn = 0)), res;
+	} catch (e) {
+		throw err = [e], e;
+	}
+};
+var __exportAll = (all, no_symbols) => {
+	let target = {};
+	for (var name in all) __defProp(target, name, {
+		get: all[name],
+		enumerable: true
+	});
+	if (!no_symbols) __defProp(target, Symbol.toStringTag, { value: "Module" });
+	return target;
+};
+// src/player/renditions.ts
+/** The renditions in a multivariant playlist, in its order. `missingOf` gets the CODECS attribute of each. */
+function readRenditions(text, missingOf) {
+	const lines = text.split(/\r?\n/);
+	return lines.flatMap((line, index) => {
+		if (!line.startsWith("#EXT-X-STREAM-INF:")) return [];
+		const name = renditionOf(lines[index + 1] ?? "");
+		const height = /RESOLUTION=\d+x(\d+)/.exec(line)?.[1];
+		const bitrateBps = Number(/[:,]BANDWIDTH=(\d+)/.exec(line)?.[1] ?? 0);
+		if (name === null) return [];
+		const averageBps = Number(/AVERAGE-BANDWIDTH=(\d+)/.exec(line)?.[1] ?? 0);
+		const rendition = {
+			name,
+			height: height === void 0 ? null : Number(height),
+			bitrateBps,
+			...averageBps > 0 && { averageBps }
+		};
+		const missingCodec = missingOf?.(/[:,]CODECS="([^"]*)"/.exec(line)?.[1] ?? "");
+		return [missingCodec === void 0 ? rendition : {
+			...rendition,
+			missingCodec
+		}];
+	});
+}
+/** The name in a media playlist's URL; null if it is none of ours. */
+function renditionOf(url) {
+	return /\/([^/?]+)\.m3u8(\?|$)/.exec(url)?.[1] ?? null;
+}
+/** The media playlist of one rendition, by the URL of the multivariant playlist. */
+function playlistUrl(multivariantUrl, name) {
+	return multivariantUrl.replace(/\.m3u8(\?|$)/, `/${name}.m3u8$1`);
+}
+/** The reverse of {@link playlistUrl}. */
+function multivariantUrl(mediaUrl) {
+	return mediaUrl.replace(/\/[^/?]+\.m3u8(\?|$)/, ".m3u8$1");
+}
+/** The FLV of one rendition, by that of the stream. */
+function flvUrl(url, quality) {
+	if (quality === null || quality === "main") return url;
+	return `${url}${url.includes("?") ? "&" : "?"}q=${quality}`;
+}
+var MAIN, AUDIO;
+var init_renditions = __esmMin((() => {
+	MAIN = "main";
+	AUDIO = "audio";
+}));
 // src/player/codecs.ts
-/**
-* Video codecs: their names, and which renditions this browser can decode.
-*
-* In: RFC 6381 codec strings. Out: names for viewers, and the rendition to play. Audio is left to the engines, which
-* know other spellings of its codecs than the playlist's.
-*/
+init_renditions();
 var NAMES = /* @__PURE__ */ new Map([
 	["avc1", "H.264"],
 	["avc3", "H.264"],
@@ -38,13 +98,35 @@ function decodableQuality(renditions, quality) {
 function bestDecodable(renditions) {
 	return renditions.filter((rendition) => rendition.height !== null && rendition.missingCodec === void 0).sort((a, b) => b.bitrateBps - a.bitrateBps)[0];
 }
+// src/player/engine.ts
+/** The latency of a playhead that is `edgeLatencyS` behind the live edge, and shows this program date. */
+function latencyOf(edgeLatencyS, dateMs) {
+	const seconds = (Date.now() - (dateMs ?? NaN)) / 1e3;
+	return seconds > edgeLatencyS - PLAUSIBLE_CLOCK_S.earlier && seconds < edgeLatencyS + PLAUSIBLE_CLOCK_S.later ? {
+		seconds,
+		basis: "program-date-time"
+	} : {
+		seconds: edgeLatencyS,
+		basis: "live-edge"
+	};
+}
+var PLAUSIBLE_CLOCK_S, NO_FIGURES;
+var init_engine = __esmMin((() => {
+	PLAUSIBLE_CLOCK_S = {
+		earlier: .2,
+		later: 10
+	};
+	NO_FIGURES = {
+		latency: null,
+		edgeLatencyS: null,
+		targetS: null,
+		bitrateBps: null,
+		codecs: null,
+		rendition: null
+	};
+}));
 // src/player/native-engine.ts
-/**
-* HLS by the browser itself, where hls.js cannot run: iPhones without ManagedMediaSource.
-*
-* In: a playlist URL and a video element. Out: pictures, one fault or end. The browser tells next to
-* nothing, so figures are few and any error is left to the supervisor's look-up to explain.
-*/
+init_engine();
 /** Behind the end of what may be sought, where the browser itself likes to start. */
 var LIVE_MARGIN_S = 3;
 var NativeEngine = class {
@@ -305,7 +387,140 @@ function reportQoe(player, url, signal) {
 		else if (player.video.readyState >= HTMLMediaElement.HAVE_FUTURE_DATA) reporter.enter("playing");
 	};
 }
+// src/player/adapter.ts
+/** The best of `rungs`, which are sorted, that a link of `bps` carries. */
+function fitting(rungs, bps) {
+	return rungs.find((rung) => rateOf(rung) <= bps * USABLE);
+}
+/** The ceiling below which playback begins at a mean of at most `bps`, or else with the smallest picture. */
+function firstCeiling(ladder, bps) {
+	const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === void 0).sort((a, b) => rateOf(b) - rateOf(a));
+	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
+	return first === pictures[0] ? null : first?.name ?? null;
+}
+var ARRIVAL_MS, LAST_RESORT_MS, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, rateOf, startBps, Adapter;
+var init_adapter = __esmMin((() => {
+	init_renditions();
+	ARRIVAL_MS = 1e3;
+	LAST_RESORT_MS = 3e3;
+	TOO_SLOW = .85;
+	USABLE = .75;
+	LOW_BUFFER = .5;
+	MIN_LOW_BUFFER_S = 1;
+	FULL_BUFFER = .7;
+	DOWN_AFTER_MS = 3e3;
+	UP_AFTER_MS = {
+		first: 6e3,
+		most: 12e4
+	};
+	UP_PATIENCE = .3;
+	rateOf = ({ averageBps, bitrateBps }) => averageBps ?? bitrateBps;
+	startBps = (bps) => Math.floor(bps * USABLE);
+	Adapter = class {
+		probe;
+		changed;
+		limit = null;
+		hasBegun = false;
+		readings = [];
+		probing = null;
+		probedMs = -Infinity;
+		steppedDownMs = -Infinity;
+		/** `changed` is told whether the link is too slow for what is playing. */
+		constructor(probe, changed) {
+			this.probe = probe;
+			this.changed = changed;
+		}
+		/** The highest rendition to play; null for no limit. */
+		get ceiling() {
+			return this.limit;
+		}
+		/** Whether nothing is known of the link yet, so that an engine chooses where to begin. */
+		get isFresh() {
+			return !this.hasBegun;
+		}
+		/** An engine has begun below this ceiling. The first probe follows at once. */
+		began(ceiling) {
+			if (!this.hasBegun) this.limit = ceiling;
+			this.hasBegun = true;
+		}
+		/** Forgets what was measured of an engine. */
+		interrupt() {
+			this.readings = [];
+			this.probing = null;
+		}
+		/** Lifts the limit. */
+		reset() {
+			this.interrupt();
+			this.limit = null;
+		}
+		/** Takes a reading; settles when what follows from it is done. */
+		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link }) {
+			this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), {
+				nowMs,
+				endS,
+				link
+			}];
+			const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
+			const at = rungs.findIndex(({ name }) => name === playing);
+			const current = rungs[at];
+			if (this.probing !== null || current === void 0) return;
+			if (this.limit !== null && this.steppedDownMs === -Infinity) this.steppedDownMs = nowMs - DOWN_AFTER_MS;
+			const arrival = this.arrival(rungs[at + 1]?.name === "audio" ? LAST_RESORT_MS : ARRIVAL_MS);
+			const isStarving = aheadS < Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)) && arrival !== null && arrival.speed < TOO_SLOW;
+			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(UP_AFTER_MS.first, (nowMs - this.steppedDownMs) * UP_PATIENCE));
+			if (isStarving) {
+				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
+			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && aheadS >= targetS * FULL_BUFFER && link?.isBehind !== true) {
+				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
+				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher);
+				const next = fitting(rungs, await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download()) ?? 0);
+				if (next !== void 0 && rateOf(next) >= rateOf(higher)) this.set(next === top ? null : next.name, false);
+			}
+		}
+		async stepDown(nowMs, current, lower, arrival, link) {
+			const pictures = lower.filter(({ name }) => name !== AUDIO);
+			let { bps } = arrival;
+			const hasArrived = arrival.speed > 0 || pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0;
+			if (link === void 0 && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
+				const speed = await this.measure(nowMs, this.probe(current.name));
+				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
+			}
+			if (bps === null || bps >= rateOf(current)) return;
+			[this.steppedDownMs, this.probedMs] = [nowMs, nowMs];
+			this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
+		}
+		/** Over the last `ms`; null until there are enough readings. */
+		arrival(ms) {
+			const newest = this.readings.at(-1);
+			const oldest = this.readings.filter((it) => it.nowMs <= (newest?.nowMs ?? 0) - ms).at(-1);
+			if (newest === void 0 || oldest === void 0) return null;
+			const { nowMs, endS, link } = newest;
+			const [all, seconds] = [this.readings.slice(this.readings.indexOf(oldest)), (nowMs - oldest.nowMs) / 1e3];
+			const hasFlowed = all[all.length >> 1]?.link?.bytes !== oldest.link?.bytes;
+			const wasBehind = link !== void 0 && hasFlowed && all.every((it) => it.link?.isBehind);
+			return {
+				speed: (endS - oldest.endS) / seconds,
+				bps: wasBehind ? (link.bytes - (oldest.link?.bytes ?? 0)) * 8 / seconds : null
+			};
+		}
+		async measure(nowMs, result) {
+			const probing = this.probing = {};
+			this.probedMs = nowMs;
+			const value = await result;
+			if (this.probing !== probing) return null;
+			this.interrupt();
+			return value;
+		}
+		set(limit, isUrgent) {
+			this.hasBegun = true;
+			if (limit === this.limit) return;
+			this.limit = limit;
+			this.changed(isUrgent);
+		}
+	};
+}));
 // src/player/cea608.ts
+init_adapter();
 /**
 * Decodes the caption channel CC1 (CTA-608-E) to lines of text.
 *
@@ -514,14 +729,218 @@ var Captions = class {
 		track.addCue(this.cue);
 	}
 };
-// src/player/lookup.ts
+// src/player/quirks.ts
 /**
-* Asks the server how a room is doing.
-*
-* In: the room's multivariant playlist URL. Out: a {@link Verdict}. It reads the same playlists as the
-* players, so it needs nothing from the server that a viewer does not get, and tells apart what players
-* cannot: a room that is gone, one that ended, one whose publisher is silent, one whose player froze.
+* False in WebKit's GStreamer ports (GTK, WPE). A change of rate there flushes the decoder and unmutes the element,
+* which the autoplay policy then pauses. No feature reveals that before it happens.
 */
+function canChangeRate() {
+	const { vendor, platform } = globalThis.navigator ?? {};
+	return !(vendor?.startsWith("Apple") && /Linux|BSD/.test(platform ?? ""));
+}
+/**
+* Frames that Firefox has read without decoding them; 0 in other browsers. When its decoder reaches the end of the
+* buffer in a stream with B-frames, it starts again at the last key frame and loses frames, but reports no drops.
+*/
+function discardedFrames(video) {
+	return (video.mozParsedFrames ?? 0) - (video.mozDecodedFrames ?? 0);
+}
+var init_quirks = __esmMin((() => {}));
+// src/player/chaser.ts
+/** Whether to seek to the live edge rather than to chase it. */
+function shouldJump(latencyS, targetS) {
+	return latencyS > targetS + 5;
+}
+/** Does as advised. */
+function follow(video, { rate, skipS }) {
+	if (skipS > 0) video.currentTime += skipS;
+	if (video.playbackRate !== rate && canChangeRate()) video.playbackRate = rate;
+}
+var CHASE_RATE, MIN_AHEAD_S, CHASE_FROM_S, PATIENCE_MS, EPISODE_MS$1, STARVED, WIDEN$1, StartSkip, Chaser;
+var init_chaser = __esmMin((() => {
+	init_quirks();
+	CHASE_RATE = 1.1;
+	MIN_AHEAD_S = .3;
+	CHASE_FROM_S = .03;
+	PATIENCE_MS = {
+		least: 1500,
+		most: 24e3
+	};
+	EPISODE_MS$1 = 3e3;
+	STARVED = {
+		readings: 4,
+		withinMs: 2e3
+	};
+	WIDEN$1 = {
+		stepS: .2,
+		mostS: .6,
+		rate: .9
+	};
+	StartSkip = class {
+		startedMs = null;
+		done = false;
+		/** Seconds to go forward by now; 0 for none. */
+		skipS(nowMs, { latencyS, targetS, aheadS }) {
+			this.startedMs ??= nowMs;
+			if (this.done || nowMs - this.startedMs > 2e3) return 0;
+			const behindS = latencyS - targetS;
+			if (behindS < .15 || aheadS - behindS < .45) return 0;
+			this.done = true;
+			return behindS;
+		}
+	};
+	Chaser = class {
+		readDiscarded;
+		/** End of the buffer minus the clock: constant while media arrives in real time. */
+		leads = [];
+		patienceMs = PATIENCE_MS.least;
+		stalledMs = -Infinity;
+		/** The playhead minus the clock: now, and at the last stall. */
+		playheadS = 0;
+		stalledAtS = 0;
+		spareS = 0;
+		isChasing = false;
+		discarded = 0;
+		discardsMs = [];
+		widenedS = 0;
+		isWidening = false;
+		/** `readDiscarded` counts the frames that the decoder has discarded. */
+		constructor(readDiscarded = () => 0) {
+			this.readDiscarded = readDiscarded;
+		}
+		/** Buffer that the decoder has turned out to need beyond {@link MIN_AHEAD_S}. */
+		get extraS() {
+			return this.widenedS;
+		}
+		/** Takes a reading with the playhead at `timeS`. */
+		advise(nowMs, timeS, { latencyS, targetS, aheadS }) {
+			if (nowMs - this.stalledMs >= 6e4) this.patienceMs = PATIENCE_MS.least;
+			const playheadS = this.playheadS = timeS - nowMs / 1e3;
+			this.leads = this.leads.filter((lead) => nowMs - lead.nowMs < this.patienceMs);
+			this.leads.push({
+				nowMs,
+				leadS: playheadS + aheadS
+			});
+			const leastAheadS = Math.min(...this.leads.map(({ leadS }) => leadS)) - playheadS;
+			this.watchDecoder(nowMs, leastAheadS);
+			const spareS = Math.min(leastAheadS - MIN_AHEAD_S - this.widenedS, latencyS - targetS);
+			this.isChasing = spareS > (this.isChasing ? 0 : CHASE_FROM_S);
+			const isGrowing = spareS > this.spareS + CHASE_FROM_S;
+			this.spareS = spareS;
+			if (this.isWidening) return {
+				rate: WIDEN$1.rate,
+				skipS: 0
+			};
+			if (spareS >= .4 && !isGrowing) return {
+				rate: 1,
+				skipS: spareS
+			};
+			return {
+				rate: this.isChasing ? CHASE_RATE : 1,
+				skipS: 0
+			};
+		}
+		/** A stall began. */
+		stalled(nowMs) {
+			const sinceMs = nowMs - this.stalledMs;
+			if (sinceMs >= EPISODE_MS$1 && sinceMs < 6e4 && this.playheadS > this.stalledAtS - .15) this.patienceMs = Math.min(PATIENCE_MS.most, this.patienceMs * 2);
+			this.stalledMs = nowMs;
+			this.stalledAtS = this.playheadS;
+		}
+		watchDecoder(nowMs, leastAheadS) {
+			const discarded = this.readDiscarded();
+			this.discardsMs = this.discardsMs.filter((ms) => nowMs - ms < STARVED.withinMs);
+			if (discarded > this.discarded && !this.isWidening) this.discardsMs.push(nowMs);
+			this.discarded = discarded;
+			if (this.discardsMs.length >= STARVED.readings) {
+				this.discardsMs = [];
+				this.widenedS = Math.min(WIDEN$1.mostS, this.widenedS + WIDEN$1.stepS);
+				this.isWidening = true;
+			}
+			if (leastAheadS >= .3 + this.widenedS) this.isWidening = false;
+		}
+	};
+}));
+// src/base/problem.ts
+/** Whether a response with this content type is a problem document. Other errors come from a proxy. */
+function isProblem(contentType) {
+	return contentType?.startsWith(PROBLEM) ?? false;
+}
+/** The `detail` of a problem document; undefined if `body` has none. */
+function detailOf(body) {
+	try {
+		const { detail } = JSON.parse(body);
+		return typeof detail === "string" && detail !== "" ? detail.slice(0, MAX_DETAIL_CHARS) : void 0;
+	} catch {
+		return;
+	}
+}
+/** The `detail` of a failed response. Never rejects. */
+async function readDetail(response) {
+	return isProblem(response.headers.get("content-type")) ? detailOf(await response.text().catch(() => "")) : void 0;
+}
+var PROBLEM, MAX_DETAIL_CHARS;
+var init_problem = __esmMin((() => {
+	PROBLEM = "application/problem+json";
+	MAX_DETAIL_CHARS = 300;
+}));
+// src/player/fault.ts
+/** A human sentence for `fault`. */
+function faultSentence(fault) {
+	if (fault.status === 403 && fault.reason !== void 0) return `The server refused playback. ${sentenceOf(fault.reason)}`;
+	return fault.codec === void 0 ? SENTENCES[fault.kind] : codecSentence(fault.codec);
+}
+function codecSentence(codec) {
+	return `Your browser cannot decode ${codec} video.`;
+}
+/** Problem details are lowercase fragments. */
+function sentenceOf(reason) {
+	return reason.charAt(0).toUpperCase() + reason.slice(1) + (reason.endsWith(".") ? "" : ".");
+}
+/** The fault that a failed response stands for. */
+function faultOfStatus(status, detail, reason) {
+	const kind = faultKindOfStatus(status);
+	if (kind !== "denied") return {
+		kind,
+		detail
+	};
+	return reason === void 0 ? {
+		kind,
+		detail,
+		status
+	} : {
+		kind,
+		detail: `${detail}: ${reason}`,
+		status,
+		reason
+	};
+}
+/** The kind that an HTTP status stands for; status 0 is a request that got no answer. */
+function faultKindOfStatus(status) {
+	if (status === 404 || status === 410) return "not-found";
+	if (status === 401 || status === 403) return "denied";
+	if (status === 429 || status === 503) return "busy";
+	if (status === 0) return "network";
+	return "server";
+}
+var SENTENCES;
+var init_fault = __esmMin((() => {
+	SENTENCES = {
+		"not-found": "Nobody is streaming here right now.",
+		busy: "The server is not ready to send this stream yet.",
+		denied: "You are not allowed to watch this stream. Ask whoever sent you the link for a new one.",
+		network: "The connection to the server was lost.",
+		server: "The server sent an invalid response.",
+		frozen: "The video froze.",
+		decode: "Your browser could not decode the stream. Another protocol may work better.",
+		codec: "Your browser cannot play the video or audio format of this stream.",
+		unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
+	};
+}));
+// src/player/lookup.ts
+init_chaser();
+init_problem();
+init_fault();
 /** The server may hold a request for a room that is just starting for 10 s. */
 var LOOKUP_TIMEOUT_MS = 15e3;
 /** Retry-After beyond this is not waited for. */
@@ -641,7 +1060,77 @@ function retryAfterMs(header) {
 	const seconds = Number(header ?? "1");
 	return Number.isFinite(seconds) && seconds > 0 ? Math.min(seconds * 1e3, MAX_RETRY_AFTER_MS) : 1e3;
 }
+// src/player/meter.ts
+var MAX_SAMPLES, SpanMeter, CounterMeter;
+var init_meter = __esmMin((() => {
+	MAX_SAMPLES = 64;
+	SpanMeter = class {
+		windowS;
+		samples = [];
+		/** Averages over the newest `windowS` seconds of spans. */
+		constructor(windowS) {
+			this.windowS = windowS;
+		}
+		add(amount, spanS) {
+			if (!(spanS > 0) || !(amount >= 0)) return;
+			this.samples.push({
+				amount,
+				spanS
+			});
+			let total = this.samples.reduce((sum, sample) => sum + sample.spanS, 0);
+			while (this.samples.length > 1 && (this.samples.length > MAX_SAMPLES || total - this.samples[0].spanS >= this.windowS)) total -= this.samples.shift().spanS;
+		}
+		/** Null until there is a sample. */
+		perSecond() {
+			const spanS = this.samples.reduce((sum, sample) => sum + sample.spanS, 0);
+			if (spanS === 0) return null;
+			return this.samples.reduce((sum, sample) => sum + sample.amount, 0) / spanS;
+		}
+	};
+	CounterMeter = class {
+		windowMs;
+		readings = [];
+		constructor(windowMs) {
+			this.windowMs = windowMs;
+		}
+		read(nowMs, count) {
+			const last = this.readings.at(-1);
+			if (last !== void 0 && count < last.count) this.readings = [];
+			this.readings.push({
+				nowMs,
+				count
+			});
+			while (this.readings.length > 2 && (this.readings.length > MAX_SAMPLES || nowMs - this.readings[1].nowMs >= this.windowMs)) this.readings.shift();
+		}
+		perSecond() {
+			const first = this.readings[0];
+			const last = this.readings.at(-1);
+			if (first === void 0 || last === void 0 || last.nowMs - first.nowMs < 500) return null;
+			return (last.count - first.count) * 1e3 / (last.nowMs - first.nowMs);
+		}
+	};
+}));
+// src/player/playhead.ts
+/** Seconds buffered without a gap from `timeS` on. */
+function bufferedAheadS(ranges, timeS) {
+	let endS = null;
+	for (let i = 0; i < ranges.length; i++) {
+		const reached = endS ?? timeS;
+		if (ranges.start(i) <= reached + GAP_S && ranges.end(i) > reached) endS = ranges.end(i);
+	}
+	return endS === null ? 0 : endS - timeS;
+}
+/** The end of everything buffered; null if nothing is. */
+function bufferedEndS(ranges) {
+	return ranges.length === 0 ? null : ranges.end(ranges.length - 1);
+}
+var GAP_S;
+var init_playhead = __esmMin((() => {
+	GAP_S = .1;
+}));
 // src/player/probe.ts
+init_meter();
+init_playhead();
 /**
 * Measures the viewer's link by a download of a rendition's newest segment, or by those of the page's files.
 */
@@ -803,7 +1292,65 @@ var Reserve = class {
 		this.stalledMs = nowMs;
 	}
 };
+// src/player/room.ts
+/** Reads `app/name` or a bare `name`; null if the server would not take it. */
+function parseRoom(text) {
+	const parts = text.trim().split("/");
+	const [app, name] = parts.length === 1 ? [DEFAULT_APP, parts[0]] : [parts[0], parts[1]];
+	if (parts.length > 2 || !isPart(app) || !isPart(name) || RESERVED_APPS.has(app)) return null;
+	return {
+		app,
+		name
+	};
+}
+/** `app/name`. */
+function roomLabel(room) {
+	return `${room.app}/${room.name}`;
+}
+/** The room's streams on the server with this base URL, for the holder of a token, and a player that has an ID. */
+function endpoints(room, server, token = null, player = null) {
+	const path = `/${room.app}/${room.name}`;
+	const socketServer = server.replace(/^http/, "ws");
+	const query = withPlayer(token === null ? "" : `?token=${encodeURIComponent(token)}`, player);
+	return {
+		hls: `${server}${path}.m3u8${query}`,
+		flv: `${server}${path}.flv${query}`,
+		wsflv: `${socketServer}${path}.flv${query}`,
+		stream: `${socketServer}${path}/stream${query}`,
+		whep: `${server}/whep${path}${query}`
+	};
+}
+/** `url` with another token. A URL without one stays as it is, so the token reaches no further hosts. */
+function withToken(url, token) {
+	return token === null ? url : url.replace(/([?&]token=)[^&#]*/, `$1${encodeURIComponent(token)}`);
+}
+/** `url` with the ID by which edges know a player at any address. */
+function withPlayer(url, player) {
+	return player === null ? url : `${url}${url.includes("?") ? "&" : "?"}tw_player=${player}`;
+}
+function isPart(part) {
+	return part !== void 0 && PART.test(part) && !RESERVED_ENDING.test(part);
+}
+var DEFAULT_APP, RESERVED_APPS, PART, RESERVED_ENDING;
+var init_room = __esmMin((() => {
+	DEFAULT_APP = "live";
+	RESERVED_APPS = /* @__PURE__ */ new Set([
+		"api",
+		"assets",
+		"console",
+		"healthz",
+		"metrics",
+		"readyz",
+		"route",
+		"sse",
+		"watch",
+		"ws"
+	]);
+	PART = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+	RESERVED_ENDING = /\.(m3u8|flv)$/;
+}));
 // src/player/padding-probe.ts
+init_room();
 /**
 * Measures a link with the padding of the pushed stream. Pure.
 *
@@ -884,7 +1431,7 @@ var PaddingProbe = class {
 };
 // src/player/stream-buffer.ts
 /** Played media that is kept: more than a GOP, since a removal takes the frames up to the next key frame too. */
-var BACK_BUFFER_S = 20;
+var BACK_BUFFER_S$1 = 20;
 /** It is removed in steps of this. */
 var TRIM_S = 5;
 var StreamBuffer = class {
@@ -927,7 +1474,7 @@ var StreamBuffer = class {
 		if (this.isClosed || this.source.readyState !== "open" || this.buffer?.updating) return;
 		const { buffered, currentTime } = this.video;
 		try {
-			if (buffered.length > 0 && buffered.start(0) < currentTime - BACK_BUFFER_S - TRIM_S) return this.buffer?.remove(0, currentTime - BACK_BUFFER_S);
+			if (buffered.length > 0 && buffered.start(0) < currentTime - BACK_BUFFER_S$1 - TRIM_S) return this.buffer?.remove(0, currentTime - BACK_BUFFER_S$1);
 			const next = this.queue.shift();
 			if (next !== void 0) return this.bufferFor(next.type).appendBuffer(next.bytes);
 			this.idle();
@@ -964,6 +1511,7 @@ function retryDelayMs(attempt, random) {
 * In: where to continue, and messages to send. Out: whole init segments and parts, or one fault or end. A connection that
 * closes or falls silent is replaced, at the same edge or another; a silent one stays until its successor is open.
 */
+init_fault();
 /** Time for the first connection. A network that blocks WebSockets may do so in silence. */
 var FIRST_OPEN_MS = 6e3;
 /** Time for a later one, beyond three round trips. */
@@ -1250,6 +1798,9 @@ function tracksOf({ type }) {
 	return `${type.split("/")[0]} ${type.split(",").length}`;
 }
 // src/player/stream-engine.ts
+init_engine();
+init_quirks();
+init_renditions();
 /** Behind the end of a part that has just arrived: a part, and the buffer that a decoder needs. */
 var TARGET_S = .5;
 /** Playback is this slow while the latency is further below its target than this. */
@@ -1265,7 +1816,7 @@ var QUEUED_MS = 250;
 var INTERRUPTED_MS = 1e3;
 /** With less buffered, the playhead has reached a gap. */
 var DRY_S = .15;
-var BITRATE_WINDOW_S = 4;
+var BITRATE_WINDOW_S$1 = 4;
 var StreamEngine = class {
 	video;
 	events;
@@ -1274,7 +1825,7 @@ var StreamEngine = class {
 	buffer;
 	splicer = new Splicer();
 	chaser = new Chaser(() => discardedFrames(this.video));
-	bitrate = new SpanMeter(BITRATE_WINDOW_S);
+	bitrate = new SpanMeter(BITRATE_WINDOW_S$1);
 	listed = [];
 	/** The rendition that was asked for last; null while the edge's choice stands. */
 	asked;
@@ -1323,8 +1874,7 @@ var StreamEngine = class {
 			targetS,
 			aheadS
 		});
-		const widens = latencyS < targetS - (video.playbackRate < 1 ? WIDEN.belowS / 2 : WIDEN.belowS);
-		follow(video, widens ? {
+		follow(video, latencyS < targetS - (video.playbackRate < 1 ? WIDEN.belowS / 2 : WIDEN.belowS) ? {
 			rate: WIDEN.rate,
 			skipS: 0
 		} : advice);
@@ -1979,7 +2529,7 @@ var Supervisor = class {
 	}
 };
 // src/rtc/session.ts
-/** One WHIP or WHEP session: the exchange of offer and answer over HTTP, ICE restarts, and its end. */
+init_problem();
 /** The server holds a request for up to 12 s while a room starts or a webhook decides. */
 var REQUEST_TIMEOUT_MS = 15e3;
 /** The server refused a request, or did not respond: then `status` is 0. */
@@ -2081,7 +2631,7 @@ async function request(url, init) {
 	return response;
 }
 // src/player/webrtc-reception.ts
-/** What a WebRTC session has received, from the browser's statistics. */
+init_meter();
 var WINDOW_MS = 2e3;
 var Reception = class {
 	lastPacketMs = -Infinity;
@@ -2133,6 +2683,8 @@ var Reception = class {
 * The fault `unsupported` means that WebRTC cannot work here, with this stream, network or browser. The player then
 * falls back to LL-HLS.
 */
+init_engine();
+init_fault();
 var POLL_MS = 250;
 /** Time for ICE and DTLS. Where UDP is blocked, TCP connects within it. */
 var CONNECT_LIMIT_MS = 4e3;
@@ -2204,7 +2756,7 @@ var WebRtcEngine = class {
 			const { track } = source.session.peer.addTransceiver(kind, { direction: "recvonly" }).receiver;
 			track.addEventListener("unmute", () => void this.poll());
 		}
-		source.session.open(url, () => this.fail(source, null)).then(() => source.answeredMs = performance.now(), (error) => this.fail(source, faultOf(error)));
+		source.session.open(url, () => this.fail(source, null)).then(() => source.answeredMs = performance.now(), (error) => this.fail(source, faultOf$1(error)));
 		return source;
 	}
 	async poll() {
@@ -2256,7 +2808,7 @@ var WebRtcEngine = class {
 		else this.events.fault(fault);
 	}
 };
-function faultOf(error) {
+function faultOf$1(error) {
 	if (!(error instanceof Refusal)) return {
 		kind: "unsupported",
 		detail: String(error)
@@ -2272,6 +2824,373 @@ function faultOf(error) {
 		detail: message
 	} : fault;
 }
+// src/player/hls-access.ts
+var HlsAccess;
+var init_hls_access = __esmMin((() => {
+	init_problem();
+	init_fault();
+	init_room();
+	HlsAccess = class {
+		/** Replaces the token of the URLs; null while theirs is the newest. */
+		token = null;
+		/** The setting of hls.js with this name. */
+		xhrSetup = (xhr, url) => xhr.open("GET", withToken(url, this.token), true);
+		/** Whether the failed request had a token that has been replaced since. */
+		isStale({ networkDetails: xhr }) {
+			return xhr instanceof XMLHttpRequest && withToken(xhr.responseURL, this.token) !== xhr.responseURL;
+		}
+		/** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */
+		refusalOf(error) {
+			const xhr = error.networkDetails;
+			if (!(xhr instanceof XMLHttpRequest) || !isProblem(xhr.getResponseHeader("content-type")) || this.isStale(error)) return null;
+			const body = xhr.response;
+			const reason = detailOf(body instanceof ArrayBuffer ? new TextDecoder().decode(body) : String(body));
+			const fault = faultOfStatus(xhr.status, `${error.details} (HTTP ${xhr.status})`, reason);
+			return fault.kind === "denied" ? fault : null;
+		}
+	};
+}));
+// src/player/prefetch.ts
+var FAR, MAX_REQUESTS, Prefetcher;
+var init_prefetch = __esmMin((() => {
+	FAR = {
+		any: .7,
+		several: .2
+	};
+	MAX_REQUESTS = 4;
+	Prefetcher = class {
+		lifetime = new AbortController();
+		known = [];
+		requests = 0;
+		/** The last two, so that one lost packet starts nothing. */
+		roundTripsMs = [0, 0];
+		/** hls.js has loaded `url`, and waited so long for its first byte. */
+		loaded(url, firstByteMs) {
+			if (!this.known.includes(url)) this.measured(firstByteMs);
+		}
+		/** A playlist lists these parts beyond the buffer. */
+		listed(urls, partMs) {
+			if (Math.min(...this.roundTripsMs) < partMs * (urls.length > 1 ? FAR.several : FAR.any)) return;
+			const missing = urls.filter((url) => !this.known.includes(url));
+			for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) this.load(url);
+		}
+		destroy() {
+			this.lifetime.abort();
+		}
+		async load(url) {
+			this.known = [...this.known, url].slice(-32);
+			this.requests += 1;
+			try {
+				const beganMs = performance.now();
+				const response = await fetch(url, { signal: this.lifetime.signal });
+				this.measured(performance.now() - beganMs);
+				await response.arrayBuffer();
+			} catch {}
+			this.requests -= 1;
+		}
+		measured(roundTripMs) {
+			this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
+		}
+	};
+}));
+// src/player/hls-engine.ts
+/**
+* LL-HLS and classic HLS by hls.js.
+*
+* In: a multivariant playlist URL and a video element. Out: pictures, figures, one fault or end. hls.js
+* loads and buffers; the distance to the live edge is ours (`chaser.ts`), because its own catch-up needs a
+* second in the buffer and so holds LL-HLS a second behind. Where MediaSource is missing it uses
+* ManagedMediaSource (iOS 17.1 and later).
+*/
+var hls_engine_exports = /* @__PURE__ */ __exportAll({ HlsEngine: () => HlsEngine });
+/**
+* Of parts that hls.js 1.7 loads in a row, some do not count as loaded. It then waits at the end of their segment until
+* the playlist drops its parts, two segments later. A part before a loaded one of the same segment is not needed.
+*/
+function markLoaded({ partList }) {
+	let later;
+	for (const part of [...partList ?? []].reverse()) if (part.loaded) later = part;
+	else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
+}
+function config(lowLatency, errorRetry) {
+	return {
+		lowLatencyMode: lowLatency,
+		enableWorker: false,
+		backBufferLength: BACK_BUFFER_S,
+		maxBufferLength: AHEAD_BUFFER_S,
+		maxLiveSyncPlaybackRate: 1,
+		liveSyncOnStallIncrease: 0,
+		manifestLoadPolicy: { default: {
+			maxTimeToFirstByteMs: Infinity,
+			maxLoadTimeMs: 2e4,
+			timeoutRetry: null,
+			errorRetry: null
+		} },
+		playlistLoadPolicy: { default: {
+			maxTimeToFirstByteMs: PLAYLIST_FIRST_BYTE_MS,
+			maxLoadTimeMs: 4e4,
+			timeoutRetry: TIMEOUT_RETRY,
+			errorRetry
+		} },
+		fragLoadPolicy: { default: {
+			maxTimeToFirstByteMs: SEGMENT_FIRST_BYTE_MS,
+			maxLoadTimeMs: 6e4,
+			timeoutRetry: TIMEOUT_RETRY,
+			errorRetry
+		} }
+	};
+}
+function faultOf(data, hadOldToken) {
+	const status = data.response?.code;
+	const detail = `${data.details}${status ? ` (HTTP ${status})` : ""}: ${data.error.message}`;
+	if (CODEC_ERRORS.has(data.details)) return {
+		kind: "codec",
+		detail
+	};
+	if (data.type === ErrorTypes.MEDIA_ERROR || data.type === ErrorTypes.MUX_ERROR) return {
+		kind: "decode",
+		detail
+	};
+	if (PLAYLIST_ERRORS.has(data.details) && !hadOldToken) return faultOfStatus(status ?? 0, detail);
+	return {
+		kind: "network",
+		detail
+	};
+}
+var BITRATE_WINDOW_S, BACK_BUFFER_S, CLASSIC_SKIP_FROM_S, AHEAD_BUFFER_S, MAX_ROUND_TRIP_PARTS, SEGMENTS_FROM_RESERVE_S, RESTART_BELOW_S, requestRetry, TIMEOUT_RETRY, PLAYLIST_FIRST_BYTE_MS, SEGMENT_FIRST_BYTE_MS, CODEC_ERRORS, PLAYLIST_ERRORS, HlsEngine;
+var init_hls_engine = __esmMin((() => {
+	init_chaser();
+	init_engine();
+	init_fault();
+	init_hls_access();
+	init_meter();
+	init_playhead();
+	init_prefetch();
+	init_quirks();
+	init_renditions();
+	BITRATE_WINDOW_S = 4;
+	BACK_BUFFER_S = 10;
+	CLASSIC_SKIP_FROM_S = .5;
+	AHEAD_BUFFER_S = 30;
+	MAX_ROUND_TRIP_PARTS = 1.25;
+	SEGMENTS_FROM_RESERVE_S = 2;
+	RESTART_BELOW_S = .5;
+	requestRetry = (hasOtherEdge) => ({
+		maxNumRetry: 4,
+		retryDelayMs: 250,
+		maxRetryDelayMs: 2e3,
+		shouldRetry: (config, count, _isTimeout, response, retry) => retry || count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0 && !hasOtherEdge()
+	});
+	TIMEOUT_RETRY = {
+		maxNumRetry: 1,
+		retryDelayMs: 0,
+		maxRetryDelayMs: 0
+	};
+	PLAYLIST_FIRST_BYTE_MS = 32e3;
+	SEGMENT_FIRST_BYTE_MS = 1e4;
+	CODEC_ERRORS = /* @__PURE__ */ new Set([
+		ErrorDetails.MANIFEST_INCOMPATIBLE_CODECS_ERROR,
+		ErrorDetails.BUFFER_ADD_CODEC_ERROR,
+		ErrorDetails.BUFFER_INCOMPATIBLE_CODECS_ERROR
+	]);
+	PLAYLIST_ERRORS = /* @__PURE__ */ new Set([ErrorDetails.MANIFEST_LOAD_ERROR, ErrorDetails.LEVEL_LOAD_ERROR]);
+	HlsEngine = class {
+		video;
+		url;
+		events;
+		library = "hls.js";
+		hls;
+		chaser = new Chaser(() => discardedFrames(this.video));
+		prefetcher = new Prefetcher();
+		bitrate = new SpanMeter(BITRATE_WINDOW_S);
+		startSkip = new StartSkip();
+		access = new HlsAccess();
+		roundTripMs = Infinity;
+		reserveS = 0;
+		over = false;
+		constructor(video, url, lowLatency, { quality, ceiling, startBps }, events) {
+			this.video = video;
+			this.url = url;
+			this.events = events;
+			const retry = requestRetry(() => this.hls.pathways.length > 1);
+			this.hls = new Hls({
+				...config(lowLatency, retry),
+				xhrSetup: this.access.xhrSetup
+			});
+			this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
+			let hasVideo = false;
+			this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => hasVideo = levels.some(({ height }) => height));
+			this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
+				this.roundTripMs = stats.loading.first - stats.loading.start;
+				if (hasVideo && !levels.some(({ height }) => height)) {
+					this.fail({
+						kind: "codec",
+						detail: "no video variant can be decoded"
+					});
+					return;
+				}
+				this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
+				const choosesFirst = quality === null && ceiling === null && startBps !== null;
+				const first = choosesFirst ? firstCeiling(this.ladder, startBps) : ceiling;
+				if (choosesFirst) events.began?.(first);
+				if (quality === null) this.setCeiling(first);
+				else this.setQuality(quality);
+			});
+			this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
+			this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
+			this.hls.on(Events.LEVEL_UPDATED, (_event, data) => {
+				markLoaded(data.details);
+				this.prefetch(data.details);
+			});
+			this.hls.on(Events.FRAG_LOADED, (_event, data) => {
+				const { url, duration, stats } = data.part ?? data.frag;
+				this.bitrate.add(data.payload.byteLength * 8, duration);
+				this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
+			});
+			this.hls.once(Events.LEVEL_LOADED, (_event, { stats, details }) => {
+				this.roundTripMs = Math.min(this.roundTripMs, stats.loading.first - stats.loading.start);
+				events.roundTrip?.(this.roundTripMs / 1e3);
+				if (this.roundTripMs > details.partTarget * 1e3 * MAX_ROUND_TRIP_PARTS) this.hls.lowLatencyMode = false;
+			});
+			this.hls.on(Events.LEVEL_LOADED, (_event, data) => {
+				if (!data.details.live && !this.started()) this.finish(true);
+			});
+			this.video.addEventListener("ended", this.onEnded);
+		}
+		attach() {
+			this.hls.attachMedia(this.video);
+			this.hls.loadSource(this.url);
+		}
+		tick(nowMs, reserveS) {
+			this.reserveS = reserveS;
+			if (reserveS >= SEGMENTS_FROM_RESERVE_S) this.hls.lowLatencyMode = false;
+			const [edgeLatencyS, { targetS }] = [this.edgeLatencyS(), this];
+			if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
+			if (shouldJump(edgeLatencyS, targetS)) return this.goLive();
+			const chase = {
+				latencyS: edgeLatencyS,
+				targetS,
+				aheadS: bufferedAheadS(this.video.buffered, this.video.currentTime)
+			};
+			const { rate, skipS } = this.chaser.advise(nowMs, this.video.currentTime, chase);
+			if (this.lowLatency) follow(this.video, {
+				rate,
+				skipS: this.startSkip.skipS(nowMs, chase) || skipS
+			});
+			else if (skipS >= CLASSIC_SKIP_FROM_S) follow(this.video, {
+				rate,
+				skipS
+			});
+		}
+		stalled(nowMs) {
+			this.chaser.stalled(nowMs);
+		}
+		goLive() {
+			const edgeLatencyS = this.edgeLatencyS();
+			const { liveSyncPosition } = this.hls;
+			const position = liveSyncPosition === null ? null : liveSyncPosition - (this.lowLatency ? this.reserveS : 0);
+			if (position === null || edgeLatencyS === null || position < this.video.currentTime + .5) return;
+			this.video.currentTime = position;
+		}
+		setQuality(quality) {
+			const { ladder } = this;
+			const best = ladder.find(({ name }) => name === "main") ?? [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps)[0];
+			const level = this.levelOf(quality ?? best?.name ?? null);
+			if (quality !== null && level < 0) return false;
+			this.hls.loadLevel = level;
+			return true;
+		}
+		setCeiling(ceiling, isUrgent = false) {
+			if (isUrgent && bufferedAheadS(this.video.buffered, this.video.currentTime) < RESTART_BELOW_S) return false;
+			this.hls.autoLevelCapping = this.levelOf(ceiling);
+			return this.setQuality(ceiling) || this.setQuality(null);
+		}
+		setToken(token) {
+			this.access.token = token;
+			return true;
+		}
+		figures() {
+			if (!this.started()) return NO_FIGURES;
+			const edgeLatencyS = this.edgeLatencyS();
+			const level = this.hls.levels[Math.max(0, this.hls.currentLevel)];
+			const codecs = [level?.videoCodec, level?.audioCodec].filter((codec) => codec !== void 0).join(", ");
+			return {
+				latency: edgeLatencyS === null ? null : latencyOf(edgeLatencyS, this.hls.playingDate?.getTime()),
+				edgeLatencyS,
+				targetS: this.targetS,
+				bitrateBps: this.bitrate.perSecond(),
+				codecs: codecs === "" ? null : codecs,
+				rendition: renditionOf(level?.uri ?? "")
+			};
+		}
+		destroy() {
+			this.over = true;
+			this.video.removeEventListener("ended", this.onEnded);
+			this.hls.destroy();
+			this.prefetcher.destroy();
+			this.video.playbackRate = 1;
+		}
+		onEnded = () => this.finish(true);
+		/** False once it has changed to whole segments. */
+		get lowLatency() {
+			return this.hls.lowLatencyMode;
+		}
+		/** Whole segments are held back by more than any reserve. */
+		get targetS() {
+			const { targetLatency } = this.hls;
+			return targetLatency === null ? null : targetLatency + (this.lowLatency ? this.reserveS : 0);
+		}
+		get ladder() {
+			return this.hls.levels.map(({ uri, height, bitrate, averageBitrate }) => {
+				return {
+					name: renditionOf(uri) ?? "main",
+					height: height || null,
+					bitrateBps: bitrate,
+					averageBps: averageBitrate
+				};
+			});
+		}
+		started() {
+			return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
+		}
+		/** Computed anew rather than taken from hls.js, which refreshes its figure four times a second. */
+		edgeLatencyS() {
+			const details = this.hls.latestLevelDetails;
+			if (!details?.live) return null;
+			return details.edge + details.age - this.video.currentTime;
+		}
+		prefetch({ partList, partTarget }) {
+			const endS = bufferedEndS(this.video.buffered) ?? Infinity;
+			if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
+			const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
+			this.prefetcher.listed(urls, partTarget * 1e3);
+		}
+		onSteering(manifest) {
+			const urlOf = (pathway) => {
+				const main = (manifest["PATHWAY-CLONES"]?.find(({ ID }) => ID === pathway))?.["URI-REPLACEMENT"]["PER-VARIANT-URIS"]?.[MAIN];
+				return main === void 0 ? this.url : multivariantUrl(main);
+			};
+			this.events.steered(manifest["PATHWAY-PRIORITY"].map(urlOf));
+		}
+		levelOf(quality) {
+			return this.hls.levels.findIndex(({ uri }) => renditionOf(uri) === quality);
+		}
+		onError(data) {
+			const refusal = this.access.refusalOf(data);
+			if (data.fatal || refusal !== null) this.fail(refusal ?? faultOf(data, this.access.isStale(data)));
+		}
+		fail(fault) {
+			if (this.over) return;
+			this.over = true;
+			this.events.fault(fault);
+		}
+		finish(certain) {
+			if (this.over) return;
+			this.over = true;
+			this.events.ended(certain);
+		}
+	};
+}));
 // src/player/player.ts
 /**
 * The player: one video element, one room, one supervisor, and an engine at a time.
@@ -2280,6 +3199,13 @@ function faultOf(error) {
 * notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
 * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
 */
+init_adapter();
+init_chaser();
+init_engine();
+init_meter();
+init_playhead();
+init_renditions();
+init_room();
 var FPS_WINDOW_MS = 2e3;
 /** Between checks that the rendition on which a browser without the stream's decoder depends is still there. */
 var RENDITION_CHECK_MS = 3e3;
@@ -2731,7 +3657,7 @@ var Player = class {
 	async loadEngine() {
 		const library = engineFor(this.inUse, this.abilities);
 		const flv = library === "mpegts.js" ? await this.loadFlv() : null;
-		const hls = library === "hls.js" ? await import("./hls-engine-De9DfyUl.js") : null;
+		const hls = library === "hls.js" ? await Promise.resolve().then(() => (init_hls_engine(), hls_engine_exports)) : null;
 		return (events) => {
 			const { video, urls, inUse: chosen, wanted, adapter: { ceiling, isFresh } } = this;
 			const quality = this.attachedQuality = this.decodable;
@@ -2839,6 +3765,8 @@ function aborted() {
 }
 // src/player/index.ts
 /** The player as applications import it: `tidewater-client/player`. */
+init_room();
+init_fault();
 function play(video, given) {
 	const { edge, room, token, protocol = DEFAULT_PROTOCOL, qoe = true, changed = () => void 0, reconnected = () => void 0 } = given;
 	const parsed = parseRoom(room);
