@@ -229,7 +229,8 @@ const phoneScenarios = {
 
 const quietScenarios = {
   async 'sound that is not allowed is offered with a tap'({ page }) {
-    await watchPage(page);
+    // Playwright's scripts count as a tap, so none may run before the player has tried to play.
+    await Promise.all([page.waitForResponse(/\.m4s/), watchPage(page)]);
     await untilMoving(page);
     assert.equal((await stats(page)).muted, true);
     const button = page.locator('#sound');

@@ -43,7 +43,7 @@ try {
   const stock = await page.context().newPage();
   const entry = `http://${edges[0]?.host}`;
   await page.setViewportSize({ width: 320, height: 240 });
-  await page.goto(`${entry}/watch/live/c#token=${token}`);
+  await page.goto(`${entry}/watch/live/c?protocol=llhls#token=${token}`);
   await playOnSite(stock, 'hls.js', `${entry}/live/c.m3u8?token=${token}`);
   const bothPlayFrom = async (): Promise<Edge> => {
     const [edge, other] = await Promise.all([playsFrom(stock), playsFrom(page)]);
