@@ -131,15 +131,8 @@ impl Scenario {
     /// # Errors
     /// As [`Self::new`].
     pub(crate) fn share(options: Options) -> Result<Self> {
-        let over_http = [
-            options.flv,
-            options.wsflv,
-            options.stream,
-            options.hls,
-            options.llhls,
-            options.members,
-        ];
-        let needs_target = over_http.iter().any(|n| n.unwrap_or(0) > 0);
+        let viewers = options.viewers_by_protocol();
+        let needs_target = viewers.iter().any(|(protocol, _)| *protocol != Protocol::Rtmp);
         ensure!(
             !needs_target || !options.target.is_empty(),
             "--target: say where viewers ask, http://HOST:PORT"
@@ -179,7 +172,6 @@ impl Scenario {
                 .map(|i| Room { app: stem.app.clone(), name: format!("{}-{i}", stem.name) })
                 .collect(),
         };
-        let viewers = options.viewers_by_protocol();
         let total: u32 = viewers.iter().map(|(_, n)| n).sum();
         let seconds = |name: &str, value: f64| {
             Duration::try_from_secs_f64(value).with_context(|| format!("--{name} {value}"))

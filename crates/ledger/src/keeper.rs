@@ -402,7 +402,7 @@ impl Keeper {
         }
         match closed {
             Closed::Fault(_, why) | Closed::Refused(_, why) => {
-                cluster.report_fault(NAME, Some(&why))
+                cluster.report_fault(NAME, Some(&why));
             }
             Closed::Elsewhere => cluster.report_fault(NAME, None),
             Closed::Waiting(..) => {}

@@ -281,7 +281,7 @@ impl Requests<'_> {
             };
             match reply {
                 Some(reply) => {
-                    self.queued.extend(response::send_whole(responder, reply, seat.in_flight))
+                    self.queued.extend(response::send_whole(responder, reply, seat.in_flight));
                 }
                 None => self.handle(*head, RequestBody::Empty, responder),
             }

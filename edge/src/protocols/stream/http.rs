@@ -68,7 +68,7 @@ pub(crate) async fn answer(
     let head = [push::upgrade_head(&accept), hello].concat();
     match admit(app, push, caller, room, &head).await {
         Ok(outlet) => {
-            caller.conn.hand_over(Box::new(move |socket| Box::pin(push::serve(socket, outlet))))
+            caller.conn.hand_over(Box::new(move |socket| Box::pin(push::serve(socket, outlet))));
         }
         Err(error) => {
             let (status, reason) = (error.status(), error.to_string());
