@@ -25,7 +25,7 @@ use wire::version::V0_2;
 use super::choice::{BackOff, Target};
 use super::downlink::{self, Meter, Rates};
 use super::session::{self, Route, Session};
-use super::{Inner, Slot};
+use super::{Inner, Phase, Slot};
 
 /// Candidates of this edge's region, and as many of other regions, whose paths differ more.
 const CANDIDATES: usize = 2;
@@ -90,7 +90,11 @@ fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
     let Ok(guard) = Arc::clone(&inner.slow_detours.observing).try_lock_owned() else { return };
     let edge = Arc::clone(inner);
     inner.tasks.spawn(inner.shutdown.clone().run_until_cancelled_owned(async move {
-        if downlink::is_full(edge.links.endpoint(), &before).await {
+        // A direct path that all rooms have left loses its rate too, but nothing is displaced.
+        let is_direct = |slot: &Slot| {
+            matches!(*slot.phase.borrow(), Phase::Serving(_)) && !slot.is_on_detour.load(Ordering::Relaxed)
+        };
+        if downlink::is_full(edge.links.endpoint(), &before).await && edge.rooms.iter().any(|slot| is_direct(&slot)) {
             warn!("the downlink of this edge is full; detours are paused; add capacity or another edge");
             edge.slow_detours.avoid_all(edge.client.node().clone());
             // The detours take a moment to end.

@@ -13,6 +13,9 @@ use wire::{Endpoint, NodeId};
 /// Interval and number of the comparisons.
 const CHECK_INTERVAL: Duration = Duration::from_millis(400);
 const CHECKS: u32 = 8;
+/// Comparisons in a row that must show a full downlink. A detour that is slow to begin, or a busy host, looks the same
+/// for a moment, and a wrong verdict leaves rooms suspended for minutes.
+const CONFIRMATIONS: u32 = 3;
 /// Rise of the total rate, as a share of the rate before, which shows spare capacity.
 const SPARE_SHARE: f64 = 0.4;
 /// Share that detours may take without a verdict: it is within the noise, and displaces only the least-watched rooms.
@@ -48,14 +51,32 @@ impl<'a> Meter<'a> {
 
 /// Observes a detour that has just begun.
 pub(super) async fn is_full(endpoint: &Endpoint, before: &Rates) -> bool {
-    let meter = Meter::start(endpoint);
-    for _ in 0..CHECKS {
+    let (meter, mut observation) = (Meter::start(endpoint), Observation::default());
+    loop {
         sleep(CHECK_INTERVAL).await;
-        if let Some(is_full) = verdict(before, &meter.rates()) {
+        if let Some(is_full) = observation.add(verdict(before, &meter.rates())) {
             return is_full;
         }
     }
-    false
+}
+
+#[derive(Debug, Default)]
+struct Observation {
+    checks: u32,
+    full_in_a_row: u32,
+}
+
+impl Observation {
+    /// Takes the verdict of one comparison. Returns the final one once there is one.
+    fn add(&mut self, verdict: Option<bool>) -> Option<bool> {
+        self.checks += 1;
+        self.full_in_a_row = if verdict == Some(true) { self.full_in_a_row + 1 } else { 0 };
+        match verdict {
+            Some(true) => (self.full_in_a_row >= CONFIRMATIONS).then_some(true),
+            Some(false) => Some(false),
+            None => (self.checks >= CHECKS).then_some(false),
+        }
+    }
 }
 
 fn verdict(before: &Rates, after: &Rates) -> Option<bool> {
@@ -94,5 +115,19 @@ mod tests {
         ] {
             assert_eq!(verdict(&rates(100.0, 0.0), &rates(home, detour)), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn slow_start_of_a_detour_is_not_a_full_downlink() {
+        let observe = |after: &[(f64, f64)]| {
+            let mut observation = Observation::default();
+            let verdicts = after.iter().map(|&(home, detour)| rates(home, detour));
+            verdicts
+                .map(|after| verdict(&rates(100.0, 0.0), &after))
+                .find_map(|it| observation.add(it))
+        };
+        assert_eq!(observe(&[(30.0, 60.0), (40.0, 90.0), (50.0, 140.0)]), Some(false));
+        assert_eq!(observe(&[(55.0, 48.0); 3]), Some(true));
+        assert_eq!(observe(&[(92.0, 8.0); 8]), Some(false));
     }
 }
