@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use media::codec::Codec;
-use media::feed::{Cursor as FeedCursor, Read, Start, Timed};
+use media::feed::{Cursor as FeedCursor, Feed, Read, Start, Timed};
 use media::flv::writer::TagForm;
 use media::manifest::Config;
 use media::track::{TrackId, Tracks};
@@ -40,6 +40,8 @@ pub const CROWDED_VIEWERS: usize = 1000;
 
 /// Time for which the feed's cursor waits for an older incomplete segment before it jumps to a later key frame.
 const STALL_PATIENCE: Duration = Duration::from_millis(500);
+/// The same while the segment's rest is on its way. A full link may delay a room for this long without suspending it.
+const OVERTAKEN_PATIENCE: Duration = Duration::from_secs(3);
 /// Sleep of the task while nothing is due.
 const IDLE_SLEEP: Duration = Duration::from_secs(60);
 /// Frames read at a time, so that a long GOP does not hold the feed's lock.
@@ -95,7 +97,7 @@ impl Format for Flv {
 
 impl Flv {
     /// The forms differ only for H.265, which a room without a configuration may turn out to have.
-    fn form_for(&self, feed: &media::feed::Feed) -> TagForm {
+    fn form_for(&self, feed: &Feed) -> TagForm {
         let manifest = feed.announced();
         let video = manifest.config().map(|config| config.track(TrackId::Video));
         let may_be_hevc =
@@ -110,6 +112,14 @@ fn flush_interval(context: &PushContext) -> Duration {
     let over = viewers.saturating_sub(RELAXED_VIEWERS).min(CROWDED_VIEWERS - RELAXED_VIEWERS);
     let share = over as f64 / (CROWDED_VIEWERS - RELAXED_VIEWERS) as f64;
     MIN_FLUSH + context.max_flush.saturating_sub(MIN_FLUSH).mul_f64(share)
+}
+
+/// Time to wait for the rest of the segment at `cursor`. After a change of home it may never come.
+fn patience(feed: &Feed, cursor: &FeedCursor) -> Duration {
+    let [own, next] = [cursor.msn, cursor.msn.next()].map(|msn| feed.segment_frames(msn, u32::MAX));
+    let is_overtaken =
+        own.zip(next).is_some_and(|(own, next)| own.epoch == next.epoch && !own.is_abandoned);
+    if is_overtaken { OVERTAKEN_PATIENCE } else { STALL_PATIENCE }
 }
 
 /// Turns the feed's frames into chunks.
@@ -168,7 +178,8 @@ impl FlvMuxTask {
             if let Some(why) = self.take(&mut state) {
                 return why;
             }
-            let stall = state.stalled_since.map(|since| since + STALL_PATIENCE);
+            let stall = state.stalled_since.zip(state.cursor);
+            let stall = stall.map(|(since, cursor)| since + patience(&self.producer.feed, &cursor));
             let wake = [state.flush_at, stall].into_iter().flatten().min();
             timer.as_mut().reset(wake.unwrap_or_else(|| Instant::now() + IDLE_SLEEP));
             tokio::select! {
@@ -211,7 +222,10 @@ impl FlvMuxTask {
                 }
                 Read::Ended => break Some(Close::Ended),
                 Read::Behind => true,
-                Read::Stalled => now - *state.stalled_since.get_or_insert(now) >= STALL_PATIENCE,
+                Read::Stalled => {
+                    let since = *state.stalled_since.get_or_insert(now);
+                    now - since >= patience(&self.producer.feed, cursor)
+                }
             };
             if !jump {
                 break None;

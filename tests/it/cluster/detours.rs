@@ -130,8 +130,7 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/a.flv").await?;
     watch(&mut newcomer, 10).await?;
     println!("the attempt cost {} ms", top.seen().largest_gap_ms);
-    // On the full link it may lose the rest of a GOP. A suspension or another attempt lasts several.
-    ensure!(newcomer.seen().largest_gap_ms < 1_100, "{:?}", newcomer.seen());
+    ensure!(newcomer.seen().largest_gap_ms < 500, "{:?}", newcomer.seen());
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())

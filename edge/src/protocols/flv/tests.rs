@@ -6,7 +6,9 @@ use media::feed::Timed;
 use media::flv::TagKind;
 use media::flv::reader::{Reader, Tag};
 use media::frame::Frame;
-use media::manifest::{Config, Msn};
+use media::manifest::{
+    Config, Entry, Epoch, Header, Msn, PartEnd, PartNumber, SegmentClose, SegmentOpen, TrackTimes,
+};
 use media::track::{Params, Track, TrackId};
 use proptest::prelude::*;
 
@@ -173,6 +175,56 @@ async fn key_frame_flushes_and_restarts_the_interval() {
     assert_eq!(after(200, 20..21).await, 3, "the key frame closes a chunk");
     assert_eq!(after(349, 21..25).await, 3, "the next one has a whole interval");
     assert_eq!(after(1, 0..0).await, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn overtaken_segment_is_awaited_unless_its_home_has_gone() {
+    for (next_epoch, expected) in [(0, OVERTAKEN_PATIENCE), (1, STALL_PATIENCE)] {
+        let (context, room) = (context(1, MIN_FLUSH), crate::room::tests::empty_room());
+        let task =
+            FlvMuxTask { producer: Producer::new(&context, &room), form: TagForm::default() };
+        let (feed, config) = (&task.producer.feed, config(0x4d, false));
+        let epoch = feed.announced().header().epoch.0;
+        let times = |index| {
+            let video = Some(picture(&config, index, 2, 100).frame.dts);
+            TrackTimes { video, audio: None }
+        };
+        let open = |msn: u64, epoch| {
+            Entry::Open(SegmentOpen {
+                msn: Msn(msn),
+                epoch: Epoch(epoch),
+                config: config.id,
+                discontinuity: false,
+                pdt_ms: 0,
+                start: times(2 * msn),
+                first_part: PartNumber(msn),
+            })
+        };
+        let (msn, duration) = (Msn(0), 6_000);
+        let part = PartEnd {
+            msn,
+            part: PartNumber(0),
+            frames_end: 2,
+            duration,
+            independent: true,
+            end: times(2),
+        };
+        let first = [Entry::Config(Config::clone(&config)), open(0, epoch), Entry::Part(part)];
+        feed.apply(first.into()).unwrap();
+        feed.push(msn, 0, picture(&config, 0, 2, 100).frame).unwrap();
+        let mut state = task.initial_state();
+        task.take(&mut state);
+        let header = Header { epoch: Epoch(epoch + next_epoch), ..*feed.announced().header() };
+        let close = Entry::Close(SegmentClose { msn, duration });
+        feed.apply(vec![close, Entry::Header(header), open(1, epoch + next_epoch)]).unwrap();
+        feed.push(Msn(1), 0, picture(&config, 2, 2, 100).frame).unwrap();
+
+        let stalled_at = Instant::now();
+        while task.take(&mut state).is_none() && context.metrics.flv_jumps.get() == 0 {
+            tokio::time::advance(Duration::from_millis(100)).await;
+        }
+        assert_eq!(stalled_at.elapsed(), expected);
+    }
 }
 
 #[test]
