@@ -32,12 +32,29 @@ stage() {
   printf '%-14s %s %5d s\n' "$1" $result $((SECONDS - start)) >>$logs/results
 }
 
-# beside NICE TARGET...: makes the targets in the background. `collect` waits for them and prints their output.
-beside() { background make_each "$@" >$logs/beside 2>&1 </dev/null; }
-make_each() { for target in "${@:2}"; do stage "$target" nice -n "$1" make "$target"; done; }
-collect() { wait $! && cat $logs/beside; }
+make_each() { for target; do stage "$target" make "$target"; done; }
+# beside TARGET...: makes the targets in the background. `collect` waits for all such jobs and prints their output.
+jobs_beside=()
+beside() {
+  background make_each "$@" >"$logs/beside-$1" 2>&1 </dev/null
+  jobs_beside+=($!)
+}
+# The same with the CPU time that is left over. The kernel divides that time equally between sessions, and each browser
+# starts one, so a priority alone would leave a browser half of the machine.
+beside_when_idle() {
+  export logs
+  export -f stage make_each
+  setsid nice -n 19 bash -c '[ ! -e /proc/self/autogroup ] || echo 19 >/proc/self/autogroup; make_each "$@"' - "$@" \
+    >"$logs/beside-$1" 2>&1 </dev/null &
+  jobs_beside+=($!)
+}
+collect() {
+  wait "${jobs_beside[@]}"
+  cat $logs/beside-* && rm $logs/beside-*
+  jobs_beside=()
+}
 
-beside 0 build-tests
+beside build-tests
 stage setup make setup
 echo "test-all: building"
 collect
@@ -45,10 +62,9 @@ if ! grep -q FAILED $logs/results; then
   stage test make test
   # With this list, nextest does not wait for clippy's lock on the build folder.
   "${CARGO:-cargo}" nextest list --locked --list-type binaries-only --message-format json >$logs/binaries.json
-  beside 19 check-rust simulation
+  beside_when_idle check-rust simulation
   stage test-system make test-system BUILT="--binaries-metadata $logs/binaries.json"
-  collect
-  beside 0 package-dev
+  beside package-dev
   stage check-other make check-other
   stage schemathesis scripts/schemathesis.sh
   collect
