@@ -69,3 +69,13 @@ export const keepControls = (page) =>
     move();
     setInterval(move, 500);
   });
+
+/** The state of the page's videos, for the message of a failed test. */
+export const describeVideos = (page) =>
+  page.evaluate(() => {
+    const list = (ranges) => Array.from({ length: ranges.length }, (_, at) => [ranges.start(at), ranges.end(at)]);
+    const videos = [...document.querySelectorAll('video')].map(({ id, className, paused, readyState, currentTime, error, buffered, played }) => {
+      return { name: id || className, paused, readyState, currentTime, error: error?.message, buffered: list(buffered), played: list(played) };
+    });
+    return JSON.stringify({ state: document.getElementById('stage')?.dataset.state, videos });
+  });

@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { parseArgs } from 'node:util';
-import { keepControls, openBrowser } from './browser.mjs';
+import { describeVideos, keepControls, openBrowser } from './browser.mjs';
 
 const DAY_MS = 86_400_000;
 const MARKUP = '<b>Sale</b> & more';
@@ -21,11 +21,12 @@ async function shot(name: string): Promise<void> {
 
 /** Waits until the video has played for a second; returns the position at which it began. */
 async function plays(selector: string): Promise<number> {
-  await page.waitForFunction((selector) => {
+  const hasPlayed = page.waitForFunction((selector) => {
     const video = document.querySelector<HTMLVideoElement>(selector);
     const last = (video?.played.length ?? 0) - 1;
     return video && last >= 0 && video.videoWidth > 0 && video.played.end(last) - video.played.start(last) > 1;
   }, selector);
+  await hasPlayed.catch(async () => assert.fail(`${selector} does not play: ${await describeVideos(page)} ${JSON.stringify(complaints)}`));
   return page.$eval(selector, (video: HTMLVideoElement) => video.played.start(0));
 }
 

@@ -29,12 +29,13 @@ const FAULTS: Record<string, (edge: Edge) => unknown> = {
 };
 
 /** Waits until `page` loads media from an edge that has not failed, and plays beyond what it had. Returns that edge. */
-async function playsFrom(page: Page): Promise<Edge> {
+async function playsFrom(page: Page, name: string): Promise<Edge> {
   const edgeOf = (url: string) => edges.find((edge) => !failed.has(edge) && edge.host === new URL(url).host);
   const media = await page.waitForResponse((got) => got.ok() && got.url().includes('.m4s') && !!edgeOf(got.url()));
   await page.waitForFunction(() => document.querySelector('video')?.buffered.length);
   const end = await page.$eval('video', ({ buffered }) => buffered.end(buffered.length - 1));
   await page.waitForFunction((end) => (document.querySelector('video')?.currentTime ?? 0) > end + 1, end);
+  console.log(`${name} plays from ${edgeOf(media.url())?.id} at ${process.uptime().toFixed(1)} s`);
   return edgeOf(media.url()) ?? assert.fail();
 }
 
@@ -46,7 +47,7 @@ try {
   await page.goto(`${entry}/watch/live/c?protocol=llhls#token=${token}`);
   await playOnSite(stock, 'hls.js', `${entry}/live/c.m3u8?token=${token}`);
   const bothPlayFrom = async (): Promise<Edge> => {
-    const [edge, other] = await Promise.all([playsFrom(stock), playsFrom(page)]);
+    const [edge, other] = await Promise.all([playsFrom(stock, 'hls.js'), playsFrom(page, 'the page')]);
     assert.equal(edge, other, 'viewers of a room gather at one edge');
     return edge;
   };

@@ -422,6 +422,7 @@ var init_adapter = __esmMin((() => {
 		limit = null;
 		hasBegun = false;
 		readings = [];
+		endS = 0;
 		probing = null;
 		probedMs = -Infinity;
 		steppedDownMs = -Infinity;
@@ -460,6 +461,7 @@ var init_adapter = __esmMin((() => {
 				endS,
 				link
 			}];
+			this.endS = endS;
 			const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
 			const at = rungs.findIndex(({ name }) => name === playing);
 			const current = rungs[at];
@@ -482,7 +484,9 @@ var init_adapter = __esmMin((() => {
 			let { bps } = arrival;
 			const hasArrived = arrival.speed > 0 || pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0;
 			if (link === void 0 && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
+				const { endS, probedMs } = this;
 				const speed = await this.measure(nowMs, this.probe(current.name));
+				if (speed === 0 && this.endS === endS) return void (this.probedMs = probedMs);
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
 			}
 			if (bps === null || bps >= rateOf(current)) return;
@@ -2305,7 +2309,7 @@ var Supervisor = class {
 	/** The viewer, or the browser, paused. */
 	pause(nowMs) {
 		const name = this.current.name;
-		if (name === "playing" || name === "loading" || this.attached && name === "waiting") this.enter(nowMs, { name: "paused" });
+		if (name === "playing" || name === "loading" || name === "waiting" || name === "reconnecting") this.enter(nowMs, { name: "paused" });
 		return this.take();
 	}
 	/** The viewer wants to see it. */
@@ -3463,7 +3467,7 @@ var Player = class {
 		const { attachment } = this;
 		if ((this.inUse === "webrtc" || this.inUse === "stream") && (fault.kind === "unsupported" || fault.kind === "decode")) {
 			this.fallback = fault.detail;
-			return this.run(this.supervisor.start(performance.now()));
+			if (this.state.name !== "paused") return this.run(this.supervisor.start(performance.now()));
 		}
 		if (fault.kind === "codec" || fault.kind === "decode") await this.learnRenditions();
 		if (attachment === this.attachment) this.run(this.supervisor.fault(performance.now(), fault));
@@ -3645,7 +3649,7 @@ var Player = class {
 			this.engine = create(events);
 			if (this.engine === null) return;
 			this.engine.attach();
-			await this.play();
+			if (this.state.name !== "paused") await this.play();
 		} catch (error) {
 			if (isCurrent()) events.fault({
 				kind: "network",

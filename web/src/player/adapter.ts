@@ -86,6 +86,7 @@ export class Adapter {
   private limit: Quality = null;
   private hasBegun = false;
   private readings: Reading[] = [];
+  private endS = 0;
   private probing: object | null = null;
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
@@ -127,6 +128,7 @@ export class Adapter {
   /** Takes a reading; settles when what follows from it is done. */
   async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link }: Reception): Promise<void> {
     this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
+    this.endS = endS;
     const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
@@ -155,7 +157,10 @@ export class Adapter {
     // Downloads arrive whole, so a second without one is not an outage yet.
     const hasArrived = arrival.speed > 0 || (pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0);
     if (link === undefined && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
+      const { endS, probedMs } = this;
       const speed = await this.measure(nowMs, this.probe(current.name));
+      // A full link still delivers the stream. With neither, the link or the edge is down, and no rendition would play.
+      if (speed === 0 && this.endS === endS) return void (this.probedMs = probedMs);
       // The download has shared the link with the stream.
       if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
     }

@@ -80,6 +80,17 @@ describe('choosing renditions', () => {
     expect((await watch(20_000, () => link, upstream)).ceilings).toEqual(ceilings);
   });
 
+  test.each([['main', '480p'], ['main', 'audio']])('an edge that hangs changes nothing: %s, %s', async (...names) => {
+    const changed = vi.fn();
+    const adapter = new Adapter(async () => 0, changed);
+    const rungs = ladder.filter(({ name }) => names.includes(name));
+    for (let nowMs = 0; nowMs < 20_000; nowMs += 100) {
+      const endS = Math.min(nowMs, 5_000) / 1000;
+      await adapter.observe(nowMs, { ladder: rungs, playing: 'main', endS, aheadS: Math.max(0.1, endS + 1 - nowMs / 1000), targetS: 1 });
+    }
+    expect(changed).not.toHaveBeenCalled();
+  });
+
   test('returns when the link does', async () => {
     const { ceilings } = await watch(3 * UP_AFTER_MS.first, (nowMs) => (nowMs < 5_000 ? 500 : 9_000));
     expect(ceilings).toEqual(['480p', 'audio', null]);

@@ -315,7 +315,7 @@ export class Player<Chosen extends Choice = Protocol> {
     const hasFallback = this.inUse === 'webrtc' || this.inUse === 'stream';
     if (hasFallback && (fault.kind === 'unsupported' || fault.kind === 'decode')) {
       this.fallback = fault.detail;
-      return this.run(this.supervisor.start(performance.now()));
+      if (this.state.name !== 'paused') return this.run(this.supervisor.start(performance.now()));
     }
     if (fault.kind === 'codec' || fault.kind === 'decode') await this.learnRenditions();
     if (attachment === this.attachment) this.run(this.supervisor.fault(performance.now(), fault));
@@ -512,7 +512,7 @@ export class Player<Chosen extends Choice = Protocol> {
       this.engine = create(events);
       if (this.engine === null) return;
       this.engine.attach();
-      await this.play();
+      if (this.state.name !== 'paused') await this.play();
     } catch (error) {
       if (isCurrent()) events.fault({ kind: 'network', detail: `the player could not be loaded: ${String(error)}` });
     }

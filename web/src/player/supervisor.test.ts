@@ -361,6 +361,15 @@ describe('a pause', () => {
     expect(resume(bench)).toEqual(['attach']);
   });
 
+  test('while reconnecting: lasts until the viewer resumes', () => {
+    const bench = playing();
+    bench.fault('network');
+    pause(bench);
+    expect(bench.stand(60_000)).toEqual([]);
+    expect(bench.state).toBe('paused');
+    expect(resume(bench)).toEqual(['attach']);
+  });
+
   test('a fault meanwhile is not shown; resuming finds out', () => {
     const bench = playing();
     pause(bench);

@@ -219,7 +219,7 @@ export class Supervisor {
   /** The viewer, or the browser, paused. */
   pause(nowMs: number): Action[] {
     const name = this.current.name;
-    if (name === 'playing' || name === 'loading' || (this.attached && name === 'waiting')) this.enter(nowMs, { name: 'paused' });
+    if (name === 'playing' || name === 'loading' || name === 'waiting' || name === 'reconnecting') this.enter(nowMs, { name: 'paused' });
     return this.take();
   }
 
