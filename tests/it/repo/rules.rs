@@ -213,16 +213,19 @@ fn links_between_documents_lead_somewhere() -> Result<()> {
     Ok(())
 }
 
-/// Files that ARCHITECTURE.md names exist, by their path or the end of it.
+/// Files that ARCHITECTURE.md and `docs/design` name exist, by their path or the end of it.
 #[test]
 fn architecture_names_existing_files() -> Result<()> {
     let mut files = Vec::new();
     sources(&root(), &mut files)?;
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md"))?;
+    let mut text = fs::read_to_string(root().join("ARCHITECTURE.md"))?;
+    for page in fs::read_dir(root().join("docs/design"))? {
+        text += &fs::read_to_string(page?.path())?;
+    }
     let names = text.split('`').skip(1).step_by(2).filter(|name| name.ends_with(".rs"));
     let exists = |name: &str| files.iter().any(|file| file.ends_with(name));
     let missing: Vec<_> = names.filter(|name| !exists(name)).collect();
-    ensure!(missing.is_empty(), "ARCHITECTURE.md names files that do not exist: {missing:?}");
+    ensure!(missing.is_empty(), "the architecture names files that do not exist: {missing:?}");
     Ok(())
 }
 
@@ -277,7 +280,7 @@ fn documents_fit_their_columns() -> Result<()> {
 /// The documents that people read: in the root, in `docs` and in `deploy`.
 pub(super) fn documents() -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
-    for dir in ["", "docs", "deploy"] {
+    for dir in ["", "docs", "docs/design", "deploy"] {
         for entry in fs::read_dir(root().join(dir))? {
             let path = entry?.path();
             if path.extension().is_some_and(|e| e == "md") {
