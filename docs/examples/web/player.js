@@ -1,4 +1,4 @@
-import Hls, { ErrorDetails, ErrorTypes, Events } from "./hls.js";
+import Hls, { ErrorDetails, ErrorTypes, Events, FetchLoader } from "./hls.js";
 // \0rolldown/runtime.js
 var __defProp = Object.defineProperty;
 var __esmMin = (fn, res, err) => () => {
@@ -941,16 +941,35 @@ var init_fault = __esmMin((() => {
 		unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
 	};
 }));
+// src/player/pool.ts
+/** The pool to try if the current one does not respond for `url`; null if there is none. */
+function otherPool(url) {
+	if (!url.startsWith(`${globalThis.location?.origin}/`)) return null;
+	return current === "omit" ? "same-origin" : "omit";
+}
+function usePool(pool) {
+	current = pool;
+}
+var current, currentPool, request$1;
+var init_pool = __esmMin((() => {
+	current = "same-origin";
+	currentPool = () => current;
+	request$1 = (url, init, pool = current) => fetch(url, {
+		...init,
+		credentials: pool
+	});
+}));
 // src/player/lookup.ts
 init_chaser();
 init_problem();
 init_fault();
+init_pool();
 /** The server may hold a request for a room that is just starting for 10 s. */
 var LOOKUP_TIMEOUT_MS = 15e3;
 /** Retry-After beyond this is not waited for. */
 var MAX_RETRY_AFTER_MS = 3e4;
 /** Looks the room up; never throws. */
-async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init), signal) {
+async function lookUp(multivariantUrl, fetcher = request$1, signal) {
 	const abort = new AbortController();
 	const cancel = () => abort.abort();
 	const timer = setTimeout(cancel, LOOKUP_TIMEOUT_MS);
@@ -985,30 +1004,59 @@ async function lookUp(multivariantUrl, fetcher = (url, init) => fetch(url, init)
 		signal?.removeEventListener("abort", cancel);
 	}
 }
+/** Each edge in the current pool, and then each in the other one. */
+function routesTo(urls) {
+	const others = urls.flatMap((url) => {
+		const pool = otherPool(url);
+		return pool === null ? [] : [{
+			url,
+			pool
+		}];
+	});
+	return [...urls.map((url) => ({
+		url,
+		pool: currentPool()
+	})), ...others];
+}
 /**
-* Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts.
+* Asks by one route after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts.
 * `signal` cancels all requests; the verdict is then `unreachable`.
 */
 function lookUpAny(urls, ask = lookUp, signal) {
 	return new Promise((resolve) => {
 		const requests = new AbortController();
-		const finish = (url, verdict) => {
+		const routes = routesTo(urls);
+		const finish = (route, verdict) => {
 			for (const timer of timers) clearTimeout(timer);
 			signal?.removeEventListener("abort", cancel);
 			resolve({
-				url,
+				...route,
 				verdict
 			});
 			requests.abort();
 		};
-		const cancel = () => finish(urls[0] ?? "", {
+		const first = routes[0] ?? {
+			url: "",
+			pool: currentPool()
+		};
+		const cancel = () => finish(first, {
 			kind: "unreachable",
 			detail: "cancelled"
 		});
-		let pending = urls.length;
-		const timers = urls.map((url, index) => setTimeout(async () => {
-			const verdict = await ask(url, void 0, requests.signal);
-			if (verdict.kind !== "unreachable" || --pending === 0) finish(url, verdict);
+		let pending = routes.length;
+		let failure = {
+			kind: "unreachable",
+			detail: "no response"
+		};
+		const timers = routes.map(({ url, pool }, index) => setTimeout(async () => {
+			const verdict = await ask(url, (target, init) => request$1(target, init, pool), requests.signal);
+			const lacksCookies = verdict.kind === "denied" && pool === "omit" && otherPool(url) !== null;
+			if (verdict.kind !== "unreachable" && !lacksCookies) return finish({
+				url,
+				pool
+			}, verdict);
+			if (verdict.kind === "unreachable") failure = verdict;
+			if (--pending === 0) finish(first, failure);
 		}, index * 700));
 		signal?.addEventListener("abort", cancel);
 	});
@@ -1016,7 +1064,7 @@ function lookUpAny(urls, ask = lookUp, signal) {
 /** The text of a playlist; null if it cannot be had. */
 async function readPlaylist(url, signal) {
 	try {
-		const response = await fetch(url, { signal });
+		const response = await request$1(url, { signal });
 		return response.ok ? await response.text() : null;
 	} catch {
 		return null;
@@ -1135,9 +1183,7 @@ var init_playhead = __esmMin((() => {
 // src/player/probe.ts
 init_meter();
 init_playhead();
-/**
-* Measures the viewer's link by a download of a rendition's newest segment, or by those of the page's files.
-*/
+init_pool();
 /** Time limit for the playlist, which may need a connection. One that takes longer waits in the link's queue. */
 var PLAYLIST = {
 	ms: 700,
@@ -1191,7 +1237,7 @@ async function download(url, limitMs, wanted, signal) {
 	signal?.addEventListener("abort", cancel);
 	try {
 		const range = Number.isFinite(wanted) ? { range: `bytes=0-${wanted - 1}` } : {};
-		const { ok, body, headers } = await fetch(url, {
+		const { ok, body, headers } = await request$1(url, {
 			cache: "no-store",
 			signal: abort.signal,
 			headers: range
@@ -2833,15 +2879,22 @@ var HlsAccess;
 var init_hls_access = __esmMin((() => {
 	init_problem();
 	init_fault();
+	init_pool();
 	init_room();
 	HlsAccess = class {
 		/** Replaces the token of the URLs; null while theirs is the newest. */
 		token = null;
 		/** The setting of hls.js with this name. */
 		xhrSetup = (xhr, url) => xhr.open("GET", withToken(url, this.token), true);
+		/** The same for its loader that uses `fetch`. */
+		fetchSetup = ({ url }, init) => new Request(withToken(url, this.token), {
+			...init,
+			credentials: currentPool()
+		});
 		/** Whether the failed request had a token that has been replaced since. */
-		isStale({ networkDetails: xhr }) {
-			return xhr instanceof XMLHttpRequest && withToken(xhr.responseURL, this.token) !== xhr.responseURL;
+		isStale({ networkDetails: failed }) {
+			const url = failed instanceof XMLHttpRequest ? failed.responseURL : failed instanceof Response ? failed.url : null;
+			return url !== null && withToken(url, this.token) !== url;
 		}
 		/** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */
 		refusalOf(error) {
@@ -2857,6 +2910,7 @@ var init_hls_access = __esmMin((() => {
 // src/player/prefetch.ts
 var FAR, MAX_REQUESTS, Prefetcher;
 var init_prefetch = __esmMin((() => {
+	init_pool();
 	FAR = {
 		any: .7,
 		several: .2
@@ -2886,7 +2940,7 @@ var init_prefetch = __esmMin((() => {
 			this.requests += 1;
 			try {
 				const beganMs = performance.now();
-				const response = await fetch(url, { signal: this.lifetime.signal });
+				const response = await request$1(url, { signal: this.lifetime.signal });
 				this.measured(performance.now() - beganMs);
 				await response.arrayBuffer();
 			} catch {}
@@ -2969,6 +3023,7 @@ var init_hls_engine = __esmMin((() => {
 	init_hls_access();
 	init_meter();
 	init_playhead();
+	init_pool();
 	init_prefetch();
 	init_quirks();
 	init_renditions();
@@ -2979,11 +3034,15 @@ var init_hls_engine = __esmMin((() => {
 	MAX_ROUND_TRIP_PARTS = 1.25;
 	SEGMENTS_FROM_RESERVE_S = 2;
 	RESTART_BELOW_S = .5;
-	requestRetry = (hasOtherEdge) => ({
+	requestRetry = (hasOtherEdge, onCut) => ({
 		maxNumRetry: 4,
 		retryDelayMs: 250,
 		maxRetryDelayMs: 2e3,
-		shouldRetry: (config, count, _isTimeout, response, retry) => retry || count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0 && !hasOtherEdge()
+		shouldRetry: (config, count, _isTimeout, response, retry) => {
+			const isCut = (response?.code ?? 0) === 0;
+			if (isCut) onCut();
+			return retry || count < (config?.maxNumRetry ?? 0) && isCut && !hasOtherEdge();
+		}
 	});
 	TIMEOUT_RETRY = {
 		maxNumRetry: 1,
@@ -3011,15 +3070,20 @@ var init_hls_engine = __esmMin((() => {
 		access = new HlsAccess();
 		roundTripMs = Infinity;
 		reserveS = 0;
+		/** A request has lost its connection since the last media arrived. */
+		wasCut = false;
 		over = false;
 		constructor(video, url, lowLatency, { quality, ceiling, startBps }, events) {
 			this.video = video;
 			this.url = url;
 			this.events = events;
-			const retry = requestRetry(() => this.hls.pathways.length > 1);
+			const retry = requestRetry(() => this.hls.pathways.length > 1, () => this.wasCut = true);
+			const { xhrSetup, fetchSetup } = this.access;
 			this.hls = new Hls({
 				...config(lowLatency, retry),
-				xhrSetup: this.access.xhrSetup
+				xhrSetup,
+				fetchSetup,
+				...currentPool() === "omit" && { loader: FetchLoader }
 			});
 			this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
 			let hasVideo = false;
@@ -3050,6 +3114,8 @@ var init_hls_engine = __esmMin((() => {
 				const { url, duration, stats } = data.part ?? data.frag;
 				this.bitrate.add(data.payload.byteLength * 8, duration);
 				this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
+				if (this.wasCut) events.reconnected?.();
+				this.wasCut = false;
 			});
 			this.hls.once(Events.LEVEL_LOADED, (_event, { stats, details }) => {
 				this.roundTripMs = Math.min(this.roundTripMs, stats.loading.first - stats.loading.start);
@@ -3208,6 +3274,7 @@ init_chaser();
 init_engine();
 init_meter();
 init_playhead();
+init_pool();
 init_renditions();
 init_room();
 var FPS_WINDOW_MS = 2e3;
@@ -3717,13 +3784,16 @@ var Player = class {
 	async askServer() {
 		const question = ++this.lookUps;
 		const { urls, token, lifetime: { signal } } = this;
-		const { url, verdict } = await lookUpAny([.../* @__PURE__ */ new Set([
+		const { url, pool, verdict } = await lookUpAny([.../* @__PURE__ */ new Set([
 			urls.hls,
 			...this.steered,
 			this.entryUrl
 		])], lookUp, signal);
 		if (signal.aborted || question !== this.lookUps) return;
 		if (verdict.kind === "denied" && token !== this.token) return this.askServer();
+		const isOtherConnection = pool !== currentPool();
+		usePool(pool);
+		if (isOtherConnection && verdict.kind === "live") callHandler(() => this.events.reconnected?.());
 		if (urls === this.urls) this.urls = {
 			...urls,
 			hls: url

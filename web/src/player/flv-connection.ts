@@ -1,6 +1,7 @@
 /** One connection that carries FLV, over HTTP or WebSocket. In: its URL. Out: bytes, then one end. */
 import { readDetail } from '../base/problem';
 import { faultOfStatus, type Fault } from './fault';
+import { request } from './pool';
 
 export interface ConnectionEvents {
   data(bytes: Uint8Array): void;
@@ -17,7 +18,7 @@ const overHttp: Connect = (url, events) => {
   const lifetime = new AbortController();
   const { signal } = lifetime;
   const read = async (): Promise<Fault | undefined> => {
-    const response = await fetch(url, { signal });
+    const response = await request(url, { signal });
     if (!response.ok) return faultOfStatus(response.status, `HTTP ${response.status}`, await readDetail(response));
     const reader = response.body?.getReader();
     for (;;) {

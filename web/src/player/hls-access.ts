@@ -7,6 +7,7 @@
 import type { ErrorData } from 'hls.js/light';
 import { detailOf, isProblem } from '../base/problem';
 import { faultOfStatus, type Fault } from './fault';
+import { currentPool } from './pool';
 import { withToken } from './room';
 
 export class HlsAccess {
@@ -16,9 +17,14 @@ export class HlsAccess {
   /** The setting of hls.js with this name. */
   readonly xhrSetup = (xhr: XMLHttpRequest, url: string): void => xhr.open('GET', withToken(url, this.token), true);
 
+  /** The same for its loader that uses `fetch`. */
+  readonly fetchSetup = ({ url }: { url: string }, init: RequestInit): Request =>
+    new Request(withToken(url, this.token), { ...init, credentials: currentPool() });
+
   /** Whether the failed request had a token that has been replaced since. */
-  isStale({ networkDetails: xhr }: ErrorData): boolean {
-    return xhr instanceof XMLHttpRequest && withToken(xhr.responseURL, this.token) !== xhr.responseURL;
+  isStale({ networkDetails: failed }: ErrorData): boolean {
+    const url = failed instanceof XMLHttpRequest ? failed.responseURL : failed instanceof Response ? failed.url : null;
+    return url !== null && withToken(url, this.token) !== url;
   }
 
   /** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */

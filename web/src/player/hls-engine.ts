@@ -6,7 +6,7 @@
  * second in the buffer and so holds LL-HLS a second behind. Where MediaSource is missing it uses
  * ManagedMediaSource (iOS 17.1 and later).
  */
-import Hls, { ErrorDetails, ErrorTypes, Events } from 'hls.js/light';
+import Hls, { ErrorDetails, ErrorTypes, Events, FetchLoader } from 'hls.js/light';
 import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
 import { firstCeiling } from './adapter';
 import { Chaser, follow, shouldJump, StartSkip } from './chaser';
@@ -15,6 +15,7 @@ import { faultOfStatus, type Fault } from './fault';
 import { HlsAccess } from './hls-access';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
+import { currentPool } from './pool';
 import { Prefetcher } from './prefetch';
 import { discardedFrames } from './quirks';
 import { MAIN, multivariantUrl, renditionOf, type Quality, type Rendition } from './renditions';
@@ -39,12 +40,15 @@ const RESTART_BELOW_S = 0.5;
  * URL is not seen at all: a refused connection (status 0) and 5xx, but never a 4xx, which is an answer.
  * Where content steering offers another edge, a refused connection leads there at once.
  */
-const requestRetry = (hasOtherEdge: () => boolean): RetryConfig => ({
+const requestRetry = (hasOtherEdge: () => boolean, onCut: () => void): RetryConfig => ({
   maxNumRetry: 4,
   retryDelayMs: 250,
   maxRetryDelayMs: 2_000,
-  shouldRetry: (config, count, _isTimeout, response, retry) =>
-    retry || (count < (config?.maxNumRetry ?? 0) && (response?.code ?? 0) === 0 && !hasOtherEdge()),
+  shouldRetry: (config, count, _isTimeout, response, retry) => {
+    const isCut = (response?.code ?? 0) === 0;
+    if (isCut) onCut();
+    return retry || (count < (config?.maxNumRetry ?? 0) && isCut && !hasOtherEdge());
+  },
 });
 const TIMEOUT_RETRY: RetryConfig = { maxNumRetry: 1, retryDelayMs: 0, maxRetryDelayMs: 0 };
 /** A blocking playlist request is held for up to three target durations, which are at most 10 s. */
@@ -78,6 +82,8 @@ export class HlsEngine implements Engine {
   private readonly access = new HlsAccess();
   private roundTripMs = Infinity;
   private reserveS = 0;
+  /** A request has lost its connection since the last media arrived. */
+  private wasCut = false;
   private over = false;
 
   constructor(
@@ -87,8 +93,10 @@ export class HlsEngine implements Engine {
     { quality, ceiling, startBps }: HlsChoice,
     private readonly events: EngineEvents,
   ) {
-    const retry = requestRetry(() => this.hls.pathways.length > 1);
-    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup: this.access.xhrSetup });
+    const retry = requestRetry(() => this.hls.pathways.length > 1, () => (this.wasCut = true));
+    const { xhrSetup, fetchSetup } = this.access;
+    // XMLHttpRequest always sends the cookies of its own origin.
+    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, ...(currentPool() === 'omit' && { loader: FetchLoader }) });
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
     let hasVideo = false;
     this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => (hasVideo = levels.some(({ height }) => height)));
@@ -118,6 +126,8 @@ export class HlsEngine implements Engine {
       const { url, duration, stats } = data.part ?? data.frag;
       this.bitrate.add(data.payload.byteLength * 8, duration);
       this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
+      if (this.wasCut) events.reconnected?.();
+      this.wasCut = false;
     });
     this.hls.once(Events.LEVEL_LOADED, (_event, { stats, details }) => {
       // Either response may have waited for the room, and the first for its connection.

@@ -7,6 +7,7 @@
  */
 import { readDetail } from '../base/problem';
 import { faultKindOfStatus, faultOfStatus, type Fault } from './fault';
+import { currentPool, otherPool, request, type Pool } from './pool';
 
 /** The server may hold a request for a room that is just starting for 10 s. */
 export const LOOKUP_TIMEOUT_MS = 15_000;
@@ -31,7 +32,7 @@ export type Verdict =
 type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
 /** Looks the room up; never throws. */
-export async function lookUp(multivariantUrl: string, fetcher: Fetch = (url, init) => fetch(url, init), signal?: AbortSignal): Promise<Verdict> {
+export async function lookUp(multivariantUrl: string, fetcher: Fetch = request, signal?: AbortSignal): Promise<Verdict> {
   const abort = new AbortController();
   const cancel = (): void => abort.abort();
   const timer = setTimeout(cancel, LOOKUP_TIMEOUT_MS);
@@ -55,25 +56,47 @@ export async function lookUp(multivariantUrl: string, fetcher: Fetch = (url, ini
   }
 }
 
+/** An edge's multivariant playlist, and the connections on which to ask for it. */
+export interface Route {
+  readonly url: string;
+  readonly pool: Pool;
+}
+
+/** Each edge in the current pool, and then each in the other one. */
+function routesTo(urls: readonly string[]): Route[] {
+  const others = urls.flatMap((url) => {
+    const pool = otherPool(url);
+    return pool === null ? [] : [{ url, pool }];
+  });
+  return [...urls.map((url) => ({ url, pool: currentPool() })), ...others];
+}
+
 /**
- * Asks one edge after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts.
+ * Asks by one route after the other while there is no answer, each after {@link HEAD_START_MS}. The first answer counts.
  * `signal` cancels all requests; the verdict is then `unreachable`.
  */
-export function lookUpAny(urls: readonly string[], ask = lookUp, signal?: AbortSignal): Promise<{ url: string; verdict: Verdict }> {
+export function lookUpAny(urls: readonly string[], ask = lookUp, signal?: AbortSignal): Promise<Route & { verdict: Verdict }> {
   return new Promise((resolve) => {
     const requests = new AbortController();
-    const finish = (url: string, verdict: Verdict): void => {
+    const routes = routesTo(urls);
+    const finish = (route: Route, verdict: Verdict): void => {
       for (const timer of timers) clearTimeout(timer);
       signal?.removeEventListener('abort', cancel);
-      resolve({ url, verdict });
+      resolve({ ...route, verdict });
       requests.abort();
     };
-    const cancel = (): void => finish(urls[0] ?? '', { kind: 'unreachable', detail: 'cancelled' });
-    let pending = urls.length;
-    const timers = urls.map((url, index) =>
+    const first = routes[0] ?? { url: '', pool: currentPool() };
+    const cancel = (): void => finish(first, { kind: 'unreachable', detail: 'cancelled' });
+    let pending = routes.length;
+    let failure: Verdict = { kind: 'unreachable', detail: 'no response' };
+    const timers = routes.map(({ url, pool }, index) =>
       setTimeout(async () => {
-        const verdict = await ask(url, undefined, requests.signal);
-        if (verdict.kind !== 'unreachable' || --pending === 0) finish(url, verdict);
+        const verdict = await ask(url, (target, init) => request(target, init, pool), requests.signal);
+        // A proxy in front of the edge may want the cookies.
+        const lacksCookies = verdict.kind === 'denied' && pool === 'omit' && otherPool(url) !== null;
+        if (verdict.kind !== 'unreachable' && !lacksCookies) return finish({ url, pool }, verdict);
+        if (verdict.kind === 'unreachable') failure = verdict;
+        if (--pending === 0) finish(first, failure);
       }, index * HEAD_START_MS),
     );
     signal?.addEventListener('abort', cancel);
@@ -83,7 +106,7 @@ export function lookUpAny(urls: readonly string[], ask = lookUp, signal?: AbortS
 /** The text of a playlist; null if it cannot be had. */
 export async function readPlaylist(url: string, signal: AbortSignal): Promise<string | null> {
   try {
-    const response = await fetch(url, { signal });
+    const response = await request(url, { signal });
     return response.ok ? await response.text() : null;
   } catch {
     return null;

@@ -3,6 +3,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Adapter, UP_AFTER_MS } from './adapter';
 import { Chaser, follow } from './chaser';
 import { HEAD_START_MS, lookUpAny, type Verdict } from './lookup';
+import type { Pool } from './pool';
 import { Prefetcher } from './prefetch';
 import { probe } from './probe';
 
@@ -155,4 +156,32 @@ test('a look-up passes over edges that hang or are gone', async () => {
   await vi.advanceTimersByTimeAsync(5 * HEAD_START_MS);
   expect((await found).url).toBe('works');
   expect(ask).toHaveBeenCalledTimes(3);
+});
+
+describe('a connection that has gone silent', () => {
+  const PLAYLIST = 'http://edge/live/c.m3u8';
+
+  /** A look-up from a page of `origin`, to which the pools respond with these statuses, or never. */
+  async function lookUpFrom(origin: string, statuses: Partial<Record<Pool, number>>) {
+    vi.useFakeTimers();
+    vi.stubGlobal('location', { origin });
+    vi.stubGlobal('fetch', (_url: string, { credentials, signal }: { credentials: Pool; signal: AbortSignal }) => {
+      const status = statuses[credentials];
+      return status === undefined ? new Promise((_, reject) => (signal.onabort = reject)) : Promise.resolve(new Response('', { status }));
+    });
+    const found = lookUpAny([PLAYLIST]);
+    await vi.runAllTimersAsync();
+    const { pool, verdict } = await found;
+    return [pool, verdict.kind];
+  }
+
+  test('is left for the other pool', async () => {
+    expect(await lookUpFrom('http://edge', { omit: 404 })).toEqual(['omit', 'absent']);
+    expect(await lookUpFrom('http://edge', { 'same-origin': 404, omit: 404 })).toEqual(['same-origin', 'absent']);
+  });
+
+  test('is awaited where cookies are needed, or there is no other pool', async () => {
+    expect(await lookUpFrom('http://edge', { omit: 401 })).toEqual(['same-origin', 'unreachable']);
+    expect(await lookUpFrom('http://shop', { omit: 404 })).toEqual(['same-origin', 'unreachable']);
+  });
 });

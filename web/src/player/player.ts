@@ -19,6 +19,7 @@ import { lookUp, lookUpAny, readPlaylist } from './lookup';
 import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
 import { bufferedAheadS, bufferedEndS } from './playhead';
+import { currentPool, usePool } from './pool';
 import { probe, recentDownloadBps, recentRoundTripS } from './probe';
 import { DEFAULT_PROTOCOL, engineFor, preferred, type Abilities, type Accepted, type Choice, type Library, type Playing, type Protocol } from './protocol';
 import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
@@ -575,9 +576,12 @@ export class Player<Chosen extends Choice = Protocol> {
   private async askServer(): Promise<void> {
     const question = ++this.lookUps;
     const { urls, token, lifetime: { signal } } = this;
-    const { url, verdict } = await lookUpAny([...new Set([urls.hls, ...this.steered, this.entryUrl])], lookUp, signal);
+    const { url, pool, verdict } = await lookUpAny([...new Set([urls.hls, ...this.steered, this.entryUrl])], lookUp, signal);
     if (signal.aborted || question !== this.lookUps) return;
     if (verdict.kind === 'denied' && token !== this.token) return this.askServer();
+    const isOtherConnection = pool !== currentPool();
+    usePool(pool);
+    if (isOtherConnection && verdict.kind === 'live') callHandler(() => this.events.reconnected?.());
     if (urls === this.urls) this.urls = { ...urls, hls: url };
     if (verdict.kind === 'live' && verdict.multivariant !== undefined) this.learn(verdict.multivariant);
     const { state, supervisor } = this;

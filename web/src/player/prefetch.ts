@@ -4,6 +4,7 @@
  * hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
  * Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks.
  */
+import { request } from './pool';
 
 /** Round trip from which parts are prefetched, as a share of a part's duration: any, and several that are due. */
 const FAR = { any: 0.7, several: 0.2 };
@@ -40,7 +41,7 @@ export class Prefetcher {
     this.requests += 1;
     try {
       const beganMs = performance.now();
-      const response = await fetch(url, { signal: this.lifetime.signal });
+      const response = await request(url, { signal: this.lifetime.signal });
       this.measured(performance.now() - beganMs);
       await response.arrayBuffer();
     } catch {

@@ -1,6 +1,7 @@
 /**
  * Measures the viewer's link by a download of a rendition's newest segment, or by those of the page's files.
  */
+import { request } from './pool';
 
 /** Time limit for the playlist, which may need a connection. One that takes longer waits in the link's queue. */
 const PLAYLIST = { ms: 700, roundTrips: 3 };
@@ -58,7 +59,7 @@ async function download(url: string, limitMs: number, wanted: number, signal?: A
   signal?.addEventListener('abort', cancel);
   try {
     const range = Number.isFinite(wanted) ? { range: `bytes=0-${wanted - 1}` } : {};
-    const { ok, body, headers } = await fetch(url, { cache: 'no-store', signal: abort.signal, headers: range });
+    const { ok, body, headers } = await request(url, { cache: 'no-store', signal: abort.signal, headers: range });
     if (!ok || body === null) return null;
     got.length = Number(headers.get('content-range')?.split('/')[1] ?? headers.get('content-length'));
     // A cache may ignore the range.
