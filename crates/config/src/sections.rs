@@ -106,7 +106,7 @@ sections! {
         /// Maximum number of RTMP connections per IP address; additional connections cannot publish. 0 disables the
         /// limit.
         max_connections_per_address: Number<0, 1_000_000> = "256",
-        /// Networks of load balancers that [send the publisher's address in a PROXY header](players.md#balancers), such
+        /// Networks of load balancers that [send the publisher's address in a PROXY header](proxies.md#balancers), such
         /// as `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
         /// Interval at which publishers are read while the node has more than 16 RTMP connections per CPU. It reduces
@@ -161,10 +161,10 @@ sections! {
         /// Web origins whose pages may connect to rooms, such as `https://example.org`. Default: all.
         origins: List<String> = "",
         /// Networks of proxies and CDNs in front of the edges, such as `203.0.113.0/24`. The client address and request
-        /// URL are taken from their [`X-Forwarded-…` headers](players.md#proxies), and the per-address connection limit
+        /// URL are taken from their [`X-Forwarded-…` headers](proxies.md#proxies), and the per-address connection limit
         /// does not apply to them.
         trusted_proxies: List<Network> = "",
-        /// Networks of load balancers that [send the viewer's address in a PROXY header](players.md#balancers), such as
+        /// Networks of load balancers that [send the viewer's address in a PROXY header](proxies.md#balancers), such as
         /// `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
         /// Idle timeout of keep-alive connections; capped at 60s while more than 75% of `http.max_connections` are
@@ -557,7 +557,7 @@ sections! {
         mmdb: Option<PathBuf> = "",
     }
 
-    /// [Export](events.md#export) of gifts and events. Used by the nodes that host the event store.
+    /// [Export](export.md#export) of gifts and events. Used by the nodes that host the event store.
     export: Export {
         /// Writes Parquet files to `record.store`.
         parquet as "parquet.enabled": bool = "false",
