@@ -3079,11 +3079,12 @@ var init_hls_engine = __esmMin((() => {
 			this.events = events;
 			const retry = requestRetry(() => this.hls.pathways.length > 1, () => this.wasCut = true);
 			const { xhrSetup, fetchSetup } = this.access;
+			const usesFetch = currentPool() === "omit" && FetchLoader !== void 0;
 			this.hls = new Hls({
 				...config(lowLatency, retry),
 				xhrSetup,
 				fetchSetup,
-				...currentPool() === "omit" && { loader: FetchLoader }
+				...usesFetch && { loader: FetchLoader }
 			});
 			this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
 			let hasVideo = false;

@@ -95,8 +95,9 @@ export class HlsEngine implements Engine {
   ) {
     const retry = requestRetry(() => this.hls.pathways.length > 1, () => (this.wasCut = true));
     const { xhrSetup, fetchSetup } = this.access;
-    // XMLHttpRequest always sends the cookies of its own origin.
-    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, ...(currentPool() === 'omit' && { loader: FetchLoader }) });
+    // XMLHttpRequest always sends the cookies of its own origin. The UMD build of hls.js does not export its other loader.
+    const usesFetch = currentPool() === 'omit' && FetchLoader !== undefined;
+    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, ...(usesFetch && { loader: FetchLoader }) });
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
     let hasVideo = false;
     this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => (hasVideo = levels.some(({ height }) => height)));
