@@ -71,7 +71,7 @@ changed=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 gzip -9n >"$root/usr/share/doc/tidewater/changelog.gz" <<END
 tidewater ($version) stable; urgency=medium
 
-  * See CHANGELOG.md in this folder for the changes, and upgrading.md for the upgrade steps.
+  * See CHANGELOG.md and upgrading.md in this folder.
 
  -- $maintainer  $(date --utc --rfc-email --date "@$changed")
 END
