@@ -40,11 +40,12 @@ beside() {
   jobs_beside+=($!)
 }
 # The same with the CPU time that is left over. The kernel divides that time equally between sessions, and each browser
-# starts one, so a priority alone would leave a browser half of the machine.
+# starts one, so a priority alone would leave a browser half of the machine. The pause lets the next stage pass Cargo's lock
+# first.
 beside_when_idle() {
   export logs
   export -f stage make_each
-  setsid nice -n 19 bash -c '[ ! -e /proc/self/autogroup ] || echo 19 >/proc/self/autogroup; make_each "$@"' - "$@" \
+  setsid nice -n 19 bash -c '[ ! -e /proc/self/autogroup ] || echo 19 >/proc/self/autogroup; sleep 15; make_each "$@"' - "$@" \
     >"$logs/beside-$1" 2>&1 </dev/null &
   jobs_beside+=($!)
 }
@@ -59,10 +60,10 @@ stage setup make setup
 echo "test-all: building"
 collect
 if ! grep -q FAILED $logs/results; then
-  stage test make test
   # With this list, nextest does not wait for clippy's lock on the build folder.
   "${CARGO:-cargo}" nextest list --locked --list-type binaries-only --message-format json >$logs/binaries.json
   beside_when_idle check-rust simulation
+  stage test make test
   stage test-system make test-system BUILT="--binaries-metadata $logs/binaries.json"
   beside package-dev
   stage check-other make check-other

@@ -78,8 +78,8 @@ def commands(path=()):
                 yield from (f"{item} value={value}" for value in values.split(", "))
 
 
-def config_keys(image):
-    """No command lists the keys: takes candidates from the binary's text, and keeps those that check-config knows."""
+def config_keys(image, names):
+    """No command lists the keys: keeps the `names` that check-config knows, or without any, those in the binary's text."""
 
     def known(candidates, check):
         candidates = sorted(candidates)
@@ -95,12 +95,13 @@ def config_keys(image):
             file.write(text)
         return call("check-config", "probe.toml", *args)
 
-    text = b" ".join({run for run in re.findall(rb"[a-z0-9_.]{5,}", image) if b"." in run}).decode()
-    words = set(re.findall(r"[a-z_]{2,16}(?=\.[a-z])", text))
-    endings = {word[at:] for word in words for at in range(len(word) - 1)}
-    sections = list(known(endings, lambda batch: check("".join(f"[{name}]\n" for name in batch))))
-    found = re.findall(rf"(?=({'|'.join(sections)})\.([a-z][a-z0-9_.]{{0,48}}))", text)
-    names = {f"{section}.{rest[:end]}".rstrip(".") for section, rest in found for end in range(1, len(rest) + 1)}
+    if not names:
+        text = b" ".join({run for run in re.findall(rb"[a-z0-9_.]{5,}", image) if b"." in run}).decode()
+        words = set(re.findall(r"[a-z_]{2,16}(?=\.[a-z])", text))
+        endings = {word[at:] for word in words for at in range(len(word) - 1)}
+        sections = list(known(endings, lambda batch: check("".join(f"[{name}]\n" for name in batch))))
+        found = re.findall(rf"(?=({'|'.join(sections)})\.([a-z][a-z0-9_.]{{0,48}}))", text)
+        names = {f"{section}.{rest[:end]}".rstrip(".") for section, rest in found for end in range(1, len(rest) + 1)}
     return set(known(names, lambda batch: check("", *(f"--set={name}=" for name in batch))))
 
 
@@ -191,7 +192,8 @@ if __name__ == "__main__":
         os.chdir(folder)
         image = binary.read()
         expected = {line for line in released if line.startswith("metric ")}
-        lines = {*commands(), *(f"config {key}" for key in config_keys(image)), *served(image, expected)}
+        keys = {line.split()[1] for line in released if line.startswith("config ")}
+        lines = {*commands(), *(f"config {key}" for key in config_keys(image, keys)), *served(image, expected)}
     lines = {" ".join(line.split()) for line in lines}
     if not released:
         print("\n".join(sorted(lines)))
