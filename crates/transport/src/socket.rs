@@ -163,7 +163,7 @@ impl Transport {
     #[inline]
     pub fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         match self.tls() {
-            None => SockRef::from(self.tcp()).send(bytes),
+            None => Unwatched(self.tcp()).write(bytes),
             Some(tls) => tls.lock().write(&mut Unwatched(self.tcp()), &[IoSlice::new(bytes)]),
         }
     }

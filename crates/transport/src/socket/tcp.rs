@@ -6,6 +6,10 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
+/// Length from which a write ends its buffer in the kernel. Later writes would otherwise fill that up to 64 KiB, whatever
+/// `TCP_NOTSENT_LOWAT` says. Shorter writes may share packets.
+const RECORD_BYTES: usize = 1024;
+
 /// Keeps tokio's record of readiness: after `WouldBlock` the socket can be waited for.
 pub(super) struct NonBlocking<'a>(pub(super) &'a TcpStream);
 
@@ -30,7 +34,7 @@ impl Read for NonBlocking<'_> {
 
 impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        self.0.try_io(Interest::WRITABLE, || Unwatched(self.0).write(bytes))
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
@@ -44,18 +48,25 @@ impl Write for NonBlocking<'_> {
 
 impl Write for Unwatched<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        SockRef::from(self.0).send(bytes)
+        SockRef::from(self.0).send_with_flags(bytes, flags(bytes.len()))
     }
 
     /// `send` and `sendmsg` skip the checks of the file layer, which `writev` goes through.
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match slices {
             [bytes] => self.write(bytes),
-            _ => SockRef::from(self.0).send_vectored(slices),
+            _ => SockRef::from(self.0).send_vectored_with_flags(
+                slices,
+                flags(slices.iter().map(|slice| slice.len()).sum()),
+            ),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+fn flags(len: usize) -> libc::c_int {
+    libc::MSG_NOSIGNAL | if len >= RECORD_BYTES { libc::MSG_EOR } else { 0 }
 }

@@ -89,6 +89,25 @@ async fn corked_bytes_arrive_after_uncorking() {
     assert!(received == sent);
 }
 
+/// What a client that does not read has been promised, beyond what its own kernel holds.
+#[tokio::test]
+async fn little_waits_for_a_full_link() {
+    const UNSENT_BYTES: usize = 16 * 1024;
+    let (ours, theirs) = pair().await;
+    SockRef::from(ours.tcp()).set_tcp_notsent_lowat(UNSENT_BYTES as u32).unwrap();
+    let (mut ours, mut written) = (Corked::new(ours), 0);
+    let write = async |ours: &mut Corked| {
+        let count = ours.write(&[7; 2_000]).await.unwrap();
+        let _ = std::future::poll_fn(|cx| Poll::Ready(ours.poll_uncork(cx))).await;
+        count
+    };
+    while let Ok(count) = tokio::time::timeout(Duration::from_millis(300), write(&mut ours)).await {
+        written += count;
+    }
+    let received = theirs.get_ref().0.peek(&mut vec![0; 16 << 20]).await.unwrap();
+    assert!(written < received + 2 * UNSENT_BYTES, "{written} written, {received} received");
+}
+
 #[tokio::test]
 async fn decrypted_input_is_readable_on_an_empty_socket() {
     let (ours, mut theirs) = pair().await;

@@ -11,18 +11,22 @@ use tokio::io::ReadBuf;
 
 /// Most bytes encrypted for one system call, and so kept for a client that does not read.
 const BATCH_BYTES: usize = 120 * 1024;
+/// The same for [`Session::queue`] after the socket was full. What waits here cannot be cancelled, and hides a slow link.
+const CONGESTED_BATCH_BYTES: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Session {
     connection: Connection,
     /// Bytes that are encrypted but not yet reported as written. The next write begins with them.
     unreported: usize,
+    /// Most bytes that [`Self::queue`] collects. It grows by what the socket takes without filling up.
+    queue_limit: usize,
 }
 
 impl Session {
     pub(super) fn new(mut connection: Connection) -> Self {
         connection.set_buffer_limit(Some(BATCH_BYTES));
-        Self { connection, unreported: 0 }
+        Self { connection, unreported: 0, queue_limit: BATCH_BYTES }
     }
 
     pub(super) fn protocol(&self) -> Option<&[u8]> {
@@ -95,6 +99,7 @@ impl Session {
         slices: &[IoSlice<'_>],
     ) -> io::Result<usize> {
         loop {
+            self.connection.set_buffer_limit(Some(self.queue_limit));
             let queued = self.connection.writer().write_vectored(slices)?;
             if queued > 0 || !self.connection.wants_write() {
                 return Ok(queued);
@@ -124,10 +129,14 @@ impl Session {
             match self.connection.write_tls(socket) {
                 Ok(0) => return Err(WriteZero.into()),
                 Ok(count) => sent += count,
-                Err(error) if error.kind() == WouldBlock => break,
+                Err(error) if error.kind() == WouldBlock => {
+                    self.queue_limit = CONGESTED_BATCH_BYTES;
+                    return Ok(sent);
+                }
                 Err(error) => return Err(error),
             }
         }
+        self.queue_limit = BATCH_BYTES.min(self.queue_limit + sent);
         Ok(sent)
     }
 }
