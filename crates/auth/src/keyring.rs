@@ -171,7 +171,7 @@ impl Keyring {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(AuthError::Malformed(format!("over {MAX_TOKEN_BYTES} bytes")));
         }
-        let round = self.verified.round();
+        let round = self.verified.round(token);
         let claims = self.verify_anew(token, now_s)?;
         self.verified.keep(token, claims.clone().into(), round, now_s);
         Ok(claims)

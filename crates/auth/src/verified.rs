@@ -7,13 +7,18 @@
 //! asked for since is forgotten.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 
 use crate::Claims;
 
-/// Size from which a generation is full.
+/// Locks over which tokens are spread, each with generations of its own.
+const SHARDS: usize = 32;
+/// Bytes at the end of a token that choose its shard: they are of its signature.
+const SHARD_KEY_BYTES: usize = 16;
+/// Size from which a generation is full, of all shards together.
 const GENERATION_BYTES: usize = 8 << 20;
 /// Least age at which a full generation ends. Every player sends its token sooner, so the table grows with the audience.
 const GENERATION_S: u64 = 30;
@@ -23,8 +28,14 @@ const MAX_GENERATION_BYTES: usize = 128 << 20;
 /// Tokens and what they say.
 #[derive(Debug, Default)]
 pub(super) struct Verified {
-    tables: RwLock<Tables>,
+    shards: [Shard; SHARDS],
+    hasher: RandomState,
 }
+
+/// On a cache line of its own.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Shard(RwLock<Tables>);
 
 #[derive(Default)]
 struct Tables {
@@ -47,7 +58,7 @@ impl std::fmt::Debug for Tables {
 impl Verified {
     /// Claims of a token, if it is known.
     pub(super) fn get(&self, token: &str, now_s: u64) -> Option<Arc<Claims>> {
-        let tables = self.tables.read();
+        let tables = self.shard(token).read();
         if let Some(claims) = tables.young.get(token) {
             return Some(Arc::clone(claims));
         }
@@ -59,25 +70,29 @@ impl Verified {
     }
 
     /// Names the time since all was last forgotten.
-    pub(super) fn round(&self) -> u64 {
-        self.tables.read().round
+    pub(super) fn round(&self, token: &str) -> u64 {
+        self.shard(token).read().round
     }
 
     /// Forgets all: the keys have changed.
     pub(super) fn clear(&self) {
-        let mut tables = self.tables.write();
-        *tables = Tables { round: tables.round.wrapping_add(1), ..Tables::default() };
+        for Shard(tables) in &self.shards {
+            let mut tables = tables.write();
+            *tables = Tables { round: tables.round.wrapping_add(1), ..Tables::default() };
+        }
     }
 
     /// Keeps the claims of a token that was verified in `round`.
     pub(super) fn keep(&self, token: &str, claims: Arc<Claims>, round: u64, now_s: u64) {
-        let mut tables = self.tables.write();
+        let mut tables = self.shard(token).write();
         if tables.round != round {
             return;
         }
         let is_old = now_s.abs_diff(tables.young_since_s) >= GENERATION_S;
         let mut forgotten = HashMap::new();
-        if tables.young_bytes >= if is_old { GENERATION_BYTES } else { MAX_GENERATION_BYTES } {
+        if tables.young_bytes * SHARDS
+            >= if is_old { GENERATION_BYTES } else { MAX_GENERATION_BYTES }
+        {
             let young = std::mem::take(&mut tables.young);
             forgotten = std::mem::replace(&mut tables.old, young);
             (tables.young_bytes, tables.young_since_s) = (0, now_s);
@@ -87,6 +102,11 @@ impl Verified {
         tables.young.insert(token.into(), claims);
         // Freeing a generation takes milliseconds, so the lock is released first.
         drop((tables, forgotten));
+    }
+
+    fn shard(&self, token: &str) -> &RwLock<Tables> {
+        let end = &token.as_bytes()[token.len().saturating_sub(SHARD_KEY_BYTES)..];
+        &self.shards[self.hasher.hash_one(end) as usize % SHARDS].0
     }
 }
 
@@ -119,8 +139,8 @@ mod tests {
             let (verified, padding) = (Verified::default(), "x".repeat(MAX_TOKEN_BYTES));
             verified.keep("unused", claims(), 0, 0);
             verified.keep("used", claims(), 0, 0);
-            for n in 0..(limit / MAX_TOKEN_BYTES) as u64 {
-                verified.keep(&format!("{n}{padding}"), claims(), 0, n * step_s);
+            for n in 0..(2 * limit / MAX_TOKEN_BYTES) as u64 {
+                verified.keep(&format!("{padding}{n}"), claims(), 0, n * step_s);
                 assert!(verified.get("used", n * step_s).is_some());
             }
             assert!(verified.get("unused", 0).is_none());
