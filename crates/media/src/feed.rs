@@ -22,7 +22,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use parking_lot::Mutex;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::watch;
 
 pub use cursor::{Cursor, Read, Start, Timed};
@@ -145,7 +145,7 @@ pub struct Feed {
 
 #[derive(Debug)]
 struct Shared {
-    state: Mutex<State>,
+    state: RwLock<State>,
     published: watch::Sender<Arc<Manifest>>,
     entries: watch::Sender<()>,
     activity: watch::Sender<u64>,
@@ -218,7 +218,7 @@ impl Feed {
         };
         Self {
             shared: Arc::new(Shared {
-                state: Mutex::new(state),
+                state: RwLock::new(state),
                 published: watch::Sender::new(Arc::new(manifest)),
                 entries: watch::Sender::new(()),
                 activity: watch::Sender::new(0),
@@ -240,7 +240,7 @@ impl Feed {
     /// When an entry contradicts the manifest, or too many batches wait. Entries before the faulty
     /// one stay applied; the caller gives the stream up.
     pub fn apply(&self, batch: Vec<Entry>) -> Result<(), Error> {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.state.write();
         let mut changes = Vec::with_capacity(batch.len());
         let mut result = Ok(());
         let mut voided = false;
@@ -282,7 +282,7 @@ impl Feed {
     /// # Errors
     /// [`Error::Gap`] when a frame before it is missing.
     pub fn push(&self, msn: Msn, index: u32, frame: Frame) -> Result<bool, Error> {
-        self.push_into(self.shared.state.lock(), msn, index, frame, false)
+        self.push_into(self.shared.state.write(), msn, index, frame, false)
     }
 
     /// As [`Self::push`], for a segment opened under `epoch`. Frames of a home whose segment was taken
@@ -291,7 +291,7 @@ impl Feed {
     /// # Errors
     /// As [`Self::push`].
     pub fn push_of(&self, epoch: Epoch, msn: Msn, index: u32, frame: Frame) -> Result<bool, Error> {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.write();
         match state.store.epoch_of(msn) {
             Some(known) if known > epoch => Ok(true),
             Some(known) if known < epoch => Ok(false),
@@ -301,7 +301,7 @@ impl Feed {
 
     fn push_into(
         &self,
-        mut state: parking_lot::MutexGuard<'_, State>,
+        mut state: RwLockWriteGuard<'_, State>,
         msn: Msn,
         index: u32,
         frame: Frame,
@@ -317,7 +317,7 @@ impl Feed {
     /// # Errors
     /// As [`Self::push`].
     pub fn push_next(&self, msn: Msn, frame: Frame) -> Result<bool, Error> {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.state.write();
         let (index, can_wait) = (state.store.len(msn), state.defer(frame.track));
         self.push_into(state, msn, index, frame, can_wait)
     }
@@ -325,7 +325,7 @@ impl Feed {
     /// Stops waiting for the frames that closed segments lack now. Returns the number of such segments.
     #[must_use]
     pub fn abandon_missing(&self) -> usize {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.state.write();
         let abandoned = state.store.abandon_missing();
         self.publish(state, false, false);
         abandoned
@@ -334,7 +334,7 @@ impl Feed {
     /// Number of frames of segment `msn` in the feed: a resumed link continues there.
     #[must_use]
     pub fn frames_of(&self, msn: Msn) -> u32 {
-        self.shared.state.lock().store.len(msn)
+        self.shared.state.read().store.len(msn)
     }
 
     // === reading: HLS
@@ -354,7 +354,7 @@ impl Feed {
     /// The part with this name.
     #[must_use]
     pub fn part(&self, epoch: Epoch, number: PartNumber) -> Lookup<Arc<Part>> {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         if let Some(part) = state.store.part(epoch, number) {
             return Lookup::Ready(part);
         }
@@ -367,7 +367,7 @@ impl Feed {
     /// The parts of the complete segment with this name; its body is their bodies in order.
     #[must_use]
     pub fn segment(&self, epoch: Epoch, msn: Msn) -> Lookup<Vec<Arc<Part>>> {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         if let Some(parts) = state.store.segment(epoch, msn) {
             return Lookup::Ready(parts);
         }
@@ -388,14 +388,14 @@ impl Feed {
     /// A cursor at `start`, or none while no frame is here to start at.
     #[must_use]
     pub fn cursor(&self, start: Start) -> Option<Cursor> {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         state.store.cursor(start).filter(|_| !state.is_starved)
     }
 
     /// Reads what came since the cursor was last here, at most `max_frames`, and moves it on.
     #[must_use]
     pub fn read(&self, cursor: &mut Cursor, max_frames: usize) -> Read {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         if state.is_starved {
             Read::Waiting
         } else if cursor.msn >= state.skipped_before {
@@ -411,7 +411,7 @@ impl Feed {
     /// segment at which decoding can start. Returns false while there is none.
     #[must_use]
     pub fn skip(&self, cursor: &mut Cursor) -> bool {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         state.store.skip(cursor, state.skipped_before)
     }
 
@@ -433,7 +433,7 @@ impl Feed {
     /// Everything announced so far, as the entries of one batch, and the position after it.
     #[must_use]
     pub fn attach(&self) -> (Vec<Entry>, LogCursor) {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         (state.announced.dump(), LogCursor(state.log_start + state.log.len() as u64))
     }
 
@@ -441,7 +441,7 @@ impl Feed {
     /// the subscriber must [`Self::attach`] again.
     #[must_use]
     pub fn batches_since(&self, cursor: &mut LogCursor) -> Option<Vec<Arc<[Entry]>>> {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         let skip = usize::try_from(cursor.0.checked_sub(state.log_start)?).ok()?;
         let batches: Vec<_> = state.log.iter().skip(skip).cloned().collect();
         cursor.0 += batches.len() as u64;
@@ -451,36 +451,31 @@ impl Feed {
     /// The manifest as the home has announced it, published or not.
     #[must_use]
     pub fn announced(&self) -> Manifest {
-        self.shared.state.lock().announced.clone()
+        self.shared.state.read().announced.clone()
     }
 
     /// The oldest segment that lacks bytes and was not skipped, or the newest one, and how many of its frames are here:
     /// where a new link should go on. None while no segment was opened.
     #[must_use]
     pub fn resume_point(&self) -> Option<(Msn, u32)> {
-        let state = self.shared.state.lock();
+        let state = self.shared.state.read();
         state.store.resume_point(state.skipped_before)
     }
 
     /// Frames of segment `msn` from `index` on; none when its bytes are gone.
     #[must_use]
     pub fn segment_frames(&self, msn: Msn, index: u32) -> Option<SegmentFrames> {
-        self.shared.state.lock().store.frames(msn, index)
+        self.shared.state.read().store.frames(msn, index)
     }
 
     /// Counters for metrics.
     #[must_use]
     pub fn counters(&self) -> Counters {
-        self.shared.state.lock().store.counters()
+        self.shared.state.read().store.counters()
     }
 
     /// Publishes what can be; `completes` says that a part published before has its bytes now.
-    fn publish(
-        &self,
-        mut state: parking_lot::MutexGuard<'_, State>,
-        completes: bool,
-        can_wait: bool,
-    ) {
+    fn publish(&self, mut state: RwLockWriteGuard<'_, State>, completes: bool, can_wait: bool) {
         let changed = state.advance() || completes;
         let manifest = changed.then(|| Arc::new(state.published.clone()));
         // Sent under the lock so that two producers' manifests cannot overtake each other.

@@ -117,6 +117,14 @@ impl NalCodec {
         Ok(out.into())
     }
 
+    /// The header of a NAL unit with filler data.
+    pub(crate) fn filler_header(self) -> &'static [u8] {
+        match self {
+            Self::Avc => &[0x0c],
+            Self::Hevc => &[0x4c, 0x01],
+        }
+    }
+
     /// An access unit delimiter that allows slices of any type.
     pub(crate) fn delimiter(self) -> &'static [u8] {
         match self {

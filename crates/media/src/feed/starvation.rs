@@ -19,7 +19,7 @@ impl Feed {
 
     /// Notes that upstream has suspended the media. Cursors wait, whatever frames arrive.
     pub fn starve(&self) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.state.write();
         state.is_starved = true;
         self.shared.is_starved.store(true, Ordering::Relaxed);
         // Wakes the requests that wait for the manifest, so that they can go elsewhere.
@@ -28,7 +28,7 @@ impl Feed {
 
     /// Ends a suspension. Cursors and playlists continue at segment `from`, without waiting for earlier bytes.
     pub fn resume(&self, from: Msn) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.state.write();
         state.is_starved = false;
         state.skipped_before = state.skipped_before.max(from);
         self.shared.is_starved.store(false, Ordering::Relaxed);
@@ -38,7 +38,7 @@ impl Feed {
     /// Counts a client that was refused because the feed is starved. `client` is a hash that is the same for all
     /// retries of one viewer.
     pub fn note_refused(&self, client: u64) {
-        let refused = &mut self.shared.state.lock().refused;
+        let refused = &mut self.shared.state.write().refused;
         if refused.len() < MAX_REFUSED {
             refused.insert(client);
         }
@@ -47,7 +47,7 @@ impl Feed {
     /// Number of clients refused since the last call.
     #[must_use]
     pub fn take_refused(&self) -> usize {
-        std::mem::take(&mut self.shared.state.lock().refused).len()
+        std::mem::take(&mut self.shared.state.write().refused).len()
     }
 }
 

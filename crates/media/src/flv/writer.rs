@@ -313,6 +313,33 @@ impl TagForm {
     }
 }
 
+/// Appends `tags`, which [`TagForm::write_frame`] wrote, with `bytes` of filler data in their first video frame. Decoders
+/// discard it, as they do that of encoders with a constant bit rate. Returns false, and appends nothing, without such a
+/// frame.
+pub fn write_filled(out: &mut BytesMut, tags: &[u8], codec: NalCodec, bytes: usize) -> bool {
+    let mut rest = tags;
+    while let [kind, a, b, c, ..] = *rest {
+        let body_len = u32::from_be_bytes([0, a, b, c]) as usize;
+        let Some((tag, behind)) = rest.split_at_checked(framed(body_len)) else { break };
+        let unit_len = codec.filler_header().len() + bytes + 1;
+        let filled_len = body_len + 4 + unit_len;
+        if kind == TagKind::Video as u8 && filled_len <= MAX_BODY_BYTES {
+            out.put_slice(&tags[..=tags.len() - rest.len()]);
+            out.put_uint(filled_len as u64, 3);
+            out.put_slice(&tag[4..TAG_HEADER_LEN + body_len]);
+            out.put_u32(unit_len as u32);
+            out.put_slice(codec.filler_header());
+            out.put_bytes(0xff, bytes);
+            out.put_u8(0x80);
+            finish(out, framed(filled_len));
+            out.put_slice(behind);
+            return true;
+        }
+        rest = behind;
+    }
+    false
+}
+
 fn framed(body_len: usize) -> usize {
     TAG_HEADER_LEN + body_len + PREVIOUS_TAG_SIZE_LEN
 }
