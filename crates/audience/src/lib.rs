@@ -16,6 +16,6 @@ mod room;
 mod tracker;
 
 pub use location::Locator;
-pub use registry::{Coordinator, Registry, shared_hash};
-pub use room::SILENCE;
-pub use tracker::{Config, Connection, Follower, Tracker, Viewer};
+pub use registry::{COUNT_LEASE, Coordinator, Registry, shared_hash};
+pub use room::{SHARDS, SILENCE};
+pub use tracker::{Config, Connection, Follower, Polls, Tracker, Viewer};

@@ -1,9 +1,10 @@
 //! The session registry, which joins what several edges see of one viewer.
 //!
-//! In: reports of edges. Out: whether a user is within its limit of sessions ([`limits`]), and the watch time that no
-//! edge has counted yet ([`coverage`]). Each control node keeps one for its share of the viewers, in memory only:
-//! edges repeat their claims, so a new registry is complete within seconds.
+//! In: reports of edges. Out: whether a user is within its limit of sessions ([`limits`]), which edge counts a viewer
+//! ([`counters`]), and the watch time that no edge has counted yet ([`coverage`]). Each control node keeps one for its
+//! share of the viewers, in memory only: edges repeat their claims, so a new registry is complete within seconds.
 
+mod counters;
 mod coverage;
 mod limits;
 
@@ -14,8 +15,10 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use siphasher::sip::SipHasher13;
-use wire::sessions::{Report, Verdicts};
+use wire::sessions::{Claim, Report, Verdicts};
 
+pub use counters::COUNT_LEASE;
+use counters::Counters;
 use coverage::Coverage;
 use limits::SessionLimits;
 
@@ -50,6 +53,7 @@ pub struct Registry {
 #[derive(Debug, Default)]
 struct Tables {
     limits: SessionLimits,
+    counters: Counters,
     coverage: Coverage,
     swept_ms: u64,
 }
@@ -66,14 +70,22 @@ impl Registry {
     pub fn decide(&self, report: &Report) -> Verdicts {
         // The offset lets a span begin before this registry did.
         let now_ms = u64::from(u32::MAX) + self.started.elapsed().as_millis() as u64;
-        let Tables { limits, coverage, swept_ms } = &mut *self.tables.lock();
+        let Tables { limits, counters, coverage, swept_ms } = &mut *self.tables.lock();
         if now_ms >= *swept_ms + SWEEP_EVERY_MS {
             limits.sweep(now_ms);
+            counters.sweep(now_ms);
             coverage.sweep(now_ms);
             *swept_ms = now_ms;
         }
+        let grant = |claim: &Claim| {
+            if claim.step.is_of_audience() {
+                counters.claim(now_ms, *claim)
+            } else {
+                limits.claim(now_ms, *claim)
+            }
+        };
         Verdicts {
-            granted: report.claims.iter().map(|claim| limits.claim(now_ms, *claim)).collect(),
+            granted: report.claims.iter().map(grant).collect(),
             credits: report.spans.iter().map(|span| coverage.credit(now_ms, *span)).collect(),
         }
     }

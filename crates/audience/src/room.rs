@@ -3,10 +3,13 @@
 //! A session is a connection, or a [`Poller`] of HLS, whose time counts as far as the registry credits it. No time
 //! counts while the publisher is away. The watch time of the sums is exactly that of the sessions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use base::Protocol;
+use dashmap::DashMap;
 use wire::events::{ClientInfo, Id, Location, RoomCounts, StatsShare};
 use wire::sessions::Credit;
 
@@ -19,6 +22,9 @@ pub(crate) const SILENCE_MS: u64 = SILENCE.as_millis() as u64;
 pub(crate) const SETTLE_EVERY_MS: u64 = 10_000;
 /// Locations that fit the detail of one event.
 const LOCATIONS_PER_SHARE: usize = 12;
+
+/// Locks over which a room's HLS viewers are spread.
+pub const SHARDS: usize = 16;
 
 /// The key of a viewer, and a number for each of its connections.
 pub(crate) type ConnectionId = (u64, u64);
@@ -45,10 +51,37 @@ struct Polling {
     joins: u64,
 }
 
+/// The sessions of HLS, which the requests of known viewers reach without the room.
+#[derive(Debug)]
+pub(crate) struct Pollers {
+    sessions: DashMap<u64, Polling>,
+    is_paused: AtomicBool,
+}
+
+impl Default for Pollers {
+    fn default() -> Self {
+        Self { sessions: DashMap::with_shard_amount(SHARDS), is_paused: AtomicBool::new(false) }
+    }
+}
+
+impl Pollers {
+    /// Notes a poll in a running session; false if that takes [`Room::poll`].
+    pub(crate) fn poll(&self, now_ms: u64, key: u64, protocol: Protocol) -> bool {
+        let known = self.sessions.get_mut(&key).filter(|_| !self.is_paused.load(Relaxed));
+        let Some(mut polling) = known else { return false };
+        // Players of LL-HLS send plain polls too.
+        if protocol == Protocol::LLHLS {
+            polling.session.protocol = protocol;
+        }
+        polling.poller.poll(now_ms);
+        true
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     connected: BTreeMap<ConnectionId, Session>,
-    polling: HashMap<u64, Polling>,
+    pub(crate) pollers: Arc<Pollers>,
     sums: Sums,
     /// The broadcast that the sums belong to.
     broadcast: Option<u64>,
@@ -81,6 +114,7 @@ impl Room {
         self.is_urgent |= *self.broadcast.get_or_insert(broadcast) != broadcast || !is_live;
         self.current = Some(broadcast);
         self.paused_ms = (!is_live).then(|| self.paused_ms.unwrap_or(now_ms));
+        self.pollers.is_paused.store(!is_live, Relaxed);
     }
 
     pub(crate) fn connect(&mut self, id: ConnectionId, session: Session) {
@@ -106,24 +140,24 @@ impl Room {
         if self.paused_ms.is_some() {
             return self.touch(now_ms, key, false);
         }
-        if let Some(Polling { session, poller, .. }) = self.polling.get_mut(&key) {
-            // Players of LL-HLS send plain polls too.
-            if protocol == Protocol::LLHLS {
-                session.protocol = protocol;
-            }
-            return poller.poll(now_ms);
+        if self.pollers.poll(now_ms, key, protocol) {
+            return;
         }
         // In a stall a player of FLV looks at the playlist.
         if self.connected.range((key, 0)..=(key, u64::MAX)).next().is_none() {
-            let polling = |session| Polling { session, poller: Poller::new(now_ms), joins: 0 };
-            self.polling.extend(begin().map(|session| (key, polling(session))));
+            if let Some(session) = begin() {
+                self.pollers
+                    .sessions
+                    .insert(key, Polling { session, poller: Poller::new(now_ms), joins: 0 });
+            }
             self.sums.is_polled = true;
         }
     }
 
     /// Notes a sign of life of a polling viewer that is no poll.
     pub(crate) fn touch(&mut self, now_ms: u64, key: u64, has_left: bool) {
-        let Some(Polling { poller, .. }) = self.polling.get_mut(&key) else { return };
+        let Some(mut polling) = self.pollers.sessions.get_mut(&key) else { return };
+        let poller = &mut polling.poller;
         match self.paused_ms {
             None => poller.touch(now_ms, has_left),
             // It has stayed to the end of the stream.
@@ -139,14 +173,16 @@ impl Room {
     }
 
     /// Takes the times of polling viewers that the registry has yet to credit.
-    pub(crate) fn take_pending(&mut self) -> impl Iterator<Item = (u64, Seen)> {
-        self.polling.iter_mut().flat_map(|(&key, polling)| {
+    pub(crate) fn take_pending(&self) -> impl Iterator<Item = (u64, Seen)> {
+        self.pollers.sessions.iter_mut().flat_map(|mut polling| {
+            let key = *polling.key();
             polling.poller.take_pending().into_iter().map(move |seen| (key, seen))
         })
     }
 
     pub(crate) fn credit(&mut self, key: u64, credit: Credit) {
-        let Some(Polling { session, poller, joins }) = self.polling.get_mut(&key) else { return };
+        let Some(mut polling) = self.pollers.sessions.get_mut(&key) else { return };
+        let Polling { session, poller, joins } = &mut *polling;
         if credit.is_first {
             *joins += 1;
             self.sums.join(session);
@@ -157,9 +193,12 @@ impl Room {
 
     /// Ends the sessions that no longer poll.
     pub(crate) fn expire(&mut self, now_ms: u64) -> Vec<Session> {
-        let silent = self.polling.extract_if(|_, Polling { poller, .. }| {
+        let sessions = &self.pollers.sessions;
+        let is_silent = |Polling { poller, .. }: &Polling| {
             now_ms >= poller.until_ms() + SILENCE_MS && (poller.is_settled() || now_ms == u64::MAX)
-        });
+        };
+        let keys = Vec::from_iter(sessions.iter().filter(|it| is_silent(it)).map(|it| *it.key()));
+        let silent = keys.iter().filter_map(|key| sessions.remove_if(key, |_, it| is_silent(it)));
         let end = |(_, Polling { session, joins, .. })| {
             self.sums.counts.leaves += joins;
             (session.watched_ms > 0).then_some(session)
@@ -198,12 +237,12 @@ impl Room {
 
     /// Number of sessions of HLS.
     pub(crate) fn polling(&self) -> usize {
-        self.polling.len()
+        self.pollers.sessions.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.connected.is_empty()
-            && self.polling.is_empty()
+            && self.pollers.sessions.is_empty()
             && self.sums.counts == RoomCounts::default()
             && self.followers == 0
     }

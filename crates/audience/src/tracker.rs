@@ -20,7 +20,7 @@ use crate::Locator;
 use crate::cmcd::Record;
 use crate::metrics::Metrics;
 use crate::registry::{Coordinator, Registry, shared_hash};
-use crate::room::{ConnectionId, Room, SETTLE_EVERY_MS, Session};
+use crate::room::{ConnectionId, Pollers, Room, SETTLE_EVERY_MS, Session};
 
 /// Sessions of HLS at once; further viewers are served, and their polls counted as untracked.
 const MAX_POLLING: usize = 200_000;
@@ -84,6 +84,15 @@ pub struct Connection {
 pub struct Follower {
     tracker: Arc<Tracker>,
     room: RoomId,
+    pollers: Arc<Pollers>,
+}
+
+/// Takes the playlist requests of a room while it has a [`Follower`].
+#[derive(Debug)]
+pub struct Polls {
+    tracker: Arc<Tracker>,
+    room: RoomId,
+    pollers: Arc<Pollers>,
 }
 
 impl Tracker {
@@ -114,8 +123,13 @@ impl Tracker {
     /// Begins to follow the stream of a room. Without a follower a room counts as live.
     #[must_use]
     pub fn follow(self: &Arc<Self>, room: &RoomId) -> Follower {
-        self.rooms.entry(room.clone()).or_default().followers += 1;
-        Follower { tracker: Arc::clone(self), room: room.clone() }
+        let mut followed = self.rooms.entry(room.clone()).or_default();
+        followed.followers += 1;
+        Follower {
+            tracker: Arc::clone(self),
+            room: room.clone(),
+            pollers: Arc::clone(&followed.pollers),
+        }
     }
 
     /// Begins the session of a viewer with a connection, under the key that its polls would have.
@@ -221,7 +235,7 @@ impl Tracker {
 
     fn take_pending(&self, is_due: impl Fn(&RoomId) -> bool) -> (Vec<(RoomId, u64)>, Report) {
         let (mut viewers, mut report) = (Vec::new(), Report::default());
-        for mut room in self.rooms.iter_mut().filter(|room| is_due(room.key())) {
+        for room in self.rooms.iter().filter(|room| is_due(room.key())) {
             let (id, now_ms) = (room.key().clone(), self.now_ms());
             let age = |at_ms| u32::try_from(now_ms.saturating_sub(at_ms)).unwrap_or(u32::MAX);
             for (key, seen) in room.take_pending() {
@@ -347,7 +361,31 @@ impl std::fmt::Debug for Tracker {
     }
 }
 
+impl Polls {
+    /// As [`Tracker::poll`], without the room's lock for a known viewer.
+    pub fn poll(&self, key: u64, viewer: Viewer<'_>) {
+        if !self.pollers.poll(self.tracker.now_ms(), key, viewer.protocol) {
+            self.tracker.poll(&self.room, key, viewer);
+        }
+    }
+
+    /// As [`Tracker::touch`].
+    pub fn touch(&self, key: u64, has_left: bool) {
+        self.tracker.touch(&self.room, key, has_left);
+    }
+}
+
 impl Follower {
+    /// The way to the room's HLS sessions.
+    #[must_use]
+    pub fn polls(&self) -> Polls {
+        Polls {
+            tracker: Arc::clone(&self.tracker),
+            room: self.room.clone(),
+            pollers: Arc::clone(&self.pollers),
+        }
+    }
+
     /// Reports the current broadcast, and whether its publisher is present.
     pub fn set_stream(&self, broadcast: u64, is_live: bool) {
         let room = self.tracker.rooms.get_mut(&self.room);

@@ -11,7 +11,7 @@ pub const MAX_BATCH: usize = 1_500;
 /// What an edge reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Sessions of users with a limit.
+    /// Sessions of users with a limit, and HLS viewers to be counted.
     pub claims: Vec<Claim>,
     /// Times in which HLS viewers were seen.
     pub spans: Vec<Span>,
@@ -75,6 +75,19 @@ pub enum Step {
     End,
     /// It still requests playlists.
     LookAgain,
+    /// Since 0.3. The playlist `agent` of an edge would count the HLS viewer `user` in its room's audience. Granted to one
+    /// at a time.
+    Count,
+    /// Since 0.3. That viewer has left it.
+    Uncount,
+}
+
+impl Step {
+    /// Whether it is about a room's audience, and not about a limit.
+    #[must_use]
+    pub fn is_of_audience(self) -> bool {
+        matches!(self, Self::Count | Self::Uncount)
+    }
 }
 
 /// A time in which an edge has seen a viewer.
