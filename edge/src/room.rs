@@ -10,6 +10,7 @@
 //! Does not know where a room's home is (that is the source's business) nor how a request looks.
 
 mod audience;
+pub(crate) mod counting;
 pub(crate) mod registry;
 
 use std::any::{Any, TypeId};
@@ -39,6 +40,7 @@ use wire::webrtc::{Opus, Response, Signal};
 use wire::{FeedId, NodeId, Region, RoomId};
 
 pub(crate) use self::audience::RoomAudience;
+use self::audience::Scope;
 
 /// Fetches of lost segments that one room runs at once. Over it a request is still held, and the next
 /// one that comes after a fetch has ended starts another.
@@ -265,15 +267,11 @@ impl Room {
         drain: CancellationToken,
         tracker: Option<&Arc<::audience::Tracker>>,
     ) -> Self {
-        let follow = |tracker: &Arc<::audience::Tracker>| {
-            AbortOnDropHandle::new(tokio::spawn(follow(
-                tracker.follow(&id.room),
-                subscription.feed.clone(),
-            )))
-        };
+        let follower = tracker.map(|tracker| tracker.follow(&id.room));
+        let spawn = |follower| tokio::spawn(follow(follower, subscription.feed.clone()));
         Self {
-            audience: RoomAudience::new(id.room.clone(), tracker.cloned()),
-            _follower: tracker.map(follow),
+            audience: RoomAudience::new(follower.as_ref().map(::audience::Follower::polls)),
+            _follower: follower.map(spawn).map(AbortOnDropHandle::new),
             id,
             subscription,
             drain,
@@ -442,19 +440,19 @@ impl Room {
         &self.audience
     }
 
-    /// HLS viewers of `protocol`, estimated.
-    fn hls_viewers(&self, protocol: Protocol) -> u64 {
-        self.audience.present.lock().count(protocol, Instant::now())
+    /// The viewers on this edge, by kind.
+    fn present(&self) -> Vec<Count> {
+        self.audience.present.counts(Scope::Present, Instant::now())
     }
 
-    /// Viewers of any protocol on this edge.
+    /// Their sum.
     pub(crate) fn viewers(&self) -> u64 {
-        total(&self.audience.present.lock().counts(Instant::now()))
+        total(&self.present())
     }
 
-    /// Reports the viewers to the source, if they have changed.
+    /// Reports this edge's share of the audience to the source, if it has changed.
     fn tell_viewers(&self) {
-        let counts = self.audience.present.lock().counts(Instant::now());
+        let counts = self.audience.present.counts(Scope::Granted, Instant::now());
         self.subscription.viewers.send_if_modified(|notifier| {
             let changed = *notifier != counts;
             *notifier = counts;
@@ -463,11 +461,11 @@ impl Room {
     }
 
     pub(crate) fn joined(&self, kind: (Protocol, ClientKind)) {
-        self.audience.present.lock().joined(kind);
+        self.audience.present.joined(kind);
     }
 
     pub(crate) fn left(&self, kind: (Protocol, ClientKind)) {
-        self.audience.present.lock().left(kind);
+        self.audience.present.left(kind);
     }
 
     fn touch(&self) {

@@ -34,8 +34,8 @@ use transport::socket::ConnectionGuard;
 
 use crate::config::Config;
 use crate::metrics::Metrics;
-use crate::room::Viewing;
 use crate::room::registry::Rooms;
+use crate::room::{Viewing, counting};
 pub(crate) use connected::AUTO;
 pub use connected::{SessionEnd, ViewerSession};
 pub(crate) use content::Content;
@@ -247,7 +247,7 @@ impl Sessions {
         }
     }
 
-    /// Removes the viewers that no longer poll, and renews limited sessions. Never returns.
+    /// Removes the viewers that no longer poll, and renews the claims for the others. Never returns.
     pub(crate) async fn tend(self: Arc<Self>) {
         let sweep = async {
             loop {
@@ -256,8 +256,10 @@ impl Sessions {
                 self.webhooks.sweep(Instant::now());
             }
         };
+        let node = self.config.node.as_deref().unwrap_or_default();
         tokio::select! {
             () = sweep => {}
+            () = counting::run(&self.rooms, &*self.config.coordinator, node) => {}
             () = self.limits.tend() => {}
         }
     }

@@ -3,12 +3,13 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Poll;
 
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use transport::socket::Socket;
 
 use super::progress::Progress;
@@ -21,12 +22,15 @@ pub(crate) type Handover = Box<dyn FnOnce(Socket) -> BoxFuture<'static, ()> + Se
 #[derive(Debug)]
 pub(crate) struct Conn {
     peer: SocketAddr,
+    number: usize,
     /// Whether a handler may take the socket.
     http1: bool,
     progress: Progress,
     handover: Mutex<Option<HandoverSlot>>,
     speeds_up: AtomicBool,
     dismissed: AtomicBool,
+    is_full: AtomicBool,
+    has_room: Notify,
     driver: AtomicWaker,
     last_poll: LastPoll,
 }
@@ -41,13 +45,17 @@ impl std::fmt::Debug for HandoverSlot {
 
 impl Conn {
     pub(crate) fn new(peer: SocketAddr, http1: bool) -> Arc<Self> {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
         Arc::new(Self {
             peer,
+            number: NEXT.fetch_add(1, Ordering::Relaxed),
             http1,
             progress: Progress::new(),
             handover: Mutex::new(None),
             speeds_up: AtomicBool::new(false),
             dismissed: AtomicBool::new(false),
+            is_full: AtomicBool::new(false),
+            has_room: Notify::new(),
             driver: AtomicWaker::new(),
             last_poll: LastPoll::default(),
         })
@@ -55,6 +63,26 @@ impl Conn {
 
     pub(crate) fn peer(&self) -> SocketAddr {
         self.peer
+    }
+
+    /// Counts the connections of this process.
+    pub(crate) fn number(&self) -> usize {
+        self.number
+    }
+
+    /// Set by the driver of HTTP/2: whether bytes wait for the socket.
+    pub(crate) fn set_full(&self, is_full: bool) {
+        if self.is_full.swap(is_full, Ordering::Relaxed) && !is_full {
+            self.has_room.notify_waiters();
+        }
+    }
+
+    /// Waits until the socket has taken everything.
+    pub(crate) async fn room(&self) {
+        let has_room = self.has_room.notified();
+        if self.is_full.load(Ordering::Relaxed) {
+            has_room.await;
+        }
     }
 
     pub(crate) fn last_poll(&self) -> &LastPoll {

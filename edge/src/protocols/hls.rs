@@ -1,11 +1,12 @@
 //! HLS and LL-HLS: playlists that block, parts that are waited for, segments made of shared parts.
 //!
 //! In: a request for a room's resource. Out: its answer, by RFC 8216bis (draft-pantos-hls-rfc8216bis-22)
-//! section 6.2. What is said about a stream comes from its manifest alone; this file decides only when
-//! to answer. A room's first request may be the one that opens it, and a viewer may have the request's
+//! section 6.2. What is said about a stream comes from its manifest alone; [`decision`] has the
+//! rules, and this file waits for what they find missing. A room's first request may be the one that opens it, and a viewer may have the request's
 //! URL from another edge that is ahead of this one: both are held, not refused.
 
 pub(crate) mod dated;
+pub(crate) mod decision;
 pub(crate) mod lookup;
 pub(crate) mod playlist;
 pub(crate) mod ready;
@@ -19,23 +20,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::Protocol;
-use http::HeaderValue;
 use media::feed::Part;
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, Status};
-use media::playlist::reload::{self, BadQuery, Decision, ReloadQuery};
-use media::playlist::{Form, query};
-use media::{fmp4, ts};
+use media::playlist::query;
+use media::playlist::reload::BadQuery;
+use media::ts;
 use tokio::time::Instant;
 
-use crate::http::body::Body;
-use crate::http::reply::{self, IMMUTABLE, ONE_SECOND, PRIVATE, Reply};
-use crate::http::{App, Caller, accept, range};
+use crate::http::reply::{self, ONE_SECOND, PRIVATE, Reply};
+use crate::http::{App, Caller, accept};
 use crate::metrics::{RequestKind, Resource};
 use crate::room::{Missed, Room};
 use crate::session::{FIRST_HOLD, ViewError, Viewer};
-use lookup::{Absent, File};
-use rendering::{Coding, HlsRoom as _, Rendering, target_s};
-use sendfile::FileName;
+use decision::{Document, Missing, PlaylistRequest, Requested};
+use lookup::{Absent, FileName};
+use rendering::{Coding, HlsRoom as _, target_s};
 
 /// Time for the bytes of a listed document to arrive by themselves before they are fetched again: they normally
 /// arrive together with their entry.
@@ -156,19 +155,18 @@ struct Request<'a> {
 
 impl Request<'_> {
     async fn respond(&self) -> Result<Reply, Interrupt> {
-        match self.asset {
-            Asset::Multivariant => {
-                self.viewer.unless_starved(self.room, pin!(self.multivariant())).await?
-            }
-            Asset::Playlist => self.viewer.unless_starved(self.room, pin!(self.playlist())).await?,
-            Asset::Init(name) => self.init(name).await,
-            Asset::TsPlaylist => {
-                self.viewer.unless_starved(self.room, pin!(self.ts_playlist())).await?
-            }
-            Asset::Segment(msn, epoch) | Asset::TsSegment(msn, epoch) => {
+        let (query, agent) = (self.caller.query.unwrap_or_default(), self.caller.agent());
+        let coding =
+            if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity };
+        let requested = Requested::read(self.asset, query, agent, coding);
+        match (requested.map_err(|bad| bad_query(&bad))?, self.asset) {
+            (Some(Requested::Playlist(request)), _) => self.playlist(request).await,
+            (Some(Requested::File(name)), _) => self.file(name).await,
+            (None, Asset::TsSegment(msn, epoch)) => {
                 self.file(FileName::Segment(*epoch, *msn)).await
             }
-            Asset::Part(epoch, number) => self.file(FileName::Part(*epoch, *number)).await,
+            (None, Asset::Init(name)) => self.init(name).await,
+            (None, _) => self.viewer.unless_starved(self.room, pin!(self.multivariant())).await?,
         }
     }
 
@@ -196,88 +194,89 @@ impl Request<'_> {
         })
     }
 
-    async fn playlist(&self) -> Result<Reply, Interrupt> {
-        let query = ReloadQuery::parse(self.caller.query.unwrap_or_default())
-            .map_err(|bad| bad_query(&bad))?;
-        if let (None, Some(_)) = (query.msn, query.part) {
-            return Err(bad_query(&BadQuery::PartWithoutMsn));
+    async fn playlist(&self, mut request: PlaylistRequest) -> Result<Reply, Interrupt> {
+        let has_begun = |_: &Arc<Manifest>| match Requested::Playlist(request).decide(self.room) {
+            Err(Missing::Starting | Missing::Short) => None,
+            _ => Some(()),
+        };
+        in_time(self.room.wait_for(self.first_hold, has_begun).await)?;
+        // After that wait, a short playlist is better than none.
+        request.needs_length = false;
+        let requested = Requested::Playlist(request);
+        let mut decided = requested.decide(self.room);
+        if let Ok(_) | Err(Missing::Next | Missing::Directives(_)) = decided {
+            self.viewer.count(self.caller.conn.last_poll(), self.room, requested.protocol());
         }
-        if let Some(refusal) = self.playable().await? {
-            return Ok(refusal);
-        }
-        if query.msn.is_none() && playlist::is_apple_player(Some(self.caller.agent())) {
-            self.long_enough().await?;
-        }
-        let protocol = if query.msn.is_some() { Protocol::LLHLS } else { Protocol::HLS };
-        self.viewer.count(self.caller.conn.last_poll(), self.room, protocol);
-        let held = self.block(query).await?;
-        let rendering = self.room.playlists().of(self.room.feed());
-        if held {
-            let waited = rendering.since().elapsed();
-            self.app.metrics.wake_seconds.observe(waited.as_secs_f64());
-        }
-        Ok(self.media_playlist(&rendering, query.form(), protocol))
-    }
-
-    async fn ts_playlist(&self) -> Result<Reply, Interrupt> {
-        if let Some(refusal) = self.playable().await? {
-            return Ok(refusal);
-        }
-        let manifest = self.room.feed().manifest();
-        let mut listed = manifest.segments().iter();
-        if let Err(error) = listed.try_for_each(|segment| ts::check(&segment.config)) {
-            return Ok(not_in_ts(&error));
-        }
-        self.long_enough().await?;
-        self.viewer.count(self.caller.conn.last_poll(), self.room, Protocol::HLS);
-        let rendering = self.room.playlists().of(self.room.feed());
-        Ok(self.media_playlist(&rendering, Form::MpegTs, Protocol::HLS))
-    }
-
-    /// Waits for a playlist of several segments. If that times out, a short one is better than none.
-    async fn long_enough(&self) -> Result<(), Interrupt> {
-        let long_enough = |m: &Arc<Manifest>| playlist::is_long_enough(m).then_some(());
-        in_time(self.room.wait_for(self.first_hold, long_enough).await).map(drop)
-    }
-
-    fn media_playlist(&self, rendering: &Rendering, form: Form, protocol: Protocol) -> Reply {
-        let query = self.viewer.file_query();
-        match playlist::media(rendering, form, self.coding(), query.as_deref(), &self.app.metrics) {
-            Ok(reply) => {
-                let sent = self.app.metrics.sent_bytes(protocol);
-                reply.map(|body| body.counted(sent))
-            }
-            Err(error) => self.broken("media playlist", &error),
-        }
-    }
-
-    /// Waits as the delivery directives ask. `Ok(true)` when it had to.
-    async fn block(&self, query: ReloadQuery) -> Result<bool, Interrupt> {
-        let manifest = self.room.feed().manifest();
         // An edge that has just opened the room may be behind the one the viewer comes from.
         let just_opened = self.room.is_younger_than(FIRST_HOLD);
-        let decide = |manifest: &Manifest| match reload::block(manifest, query) {
-            Decision::Now => Some(Ok(())),
-            Decision::BadRequest(_) if just_opened => None,
-            Decision::BadRequest(bad) => Some(Err(bad)),
-            Decision::Wait { .. } => None,
+        let is_final = |decided: &Result<Document, Missing>| match decided {
+            Err(Missing::Next) => false,
+            Err(Missing::Directives(_)) => !just_opened,
+            _ => true,
         };
-        let (decided, held) = match decide(&manifest) {
-            Some(decided) => (decided, false),
-            None => {
-                let longest = Duration::from_secs(3 * target_s(&manifest));
-                let deadline = Instant::now() + longest;
-                let decided = in_time(self.room.wait_for(deadline, |m| decide(m)).await)?;
-                let newest = self.room.feed().manifest();
-                let decided = decided.or_else(|| match reload::block(&newest, query) {
-                    // The stream has advanced, so this edge is not behind.
-                    Decision::BadRequest(bad) if newest.head() != manifest.head() => Some(Err(bad)),
-                    _ => None,
-                });
-                (decided.ok_or_else(|| nothing_new(longest))?, true)
+        if !is_final(&decided) {
+            let before = self.room.feed().manifest();
+            let longest = Duration::from_secs(3 * target_s(&before));
+            let decide = |_: &Arc<Manifest>| Some(requested.decide(self.room)).filter(is_final);
+            let waited = in_time(self.room.wait_for(Instant::now() + longest, decide).await)?;
+            decided = match waited.ok_or_else(|| requested.decide(self.room)) {
+                Ok(decided) => decided,
+                // The stream has advanced, so this edge is not behind.
+                Err(bad @ Err(Missing::Directives(_)))
+                    if self.room.feed().manifest().head() != before.head() =>
+                {
+                    bad
+                }
+                Err(_) => return Err(nothing_new(longest).into()),
+            };
+            decided.iter().for_each(|document| document.count_wake(&self.app.metrics));
+        }
+        self.reply(requested, decided)
+    }
+
+    /// The response for what was decided after all waits.
+    fn reply(
+        &self,
+        requested: Requested,
+        decided: Result<Document, Missing>,
+    ) -> Result<Reply, Interrupt> {
+        let (headers, metrics) = (self.caller.headers, &self.app.metrics);
+        let reply = match decided {
+            Ok(Document::File(_, parts, _)) if let Asset::TsSegment(..) = self.asset => {
+                match Part::ts_segment(&parts) {
+                    Ok(segment) => decision::media(ts::CONTENT_TYPE, vec![segment], headers),
+                    Err(error) => return Ok(not_in_ts(&error)),
+                }
+            }
+            Ok(document) => match document.reply(
+                self.room,
+                headers,
+                self.viewer.file_query().as_deref(),
+                metrics,
+            ) {
+                Ok(reply) => reply,
+                Err(error) => return Ok(self.broken("playlist or part", &error)),
+            },
+            Err(Missing::Starved) => return Err(self.viewer.starved(self.room).into()),
+            Err(Missing::Starting | Missing::Short) => return Err(ViewError::starting().into()),
+            Err(Missing::Never) => return Ok(never_played()),
+            Err(Missing::NotInTs(error)) => return Ok(not_in_ts(&error)),
+            Err(Missing::Directives(bad)) => return Err(bad_query(&bad)),
+            Err(Missing::File(Absent::Ahead | Absent::Gone)) => return Ok(gone()),
+            Err(Missing::Next | Missing::File(Absent::Next | Absent::Pending(_))) => {
+                return Err(
+                    ViewError::unavailable(1, "not received from the home yet; try again").into()
+                );
             }
         };
-        decided.map(|()| held).map_err(|bad| bad_query(&bad))
+        Ok(self.counted(requested.protocol(), reply))
+    }
+
+    fn counted(&self, protocol: Protocol, reply: Reply) -> Reply {
+        if !reply.status().is_success() {
+            return reply;
+        }
+        reply.map(|body| body.counted(self.app.metrics.sent_bytes(protocol)))
     }
 
     async fn init(&self, name: &str) -> Result<Reply, Interrupt> {
@@ -288,48 +287,43 @@ impl Request<'_> {
             None => in_time(self.catch_up(Epoch(0), look).await)?,
         };
         Ok(match found {
-            Some(init) => self.media(init.content_type, Protocol::HLS, vec![init.bytes]),
+            Some(init) => self.counted(
+                Protocol::HLS,
+                decision::media(init.content_type, vec![init.bytes], self.caller.headers),
+            ),
             None => reply::not_found("no segment in the playlist uses this init segment"),
         })
     }
 
-    /// Responds with a part or segment. A starved room serves only what it has: a fetch would add to its link's load.
     async fn file(&self, name: FileName) -> Result<Reply, Interrupt> {
-        let awaited = pin!(self.await_file(name));
-        if matches!(lookup::file(self.room.feed(), name), File::Ready(_)) {
-            return awaited.await;
-        }
-        self.viewer.unless_starved(self.room, awaited).await?
+        let requested = Requested::File(name);
+        let decided = match requested.decide(self.room) {
+            Err(Missing::Next | Missing::File(_)) => {
+                self.viewer.unless_starved(self.room, pin!(self.await_file(name))).await??
+            }
+            decided => decided,
+        };
+        self.reply(requested, decided)
     }
 
-    /// Answers with a part or segment, waiting for it by the rules for each way of being absent.
-    async fn await_file(&self, name: FileName) -> Result<Reply, Interrupt> {
-        let feed = self.room.feed();
-        let (protocol, epoch) = match name {
-            FileName::Part(epoch, _) => (Protocol::LLHLS, epoch),
-            FileName::Segment(epoch, _) => (Protocol::HLS, epoch),
-        };
-        if let File::Ready(parts) = lookup::file(feed, name) {
-            return Ok(self.parts(protocol, &parts));
-        }
+    /// Waits for a part or segment, by the rules for each way of being absent.
+    async fn await_file(&self, name: FileName) -> Result<Result<Document, Missing>, Interrupt> {
+        let (FileName::Part(epoch, _) | FileName::Segment(epoch, _)) = name;
         self.manifest_received().await?;
-        // A file that is gone ends the wait, too.
-        let look = |_: &Arc<Manifest>| match lookup::file(feed, name) {
-            File::Ready(parts) => Some(Some(parts)),
-            File::Absent(absent) => (absent == Absent::Gone).then_some(None),
+        let decide = || Requested::File(name).decide(self.room);
+        let is_final = |decided: &Result<Document, Missing>| {
+            matches!(decided, Ok(_) | Err(Missing::Starved | Missing::File(Absent::Gone)))
         };
+        let look = |_: &Arc<Manifest>| Some(decide()).filter(is_final);
         let now = Instant::now();
-        let long = now + Duration::from_secs(3 * target_s(&feed.manifest()));
-        let waited = match lookup::file(feed, name) {
-            File::Ready(parts) => Ok(Some(parts)),
-            File::Absent(Absent::Gone) => Ok(None),
-            File::Absent(Absent::Ahead) => self.catch_up(epoch, look).await,
-            File::Absent(Absent::Next) => self.room.wait_for(long, look).await,
-            File::Absent(Absent::Pending(msn)) => {
+        let long = now + Duration::from_secs(3 * target_s(&self.room.feed().manifest()));
+        let waited = match decide() {
+            Err(Missing::File(Absent::Ahead)) => self.catch_up(epoch, look).await,
+            Err(Missing::Next) => self.room.wait_for(long, look).await,
+            Err(Missing::File(Absent::Pending(msn))) => {
                 match self.room.wait_for(now + FETCH_AFTER, look).await {
                     Err(Missed::TimedOut) => {
-                        let fetched = self.room.fetch(epoch, msn);
-                        match self.room.hold(long, fetched).await {
+                        match self.room.hold(long, self.room.fetch(epoch, msn)).await {
                             Ok(true) => {
                                 self.room.wait_for(Instant::now() + FETCH_AFTER, look).await
                             }
@@ -340,19 +334,9 @@ impl Request<'_> {
                     waited => waited,
                 }
             }
+            decided => Ok(decided),
         };
-        match in_time(waited)? {
-            Some(Some(parts)) => Ok(self.parts(protocol, &parts)),
-            Some(None) => Ok(gone()),
-            None => match lookup::file(feed, name) {
-                File::Ready(parts) => Ok(self.parts(protocol, &parts)),
-                File::Absent(Absent::Pending(_) | Absent::Next) => {
-                    Err(ViewError::unavailable(1, "not received from the home yet; try again")
-                        .into())
-                }
-                File::Absent(Absent::Ahead | Absent::Gone) => Ok(gone()),
-            },
-        }
+        Ok(in_time(waited)?.unwrap_or_else(decide))
     }
 
     /// Waits until the room has a media playlist; returns the response if it never will.
@@ -362,7 +346,7 @@ impl Request<'_> {
         };
         let is_playable = in_time(self.room.wait_for(self.first_hold, playable).await)?;
         let has_ended = !is_playable.ok_or_else(ViewError::starting)?;
-        Ok(has_ended.then(|| reply::not_found("the stream ended before its first segment")))
+        Ok(has_ended.then(never_played))
     }
 
     /// Waits until the home has said what there is. Its bytes may be on the way.
@@ -398,37 +382,6 @@ impl Request<'_> {
         }
     }
 
-    fn parts(&self, protocol: Protocol, parts: &[Arc<Part>]) -> Reply {
-        if let Asset::TsSegment(..) = self.asset {
-            return match Part::ts_segment(parts) {
-                Ok(segment) => self.media(ts::CONTENT_TYPE, protocol, vec![segment]),
-                Err(error) => not_in_ts(&error),
-            };
-        }
-        let tracks = self.room.tracks();
-        let content_type =
-            parts.first().map_or("video/mp4", |p| fmp4::content_type(&p.config.select(tracks)));
-        match parts.iter().map(|p| p.rendition(tracks)).collect::<Result<Vec<_>, _>>() {
-            Ok(buffers) => self.media(content_type, protocol, buffers),
-            Err(error) => self.broken("part", &error),
-        }
-    }
-
-    fn media(
-        &self,
-        content_type: &'static str,
-        protocol: Protocol,
-        buffers: Vec<bytes::Bytes>,
-    ) -> Reply {
-        let body = Body::list(buffers).counted(self.app.metrics.sent_bytes(protocol));
-        let reply = reply::ok(HeaderValue::from_static(content_type), IMMUTABLE, body);
-        range::apply(self.caller.headers, reply)
-    }
-
-    fn coding(&self) -> Coding {
-        if accept::gzip(self.caller.headers) { Coding::Gzip } else { Coding::Identity }
-    }
-
     /// The home's segmenter never produces what cannot be rendered, so this is our bug.
     fn broken(&self, what: &'static str, error: &media::Error) -> Reply {
         tracing::error!(room = %self.room.id(), what, %error, "cannot be rendered");
@@ -449,6 +402,10 @@ pub(crate) fn nothing_new(longest: Duration) -> ViewError {
 fn not_in_ts(error: &media::Error) -> Reply {
     let detail = format!("{error}; publish H.264 or H.265 with AAC, or play main.m3u8");
     reply::problem(http::StatusCode::NOT_ACCEPTABLE, reply::NO_STORE, &detail)
+}
+
+fn never_played() -> Reply {
+    reply::not_found("the stream ended before its first segment")
 }
 
 fn gone() -> Reply {

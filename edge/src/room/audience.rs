@@ -1,19 +1,22 @@
 //! Viewers of a room at this edge: by protocol and kind of program.
 //!
 //! In: viewers that connect and leave; of HLS, which has no sessions, a key for each playlist request. Out: counts,
-//! and the same facts for the tracker of watch time. An HLS viewer counts until it closes its connection or its next
-//! request is overdue.
+//! and the same facts for the tracker of watch time. An HLS viewer is present until it closes its connection or its next
+//! request is overdue. It may be present at several edges, so the room's home learns of it only from the edge to which
+//! the session registry has granted it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use audience::Tracker;
-use base::{Protocol, RoomId};
+use audience::{COUNT_LEASE, Polls};
+use base::Protocol;
+use dashmap::DashMap;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::audience::Count;
 use wire::events::ClientKind;
+use wire::sessions::Step;
 
 /// HLS viewers of a room that are counted; further ones are served without.
 const MAX_POLLING: usize = 200_000;
@@ -21,46 +24,58 @@ const MAX_POLLING: usize = 200_000;
 const FIRST_INTERVAL: Duration = Duration::from_secs(5);
 /// Shortest time for which a request counts, so that a short stall does not empty the room.
 const MIN_LIFETIME: Duration = Duration::from_secs(3);
+/// Interval of the claims for a viewer that is counted here, so that one may be lost.
+const RENEW_AFTER: Duration = COUNT_LEASE.checked_div(3).unwrap();
+/// The same for one that is counted elsewhere.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 type Kind = (Protocol, ClientKind);
 
 /// The audience of a room's feed.
 #[derive(Debug)]
 pub(crate) struct RoomAudience {
-    room: RoomId,
-    tracker: Option<Arc<Tracker>>,
-    pub(super) present: Mutex<Audience>,
+    polls: Option<Polls>,
+    pub(super) present: Audience,
 }
 
 impl RoomAudience {
-    pub(super) fn new(room: RoomId, tracker: Option<Arc<Tracker>>) -> Arc<Self> {
-        Arc::new(Self { room, tracker, present: Mutex::default() })
+    pub(super) fn new(polls: Option<Polls>) -> Arc<Self> {
+        Arc::new(Self { polls, present: Audience::default() })
     }
 
     /// Notes a playlist request, which is watch time if the room `has_stream`.
     pub(super) fn saw(&self, key: u64, viewer: audience::Viewer<'_>, has_stream: bool) {
-        self.present.lock().saw((viewer.protocol, viewer.client), key, Instant::now());
-        match &self.tracker {
-            Some(tracker) if has_stream => tracker.poll(&self.room, key, viewer),
-            Some(tracker) => tracker.touch(&self.room, key, true),
+        self.present.saw((viewer.protocol, viewer.client), key, Instant::now());
+        match &self.polls {
+            Some(polls) if has_stream => polls.poll(key, viewer),
+            Some(polls) => polls.touch(key, true),
             None => {}
         }
     }
 
     /// Notes another sign of life of an HLS viewer; with `has_left`, its last.
     pub(crate) fn touch(&self, key: u64, has_left: bool) {
-        if has_left {
-            self.present.lock().polling.remove(&key);
+        if let Some(mut poller) = self.present.polling.get_mut(&key) {
+            poller.has_left |= has_left;
         }
-        self.tracker.iter().for_each(|tracker| tracker.touch(&self.room, key, has_left));
+        self.polls.iter().for_each(|polls| polls.touch(key, has_left));
     }
 }
 
-/// The viewers that are present. Pure.
-#[derive(Debug, Default)]
+/// The viewers that are present. Time is an argument.
+#[derive(Debug)]
 pub(super) struct Audience {
-    polling: HashMap<u64, Poller>,
-    connected: BTreeMap<Kind, u32>,
+    polling: DashMap<u64, Poller>,
+    connected: Mutex<BTreeMap<Kind, u32>>,
+}
+
+/// The HLS viewers that a count includes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// All that load this edge.
+    Present,
+    /// This edge's share of the room's audience.
+    Granted,
 }
 
 #[derive(Debug)]
@@ -69,102 +84,164 @@ struct Poller {
     polled: Instant,
     /// The last two times between its requests.
     intervals: [Duration; 2],
+    has_left: bool,
+    is_granted: bool,
+    claim_at: Instant,
+}
+
+impl Poller {
+    fn is_present(&self, now: Instant) -> bool {
+        let lifetime =
+            (2 * self.intervals[0].max(self.intervals[1])).clamp(MIN_LIFETIME, audience::SILENCE);
+        !self.has_left && now.saturating_duration_since(self.polled) < lifetime
+    }
+}
+
+impl Default for Audience {
+    fn default() -> Self {
+        Self { polling: DashMap::with_shard_amount(audience::SHARDS), connected: Mutex::default() }
+    }
 }
 
 impl Audience {
-    fn saw(&mut self, kind: Kind, viewer: u64, now: Instant) {
-        if let Some(poller) = self.polling.get_mut(&viewer) {
+    fn saw(&self, kind: Kind, viewer: u64, now: Instant) {
+        if let Some(mut poller) = self.polling.get_mut(&viewer) {
             poller.intervals = [now.saturating_duration_since(poller.polled), poller.intervals[0]];
-            poller.polled = now;
+            (poller.polled, poller.has_left) = (now, false);
             // Players of LL-HLS send plain requests too.
             if kind.0 == Protocol::LLHLS {
                 poller.kind = kind;
             }
-        } else if self.polling.len() < MAX_POLLING {
-            self.polling
-                .insert(viewer, Poller { kind, polled: now, intervals: [FIRST_INTERVAL; 2] });
+            return;
+        }
+        if self.polling.len() < MAX_POLLING {
+            let intervals = [FIRST_INTERVAL; 2];
+            self.polling.insert(
+                viewer,
+                Poller {
+                    kind,
+                    polled: now,
+                    intervals,
+                    has_left: false,
+                    is_granted: false,
+                    claim_at: now,
+                },
+            );
         }
     }
 
     /// A viewer has connected.
-    pub(super) fn joined(&mut self, kind: Kind) {
-        *self.connected.entry(kind).or_default() += 1;
+    pub(super) fn joined(&self, kind: Kind) {
+        *self.connected.lock().entry(kind).or_default() += 1;
     }
 
     /// Removes a viewer that was connected.
-    pub(super) fn left(&mut self, kind: Kind) {
-        self.connected.entry(kind).and_modify(|viewers| *viewers = viewers.saturating_sub(1));
-    }
-
-    /// Viewers of one protocol.
-    pub(super) fn count(&mut self, protocol: Protocol, now: Instant) -> u64 {
-        let counts = self.counts(now).into_iter().filter(|count| count.protocol == protocol);
-        counts.map(|count| u64::from(count.viewers)).sum()
+    pub(super) fn left(&self, kind: Kind) {
+        self.connected
+            .lock()
+            .entry(kind)
+            .and_modify(|viewers| *viewers = viewers.saturating_sub(1));
     }
 
     /// All that are not zero.
-    pub(super) fn counts(&mut self, now: Instant) -> Vec<Count> {
-        self.connected.retain(|_, viewers| *viewers > 0);
-        let mut counts = self.connected.clone();
-        self.polling.retain(|_, Poller { kind, polled, intervals: [last, before] }| {
-            let lifetime = (2 * *last.max(before)).clamp(MIN_LIFETIME, audience::SILENCE);
-            let is_present = now.saturating_duration_since(*polled) < lifetime;
-            if is_present {
-                *counts.entry(*kind).or_default() += 1;
+    pub(super) fn counts(&self, scope: Scope, now: Instant) -> Vec<Count> {
+        let mut counts = self.connected.lock().clone();
+        for poller in &self.polling {
+            if poller.is_present(now) && (poller.is_granted || scope == Scope::Present) {
+                *counts.entry(poller.kind).or_default() += 1;
+            }
+        }
+        let counts = counts.into_iter().filter(|(_, viewers)| *viewers > 0);
+        counts.map(|((protocol, client), viewers)| Count { protocol, client, viewers }).collect()
+    }
+
+    /// Forgets the HLS viewers that have left. Returns what the registry is to be told, by their keys.
+    pub(super) fn take_claims(&self, now: Instant) -> Vec<(u64, Step)> {
+        let mut claims = Vec::new();
+        self.polling.retain(|key, poller| {
+            let is_present = poller.is_present(now);
+            if is_present && now >= poller.claim_at {
+                claims.push((*key, Step::Count));
+            } else if !is_present && poller.is_granted {
+                claims.push((*key, Step::Uncount));
             }
             is_present
         });
-        self.polling.shrink_to(4 * self.polling.len());
-        counts
-            .into_iter()
-            .map(|((protocol, client), viewers)| Count { protocol, client, viewers })
-            .collect()
+        if self.polling.capacity() > 4 * (self.polling.len() + audience::SHARDS) {
+            self.polling.shrink_to_fit();
+        }
+        claims
+    }
+
+    /// Takes the verdict on a claim of [`Step::Count`] that was made at this time. Returns whether it is a change.
+    pub(super) fn settle(&self, viewer: u64, is_granted: bool, claimed: Instant) -> bool {
+        self.polling.get_mut(&viewer).is_some_and(|mut poller| {
+            poller.claim_at = claimed + if is_granted { RENEW_AFTER } else { RETRY_AFTER };
+            std::mem::replace(&mut poller.is_granted, is_granted) != is_granted
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use wire::audience::total;
+
     use super::*;
 
     const WEB: Kind = (Protocol::HLS, ClientKind::WEB);
     const LOW: Kind = (Protocol::LLHLS, ClientKind::WEB);
 
+    fn present(audience: &Audience, now: Instant) -> Vec<(&'static str, &'static str, u32)> {
+        let counts = audience.counts(Scope::Present, now);
+        counts.iter().map(|it| (it.protocol.name(), it.client.name(), it.viewers)).collect()
+    }
+
     #[test]
     fn viewer_counts_until_its_next_poll_is_overdue() {
-        let (mut audience, start) = (Audience::default(), Instant::now());
+        let (audience, start) = (Audience::default(), Instant::now());
         let at = |s| start + Duration::from_secs(s);
         for second in 0..=10 {
             audience.saw(if second == 1 { LOW } else { WEB }, 1, at(second));
         }
         [0, 5, 10].into_iter().for_each(|second| audience.saw(WEB, 2, at(second)));
-        let mut counts = |s| [Protocol::LLHLS, Protocol::HLS].map(|it| audience.count(it, at(s)));
-        assert_eq!([counts(12), counts(13), counts(20)], [[1, 1], [0, 1], [0, 0]]);
-        assert!(audience.polling.is_empty());
+        assert_eq!(present(&audience, at(12)), [("hls", "web", 1), ("llhls", "web", 1)]);
+        assert_eq!(present(&audience, at(13)), [("hls", "web", 1)]);
+        assert_eq!(present(&audience, at(20)), []);
+        assert!(audience.take_claims(at(20)).is_empty() && audience.polling.is_empty());
     }
 
     #[test]
     fn viewers_are_counted_by_protocol() {
-        let mut audience = Audience::default();
-        let now = Instant::now();
+        let (audience, now) = (Audience::default(), Instant::now());
         let phone = (Protocol::FLV, ClientKind::MINI_PROGRAM);
         audience.saw(WEB, 1, now);
         audience.saw((Protocol::HLS, ClientKind::APP), 2, now);
         audience.joined(phone);
         audience.joined(phone);
         audience.left(phone);
-        let found = audience.counts(now);
-        let found = found.iter().map(|c| (c.protocol.name(), c.client.name(), c.viewers));
         let expected = [("hls", "web", 1), ("hls", "app", 1), ("flv", "miniprogram", 1)];
-        assert_eq!(found.collect::<Vec<_>>(), expected);
+        assert_eq!(present(&audience, now), expected);
         audience.left(phone);
-        assert_eq!(audience.count(Protocol::FLV, now), 0);
-        assert!(audience.connected.is_empty());
+        assert_eq!(present(&audience, now), expected[..2]);
+    }
+
+    #[test]
+    fn share_follows_the_verdicts() {
+        let (audience, start) = (Audience::default(), Instant::now());
+        let share = |now| total(&audience.counts(Scope::Granted, now));
+        [1, 2].into_iter().for_each(|viewer| audience.saw(WEB, viewer, start));
+        assert_eq!((share(start), audience.take_claims(start).len()), (0, 2));
+        assert!(audience.settle(1, true, start) && !audience.settle(2, false, start));
+        assert_eq!((share(start), audience.take_claims(start)), (1, Vec::new()));
+        assert_eq!(audience.take_claims(start + RETRY_AFTER), [(2, Step::Count)]);
+        assert_eq!(audience.take_claims(start + RENEW_AFTER).len(), 2);
+        assert_eq!(audience.take_claims(start + audience::SILENCE), [(1, Step::Uncount)]);
     }
 
     #[test]
     fn memory_is_bounded() {
-        let (mut audience, now) = (Audience::default(), Instant::now());
+        let (audience, now) = (Audience::default(), Instant::now());
         (0..=MAX_POLLING as u64).for_each(|viewer| audience.saw(WEB, viewer, now));
-        assert_eq!(audience.count(Protocol::HLS, now), MAX_POLLING as u64);
+        assert_eq!(total(&audience.counts(Scope::Present, now)), MAX_POLLING as u64);
     }
 }

@@ -293,15 +293,20 @@ impl Rooms {
             if room.tracks() == Tracks::Audio {
                 continue; // its viewers are among those of the stream
             }
-            hls += room.hls_viewers(Protocol::HLS);
-            llhls += room.hls_viewers(Protocol::LLHLS);
+            for count in room.present() {
+                match count.protocol {
+                    Protocol::HLS => hls += i64::from(count.viewers),
+                    Protocol::LLHLS => llhls += i64::from(count.viewers),
+                    _ => {}
+                }
+            }
             if let Some(head_ms) = room.feed().manifest().live_edge_unix_ms() {
                 lag = lag.max(unix_ms.saturating_sub(head_ms) as f64 / 1000.0);
             }
         }
         self.metrics.rooms.set(rooms);
-        self.metrics.viewers(Protocol::HLS).set(i64::try_from(hls).unwrap_or(i64::MAX));
-        self.metrics.viewers(Protocol::LLHLS).set(i64::try_from(llhls).unwrap_or(i64::MAX));
+        self.metrics.viewers(Protocol::HLS).set(hls);
+        self.metrics.viewers(Protocol::LLHLS).set(llhls);
         self.metrics.media_lag_seconds.set(lag);
     }
 }

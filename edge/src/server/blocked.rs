@@ -22,18 +22,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::socket::Transport;
 
-use super::fast_path::{Admitted, Document, Missing, Requested};
+use super::fast_path::Admitted;
 use crate::http::connection::Conn;
 use crate::http::progress::InFlight;
 use crate::http::reply::Reply;
 use crate::protocols::hls;
+use crate::protocols::hls::decision::{Document, Missing, Requested};
 use crate::protocols::hls::ready::Ready;
 use crate::protocols::hls::rendering::target_s;
-use crate::room::Viewing;
 use crate::server::Server;
 
-/// Waiters of a room per task before another task begins, up to one per CPU.
-const PER_WALK: usize = 64;
 /// Time for which waiters are served before other tasks get the CPU. Those are mostly the next requests of the
 /// viewers just answered, which are in no hurry.
 const YIELD_AFTER: Duration = Duration::from_millis(20);
@@ -47,15 +45,10 @@ const MAX_REMEMBERED: usize = 8;
 /// The results of a turn's look-ups.
 type Memo = Vec<(Requested, Result<Arc<Document>, Missing>)>;
 
-/// The waiters of one room. Bounded by the node's connections and their streams; cancelled ones leave with the next turn.
-#[derive(Debug, Default)]
-struct BlockedRequests([Mutex<Queues>; 2]);
-
-#[derive(Debug, Default)]
-struct Queues {
-    all: Vec<Arc<Queue>>,
-    next: usize,
-}
+/// The waiters of one room, in a queue for each CPU. Bounded by the node's connections and their streams; cancelled ones
+/// leave with the next turn.
+#[derive(Debug)]
+struct BlockedRequests(Vec<Arc<Queue>>);
 
 /// The waiting requests of one task.
 #[derive(Debug, Default)]
@@ -68,8 +61,7 @@ struct Queue {
 #[derive(Debug, Default)]
 struct List {
     requests: VecDeque<Arc<BlockedRequest>>,
-    /// Its task has ended.
-    over: bool,
+    has_worker: bool,
 }
 
 /// One request that waits.
@@ -169,23 +161,29 @@ pub(super) fn join(
     request: Admitted,
     seen: &Arc<Manifest>,
 ) -> PendingResponse {
-    let room = &request.room;
-    // Without writes there is little work to spread, and one queue keeps the requests of a connection together.
-    let tasks = if socket.is_some() { app.push.cpus } else { 1 };
-    let BlockedRequests(queues) = room.state(BlockedRequests::default);
-    let queue = queues[usize::from(socket.is_some())].lock().pick(app, room, tasks);
-    let (feed, in_flight) = (room.feed().clone(), InFlight::begin(conn));
+    let room = request.room.clone();
+    let queues = || BlockedRequests(Vec::from_iter((0..app.push.cpus).map(|_| Arc::default())));
+    let BlockedRequests(queues) = room.state(queues);
+    // The requests of a connection stay together, so that it is woken once for all of them.
+    let queue = Arc::clone(&queues[conn.number() % queues.len()]);
+    let in_flight = InFlight::begin(conn);
     let seat = Seat { request, in_flight, socket, timeout: longest(seen), is_pipelined: false };
     let state = Mutex::new(State::Waiting(seat));
     let request = Arc::new(BlockedRequest { state, task: AtomicWaker::new() });
     let mut list = queue.list.lock();
-    if list.over {
-        request.release(BlockEnd::Fallback);
-    } else {
-        list.requests.push_back(Arc::clone(&request));
-    }
+    list.requests.push_back(Arc::clone(&request));
+    let has_worker = std::mem::replace(&mut list.has_worker, true);
     drop(list);
-    if !Arc::ptr_eq(&feed.manifest(), seen) {
+    if !has_worker {
+        let worker = Worker {
+            app: Arc::clone(app),
+            queue: Arc::clone(&queue),
+            ahead: VecDeque::new(),
+            behind: VecDeque::new(),
+        };
+        app.push.tasks.spawn(worker.run(room.feed().published(), room.retired().clone()));
+    }
+    if !Arc::ptr_eq(&room.feed().manifest(), seen) {
         queue.again.notify_one();
     }
     PendingResponse(request)
@@ -194,38 +192,6 @@ pub(super) fn join(
 /// Time for which a request is held (RFC 8216bis, 6.2.5.2).
 fn longest(manifest: &Manifest) -> Duration {
     Duration::from_secs(3 * target_s(manifest))
-}
-
-impl Queues {
-    /// The walk that the next waiter joins.
-    fn pick(&mut self, app: &Arc<Server>, room: &Viewing, max_tasks: usize) -> Arc<Queue> {
-        let Self { all, next } = self;
-        *next = (*next + 1) % all.len().max(1);
-        let may_grow = all.len() < max_tasks;
-        if let Some(queue) = all.get_mut(*next) {
-            let list = queue.list.lock();
-            let (over, full) = (list.over, list.requests.len() >= PER_WALK);
-            drop(list);
-            if over {
-                *queue = begin(app, room);
-            }
-            if over || !full || !may_grow {
-                return Arc::clone(queue);
-            }
-        }
-        let queue = begin(app, room);
-        all.push(Arc::clone(&queue));
-        queue
-    }
-}
-
-fn begin(app: &Arc<Server>, room: &Viewing) -> Arc<Queue> {
-    let queue = Arc::new(Queue::default());
-    let (app_, walk_) = (Arc::clone(app), Arc::clone(&queue));
-    let worker =
-        Worker { app: app_, queue: walk_, ahead: VecDeque::new(), behind: VecDeque::new() };
-    app.push.tasks.spawn(worker.run(room.feed().published(), room.retired().clone()));
-    queue
 }
 
 impl BlockedRequest {
@@ -251,13 +217,13 @@ impl BlockedRequest {
         let mut state = self.state.lock();
         let State::Waiting(seat) = &*state else { return false };
         let over = match (look(memo, &seat.request), &seat.socket) {
-            (Err(Missing::Pending), _) if now < seat.request.since + seat.timeout => return true,
-            (Err(Missing::Pending), _) => BlockEnd::TimedOut,
+            (Err(Missing::Next), _) if now < seat.request.since + seat.timeout => return true,
+            (Err(Missing::Next), _) => BlockEnd::TimedOut,
             (Ok(document), None) => BlockEnd::Published(Arc::clone(document)),
             (Ok(document), Some(socket)) if let Some(ready) = seat.request.ready(app, document) => {
                 // An error is found by the connection's task itself.
                 let sent = ready.begin(socket).unwrap_or(0);
-                document.count_wake(app);
+                document.count_wake(&app.metrics);
                 if sent < ready.len() {
                     BlockEnd::Partial(ready, sent)
                 } else if seat.is_pipelined {
@@ -279,7 +245,7 @@ fn look<'a>(memo: &'a mut Memo, request: &Admitted) -> &'a Result<Arc<Document>,
     let known = memo.iter().position(|(requested, _)| *requested == request.requested);
     let index = known.unwrap_or_else(|| {
         memo.truncate(MAX_REMEMBERED);
-        memo.push((request.requested, request.requested.look(&request.room).map(Arc::new)));
+        memo.push((request.requested, request.requested.decide(&request.room).map(Arc::new)));
         memo.len() - 1
     });
     &memo[index].1
@@ -318,7 +284,7 @@ impl Worker {
             }
             if self.turn().await {
                 busy = Instant::now();
-            } else if busy.elapsed() >= IDLE && self.queue.end_if_empty() {
+            } else if busy.elapsed() >= IDLE && self.queue.list.lock().requests.is_empty() {
                 return;
             }
         }
@@ -350,18 +316,10 @@ impl Drop for Worker {
     /// However it ends, its requests no longer wait for it.
     fn drop(&mut self) {
         let mut list = self.queue.list.lock();
-        list.over = true;
+        list.has_worker = false;
         let left = std::mem::take(&mut list.requests);
         drop(list);
         let left = left.iter().chain(&self.ahead).chain(&self.behind);
         left.for_each(|request| request.release(BlockEnd::Fallback));
-    }
-}
-
-impl Queue {
-    fn end_if_empty(&self) -> bool {
-        let mut list = self.list.lock();
-        list.over = list.requests.is_empty();
-        list.over
     }
 }

@@ -2,31 +2,22 @@
 //! are already admitted.
 //!
 //! In: a GET, and the room as it is. Out: the document, a request to block, or neither: then the general handlers
-//! ([`crate::protocols::hls`]) respond, which define the rules and produce every refusal. Nothing here waits.
+//! ([`crate::protocols::hls`]) wait or refuse. Both apply [`Requested::decide`]. Nothing here waits.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use base::Protocol;
-use http::{HeaderMap, HeaderValue};
-use media::feed::Part;
-use media::fmp4;
+use http::HeaderMap;
 use media::manifest::Manifest;
-use media::playlist::Form;
-use media::playlist::reload::{self, Decision, ReloadQuery};
 use tokio::time::Instant;
 
-use crate::http::body::Body;
 use crate::http::connection::Conn;
-use crate::http::range;
-use crate::http::reply::{self, IMMUTABLE, Reply};
-use crate::metrics::{RequestKind, Resource};
-use crate::protocols::hls::lookup::{self, Absent, File};
+use crate::http::reply::Reply;
+use crate::protocols::hls::decision::{Document, Missing, Requested};
 use crate::protocols::hls::ready::Ready;
-use crate::protocols::hls::rendering::{Coding, HlsRoom as _, Rendering};
-use crate::protocols::hls::sendfile::FileName;
-use crate::protocols::hls::{Asset, playlist};
-use crate::room::{Room, RoomState, Viewing};
+use crate::protocols::hls::rendering::{Coding, HlsRoom as _};
+use crate::room::{RoomState, Viewing};
 use crate::server::{Route, Server};
 use crate::session::{Content, Credentials, ViewRequest};
 
@@ -57,37 +48,14 @@ pub(super) struct Admitted {
     file_query: Option<String>,
 }
 
-/// The name of a document.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Requested {
-    Playlist(ReloadQuery, Coding),
-    File(FileName),
-}
-
-/// A published document, which the requests that waited for it share.
-#[derive(Debug)]
-pub(super) enum Document {
-    Playlist(Arc<Rendering>, Form, Coding),
-    /// With its response for HTTP/1.1.
-    File(FileName, Vec<Arc<Part>>, OnceLock<Option<Ready>>),
-}
-
-/// Reasons why there is no document.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Missing {
-    /// It is the next to be published.
-    Pending,
-    /// For the handlers to find out.
-    Unknown,
-}
-
 /// Admits `get` by decisions that are already made; none if it is for the handlers.
 pub(super) fn admit(app: &Server, conn: &Conn, get: &Get<'_>) -> Option<FastPath> {
     let Route::Hls(feed, asset) = Route::parse(get.path) else { return None };
-    if app.drain.is_cancelled() || *app.draining.borrow() {
+    if *app.draining.borrow() {
         return None;
     }
-    let requested = Requested::read(&asset, get)?;
+    let coding = if get.gzip { Coding::Gzip } else { Coding::Identity };
+    let requested = Requested::read(&asset, get.credentials.query, get.agent, coding).ok()??;
     let is_open =
         matches!(requested, Requested::File(_)) && app.sessions.has_open_files(&feed.room);
     let viewer = if is_open {
@@ -100,17 +68,15 @@ pub(super) fn admit(app: &Server, conn: &Conn, get: &Get<'_>) -> Option<FastPath
     };
     let room = app.rooms.view_open(&feed)?;
     let (since, seen) = (Instant::now(), room.feed().manifest());
-    let document = match requested.look(&room) {
-        Err(Missing::Unknown) => return None,
-        found => found.ok(),
+    let document = match requested.decide(&room) {
+        Ok(document) => Some(document),
+        Err(Missing::Next) => None,
+        Err(_) => return None,
     };
     let mut file_query = None;
-    if let Requested::Playlist(query, _) = requested {
-        let is_too_short = query.msn.is_none()
-            && playlist::is_apple_player(Some(get.agent))
-            && !playlist::is_long_enough(&seen);
+    if let Requested::Playlist(_) = requested {
         // A request for an idle room may have to start its source.
-        let is_plain = !is_too_short && RoomState::of(&seen) != RoomState::Idle;
+        let is_plain = RoomState::of(&seen) != RoomState::Idle;
         let viewer = viewer.filter(|viewer| is_plain && viewer.may_poll_now(conn.last_poll()))?;
         viewer.count(conn.last_poll(), &room, requested.protocol());
         file_query = viewer.file_query();
@@ -156,95 +122,11 @@ impl Admitted {
     }
 
     fn render(&self, app: &Server, document: &Document) -> Option<Reply> {
-        match document {
-            Document::Playlist(rendering, form, coding) => {
-                let query = self.file_query.as_deref();
-                playlist::media(rendering, *form, *coding, query, &app.metrics).ok()
-            }
-            Document::File(_, parts, _) => {
-                let tracks = self.room.tracks();
-                let content_type = fmp4::content_type(&parts.first()?.config.select(tracks));
-                let buffers = parts.iter().map(|part| part.rendition(tracks).ok());
-                let body = Body::list(buffers.collect::<Option<Vec<_>>>()?);
-                let reply = reply::ok(HeaderValue::from_static(content_type), IMMUTABLE, body);
-                Some(range::apply(&HeaderMap::new(), reply))
-            }
-        }
+        document.reply(&self.room, &HeaderMap::new(), self.file_query.as_deref(), &app.metrics).ok()
     }
 
     fn count(&self, app: &Server, bytes: u64) {
-        let resource = match self.requested {
-            Requested::Playlist(..) => Resource::Playlist,
-            Requested::File(FileName::Part(..)) => Resource::Part,
-            Requested::File(FileName::Segment(..)) => Resource::Segment,
-        };
         app.metrics.sent_bytes(self.requested.protocol()).inc_by(bytes);
-        app.metrics.response(resource).observe(self.since.elapsed().as_secs_f64());
-    }
-}
-
-impl Document {
-    /// Records the delay with which a blocked request has received it.
-    pub(super) fn count_wake(&self, app: &Server) {
-        if let Self::Playlist(rendering, ..) = self {
-            app.metrics.wake_seconds.observe(rendering.since().elapsed().as_secs_f64());
-        }
-    }
-}
-
-impl Requested {
-    fn read(asset: &Asset, get: &Get<'_>) -> Option<Self> {
-        match *asset {
-            Asset::Playlist => {
-                let query = ReloadQuery::parse(get.credentials.query).ok()?;
-                Some(Self::Playlist(query, if get.gzip { Coding::Gzip } else { Coding::Identity }))
-            }
-            Asset::Part(epoch, number) => Some(Self::File(FileName::Part(epoch, number))),
-            Asset::Segment(msn, epoch) => Some(Self::File(FileName::Segment(epoch, msn))),
-            Asset::Multivariant | Asset::Init(_) | Asset::TsPlaylist | Asset::TsSegment(..) => None,
-        }
-    }
-
-    fn protocol(self) -> Protocol {
-        match self {
-            Self::Playlist(query, _) if query.msn.is_some() => Protocol::LLHLS,
-            Self::File(FileName::Part(..)) => Protocol::LLHLS,
-            Self::Playlist(..) | Self::File(FileName::Segment(..)) => Protocol::HLS,
-        }
-    }
-
-    /// The kind of request, as failures are counted.
-    pub(super) fn request_kind(self) -> RequestKind {
-        match self {
-            Self::Playlist(..) => RequestKind::Playlist,
-            Self::File(FileName::Part(..)) => RequestKind::Part,
-            Self::File(FileName::Segment(..)) => RequestKind::Segment,
-        }
-    }
-
-    /// Looks for it in `room` as it is now.
-    pub(super) fn look(self, room: &Room) -> Result<Document, Missing> {
-        let feed = room.feed();
-        match self {
-            Self::Playlist(query, coding) => {
-                let manifest = feed.manifest();
-                if !manifest.is_playable() || feed.is_starved() {
-                    return Err(Missing::Unknown);
-                }
-                match reload::block(&manifest, query) {
-                    Decision::Now => {
-                        Ok(Document::Playlist(room.playlists().of(feed), query.form(), coding))
-                    }
-                    Decision::Wait { .. } => Err(Missing::Pending),
-                    Decision::BadRequest(_) => Err(Missing::Unknown),
-                }
-            }
-            Self::File(name) => match lookup::file(feed, name) {
-                File::Ready(parts) => Ok(Document::File(name, parts, OnceLock::new())),
-                File::Absent(Absent::Next) if !feed.is_starved() => Err(Missing::Pending),
-                // Also where bytes may be lost, which the handlers fetch again.
-                File::Absent(_) => Err(Missing::Unknown),
-            },
-        }
+        app.metrics.response(self.requested.resource()).observe(self.since.elapsed().as_secs_f64());
     }
 }

@@ -42,15 +42,15 @@ use response::{Chunk, Queued, Responder, Unread};
 
 /// Concurrent streams of a connection; further ones are refused. A player needs a handful.
 const MAX_STREAMS: usize = 64;
-/// Bytes of a streamed response that are buffered before its flow control takes over.
-const MAX_SEND_BUFFER_BYTES: usize = 64 * 1024;
+/// Bytes of a streamed response that are buffered before its flow control takes over. They delay a change of rendition.
+const MAX_SEND_BUFFER_BYTES: usize = 16 * 1024;
 /// Unread request bodies of a connection: more than the longest one on every stream.
 const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Interval of pings, and time limit for the peer's response.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Unsent bytes in the kernel from which writes wait. Behind a long queue, a cancelled response would still be sent, and
 /// would delay the one that replaces it.
-const NOTSENT_LOWAT_BYTES: u32 = 32 * 1024;
+const NOTSENT_LOWAT_BYTES: u32 = 16 * 1024;
 /// Time for which a connection that has ended in order waits for the peer to close.
 const LINGER: Duration = Duration::from_secs(5);
 
@@ -68,8 +68,8 @@ pub(super) async fn serve(
     if SockRef::from(stream.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES).is_err() {
         return;
     }
-    let mut driver =
-        Driver { socket: Corked::new(stream), ends: Ends::new(&conn, ending, app.config.timeouts) };
+    let ends = Ends::new(&conn, ending, app.config.timeouts);
+    let mut driver = Driver { socket: Corked::new(stream), ends, conn: Arc::clone(&conn) };
     let io = Watched::new(driver.socket.clone(), ahead, Arc::clone(&conn));
     let Some(mut framing) = Box::pin(driver.handshake(&app, io)).await else { return };
     let mut silence = Signal::new(until_silent(framing.ping_pong().expect("taken only here")));
@@ -115,6 +115,7 @@ async fn linger(mut socket: Corked) {
 struct Driver {
     socket: Corked,
     ends: Ends,
+    conn: Arc<Conn>,
 }
 
 impl Driver {
@@ -151,7 +152,7 @@ impl Driver {
                 match (step(cx, shuts_down), self.socket.poll_uncork(cx)) {
                     (Poll::Ready(result), _) => return Poll::Ready(Some(result)),
                     (_, Poll::Ready(Err(_))) => return Poll::Ready(None),
-                    _ => {}
+                    (_, flushed) => self.conn.set_full(flushed.is_pending()),
                 }
                 if let End::Now(why) = ready!(self.ends.poll(cx)) {
                     why.into_iter().for_each(|why| app.refuse(why));
@@ -273,7 +274,7 @@ impl Requests<'_> {
             let Some(seat) = seat else { continue };
             let reply = match end {
                 BlockEnd::Published(document) => {
-                    document.count_wake(self.app);
+                    document.count_wake(&self.app.metrics);
                     seat.request.reply(self.app, &document)
                 }
                 BlockEnd::TimedOut => Some(seat.timed_out(self.app)),
@@ -309,7 +310,7 @@ impl Requests<'_> {
             match reply {
                 Some(reply) => count_unread(
                     app,
-                    response::send(responder, reply, in_flight, app.config.timeouts).await,
+                    response::send(responder, reply, conn, in_flight, app.config.timeouts).await,
                 ),
                 None => responder.send_reset(Reason::INTERNAL_ERROR),
             }

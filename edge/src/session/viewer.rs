@@ -128,7 +128,8 @@ impl<'a> Viewer<'a> {
         Err(self.starved(room))
     }
 
-    fn starved(&self, room: &Room) -> ViewError {
+    /// The refusal for a starved room, counted.
+    pub(crate) fn starved(&self, room: &Room) -> ViewError {
         room.feed().note_refused(self.key);
         ViewError::Starved(room.id().clone())
     }

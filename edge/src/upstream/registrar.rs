@@ -16,7 +16,7 @@ use wire::control::Roles;
 use wire::links::Links;
 use wire::node_api::{NodeRequest, NodeResponse};
 use wire::sessions::{Credit, MAX_BATCH, Report, Verdicts};
-use wire::version::V0_2;
+use wire::version::{V0_2, V0_3};
 
 use super::directory::request;
 
@@ -111,6 +111,11 @@ impl Registrar {
     ) -> Option<Verdicts> {
         let response = async {
             let peer = self.links.get(node, *address).await?;
+            // Such a report holds nothing else. Claims without a verdict are granted, so each edge counts its viewers.
+            let is_of_audience = report.claims.iter().any(|claim| claim.step.is_of_audience());
+            if is_of_audience && peer.version() < V0_3 {
+                return Ok(Some(NodeResponse::Sessions(Verdicts::default())));
+            }
             if peer.version() < V0_2 {
                 return Ok(None);
             }

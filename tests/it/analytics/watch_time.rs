@@ -77,6 +77,7 @@ async fn compare(viewers: u64, tolerance: f64) -> Result<()> {
             100.0 * error
         );
         errors.push(error.abs());
+        ensure!(peak == viewers, "{kind}: a peak of {peak} for {viewers} viewers");
     }
     ensure!(errors.iter().all(|error| *error <= tolerance), "{errors:?}");
     tokio::try_join!(nodes.0.kill(), nodes.1.kill(), nodes.2.kill()).map(drop)

@@ -9,7 +9,12 @@ use media::feed::{Feed, Lookup, Part};
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, SegmentMeta, Status};
 use media::playlist::reload::{self, ADVANCE_SEGMENT_LIMIT};
 
-use super::sendfile::FileName;
+/// The name of a part or segment in its room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileName {
+    Part(Epoch, PartNumber),
+    Segment(Epoch, Msn),
+}
 
 /// State of a requested file.
 #[derive(Debug, Clone)]

@@ -25,8 +25,8 @@ const FIRST_SEGMENTS: usize = 3;
 
 /// Whether this is the player of iOS, macOS and tvOS, which is reported to give up on a first playlist with
 /// a single segment.
-pub(crate) fn is_apple_player(agent: Option<&[u8]>) -> bool {
-    agent.is_some_and(|agent| agent.starts_with(b"AppleCoreMedia/"))
+pub(crate) fn is_apple_player(agent: &[u8]) -> bool {
+    agent.starts_with(b"AppleCoreMedia/")
 }
 
 /// Whether a playlist has the segments that a player should find at first (RFC 8216bis, 6.2.2), or never

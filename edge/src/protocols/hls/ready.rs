@@ -11,7 +11,8 @@ use http::{HeaderName, HeaderValue, StatusCode, response};
 use tokio::io::Interest;
 use transport::socket::Transport;
 
-use super::sendfile::{CachedFile, FileName, SendfileCache};
+use super::lookup::FileName;
+use super::sendfile::{CachedFile, SendfileCache};
 use crate::http::date;
 use crate::http::reply::Reply;
 

@@ -11,7 +11,7 @@ use media::feed::Feed;
 use media::manifest::{Config, MAX_CONFIGS, Manifest};
 use media::playlist::{self, Form, Playlist};
 use media::{Error, fmp4};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use prometheus::IntCounter;
 use tokio::time::Instant;
 use wire::FeedId;
@@ -50,7 +50,7 @@ impl HlsRoom for Room {
 #[derive(Debug)]
 pub(crate) struct Playlists {
     feed: FeedId,
-    newest: Mutex<Option<Arc<Rendering>>>,
+    newest: RwLock<Option<Arc<Rendering>>>,
     inits: Mutex<Vec<Init>>,
 }
 
@@ -79,16 +79,22 @@ pub(crate) struct Init {
 
 impl Playlists {
     fn new(feed: FeedId) -> Self {
-        Self { feed, newest: Mutex::new(None), inits: Mutex::new(Vec::new()) }
+        Self { feed, newest: RwLock::new(None), inits: Mutex::new(Vec::new()) }
     }
 
     /// The renderings of what `feed` has published now.
     pub(crate) fn of(&self, feed: &Feed) -> Arc<Rendering> {
-        let mut newest = self.newest.lock();
+        let of = |newest: &Option<Arc<Rendering>>, manifest: &Arc<Manifest>| {
+            newest.as_ref().filter(|it| Arc::ptr_eq(&it.manifest, manifest)).cloned()
+        };
+        if let Some(rendering) = of(&self.newest.read(), &feed.manifest()) {
+            return rendering;
+        }
+        let mut newest = self.newest.write();
         // Read under the lock, so that an older manifest never takes a newer one's place.
         let manifest = feed.manifest();
-        if let Some(rendering) = newest.as_ref().filter(|r| Arc::ptr_eq(&r.manifest, &manifest)) {
-            return Arc::clone(rendering);
+        if let Some(rendering) = of(&newest, &manifest) {
+            return rendering;
         }
         self.note_inits(&manifest);
         let rendering = Arc::new(Rendering {

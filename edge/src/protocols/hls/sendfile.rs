@@ -16,13 +16,14 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use media::manifest::{Epoch, Msn, PartNumber};
 use parking_lot::Mutex;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create, open, sendfile};
 use rustix::process::{Resource, getrlimit};
 use socket2::SockRef;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+
+use super::lookup::FileName;
 
 /// A document asked for so often is cached: writing it costs about as much as sending it twice.
 const CACHE_AFTER: u32 = 4;
@@ -52,13 +53,6 @@ static WRITES: Semaphore = Semaphore::const_new(16);
 static FILES: AtomicUsize = AtomicUsize::new(0);
 /// Bytes on disk now.
 static DISK_BYTES: AtomicUsize = AtomicUsize::new(0);
-
-/// The name of a document in its room.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FileName {
-    Part(Epoch, PartNumber),
-    Segment(Epoch, Msn),
-}
 
 /// The cache of one room.
 #[derive(Debug, Default)]
@@ -236,6 +230,8 @@ impl Drop for Counted {
 
 #[cfg(test)]
 mod tests {
+    use media::manifest::{Epoch, PartNumber};
+
     use std::io::Read;
     use std::net::{TcpListener, TcpStream};
 

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use crate::config::Timeouts;
 use crate::http::body::Body;
+use crate::http::connection::Conn;
 use crate::http::date;
 use crate::http::progress::InFlight;
 use crate::http::reply::Reply;
@@ -88,6 +89,7 @@ impl Buf for Chunk {
 pub(super) async fn send(
     responder: Responder,
     mut reply: Reply,
+    conn: &Conn,
     in_flight: InFlight,
     limits: Timeouts,
 ) -> Result<(), Unread> {
@@ -100,7 +102,7 @@ pub(super) async fn send(
         return queued.finish(limits.response).await;
     }
     let Some((stream, body)) = send_head(responder, reply) else { return Ok(()) };
-    send_streamed(stream, body, limits.write).await.unwrap_or(Ok(()))
+    send_streamed(stream, body, conn, limits.write).await.unwrap_or(Ok(()))
 }
 
 /// Queues a response whose body is in memory. Its buffers are shared, not copied.
@@ -141,10 +143,15 @@ fn send_head(mut responder: Responder, reply: Reply) -> Option<(SendStream<Chunk
 async fn send_streamed(
     mut stream: SendStream<Chunk>,
     mut body: Body,
+    conn: &Conn,
     limit: Duration,
 ) -> Option<Result<(), Unread>> {
     loop {
         let missing = body.len();
+        // Live media waits in its ring, where it can still be skipped or replaced, and not in the buffers below.
+        if missing.is_none() && timeout(limit, conn.room()).await.is_err() {
+            return Some(Err(reset(&mut stream)));
+        }
         let frame = tokio::select! {
             biased;
             _ = poll_fn(|cx| stream.poll_reset(cx)) => return None,
