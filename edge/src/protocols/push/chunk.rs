@@ -9,11 +9,17 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use media::codec::nal::NalCodec;
+use media::flv::writer::write_filled;
 use media::manifest::Config;
+use media::track::TrackId;
 use rtmp::playback::messages;
 use tokio::time::Instant;
 
 use transport::websocket::frame::{self, MAX_HEADER_BYTES, Opcode};
+
+/// Length, header and end of a NAL unit with filler data.
+const FILLER_OVERHEAD_BYTES: usize = 7;
 
 /// Framing of a chunk for a viewer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +95,14 @@ impl Chunk {
     /// Its media.
     pub(crate) fn bytes(&self, framing: Framing) -> &Bytes {
         self.framed.get(framing)
+    }
+
+    /// Its FLV tags with `bytes` of filler data; none if they have no place for it.
+    pub(super) fn filled(&self, framing: Framing, bytes: usize) -> Option<Bytes> {
+        let codec = NalCodec::of(self.preamble.config.track(TrackId::Video)?.codec)?;
+        let mut buffer = FrameBuffer::with_capacity(self.len() + bytes + FILLER_OVERHEAD_BYTES);
+        write_filled(buffer.tags(), &self.framed.plain, codec, bytes)
+            .then(|| buffer.finish().get(framing).clone())
     }
 
     /// Bytes in front of this chunk for a viewer that starts with it.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use tokio::time::Instant;
 
-use super::chunk::Framing;
+use super::chunk::{Chunk, Framing};
 use super::cursor::{Before, Cursor, Step};
 use super::player::Player;
 use super::ring::Ring;
@@ -33,6 +33,9 @@ const MAX_IGNORED_BYTES: usize = 64 * 1024;
 const MAX_CLIENT_FRAME: usize = 16 * 1024;
 /// Bytes that are queued at once for a viewer that may switch: what is queued is sent in the old rendition.
 const ADAPTIVE_BATCH_BYTES: usize = 16 * 1024;
+
+/// Media time for which one chunk carries filler data at most.
+const MAX_FILLED_MS: u64 = 500;
 
 /// Chooses a viewer's rendition, and converses with the viewer where its protocol allows that.
 pub(crate) trait Pilot: Debug + Send + Sync {
@@ -79,6 +82,8 @@ pub(crate) struct Link {
     pub(crate) caught_up: Instant,
     /// Set by the pilot when the rate is about to rise.
     pub(crate) speeds_up: bool,
+    /// Set by the pilot of an FLV viewer: the bit rate to which its stream is filled up.
+    pub(crate) filled_bps: Option<u64>,
 }
 
 impl Controls<'_> {
@@ -109,6 +114,22 @@ struct Adaptive {
     link: Link,
     /// Media time up to which the viewer has been sent everything that it will be sent.
     position_ms: Option<u64>,
+    /// Media time up to which its stream has been filled up.
+    filled_ms: u64,
+}
+
+impl Adaptive {
+    /// `chunk` with the filler data that is due, if any. None is while later chunks wait.
+    fn filled(&mut self, chunk: &Chunk, ring: &Ring, framing: Framing) -> Option<Bytes> {
+        let span_ms = chunk.span.end.saturating_sub(self.filled_ms).min(MAX_FILLED_MS);
+        let bytes = self
+            .link
+            .filled_bps
+            .map(|bps| ((bps * span_ms / 8_000) as usize).saturating_sub(chunk.len()));
+        self.filled_ms = chunk.span.end;
+        chunk
+            .filled(framing, bytes.filter(|bytes| *bytes > 0 && chunk.sequence + 1 == ring.next())?)
+    }
 }
 
 /// Pending output of one viewer, over any transport.
@@ -165,8 +186,10 @@ impl Outlet {
     /// As this, for a viewer that changes its rendition.
     pub(crate) fn with_pilot(self, pilot: impl Pilot + 'static, switcher: Switcher) -> Self {
         let now = self.taken;
-        let link = Link { sent_bytes: 0, sent: now, caught_up: now, speeds_up: false };
-        let adaptive = Adaptive { pilot: Box::new(pilot), switcher, link, position_ms: None };
+        let link =
+            Link { sent_bytes: 0, sent: now, caught_up: now, speeds_up: false, filled_bps: None };
+        let adaptive =
+            Adaptive { pilot: Box::new(pilot), switcher, link, position_ms: None, filled_ms: 0 };
         Self { adaptive: Some(Box::new(adaptive)), ..self }
     }
 
@@ -261,8 +284,11 @@ impl Outlet {
                             self.pending.push_back(chunk.headers(self.framing).clone());
                         }
                     }
-                    self.pending.push_back(chunk.bytes(self.framing).clone());
-                    bytes += chunk.len();
+                    let filled =
+                        self.adaptive.as_mut().and_then(|it| it.filled(chunk, ring, self.framing));
+                    let media = filled.unwrap_or_else(|| chunk.bytes(self.framing).clone());
+                    bytes += media.len();
+                    self.pending.push_back(media);
                 }
                 Step::Wait { skipped } => {
                     self.count_skip(skipped);
@@ -311,7 +337,8 @@ impl Outlet {
         let is_apart = self.framing.is_websocket()
             || is_paused
             || !self.pending.is_empty()
-            || self.is_busy(now);
+            || self.is_busy(now)
+            || self.adaptive.as_ref().is_some_and(|it| it.link.filled_bps.is_some());
         self.cursor.awaits().filter(|_| !is_apart)
     }
 
