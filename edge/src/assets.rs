@@ -29,31 +29,6 @@ pub struct File {
     pub content_type: &'static str,
 }
 
-/// The room list page.
-pub(crate) fn index() -> File {
-    page("index.html")
-}
-
-/// The player page.
-pub(crate) fn watch() -> File {
-    page("watch.html")
-}
-
-/// The replay page.
-pub(crate) fn replay() -> File {
-    page("replay.html")
-}
-
-/// The page with the health of a stream.
-pub(crate) fn health() -> File {
-    page("health.html")
-}
-
-/// The page that publishes from a browser.
-pub(crate) fn studio() -> File {
-    page("studio.html")
-}
-
 /// The operator's console, which the admin listener serves.
 #[must_use]
 pub fn console() -> File {
@@ -71,7 +46,7 @@ pub fn asset(path: &str) -> Option<File> {
     Some(File { bytes, content_type: content_type(path) })
 }
 
-/// The compressed form of a file under `assets/`, where it is smaller.
+/// The compressed form of a page or of a file under `assets/`, where it is smaller.
 pub(crate) fn gzipped(path: &str, file: &File) -> Option<Bytes> {
     let is_text = file.content_type.starts_with("text/")
         || file.content_type.ends_with("json")
@@ -83,7 +58,8 @@ pub(crate) fn gzipped(path: &str, file: &File) -> Option<Bytes> {
     Some(packed).filter(|p| p.len() < file.bytes.len())
 }
 
-fn page(name: &str) -> File {
+/// The page with this file name.
+pub(crate) fn page(name: &str) -> File {
     let bytes = get(name).expect("each page is in web/dist");
     File { bytes, content_type: content_type(name) }
 }

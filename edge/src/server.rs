@@ -331,7 +331,7 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         Route::Stream(room) => {
             Box::pin(protocols::stream::http::answer(app, &app.push, &caller, path, &room)).await
         }
-        Route::Studio => pages::studio(),
+        Route::Studio => pages::page("studio.html", caller.headers),
         Route::Where(room) => route::answer(app, &caller, &room),
         Route::Events(room) if method == Method::POST => {
             chat_events::post(app, &caller, &room, request.body).await
@@ -339,9 +339,9 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         Route::Events(room) => chat_events::listen(app, &caller, &room).await,
         Route::Talk => chat_socket::answer(app, &caller).await,
         Route::RoomList => pages::room_list(app, &caller).await,
-        Route::Watch => pages::watch(),
-        Route::ReplayPage => pages::replay(),
-        Route::HealthPage => pages::health(),
+        Route::Watch => pages::page("watch.html", caller.headers),
+        Route::ReplayPage => pages::page("replay.html", caller.headers),
+        Route::HealthPage => pages::page("health.html", caller.headers),
         Route::Health(room) => Box::pin(stream_health::answer(app, &caller, &room)).await,
         Route::Qoe(room) => Box::pin(analytics::report(app, &caller, &room, request.body)).await,
         Route::WatchFolder(room) => pages::without_slash(&room, caller.query),

@@ -61,30 +61,10 @@ pub(crate) async fn room_list(app: &App, caller: &Caller<'_>) -> Reply {
     let mut reply = if accept.contains("application/json") && !accept.contains("text/html") {
         rooms(app, push_url(app, caller)).await
     } else {
-        page(assets::index())
+        page("index.html", caller.headers)
     };
-    reply.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
+    reply.headers_mut().insert(VARY, HeaderValue::from_static("Accept, Accept-Encoding"));
     reply
-}
-
-/// `/watch/{app}/{name}`: the page finds the room in its own address.
-pub(crate) fn watch() -> Reply {
-    page(assets::watch())
-}
-
-/// `/{app}/{name}/replay`
-pub(crate) fn replay() -> Reply {
-    page(assets::replay())
-}
-
-/// `/{app}/{name}/health`
-pub(crate) fn health() -> Reply {
-    page(assets::health())
-}
-
-/// `/studio/{app}/{name}`
-pub(crate) fn studio() -> Reply {
-    page(assets::studio())
 }
 
 /// `/watch/{app}/{name}/`: the page's relative URLs need the address without the slash. The way there is
@@ -103,11 +83,15 @@ pub(crate) fn file(path: &str, headers: &HeaderMap) -> Reply {
     let Some(file) = assets::asset(path) else {
         return reply::not_found("no such asset in this build");
     };
+    compressed(path, file, IMMUTABLE, headers)
+}
+
+fn compressed(path: &str, file: File, cache: HeaderValue, headers: &HeaderMap) -> Reply {
     let packed = assets::gzipped(path, &file).filter(|_| accept::gzip(headers));
     let is_packed = packed.is_some();
     let content_type = HeaderValue::from_static(file.content_type);
     let body = Body::full(packed.unwrap_or(file.bytes));
-    let mut reply = reply::ok(content_type, IMMUTABLE, body);
+    let mut reply = reply::ok(content_type, cache, body);
     let headers = reply.headers_mut();
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
@@ -197,12 +181,11 @@ async fn rooms(app: &App, push: Option<String>) -> Reply {
     reply::ok(JSON, NO_STORE, Body::full(text))
 }
 
-fn page(file: File) -> Reply {
-    let content_type = HeaderValue::from_static(file.content_type);
-    let mut reply = reply::ok(content_type, NO_CACHE, Body::full(file.bytes));
+/// A page of `web/dist`. That of a room finds the room in its own address.
+pub(crate) fn page(name: &str, headers: &HeaderMap) -> Reply {
+    let mut reply = compressed(name, assets::page(name), NO_CACHE, headers);
     let headers = reply.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, POLICY);
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // The address of a page may hold a token.
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     reply

@@ -63,7 +63,7 @@ async fn room_list_is_html_or_json() {
     let json = [("accept", "application/json")];
     let answer = house.client.send(Method::GET, "/", &json).await;
     assert_eq!(answer.header("content-type"), "application/json");
-    assert_eq!(answer.header("vary"), "Accept");
+    assert_eq!(answer.header("vary"), "Accept, Accept-Encoding");
     let list: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
     let expected = serde_json::json!({"rooms": [
         {"room": "live/demo", "state": "live", "viewers": 1, "url": "/watch/live/demo"}
@@ -80,6 +80,9 @@ async fn room_list_is_html_or_json() {
         assert_eq!(page.header("referrer-policy"), "no-referrer");
         assert!(page.header("content-security-policy").contains("object-src 'none'"));
         assert!(page.text().contains("<!doctype html>"));
+        let packed = house.client.send(Method::GET, path, &[("accept-encoding", "gzip")]).await;
+        assert_eq!(packed.header("content-encoding"), "gzip");
+        assert!(packed.header("vary").contains("Accept-Encoding"));
     }
     assert_eq!(house.client.get("/watch/api/demo").await.status, StatusCode::NOT_FOUND);
 }
