@@ -8,6 +8,7 @@ mod conversation;
 mod follower;
 pub(crate) mod http;
 mod message;
+mod request;
 
 use futures_util::future::BoxFuture;
 use media::feed::Lookup;

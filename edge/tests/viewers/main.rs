@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should fail where it stands")]
 
 mod balancers;
+mod corpus;
 mod direct;
 mod endings;
 mod errors;

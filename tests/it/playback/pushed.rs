@@ -186,14 +186,16 @@ async fn stream_of_real_size_survives_the_death_of_its_home() -> Result<()> {
 async fn flv_steps_down_for_a_slow_reader_and_up_again() -> Result<()> {
     let data = tempfile::tempdir()?;
     let clip = Clip::read(&Media::CAMERA.file()?, LENGTH_MS)?.and(Clip::card()?.into_track(1));
-    let (_node, ready) = Tidewater::dev(data.path(), &[]).await?;
+    let (_node, ready) = Tidewater::dev(data.path(), &["--edges", "2"]).await?;
     let _pushing = keep_pushing(Publisher::connect(ready.rtmp, "live", "a").await?.with_clip(clip));
     has_rendition(&ready).await?;
-    let mut lowest = Viewer::open(ready.http[0], &format!("{STREAM}?bps=2000000")).await?;
+    // The first viewer of the other edge.
+    let mut lowest = Viewer::open(ready.http[1], &format!("{STREAM}?bps=2000000")).await?;
     ensure!(lowest.kind("init").await?["q"] == "720p");
 
     // The viewer checks that no timestamp goes back.
-    let mut viewer = flv::Viewer::connect(ready.http[0], "/live/a.flv?q=auto").await?;
+    let mut viewer =
+        flv::Viewer::connect(ready.http[0], "/live/a.flv?q=auto").await?.keeping_bytes();
     let headers = viewer.watch(|seen| seen.video > 0).await?.headers;
     for _ in 0..600 {
         let before = viewer.seen().video;
@@ -210,5 +212,35 @@ async fn flv_steps_down_for_a_slow_reader_and_up_again() -> Result<()> {
         .clone();
     ensure!(high.headers == 3 * headers, "{high:?}");
     ensure!(!viewer.watch(|seen| seen.video > high.video + 90).await?.ended);
+
+    // The probe before the step up has filled frames, which still decode.
+    let filler = [&[0x0c][..], &[0xff; 1_000]].concat();
+    ensure!(viewer.bytes().windows(filler.len()).any(|bytes| bytes == filler), "no filler data");
+    let file = data.path().join("auto.flv").display().to_string();
+    std::fs::write(&file, whole_tags(viewer.bytes()))?;
+    let arguments = [
+        "-v",
+        "error",
+        "-count_frames",
+        "-select_streams",
+        "v",
+        "-show_entries",
+        "stream=nb_read_frames",
+        &file,
+    ];
+    let (frames, errors) = tool::run("ffprobe", &arguments, 2 * PATIENCE).await?;
+    ensure!(frames.contains("nb_read_frames=") && errors.is_empty(), "{frames}: {errors}");
     Ok(())
+}
+
+/// An FLV file without the tag that was cut off at its end.
+fn whole_tags(file: &[u8]) -> &[u8] {
+    let mut end = 13;
+    while let [_, a, b, c, ..] = file[end..]
+        && let next = end + 15 + u32::from_be_bytes([0, a, b, c]) as usize
+        && next <= file.len()
+    {
+        end = next;
+    }
+    &file[..end]
 }

@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use transport::websocket::frame::{self, Frame, Opcode};
+use transport::websocket::frame::{self, Frame};
 
-use super::message::{self, Request};
+use super::message;
+use super::request::{Quota, Request};
 use crate::metrics::Close;
 use crate::protocols::push::switch::{Haste, Rung};
 use crate::protocols::push::{Controls, Pilot};
@@ -21,17 +22,11 @@ pub(super) const CLOSE_BASE: u16 = 4000;
 const BEAT_AFTER: Duration = Duration::from_millis(800);
 /// Interval at which the renditions are compared with those that the client knows.
 const LIST_EVERY: Duration = Duration::from_secs(2);
-/// Period of the limits below.
-const PERIOD: Duration = Duration::from_secs(5);
-/// Messages in a period; a client that sends more is closed.
-const MAX_MESSAGES: u32 = 1_000;
-/// Switches and tokens in a period; likewise.
-const MAX_CHANGES: u32 = 20;
-/// Padding in a period, as seconds of the highest rendition; more is not sent.
+/// Padding in a period of the [`Quota`], as seconds of the highest rendition; more is not sent.
 const MAX_PADDING_S: u64 = 10;
 /// The bit rate that this limit assumes at least: that of a young broadcast is not known yet.
 const MIN_PADDING_BPS: u64 = 1_000_000;
-/// Buffers that may wait for a client; beyond, it gets no padding. Other messages are few by the limits above.
+/// Buffers that may wait for a client; beyond, it gets no padding. Other messages are few by the quota.
 const MAX_BACKLOG: usize = 16;
 /// Time after a request for padding in which the next one is read at once.
 const PROBE: Duration = Duration::from_secs(1);
@@ -42,10 +37,7 @@ pub(super) struct Conversation {
     /// The names and bit rates that the client was told, and when they were last compared.
     listed: Vec<(String, u64)>,
     compared: Instant,
-    period: Instant,
-    messages: u32,
-    changes: u32,
-    padding_bytes: u64,
+    quota: Quota,
     padded: Option<Instant>,
     /// The reason why the client is closed.
     violation: Option<String>,
@@ -58,41 +50,21 @@ impl Conversation {
             address,
             listed: summary(rungs),
             compared: now,
-            period: now,
-            messages: 0,
-            changes: 0,
-            padding_bytes: 0,
+            quota: Quota::new(now.into_std()),
             padded: None,
             violation: None,
         }
-    }
-
-    /// Reads a frame within the limits. Pure.
-    fn read(&mut self, frame: &Frame, now: Instant) -> Result<Request, String> {
-        if now - self.period >= PERIOD {
-            (self.period, self.messages, self.changes, self.padding_bytes) = (now, 0, 0, 0);
-        }
-        if frame.opcode != Opcode::Text || !frame.last {
-            return Err("a message must be text in one frame".to_owned());
-        }
-        let request = serde_json::from_slice(&frame.payload)
-            .map_err(|error| format!("invalid message: {error}"))?;
-        self.messages += 1;
-        self.changes +=
-            u32::from(matches!(request, Request::Switch { .. } | Request::Token { .. }));
-        if self.messages > MAX_MESSAGES || self.changes > MAX_CHANGES {
-            return Err("too many messages".to_owned());
-        }
-        Ok(request)
     }
 
     fn pad(&mut self, bytes: u32, viewer: &mut Controls<'_>, now: Instant) {
         viewer.link.speeds_up |= !self.awaits_message(now);
         self.padded = Some(now);
         let highest_bps = self.listed.iter().map(|(_, bps)| *bps).fold(MIN_PADDING_BPS, u64::max);
-        if self.padding_bytes < highest_bps / 8 * MAX_PADDING_S && viewer.backlog() < MAX_BACKLOG {
+        if self.quota.padding_bytes < highest_bps / 8 * MAX_PADDING_S
+            && viewer.backlog() < MAX_BACKLOG
+        {
             let padding = message::padding(bytes as usize);
-            self.padding_bytes += padding.len() as u64;
+            self.quota.padding_bytes += padding.len() as u64;
             viewer.send(padding);
         }
     }
@@ -122,7 +94,7 @@ impl Pilot for Conversation {
     }
 
     fn receive(&mut self, frame: &Frame, viewer: &mut Controls<'_>, now: Instant) -> bool {
-        match self.read(frame, now) {
+        match self.quota.read(frame, now.into_std()) {
             Ok(Request::Switch { q, now: is_urgent }) => {
                 viewer.switch(&q, if is_urgent { Haste::Now } else { Haste::Seamless }, now);
             }
@@ -161,13 +133,13 @@ fn summary(rungs: &[Rung]) -> Vec<(String, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use proptest::prelude::*;
+    use transport::websocket::frame::Opcode;
 
+    use super::super::request::{MAX_CHANGES, PERIOD};
     use super::*;
-
-    fn conversation(now: Instant) -> Conversation {
-        Conversation::new([192, 0, 2, 1].into(), &[], now)
-    }
 
     fn text(payload: impl Into<Vec<u8>>) -> Frame {
         Frame { opcode: Opcode::Text, last: true, compressed: false, payload: payload.into() }
@@ -176,7 +148,7 @@ mod tests {
     #[test]
     fn later_kinds_and_fields_are_ignored() {
         let now = Instant::now();
-        let read = |json: &str| conversation(now).read(&text(json), now);
+        let read = |json: &str| Quota::new(now).read(&text(json), now);
         assert_eq!(read(r#"{"t":"later","q":1}"#), Ok(Request::Unknown));
         assert_eq!(
             read(r#"{"t":"switch","q":"480p","later":[]}"#),
@@ -188,11 +160,11 @@ mod tests {
     #[test]
     fn changes_are_limited_in_each_period() {
         let (start, token) = (Instant::now(), text(r#"{"t":"token","token":"a"}"#));
-        let mut conversation = conversation(start);
+        let mut quota = Quota::new(start);
         for now in [start, start + PERIOD] {
-            assert!((0..MAX_CHANGES).all(|_| conversation.read(&token, now).is_ok()));
+            assert!((0..MAX_CHANGES).all(|_| quota.read(&token, now).is_ok()));
         }
-        assert_eq!(conversation.read(&token, start + PERIOD), Err("too many messages".to_owned()));
+        assert_eq!(quota.read(&token, start + PERIOD), Err("too many messages".to_owned()));
     }
 
     proptest! {
@@ -203,7 +175,7 @@ mod tests {
         ) {
             let fields = String::from_iter(fields.iter().map(|(name, value)| format!(",\"{name}\":{value}")));
             let now = Instant::now();
-            match conversation(now).read(&text(format!("{{\"t\":\"{kind}\"{fields}}}")), now) {
+            match Quota::new(now).read(&text(format!("{{\"t\":\"{kind}\"{fields}}}")), now) {
                 Ok(Request::Pad { bytes }) => prop_assert!(message::padding(bytes as usize).len() < 300_000),
                 Ok(_) => {}
                 Err(why) => prop_assert!(str::from_utf8(&frame::close_with(4400, &why)[4..]).is_ok()),

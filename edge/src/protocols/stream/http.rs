@@ -25,6 +25,7 @@ use crate::protocols::push::switch::{Rung, Switcher, feed_of};
 use crate::protocols::push::{self, Framing, Outlet, PushContext, ViewerGuard};
 use crate::query::{Query, canonical};
 use crate::room::Viewing;
+use crate::room::registry::playable;
 use crate::session::{Content, ViewError};
 
 /// Time for which a viewer waits for the rendition that fits, before it begins with the stream itself.
@@ -126,9 +127,11 @@ async fn prepare(
         return Ok(None);
     };
     let fitting = async {
-        let mut rungs = Rung::all(&stream.feed().manifest());
+        let bps = bps?;
+        // A room that this viewer has opened does not list its renditions yet.
+        let mut rungs = Rung::all(&*playable(&stream).await.ok()?);
         rungs.retain(|rung| rung.video().is_some());
-        let feed = feed_of(&stream, &Rung::fitting(&rungs, bps?)?.name)
+        let feed = feed_of(&stream, &Rung::fitting(&rungs, bps)?.name)
             .filter(|feed| feed != opened.id())?;
         push.prepare(app.rooms.view(&feed).await.ok()?, &Parts).await.ok()?
     };

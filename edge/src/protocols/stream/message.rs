@@ -1,4 +1,4 @@
-//! The messages of the pushed stream, in WebSocket frames. Pure.
+//! The edge's messages of the pushed stream, in WebSocket frames. Pure.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -9,7 +9,6 @@ use media::feed::Part;
 use media::fmp4;
 use media::manifest::Config;
 use media::track::{Params, Track, TrackId, Tracks};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use transport::websocket::frame::{self, Opcode};
 
@@ -23,26 +22,6 @@ const PIECE_BYTES: usize = 16 * 1024;
 pub(super) const PAD_BYTES: usize = 4096;
 /// Messages of padding in one buffer.
 const PADS: usize = 64;
-
-/// A message from the client.
-#[derive(Debug, PartialEq, Eq, Deserialize)]
-#[serde(tag = "t", rename_all = "lowercase")]
-pub(super) enum Request {
-    Switch {
-        q: String,
-        #[serde(default)]
-        now: bool,
-    },
-    Token {
-        token: String,
-    },
-    Pad {
-        bytes: u32,
-    },
-    /// One of a later release.
-    #[serde(other)]
-    Unknown,
-}
 
 /// The init segment of a configuration, with the message that announces it.
 #[derive(Debug)]
