@@ -7,10 +7,12 @@
  */
 import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
-import { defineConfig, type Plugin } from 'vite';
+import { build, defineConfig, type Plugin, type Rolldown } from 'vite';
 
 /** Where `npm run dev` finds a running edge. */
 const EDGE = process.env['TIDEWATER_URL'] ?? 'http://127.0.0.1:8080';
+
+const TARGET = ['es2020', 'chrome87', 'firefox78', 'safari14'];
 
 /**
  * No inline code or style, nothing from another host. `blob:` is the MediaSource of both players;
@@ -55,9 +57,24 @@ function watchDepth(): Plugin {
         const page = bundle[name];
         if (page?.type !== 'asset') throw new Error(`${name} is not in the build`);
         page.source = String(page.source).replaceAll('"./assets/', '"../../assets/');
-        // Playback waits for it, so it is loaded beside the scripts.
-        if (name === 'watch.html') page.source = page.source.replace('</head>', '  <link rel="preload" href="../../assets/site.json" as="fetch" crossorigin>\n  </head>');
       }
+    },
+  };
+}
+
+/** Puts `early.ts`, in a bundle of its own, and the settings that playback waits for before the watch page's other files. */
+function earlyConnection(): Plugin {
+  return {
+    name: 'tidewater-early-connection',
+    apply: 'build',
+    enforce: 'post',
+    async generateBundle(_options, bundle) {
+      const rolldownOptions = { input: 'src/watch/early.ts', output: { format: 'iife' as const } };
+      const { output } = (await build({ configFile: false, logLevel: 'warn', build: { target: TARGET, write: false, rolldownOptions } })) as Rolldown.RolldownOutput;
+      const script = this.getFileName(this.emitFile({ type: 'asset', name: 'early.js', source: output[0].code }));
+      const tags = [`<script async fetchpriority="high" src="../../${script}"></script>`, '<link rel="preload" href="../../assets/site.json" as="fetch" crossorigin>'];
+      const page = bundle['watch.html'] as Rolldown.OutputAsset;
+      page.source = String(page.source).replace('<script', `${tags.join('\n    ')}\n    <script`);
     },
   };
 }
@@ -97,7 +114,7 @@ export default defineConfig({
   appType: 'mpa',
   // Pages and their files are found below whatever path a proxy gives the edge.
   base: './',
-  plugins: [contentSecurityPolicy(), sharedMarkup(), watchDepth(), watchPage()],
+  plugins: [contentSecurityPolicy(), sharedMarkup(), watchDepth(), earlyConnection(), watchPage()],
   server: {
     proxy: {
       '^/[^/]+/.+\\.(m3u8|m4s|mp4|flv|jpg|json)(\\?.*)?$': { target: EDGE, ws: true },
@@ -107,7 +124,7 @@ export default defineConfig({
     },
   },
   build: {
-    target: ['es2020', 'chrome87', 'firefox78', 'safari14'],
+    target: TARGET,
     assetsInlineLimit: 0,
     modulePreload: { polyfill: false },
     // Served with the pages: the licences of the libraries ask for it.

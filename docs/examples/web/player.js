@@ -222,15 +222,6 @@ function hasWebRtc() {
 	if (typeof RTCPeerConnection !== "function") return false;
 	return RTCRtpReceiver.getCapabilities?.("video")?.codecs.some(({ mimeType }) => mimeType === "video/H264") ?? false;
 }
-// src/base/claims.ts
-/** The claims of a JWT, unverified; none if it is something else. */
-function claimsOf(token) {
-	try {
-		return { ...JSON.parse(atob((token?.split(".")[1] ?? "").replace(/-/g, "+").replace(/_/g, "/"))) };
-	} catch {
-		return {};
-	}
-}
 // src/base/handler.ts
 /** Calls into the application. Uses no global that mini programs lack. */
 /** Runs a handler of the application. Its exception is reported like an uncaught one and never reaches the caller. */
@@ -398,7 +389,7 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, LAST_RESORT_MS, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, rateOf, startBps, Adapter;
+var ARRIVAL_MS, LAST_RESORT_MS, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, rateOf, startBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
@@ -407,7 +398,11 @@ var init_adapter = __esmMin((() => {
 	USABLE = .75;
 	LOW_BUFFER = .5;
 	MIN_LOW_BUFFER_S = 1;
-	FULL_BUFFER = .7;
+	DRY_BUFFER_S = .2;
+	FULL_BUFFER = {
+		share: .5,
+		seconds: 1.5
+	};
 	DOWN_AFTER_MS = 3e3;
 	UP_AFTER_MS = {
 		first: 6e3,
@@ -422,7 +417,10 @@ var init_adapter = __esmMin((() => {
 		limit = null;
 		hasBegun = false;
 		readings = [];
-		endS = 0;
+		newest = {
+			nowMs: 0,
+			endS: 0
+		};
 		probing = null;
 		probedMs = -Infinity;
 		steppedDownMs = -Infinity;
@@ -461,18 +459,24 @@ var init_adapter = __esmMin((() => {
 				endS,
 				link
 			}];
-			this.endS = endS;
+			this.newest = {
+				nowMs,
+				endS
+			};
 			const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
 			const at = rungs.findIndex(({ name }) => name === playing);
 			const current = rungs[at];
 			if (this.probing !== null || current === void 0) return;
 			if (this.limit !== null && this.steppedDownMs === -Infinity) this.steppedDownMs = nowMs - DOWN_AFTER_MS;
-			const arrival = this.arrival(rungs[at + 1]?.name === "audio" ? LAST_RESORT_MS : ARRIVAL_MS);
-			const isStarving = aheadS < Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)) && arrival !== null && arrival.speed < TOO_SLOW;
+			const isLastResort = rungs[at + 1]?.name === AUDIO;
+			const arrival = this.arrival(isLastResort ? LAST_RESORT_MS : ARRIVAL_MS);
+			const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
+			const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
+			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
 			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(UP_AFTER_MS.first, (nowMs - this.steppedDownMs) * UP_PATIENCE));
 			if (isStarving) {
 				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
-			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && aheadS >= targetS * FULL_BUFFER && link?.isBehind !== true) {
+			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
 				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher);
 				const next = fitting(rungs, await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download()) ?? 0);
@@ -484,9 +488,11 @@ var init_adapter = __esmMin((() => {
 			let { bps } = arrival;
 			const hasArrived = arrival.speed > 0 || pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0;
 			if (link === void 0 && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
-				const { endS, probedMs } = this;
+				const { newest: { endS }, probedMs } = this;
 				const speed = await this.measure(nowMs, this.probe(current.name));
-				if (speed === 0 && this.endS === endS) return void (this.probedMs = probedMs);
+				if (speed === 0 && this.newest.endS === endS) return void (this.probedMs = probedMs);
+				const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1e3, ARRIVAL_MS / 1e3];
+				if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
 			}
 			if (bps === null || bps >= rateOf(current)) return;
@@ -755,12 +761,19 @@ var init_quirks = __esmMin((() => {}));
 function shouldJump(latencyS, targetS) {
 	return latencyS > targetS + 5;
 }
+/** `advice`, unless the latency is below its target: then playback slows down, so that the buffer grows without a stall. */
+function widened(advice, playbackRate, { latencyS, targetS }) {
+	return latencyS < targetS - (playbackRate < 1 ? BELOW_TARGET.byS / 2 : BELOW_TARGET.byS) ? {
+		rate: BELOW_TARGET.rate,
+		skipS: 0
+	} : advice;
+}
 /** Does as advised. */
 function follow(video, { rate, skipS }) {
 	if (skipS > 0) video.currentTime += skipS;
 	if (video.playbackRate !== rate && canChangeRate()) video.playbackRate = rate;
 }
-var CHASE_RATE, MIN_AHEAD_S, CHASE_FROM_S, PATIENCE_MS, EPISODE_MS$1, STARVED, WIDEN$1, StartSkip, Chaser;
+var CHASE_RATE, MIN_AHEAD_S, CHASE_FROM_S, PATIENCE_MS, EPISODE_MS$1, STARVED, WIDEN, BELOW_TARGET, StartSkip, Chaser;
 var init_chaser = __esmMin((() => {
 	init_quirks();
 	CHASE_RATE = 1.1;
@@ -775,10 +788,14 @@ var init_chaser = __esmMin((() => {
 		readings: 4,
 		withinMs: 2e3
 	};
-	WIDEN$1 = {
+	WIDEN = {
 		stepS: .2,
 		mostS: .6,
 		rate: .9
+	};
+	BELOW_TARGET = {
+		rate: .92,
+		byS: .1
 	};
 	StartSkip = class {
 		startedMs = null;
@@ -816,6 +833,10 @@ var init_chaser = __esmMin((() => {
 		get extraS() {
 			return this.widenedS;
 		}
+		/** What would be buffered if media arrived as early as it has lately. */
+		get mostAheadS() {
+			return Math.max(...this.leads.map(({ leadS }) => leadS)) - this.playheadS;
+		}
 		/** Takes a reading with the playhead at `timeS`. */
 		advise(nowMs, timeS, { latencyS, targetS, aheadS }) {
 			if (nowMs - this.stalledMs >= 6e4) this.patienceMs = PATIENCE_MS.least;
@@ -832,7 +853,7 @@ var init_chaser = __esmMin((() => {
 			const isGrowing = spareS > this.spareS + CHASE_FROM_S;
 			this.spareS = spareS;
 			if (this.isWidening) return {
-				rate: WIDEN$1.rate,
+				rate: WIDEN.rate,
 				skipS: 0
 			};
 			if (spareS >= .4 && !isGrowing) return {
@@ -858,13 +879,59 @@ var init_chaser = __esmMin((() => {
 			this.discarded = discarded;
 			if (this.discardsMs.length >= STARVED.readings) {
 				this.discardsMs = [];
-				this.widenedS = Math.min(WIDEN$1.mostS, this.widenedS + WIDEN$1.stepS);
+				this.widenedS = Math.min(WIDEN.mostS, this.widenedS + WIDEN.stepS);
 				this.isWidening = true;
 			}
 			if (leastAheadS >= .3 + this.widenedS) this.isWidening = false;
 		}
 	};
 }));
+// src/base/claims.ts
+init_chaser();
+/** The claims of a JWT, unverified; none if it is something else. */
+function claimsOf(token) {
+	try {
+		return { ...JSON.parse(atob((token?.split(".")[1] ?? "").replace(/-/g, "+").replace(/_/g, "/"))) };
+	} catch {
+		return {};
+	}
+}
+// src/player/early-socket.ts
+/**
+* A connection of the pushed stream that a page opens before its player has loaded, and the player takes over.
+*
+* The two are in different bundles, so they meet in a global.
+*/
+var meeting = () => globalThis.tidewaterEarly ??= {};
+/** An ID for a new player. */
+function playerId() {
+	const { player = crypto.getRandomValues(/* @__PURE__ */ new Uint32Array(2)).join("-") } = meeting();
+	meeting().player = void 0;
+	meeting().early ??= null;
+	return player;
+}
+var hasSessionLimit = (token) => "tw_max_sessions" in claimsOf(token);
+/** An ID makes the URLs of playlists unique, which defeats a CDN. So it is sent only where they are, or with `auto`. */
+var sendsId = (choice, token) => token === null ? choice === "auto" : hasSessionLimit(token);
+/** `url`, which has no query, with these parameters and the token. */
+function streamUrl(url, query, token) {
+	return `${url}?${Object.entries({
+		...query,
+		...token !== null && { token }
+	}).map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&")}`;
+}
+/** The early connection, if it can stand for one to `url`. */
+function takeEarly(url) {
+	const { early } = meeting();
+	if (!early || early.url !== url.replace(/\?bps=\d+/, "?bps=0") || early.socket.readyState > WebSocket.OPEN) return closeEarly();
+	meeting().early = null;
+	return early;
+}
+/** Closes it, unless it has been taken. */
+function closeEarly() {
+	meeting().early?.socket.close();
+	return meeting().early = null;
+}
 // src/base/problem.ts
 /** Whether a response with this content type is a problem document. Other errors come from a proxy. */
 function isProblem(contentType) {
@@ -960,7 +1027,6 @@ var init_pool = __esmMin((() => {
 	});
 }));
 // src/player/lookup.ts
-init_chaser();
 init_problem();
 init_fault();
 init_pool();
@@ -1310,38 +1376,34 @@ function engineFor(protocol, abilities) {
 	return abilities.hlsJs ? "hls.js" : "native";
 }
 // src/player/reserve.ts
-/**
-* The buffer that an engine keeps beyond its own target, for a link that delivers unevenly. Pure.
-*
-* In: the link's round trip, and stalls. Out: seconds. It grows at once and shrinks slowly, and outlives engines.
-*/
-/** A lost packet is repaired in one or two round trips, and its retransmission may be lost too. */
-var ROUND_TRIPS = 4;
-/** A round trip below this needs no reserve: every target covers it. */
-var FREE_ROUND_TRIP_S = .02;
-/** What a stall adds: this, or half of the reserve. */
-var STEP_S = .4;
-/** Stalls closer together than this have one cause. */
-var EPISODE_MS = 2e3;
-/** Time without a stall after which it shrinks, and by how much in a second. */
-var HOLD_MS = 3e4;
-var SHRINK_S = .02;
-var Reserve = class {
-	roundTripS = 0;
-	grownS = 0;
-	stalledMs = -Infinity;
-	seconds(nowMs) {
-		const calmS = Math.max(0, nowMs - this.stalledMs - HOLD_MS) / 1e3;
-		const floorS = Math.min(3 / 2, Math.max(0, this.roundTripS - FREE_ROUND_TRIP_S) * ROUND_TRIPS);
-		return Math.max(floorS, this.grownS - calmS * SHRINK_S);
-	}
-	stalled(nowMs) {
-		const before = this.seconds(nowMs);
-		if (nowMs - this.stalledMs < EPISODE_MS) return;
-		this.grownS = Math.min(3, before + Math.max(STEP_S, before / 2));
-		this.stalledMs = nowMs;
-	}
-};
+/** The least reserve on a link with this round trip. */
+function roundTripReserveS(roundTripS) {
+	return Math.min(3 / 2, Math.max(0, roundTripS - FREE_ROUND_TRIP_S) * ROUND_TRIPS);
+}
+var ROUND_TRIPS, FREE_ROUND_TRIP_S, STEP_S, EPISODE_MS, HOLD_MS, SHRINK_S, Reserve;
+var init_reserve = __esmMin((() => {
+	ROUND_TRIPS = 4;
+	FREE_ROUND_TRIP_S = .02;
+	STEP_S = .4;
+	EPISODE_MS = 2e3;
+	HOLD_MS = 3e4;
+	SHRINK_S = .02;
+	Reserve = class {
+		roundTripS = 0;
+		grownS = 0;
+		stalledMs = -Infinity;
+		seconds(nowMs) {
+			const calmS = Math.max(0, nowMs - this.stalledMs - HOLD_MS) / 1e3;
+			return Math.max(roundTripReserveS(this.roundTripS), this.grownS - calmS * SHRINK_S);
+		}
+		stalled(nowMs) {
+			const before = this.seconds(nowMs);
+			if (nowMs - this.stalledMs < EPISODE_MS) return;
+			this.grownS = Math.min(3, before + Math.max(STEP_S, before / 2));
+			this.stalledMs = nowMs;
+		}
+	};
+}));
 // src/player/room.ts
 /** Reads `app/name` or a bare `name`; null if the server would not take it. */
 function parseRoom(text) {
@@ -1400,6 +1462,7 @@ var init_room = __esmMin((() => {
 	RESERVED_ENDING = /\.(m3u8|flv)$/;
 }));
 // src/player/padding-probe.ts
+init_reserve();
 init_room();
 /**
 * Measures a link with the padding of the pushed stream. Pure.
@@ -1645,14 +1708,11 @@ var StreamSocket = class {
 	}
 	dial(nowMs) {
 		const { token } = this;
-		const parameters = Object.entries({
-			...this.events.query(),
-			...token !== null && { token }
-		});
-		const url = `${this.urls[this.edge % this.urls.length]}?${parameters.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&")}`;
+		const url = streamUrl(this.urls[this.edge % this.urls.length] ?? "", this.events.query(), token);
+		const early = takeEarly(url);
 		let socket;
 		try {
-			socket = new WebSocket(url);
+			socket = early?.socket ?? new WebSocket(url);
 		} catch (error) {
 			return this.failed(nowMs, String(error));
 		}
@@ -1661,7 +1721,7 @@ var StreamSocket = class {
 			socket,
 			beganMs: nowMs
 		};
-		socket.onopen = () => {
+		const onOpen = () => {
 			const wasSilent = this.mediaMs !== null && performance.now() - this.heardMs >= 2200;
 			if (wasSilent) this.attempt ||= 1;
 			drop(this.active);
@@ -1671,14 +1731,18 @@ var StreamSocket = class {
 				null,
 				performance.now()
 			];
-			const roundTripMs = (this.heardMs - nowMs) / (url.startsWith("wss:") ? 3 : 2);
+			const roundTripMs = ((early?.openedMs ?? this.heardMs) - (early?.beganMs ?? nowMs)) / (url.startsWith("wss:") ? 3 : 2);
 			if (!wasSilent) this.roundTripMs = roundTripMs;
 			this.presentedToken = token;
 			this.present();
 			this.events.opened(wasSilent);
 		};
+		socket.onopen = onOpen;
 		socket.onmessage = ({ data }) => this.receive(data);
 		socket.onclose = ({ code, reason }) => socket === this.active ? this.closed(code, reason) : this.failed(performance.now(), `closed with ${code}`);
+		if (early === null || early.openedMs === null) return;
+		onOpen();
+		for (const data of early.messages) if (socket === this.active) this.receive(data);
 	}
 	receive(data) {
 		this.heardMs = performance.now();
@@ -1853,11 +1917,6 @@ init_quirks();
 init_renditions();
 /** Behind the end of a part that has just arrived: a part, and the buffer that a decoder needs. */
 var TARGET_S = .5;
-/** Playback is this slow while the latency is further below its target than this. */
-var WIDEN = {
-	rate: .92,
-	belowS: .1
-};
 /** Time over which the earliest arrival of a part is taken for the live edge. */
 var EDGE_WINDOW_MS = 5e3;
 /** Delay above the least from which a part has waited for the link. */
@@ -1919,15 +1978,14 @@ var StreamEngine = class {
 		const latencyS = this.edgeLatencyS(nowMs);
 		if (latencyS === null || video.seeking) return;
 		const aheadS = (bufferedEndS(video.buffered) ?? 0) - video.currentTime;
-		const advice = this.chaser.advise(nowMs, video.currentTime, {
+		follow(video, widened(this.chaser.advise(nowMs, video.currentTime, {
 			latencyS,
 			targetS,
 			aheadS
-		});
-		follow(video, latencyS < targetS - (video.playbackRate < 1 ? WIDEN.belowS / 2 : WIDEN.belowS) ? {
-			rate: WIDEN.rate,
-			skipS: 0
-		} : advice);
+		}), video.playbackRate, {
+			latencyS,
+			targetS
+		}));
 	}
 	link(nowMs) {
 		const { newest, socket } = this;
@@ -2875,6 +2933,10 @@ function faultOf$1(error) {
 	} : fault;
 }
 // src/player/hls-access.ts
+/** A refusal with its reason, which the loader that uses `fetch` has left unread. */
+async function explained(refusal, { networkDetails: failed }) {
+	return failed instanceof Response ? faultOfStatus(failed.status, refusal.detail, await readDetail(failed)) : refusal;
+}
 var HlsAccess;
 var init_hls_access = __esmMin((() => {
 	init_problem();
@@ -2898,12 +2960,12 @@ var init_hls_access = __esmMin((() => {
 		}
 		/** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */
 		refusalOf(error) {
-			const xhr = error.networkDetails;
-			if (!(xhr instanceof XMLHttpRequest) || !isProblem(xhr.getResponseHeader("content-type")) || this.isStale(error)) return null;
-			const body = xhr.response;
+			const failed = error.networkDetails;
+			if (!(failed instanceof Response || failed instanceof XMLHttpRequest) || this.isStale(error)) return null;
+			const [type, body] = failed instanceof Response ? [failed.headers.get("content-type"), ""] : [failed.getResponseHeader("content-type"), failed.response];
 			const reason = detailOf(body instanceof ArrayBuffer ? new TextDecoder().decode(body) : String(body));
-			const fault = faultOfStatus(xhr.status, `${error.details} (HTTP ${xhr.status})`, reason);
-			return fault.kind === "denied" ? fault : null;
+			const fault = faultOfStatus(failed.status, `${error.details} (HTTP ${failed.status})`, reason);
+			return isProblem(type) && fault.kind === "denied" ? fault : null;
 		}
 	};
 }));
@@ -2919,21 +2981,32 @@ var init_prefetch = __esmMin((() => {
 	Prefetcher = class {
 		lifetime = new AbortController();
 		known = [];
+		/** Listed parts that wait for a free request. */
+		wanted = [];
 		requests = 0;
 		/** The last two, so that one lost packet starts nothing. */
 		roundTripsMs = [0, 0];
 		/** hls.js has loaded `url`, and waited so long for its first byte. */
 		loaded(url, firstByteMs) {
+			this.wanted = this.wanted.filter((wanted) => wanted !== url);
 			if (!this.known.includes(url)) this.measured(firstByteMs);
+		}
+		/** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
+		began(roundTripMs) {
+			this.roundTripsMs = [roundTripMs, roundTripMs];
 		}
 		/** A playlist lists these parts beyond the buffer. */
 		listed(urls, partMs) {
-			if (Math.min(...this.roundTripsMs) < partMs * (urls.length > 1 ? FAR.several : FAR.any)) return;
-			const missing = urls.filter((url) => !this.known.includes(url));
-			for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) this.load(url);
+			const isFar = Math.min(...this.roundTripsMs) >= partMs * (urls.length > 1 ? FAR.several : FAR.any);
+			this.wanted = isFar ? urls.filter((url) => !this.known.includes(url)) : [];
+			this.loadWanted();
 		}
 		destroy() {
+			this.wanted = [];
 			this.lifetime.abort();
+		}
+		loadWanted() {
+			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) this.load(url);
 		}
 		async load(url) {
 			this.known = [...this.known, url].slice(-32);
@@ -2945,6 +3018,7 @@ var init_prefetch = __esmMin((() => {
 				await response.arrayBuffer();
 			} catch {}
 			this.requests -= 1;
+			this.loadWanted();
 		}
 		measured(roundTripMs) {
 			this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
@@ -3015,7 +3089,7 @@ function faultOf(data, hadOldToken) {
 		detail
 	};
 }
-var BITRATE_WINDOW_S, BACK_BUFFER_S, CLASSIC_SKIP_FROM_S, AHEAD_BUFFER_S, MAX_ROUND_TRIP_PARTS, SEGMENTS_FROM_RESERVE_S, RESTART_BELOW_S, requestRetry, TIMEOUT_RETRY, PLAYLIST_FIRST_BYTE_MS, SEGMENT_FIRST_BYTE_MS, CODEC_ERRORS, PLAYLIST_ERRORS, HlsEngine;
+var BITRATE_WINDOW_S, BACK_BUFFER_S, CLASSIC_SKIP_FROM_S, AHEAD_BUFFER_S, MAX_ROUND_TRIP_PARTS, SEGMENTS_FROM_RESERVE_S, REQUEST_RESERVE, RESTART_BELOW_S, requestRetry, TIMEOUT_RETRY, PLAYLIST_FIRST_BYTE_MS, SEGMENT_FIRST_BYTE_MS, CODEC_ERRORS, PLAYLIST_ERRORS, HlsEngine;
 var init_hls_engine = __esmMin((() => {
 	init_chaser();
 	init_engine();
@@ -3033,6 +3107,7 @@ var init_hls_engine = __esmMin((() => {
 	AHEAD_BUFFER_S = 30;
 	MAX_ROUND_TRIP_PARTS = 1.25;
 	SEGMENTS_FROM_RESERVE_S = 2;
+	REQUEST_RESERVE = 1.5;
 	RESTART_BELOW_S = .5;
 	requestRetry = (hasOtherEdge, onCut) => ({
 		maxNumRetry: 4,
@@ -3070,6 +3145,10 @@ var init_hls_engine = __esmMin((() => {
 		access = new HlsAccess();
 		roundTripMs = Infinity;
 		reserveS = 0;
+		/** The level to load from the next segment on. */
+		nextLevel = null;
+		/** Where hls.js has begun to load parts. */
+		firstPartS = null;
 		/** A request has lost its connection since the last media arrived. */
 		wasCut = false;
 		over = false;
@@ -3107,14 +3186,21 @@ var init_hls_engine = __esmMin((() => {
 			});
 			this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
 			this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
-			this.hls.on(Events.LEVEL_UPDATED, (_event, data) => {
-				markLoaded(data.details);
-				this.prefetch(data.details);
+			this.hls.on(Events.LEVEL_UPDATED, (_event, { details, level }) => {
+				markLoaded(details);
+				if (level === this.hls.loadLevel) this.prefetch(details);
+			});
+			this.hls.on(Events.FRAG_LOADING, (_event, { part }) => {
+				if (part === void 0 || this.firstPartS !== null) return;
+				this.firstPartS = part.start;
+				this.prefetcher.began(this.roundTripMs);
+				if (this.hls.latestLevelDetails !== null) this.prefetch(this.hls.latestLevelDetails);
 			});
 			this.hls.on(Events.FRAG_LOADED, (_event, data) => {
 				const { url, duration, stats } = data.part ?? data.frag;
 				this.bitrate.add(data.payload.byteLength * 8, duration);
 				this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
+				if (this.nextLevel !== null && this.endsSegment(data.part)) this.loadLevel(this.nextLevel);
 				if (this.wasCut) events.reconnected?.();
 				this.wasCut = false;
 			});
@@ -3133,7 +3219,7 @@ var init_hls_engine = __esmMin((() => {
 			this.hls.loadSource(this.url);
 		}
 		tick(nowMs, reserveS) {
-			this.reserveS = reserveS;
+			this.reserveS = reserveS + Math.min(reserveS, roundTripReserveS(this.roundTripMs / 1e3)) * REQUEST_RESERVE;
 			if (reserveS >= SEGMENTS_FROM_RESERVE_S) this.hls.lowLatencyMode = false;
 			const [edgeLatencyS, { targetS }] = [this.edgeLatencyS(), this];
 			if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
@@ -3144,10 +3230,10 @@ var init_hls_engine = __esmMin((() => {
 				aheadS: bufferedAheadS(this.video.buffered, this.video.currentTime)
 			};
 			const { rate, skipS } = this.chaser.advise(nowMs, this.video.currentTime, chase);
-			if (this.lowLatency) follow(this.video, {
+			if (this.lowLatency) follow(this.video, widened({
 				rate,
 				skipS: this.startSkip.skipS(nowMs, chase) || skipS
-			});
+			}, this.video.playbackRate, chase));
 			else if (skipS >= CLASSIC_SKIP_FROM_S) follow(this.video, {
 				rate,
 				skipS
@@ -3163,18 +3249,19 @@ var init_hls_engine = __esmMin((() => {
 			if (position === null || edgeLatencyS === null || position < this.video.currentTime + .5) return;
 			this.video.currentTime = position;
 		}
-		setQuality(quality) {
+		setQuality(quality, isUrgent = true) {
 			const { ladder } = this;
 			const best = ladder.find(({ name }) => name === "main") ?? [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps)[0];
 			const level = this.levelOf(quality ?? best?.name ?? null);
 			if (quality !== null && level < 0) return false;
-			this.hls.loadLevel = level;
+			if (isUrgent || !this.lowLatency || !this.started()) this.loadLevel(level);
+			else this.nextLevel = level;
 			return true;
 		}
 		setCeiling(ceiling, isUrgent = false) {
 			if (isUrgent && bufferedAheadS(this.video.buffered, this.video.currentTime) < RESTART_BELOW_S) return false;
 			this.hls.autoLevelCapping = this.levelOf(ceiling);
-			return this.setQuality(ceiling) || this.setQuality(null);
+			return this.setQuality(ceiling, isUrgent) || this.setQuality(null, isUrgent);
 		}
 		setToken(token) {
 			this.access.token = token;
@@ -3221,6 +3308,17 @@ var init_hls_engine = __esmMin((() => {
 				};
 			});
 		}
+		/** What is buffered is played. hls.js chooses by itself only after an error. */
+		loadLevel(level) {
+			this.nextLevel = null;
+			this.hls.loadLevel = level;
+		}
+		endsSegment(part) {
+			const details = this.hls.latestLevelDetails;
+			if (part === null || details === null) return true;
+			const { sn } = part.fragment;
+			return sn <= details.endSN && !details.partList?.some(({ fragment, index }) => fragment.sn === sn && index > part.index);
+		}
 		started() {
 			return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
 		}
@@ -3231,7 +3329,7 @@ var init_hls_engine = __esmMin((() => {
 			return details.edge + details.age - this.video.currentTime;
 		}
 		prefetch({ partList, partTarget }) {
-			const endS = bufferedEndS(this.video.buffered) ?? Infinity;
+			const endS = bufferedEndS(this.video.buffered) ?? this.firstPartS ?? Infinity;
 			if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
 			const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
 			this.prefetcher.listed(urls, partTarget * 1e3);
@@ -3248,7 +3346,8 @@ var init_hls_engine = __esmMin((() => {
 		}
 		onError(data) {
 			const refusal = this.access.refusalOf(data);
-			if (data.fatal || refusal !== null) this.fail(refusal ?? faultOf(data, this.access.isStale(data)));
+			if (refusal !== null) explained(refusal, data).then((fault) => this.fail(fault));
+			else if (data.fatal) this.fail(faultOf(data, this.access.isStale(data)));
 		}
 		fail(fault) {
 			if (this.over) return;
@@ -3277,6 +3376,7 @@ init_meter();
 init_playhead();
 init_pool();
 init_renditions();
+init_reserve();
 init_room();
 var FPS_WINDOW_MS = 2e3;
 /** Between checks that the rendition on which a browser without the stream's decoder depends is still there. */
@@ -3291,7 +3391,7 @@ var Player = class {
 	token;
 	wanted;
 	supervisor = new Supervisor();
-	id = crypto.getRandomValues(/* @__PURE__ */ new Uint32Array(2)).join("-");
+	id = playerId();
 	chosen;
 	urls;
 	/** The multivariant playlist at the server that the player was given. */
@@ -3490,12 +3590,8 @@ var Player = class {
 			volume: video.volume
 		};
 	}
-	/** An ID makes the URLs of playlists unique, which defeats a CDN. So it is sent only where they are, or with `auto`. */
 	get sentId() {
-		return (this.token === null ? this.chosen === "auto" : this.hasSessionLimit) ? this.id : null;
-	}
-	get hasSessionLimit() {
-		return "tw_max_sessions" in claimsOf(this.token);
+		return sendsId(this.chosen, this.token) ? this.id : null;
 	}
 	get inUse() {
 		return this.fallback === null ? preferred(this.chosen, this.abilities) : DEFAULT_PROTOCOL;
@@ -3599,7 +3695,7 @@ var Player = class {
 	probe(rendition) {
 		const { engine, reserve: { roundTripS }, lifetime: { signal } } = this;
 		const isConnected = engine?.library === "mpegts.js" || engine?.library === "webrtc";
-		const loadsMedia = !(this.hasSessionLimit && isConnected && rendition === engine.figures().rendition);
+		const loadsMedia = !(hasSessionLimit(this.token) && isConnected && rendition === engine.figures().rendition);
 		return probe(playlistUrl(this.urls.hls, rendition), {
 			roundTripS,
 			loadsMedia,
@@ -3728,6 +3824,7 @@ var Player = class {
 	/** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
 	async loadEngine() {
 		const library = engineFor(this.inUse, this.abilities);
+		if (library !== "stream") closeEarly();
 		const flv = library === "mpegts.js" ? await this.loadFlv() : null;
 		const hls = library === "hls.js" ? await Promise.resolve().then(() => (init_hls_engine(), hls_engine_exports)) : null;
 		return (events) => {

@@ -19,8 +19,10 @@ const USABLE = 0.75;
 const LOW_BUFFER = 0.5;
 /** A step down takes about this long, so less is low whatever the target. */
 const MIN_LOW_BUFFER_S = 1;
-/** Share of the target latency from which the buffer can afford a probe. */
-const FULL_BUFFER = 0.7;
+/** A step to sound alone waits until the buffer is empty. */
+const DRY_BUFFER_S = 0.2;
+/** Share of the target latency from which the buffer can afford a probe, and seconds that always can. */
+const FULL_BUFFER = { share: 0.5, seconds: 1.5 };
 /** Least time between two steps down: a step takes this long to show. */
 const DOWN_AFTER_MS = 3_000;
 /** Time until a step up is tried: at first, and at most. A probe competes with the stream, so it grows with the wait. */
@@ -86,7 +88,7 @@ export class Adapter {
   private limit: Quality = null;
   private hasBegun = false;
   private readings: Reading[] = [];
-  private endS = 0;
+  private newest = { nowMs: 0, endS: 0 };
   private probing: object | null = null;
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
@@ -128,20 +130,22 @@ export class Adapter {
   /** Takes a reading; settles when what follows from it is done. */
   async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link }: Reception): Promise<void> {
     this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
-    this.endS = endS;
+    this.newest = { nowMs, endS };
     const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
     if (this.probing !== null || current === undefined) return;
     if (this.limit !== null && this.steppedDownMs === -Infinity) this.steppedDownMs = nowMs - DOWN_AFTER_MS;
-    const arrival = this.arrival(rungs[at + 1]?.name === AUDIO ? LAST_RESORT_MS : ARRIVAL_MS);
-    const isLow = aheadS < Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S));
+    const isLastResort = rungs[at + 1]?.name === AUDIO;
+    const arrival = this.arrival(isLastResort ? LAST_RESORT_MS : ARRIVAL_MS);
+    const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
+    const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
     const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
     const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(UP_AFTER_MS.first, (nowMs - this.steppedDownMs) * UP_PATIENCE));
 
     if (isStarving) {
       if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
-    } else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && aheadS >= targetS * FULL_BUFFER && link?.isBehind !== true) {
+    } else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
       const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
       const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher);
       const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
@@ -157,10 +161,13 @@ export class Adapter {
     // Downloads arrive whole, so a second without one is not an outage yet.
     const hasArrived = arrival.speed > 0 || (pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0);
     if (link === undefined && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
-      const { endS, probedMs } = this;
+      const { newest: { endS }, probedMs } = this;
       const speed = await this.measure(nowMs, this.probe(current.name));
       // A full link still delivers the stream. With neither, the link or the edge is down, and no rendition would play.
-      if (speed === 0 && this.endS === endS) return void (this.probedMs = probedMs);
+      if (speed === 0 && this.newest.endS === endS) return void (this.probedMs = probedMs);
+      // Lost packets slow both down for a moment, after which the stream catches up.
+      const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1000, ARRIVAL_MS / 1000];
+      if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
       // The download has shared the link with the stream.
       if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
     }

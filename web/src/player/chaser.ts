@@ -38,6 +38,9 @@ const STARVED = { readings: 4, withinMs: 2_000 };
 /** The buffer then grows by a step, at this playback rate. */
 const WIDEN = { stepS: 0.2, mostS: 0.6, rate: 0.9 };
 
+/** Playback is this slow while the latency is further below its target than this. */
+const BELOW_TARGET = { rate: 0.92, byS: 0.1 };
+
 export interface Chase {
   /** Seconds behind the live edge. */
   readonly latencyS: number;
@@ -103,6 +106,11 @@ export class Chaser {
     return this.widenedS;
   }
 
+  /** What would be buffered if media arrived as early as it has lately. */
+  get mostAheadS(): number {
+    return Math.max(...this.leads.map(({ leadS }) => leadS)) - this.playheadS;
+  }
+
   /** Takes a reading with the playhead at `timeS`. */
   advise(nowMs: number, timeS: number, { latencyS, targetS, aheadS }: Chase): Advice {
     if (nowMs - this.stalledMs >= CALM_MS) this.patienceMs = PATIENCE_MS.least;
@@ -142,6 +150,12 @@ export class Chaser {
     }
     if (leastAheadS >= MIN_AHEAD_S + this.widenedS) this.isWidening = false;
   }
+}
+
+/** `advice`, unless the latency is below its target: then playback slows down, so that the buffer grows without a stall. */
+export function widened(advice: Advice, playbackRate: number, { latencyS, targetS }: Omit<Chase, 'aheadS'>): Advice {
+  const isBelow = latencyS < targetS - (playbackRate < 1 ? BELOW_TARGET.byS / 2 : BELOW_TARGET.byS);
+  return isBelow ? { rate: BELOW_TARGET.rate, skipS: 0 } : advice;
 }
 
 /** Does as advised. */

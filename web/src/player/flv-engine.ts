@@ -6,7 +6,7 @@
  * target. Loaded on demand: most viewers never need it.
  */
 import mpegts from 'mpegts.js';
-import { Chaser, follow } from './chaser';
+import { Chaser, follow, widened } from './chaser';
 import { NO_FIGURES, type Engine, type EngineEvents, type Figures } from './engine';
 import type { Fault } from './fault';
 import { loaderOf } from './flv-loader';
@@ -82,7 +82,9 @@ export class FlvEngine implements Engine {
     if (endS === null || video.seeking) return;
     // Over gaps, too: an edge skips ahead for a viewer that lags.
     const aheadS = endS - video.currentTime;
-    follow(video, this.chaser.advise(nowMs, video.currentTime, { latencyS: aheadS, targetS: TARGET_LATENCY_S + reserveS, aheadS }));
+    const targetS = TARGET_LATENCY_S + reserveS;
+    const advice = this.chaser.advise(nowMs, video.currentTime, { latencyS: aheadS, targetS, aheadS });
+    follow(video, widened(advice, video.playbackRate, { latencyS: this.chaser.mostAheadS, targetS }));
   }
 
   stalled(nowMs: number): void {

@@ -5,7 +5,7 @@
  * request as it is sent, and playback continues without a reload.
  */
 import type { ErrorData } from 'hls.js/light';
-import { detailOf, isProblem } from '../base/problem';
+import { detailOf, isProblem, readDetail } from '../base/problem';
 import { faultOfStatus, type Fault } from './fault';
 import { currentPool } from './pool';
 import { withToken } from './room';
@@ -29,11 +29,17 @@ export class HlsAccess {
 
   /** The refusal of the current token by an edge; null for any other error, such as a CDN's 403 for a missing file. */
   refusalOf(error: ErrorData): Fault | null {
-    const xhr: unknown = error.networkDetails;
-    if (!(xhr instanceof XMLHttpRequest) || !isProblem(xhr.getResponseHeader('content-type')) || this.isStale(error)) return null;
-    const body: unknown = xhr.response;
+    const failed: unknown = error.networkDetails;
+    if (!(failed instanceof Response || failed instanceof XMLHttpRequest) || this.isStale(error)) return null;
+    const [type, body]: [string | null, unknown] =
+      failed instanceof Response ? [failed.headers.get('content-type'), ''] : [failed.getResponseHeader('content-type'), failed.response];
     const reason = detailOf(body instanceof ArrayBuffer ? new TextDecoder().decode(body) : String(body));
-    const fault = faultOfStatus(xhr.status, `${error.details} (HTTP ${xhr.status})`, reason);
-    return fault.kind === 'denied' ? fault : null;
+    const fault = faultOfStatus(failed.status, `${error.details} (HTTP ${failed.status})`, reason);
+    return isProblem(type) && fault.kind === 'denied' ? fault : null;
   }
+}
+
+/** A refusal with its reason, which the loader that uses `fetch` has left unread. */
+export async function explained(refusal: Fault, { networkDetails: failed }: ErrorData): Promise<Fault> {
+  return failed instanceof Response ? faultOfStatus(failed.status, refusal.detail, await readDetail(failed)) : refusal;
 }

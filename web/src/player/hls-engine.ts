@@ -9,16 +9,17 @@
 import Hls, { ErrorDetails, ErrorTypes, Events, FetchLoader } from 'hls.js/light';
 import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
 import { firstCeiling } from './adapter';
-import { Chaser, follow, shouldJump, StartSkip } from './chaser';
+import { Chaser, follow, shouldJump, StartSkip, widened } from './chaser';
 import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultOfStatus, type Fault } from './fault';
-import { HlsAccess } from './hls-access';
+import { explained, HlsAccess } from './hls-access';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { currentPool } from './pool';
 import { Prefetcher } from './prefetch';
 import { discardedFrames } from './quirks';
 import { MAIN, multivariantUrl, renditionOf, type Quality, type Rendition } from './renditions';
+import { roundTripReserveS } from './reserve';
 
 /** Seconds of media that the bitrate is averaged over. */
 const BITRATE_WINDOW_S = 4;
@@ -32,6 +33,8 @@ const AHEAD_BUFFER_S = 30;
 const MAX_ROUND_TRIP_PARTS = 1.25;
 /** Reserve from which whole segments serve better than parts: it has taken three stalls or more. */
 const SEGMENTS_FROM_RESERVE_S = 2;
+/** A part takes a playlist and a request of its own, so its round trips need this much of their reserve again. */
+const REQUEST_RESERVE = 1.5;
 /** With less buffered, an urgent switch begins anew rather than wait for the downloads that are under way. */
 const RESTART_BELOW_S = 0.5;
 
@@ -82,6 +85,10 @@ export class HlsEngine implements Engine {
   private readonly access = new HlsAccess();
   private roundTripMs = Infinity;
   private reserveS = 0;
+  /** The level to load from the next segment on. */
+  private nextLevel: number | null = null;
+  /** Where hls.js has begun to load parts. */
+  private firstPartS: number | null = null;
   /** A request has lost its connection since the last media arrived. */
   private wasCut = false;
   private over = false;
@@ -119,14 +126,21 @@ export class HlsEngine implements Engine {
     });
     this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
     this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
-    this.hls.on(Events.LEVEL_UPDATED, (_event, data) => {
-      markLoaded(data.details);
-      this.prefetch(data.details);
+    this.hls.on(Events.LEVEL_UPDATED, (_event, { details, level }) => {
+      markLoaded(details);
+      if (level === this.hls.loadLevel) this.prefetch(details);
+    });
+    this.hls.on(Events.FRAG_LOADING, (_event, { part }) => {
+      if (part === undefined || this.firstPartS !== null) return;
+      this.firstPartS = part.start;
+      this.prefetcher.began(this.roundTripMs);
+      if (this.hls.latestLevelDetails !== null) this.prefetch(this.hls.latestLevelDetails);
     });
     this.hls.on(Events.FRAG_LOADED, (_event, data) => {
       const { url, duration, stats } = data.part ?? data.frag;
       this.bitrate.add(data.payload.byteLength * 8, duration);
       this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
+      if (this.nextLevel !== null && this.endsSegment(data.part)) this.loadLevel(this.nextLevel);
       if (this.wasCut) events.reconnected?.();
       this.wasCut = false;
     });
@@ -149,7 +163,7 @@ export class HlsEngine implements Engine {
   }
 
   tick(nowMs: number, reserveS: number): void {
-    this.reserveS = reserveS;
+    this.reserveS = reserveS + Math.min(reserveS, roundTripReserveS(this.roundTripMs / 1000)) * REQUEST_RESERVE;
     if (reserveS >= SEGMENTS_FROM_RESERVE_S) this.hls.lowLatencyMode = false;
     const [edgeLatencyS, { targetS }] = [this.edgeLatencyS(), this];
     if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
@@ -157,7 +171,7 @@ export class HlsEngine implements Engine {
     const aheadS = bufferedAheadS(this.video.buffered, this.video.currentTime);
     const chase = { latencyS: edgeLatencyS, targetS, aheadS };
     const { rate, skipS } = this.chaser.advise(nowMs, this.video.currentTime, chase);
-    if (this.lowLatency) follow(this.video, { rate, skipS: this.startSkip.skipS(nowMs, chase) || skipS });
+    if (this.lowLatency) follow(this.video, widened({ rate, skipS: this.startSkip.skipS(nowMs, chase) || skipS }, this.video.playbackRate, chase));
     else if (skipS >= CLASSIC_SKIP_FROM_S) follow(this.video, { rate, skipS });
   }
 
@@ -174,20 +188,21 @@ export class HlsEngine implements Engine {
     this.video.currentTime = position;
   }
 
-  setQuality(quality: Quality): boolean {
+  setQuality(quality: Quality, isUrgent = true): boolean {
     const { ladder } = this;
     const best = ladder.find(({ name }) => name === MAIN) ?? [...ladder].sort((a, b) => b.bitrateBps - a.bitrateBps)[0];
     const level = this.levelOf(quality ?? best?.name ?? null);
     if (quality !== null && level < 0) return false;
-    // From the next part on; what is buffered is played. hls.js chooses by itself only after an error.
-    this.hls.loadLevel = level;
+    // Within a segment, hls.js loads that again from its start, which takes longer than the buffer of LL-HLS lasts.
+    if (isUrgent || !this.lowLatency || !this.started()) this.loadLevel(level);
+    else this.nextLevel = level;
     return true;
   }
 
   setCeiling(ceiling: Quality, isUrgent = false): boolean {
     if (isUrgent && bufferedAheadS(this.video.buffered, this.video.currentTime) < RESTART_BELOW_S) return false;
     this.hls.autoLevelCapping = this.levelOf(ceiling);
-    return this.setQuality(ceiling) || this.setQuality(null);
+    return this.setQuality(ceiling, isUrgent) || this.setQuality(null, isUrgent);
   }
 
   setToken(token: string): boolean {
@@ -237,6 +252,19 @@ export class HlsEngine implements Engine {
     });
   }
 
+  /** What is buffered is played. hls.js chooses by itself only after an error. */
+  private loadLevel(level: number): void {
+    this.nextLevel = null;
+    this.hls.loadLevel = level;
+  }
+
+  private endsSegment(part: Part | null): boolean {
+    const details = this.hls.latestLevelDetails;
+    if (part === null || details === null) return true;
+    const { sn } = part.fragment;
+    return sn <= details.endSN && !details.partList?.some(({ fragment, index }) => fragment.sn === sn && index > part.index);
+  }
+
   private started(): boolean {
     return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
   }
@@ -249,7 +277,7 @@ export class HlsEngine implements Engine {
   }
 
   private prefetch({ partList, partTarget }: LevelDetails): void {
-    const endS = bufferedEndS(this.video.buffered) ?? Infinity;
+    const endS = bufferedEndS(this.video.buffered) ?? this.firstPartS ?? Infinity;
     // Further behind, hls.js loads whole segments.
     if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
     const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
@@ -272,7 +300,8 @@ export class HlsEngine implements Engine {
   private onError(data: ErrorData): void {
     // hls.js would try the other renditions and edges first, which refuse the same viewer.
     const refusal = this.access.refusalOf(data);
-    if (data.fatal || refusal !== null) this.fail(refusal ?? faultOf(data, this.access.isStale(data)));
+    if (refusal !== null) void explained(refusal, data).then((fault) => this.fail(fault));
+    else if (data.fatal) this.fail(faultOf(data, this.access.isStale(data)));
   }
 
   private fail(fault: Fault): void {

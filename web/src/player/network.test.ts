@@ -1,7 +1,9 @@
 /** The player on bad networks, in virtual time: catching up, choosing renditions, prefetching, finding an edge. */
+import type { ErrorData } from 'hls.js/light';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Adapter, UP_AFTER_MS } from './adapter';
-import { Chaser, follow } from './chaser';
+import { Chaser, follow, widened } from './chaser';
+import { explained, HlsAccess } from './hls-access';
 import { HEAD_START_MS, lookUpAny, type Verdict } from './lookup';
 import type { Pool } from './pool';
 import { Prefetcher } from './prefetch';
@@ -39,6 +41,11 @@ describe('catching up', () => {
 
   test('speeds up after a short stall', () => {
     expect(play(8, (nowS) => nowS > 2 && nowS < 2.95)).toEqual({ latencyS: 0.6, stalls: 1, skips: 0 });
+  });
+
+  test('slows down until the latency has reached its target', () => {
+    const rate = (before: number, latencyS: number) => widened({ rate: 1, skipS: 0 }, before, { latencyS, targetS: 1 }).rate;
+    expect([rate(1, 0.92), rate(1, 0.8), rate(0.92, 0.92), rate(0.92, 0.96)]).toEqual([1, 0.92, 0.92, 1]);
   });
 
   test('keeps the buffer while outages recur', () => {
@@ -79,6 +86,32 @@ describe('choosing renditions', () => {
     { link: 9_000, upstream: 0.5, ceilings: [] },
   ])('link $link, upstream $upstream: $ceilings', async ({ link, upstream, ceilings }) => {
     expect((await watch(20_000, () => link, upstream)).ceilings).toEqual(ceilings);
+  });
+
+  test('a stream that catches up during a slow probe stays', async () => {
+    let finish = (_speed: number) => {};
+    const adapter = new Adapter(() => new Promise((resolve) => (finish = resolve)), () => {});
+    const observed = [];
+    for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) {
+      const endS = (nowMs > 2_000 && nowMs < 2_500 ? 2_000 : nowMs) / 1000;
+      observed.push(adapter.observe(nowMs, { ladder, playing: 'main', endS, aheadS: endS + 0.6 - nowMs / 1000, targetS: 0.6 }));
+    }
+    finish(0.1);
+    await Promise.all(observed);
+    expect(adapter.ceiling).toBeNull();
+  });
+
+  test('sound alone is chosen only on an empty buffer, and left although segments keep less than their target', async () => {
+    const adapter = new Adapter(async (name) => (name === 'audio' || adapter.ceiling === 'audio' ? 9 : 0.1), () => {});
+    const rungs = ladder.filter(({ name }) => name !== '480p');
+    let [nowMs, endS] = [0, 0];
+    const play = async (seconds: number, speed: number, aheadS: number) => {
+      for (const untilMs = nowMs + seconds * 1000; nowMs < untilMs; nowMs += 100) {
+        await adapter.observe(nowMs, { ladder: rungs, playing: adapter.ceiling ?? 'main', endS: (endS += speed / 10), aheadS, targetS: 6 });
+      }
+      return adapter.ceiling;
+    };
+    expect([await play(5, 0.6, 0.6), await play(1, 0.6, 0.1), await play(10, 1, 2)]).toEqual([null, 'audio', null]);
   });
 
   test.each([['main', '480p'], ['main', 'audio']])('an edge that hangs changes nothing: %s, %s', async (...names) => {
@@ -144,6 +177,27 @@ test('parts are prefetched on long round trips only, once, and few at a time', (
   prefetcher.loaded('p3', 1);
   prefetcher.listed(['p4', 'p5', 'p6', 'p7'], 200);
   expect(asked).toEqual(['p3', 'p4', 'p5', 'p6']);
+});
+
+test('the first parts are prefetched, the later ones as requests end', async () => {
+  const asked: string[] = [];
+  vi.stubGlobal('fetch', async (url: string) => new Response(String(asked.push(url))));
+  const [prefetcher, parts] = [new Prefetcher(), ['p1', 'p2', 'p3', 'p4', 'p5', 'p6']];
+  prefetcher.began(80);
+  prefetcher.listed(parts, 200);
+  expect(asked).toHaveLength(4);
+  await vi.waitFor(() => expect(asked).toEqual(parts));
+});
+
+test("an edge's refusal on the other pool has its reason, and a proxy's is none", async () => {
+  vi.stubGlobal('XMLHttpRequest', Date);
+  const error = (type: string) => {
+    const networkDetails = new Response('{"detail":"watching elsewhere"}', { status: 403, headers: { 'content-type': type } });
+    return { details: 'fragLoadError', networkDetails } as unknown as ErrorData;
+  };
+  const refused = error('application/problem+json');
+  expect(await explained(new HlsAccess().refusalOf(refused)!, refused)).toMatchObject({ kind: 'denied', status: 403, reason: 'watching elsewhere' });
+  expect(new HlsAccess().refusalOf(error('text/html'))).toBeNull();
 });
 
 test('a look-up passes over edges that hang or are gone', async () => {

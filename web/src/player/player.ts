@@ -5,7 +5,6 @@
  * notice whenever there is something else to show, {@link Stats}. It is the shell around the pure
  * supervisor: it owns the timer, runs the actions and hands in what comes of them. It knows no page.
  */
-import { claimsOf } from '../base/claims';
 import { callHandler } from '../base/handler';
 import { reportQoe } from '../qoe/browser';
 import { qoeUrl } from '../qoe/reporter';
@@ -13,6 +12,7 @@ import { Adapter, firstCeiling, startBps } from './adapter';
 import { Captions } from './captions';
 import { CHASE_PERIOD_MS } from './chaser';
 import { blockingCodec, decodableQuality, missingCodec } from './codecs';
+import { closeEarly, hasSessionLimit, playerId, sendsId } from './early-socket';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import type { Fault } from './fault';
 import { lookUp, lookUpAny, readPlaylist } from './lookup';
@@ -47,7 +47,7 @@ export interface PlayerEvents {
 /** `Player<Choice>` also takes `auto` and `stream`, and may report `stream`. */
 export class Player<Chosen extends Choice = Protocol> {
   private readonly supervisor = new Supervisor();
-  private readonly id = crypto.getRandomValues(new Uint32Array(2)).join('-');
+  private readonly id = playerId();
   private chosen: Choice;
   private urls: Endpoints;
   /** The multivariant playlist at the server that the player was given. */
@@ -265,13 +265,8 @@ export class Player<Chosen extends Choice = Protocol> {
     };
   }
 
-  /** An ID makes the URLs of playlists unique, which defeats a CDN. So it is sent only where they are, or with `auto`. */
   private get sentId(): string | null {
-    return (this.token === null ? this.chosen === 'auto' : this.hasSessionLimit) ? this.id : null;
-  }
-
-  private get hasSessionLimit(): boolean {
-    return 'tw_max_sessions' in claimsOf(this.token);
+    return sendsId(this.chosen, this.token) ? this.id : null;
   }
 
   private get inUse(): Playing {
@@ -385,7 +380,7 @@ export class Player<Chosen extends Choice = Protocol> {
     const { engine, reserve: { roundTripS }, lifetime: { signal } } = this;
     // Under a session limit, a download ends the connection that plays. Only a better rendition is worth that.
     const isConnected = engine?.library === 'mpegts.js' || engine?.library === 'webrtc';
-    const loadsMedia = !(this.hasSessionLimit && isConnected && rendition === engine.figures().rendition);
+    const loadsMedia = !(hasSessionLimit(this.token) && isConnected && rendition === engine.figures().rendition);
     return probe(playlistUrl(this.urls.hls, rendition), { roundTripS, loadsMedia, signal });
   }
 
@@ -522,6 +517,7 @@ export class Player<Chosen extends Choice = Protocol> {
   /** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
   private async loadEngine(): Promise<(events: EngineEvents) => Engine | null> {
     const library = engineFor(this.inUse, this.abilities);
+    if (library !== 'stream') closeEarly();
     const flv = library === 'mpegts.js' ? await this.loadFlv() : null;
     const hls = library === 'hls.js' ? await import('./hls-engine') : null;
     return (events) => {

@@ -16,24 +16,37 @@ const MAX_KNOWN = 32;
 export class Prefetcher {
   private readonly lifetime = new AbortController();
   private known: string[] = [];
+  /** Listed parts that wait for a free request. */
+  private wanted: string[] = [];
   private requests = 0;
   /** The last two, so that one lost packet starts nothing. */
   private roundTripsMs: [number, number] = [0, 0];
 
   /** hls.js has loaded `url`, and waited so long for its first byte. */
   loaded(url: string, firstByteMs: number): void {
+    this.wanted = this.wanted.filter((wanted) => wanted !== url);
     if (!this.known.includes(url)) this.measured(firstByteMs);
+  }
+
+  /** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
+  began(roundTripMs: number): void {
+    this.roundTripsMs = [roundTripMs, roundTripMs];
   }
 
   /** A playlist lists these parts beyond the buffer. */
   listed(urls: readonly string[], partMs: number): void {
-    if (Math.min(...this.roundTripsMs) < partMs * (urls.length > 1 ? FAR.several : FAR.any)) return;
-    const missing = urls.filter((url) => !this.known.includes(url));
-    for (const url of missing.slice(0, MAX_REQUESTS - this.requests)) void this.load(url);
+    const isFar = Math.min(...this.roundTripsMs) >= partMs * (urls.length > 1 ? FAR.several : FAR.any);
+    this.wanted = isFar ? urls.filter((url) => !this.known.includes(url)) : [];
+    this.loadWanted();
   }
 
   destroy(): void {
+    this.wanted = [];
     this.lifetime.abort();
+  }
+
+  private loadWanted(): void {
+    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) void this.load(url);
   }
 
   private async load(url: string): Promise<void> {
@@ -48,6 +61,7 @@ export class Prefetcher {
       // hls.js asks for the part itself, and handles the error.
     }
     this.requests -= 1;
+    this.loadWanted();
   }
 
   private measured(roundTripMs: number): void {

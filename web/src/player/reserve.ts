@@ -17,6 +17,11 @@ const EPISODE_MS = 2_000;
 export const HOLD_MS = 30_000;
 const SHRINK_S = 0.02;
 
+/** The least reserve on a link with this round trip. */
+export function roundTripReserveS(roundTripS: number): number {
+  return Math.min(MAX_RESERVE_S / 2, Math.max(0, roundTripS - FREE_ROUND_TRIP_S) * ROUND_TRIPS);
+}
+
 export class Reserve {
   roundTripS = 0;
   private grownS = 0;
@@ -24,8 +29,7 @@ export class Reserve {
 
   seconds(nowMs: number): number {
     const calmS = Math.max(0, nowMs - this.stalledMs - HOLD_MS) / 1000;
-    const floorS = Math.min(MAX_RESERVE_S / 2, Math.max(0, this.roundTripS - FREE_ROUND_TRIP_S) * ROUND_TRIPS);
-    return Math.max(floorS, this.grownS - calmS * SHRINK_S);
+    return Math.max(roundTripReserveS(this.roundTripS), this.grownS - calmS * SHRINK_S);
   }
 
   stalled(nowMs: number): void {

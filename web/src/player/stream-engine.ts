@@ -5,7 +5,7 @@
  * by itself after a lost connection (`stream-socket.ts`). Which rendition it asks for is decided by `adapter.ts`.
  */
 import type { Link } from './adapter';
-import { Chaser, follow } from './chaser';
+import { Chaser, follow, widened } from './chaser';
 import { missingCodec } from './codecs';
 import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } from './engine';
 import type { Fault } from './fault';
@@ -21,8 +21,6 @@ import { Splicer } from './stream-splicer';
 
 /** Behind the end of a part that has just arrived: a part, and the buffer that a decoder needs. */
 const TARGET_S = 0.5;
-/** Playback is this slow while the latency is further below its target than this. */
-const WIDEN = { rate: 0.92, belowS: 0.1 };
 /** Time over which the earliest arrival of a part is taken for the live edge. */
 const EDGE_WINDOW_MS = 5_000;
 /** Delay above the least from which a part has waited for the link. */
@@ -100,8 +98,7 @@ export class StreamEngine implements Engine {
     if (latencyS === null || video.seeking) return;
     const aheadS = (bufferedEndS(video.buffered) ?? 0) - video.currentTime;
     const advice = this.chaser.advise(nowMs, video.currentTime, { latencyS, targetS, aheadS });
-    const widens = latencyS < targetS - (video.playbackRate < 1 ? WIDEN.belowS / 2 : WIDEN.belowS);
-    follow(video, widens ? { rate: WIDEN.rate, skipS: 0 } : advice);
+    follow(video, widened(advice, video.playbackRate, { latencyS, targetS }));
   }
 
   link(nowMs: number): Link {

@@ -5,6 +5,7 @@
  * closes or falls silent is replaced, at the same edge or another; a silent one stays until its successor is open.
  */
 import { retryDelayMs } from './backoff';
+import { streamUrl, takeEarly } from './early-socket';
 import { faultOfStatus, type Fault } from './fault';
 
 export interface InitMessage {
@@ -144,32 +145,36 @@ export class StreamSocket {
 
   private dial(nowMs: number): void {
     const { token } = this;
-    const parameters = Object.entries({ ...this.events.query(), ...(token !== null && { token }) });
-    const url = `${this.urls[this.edge % this.urls.length]}?${parameters.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join('&')}`;
+    const url = streamUrl(this.urls[this.edge % this.urls.length] ?? '', this.events.query(), token);
+    const early = takeEarly(url);
     let socket: WebSocket;
     try {
-      socket = new WebSocket(url);
+      socket = early?.socket ?? new WebSocket(url);
     } catch (error) {
       // A page that came by https may not open ws://.
       return this.failed(nowMs, String(error));
     }
     socket.binaryType = 'arraybuffer';
     this.candidate = { socket, beganMs: nowMs };
-    socket.onopen = () => {
+    const onOpen = (): void => {
       const wasSilent = this.mediaMs !== null && performance.now() - this.heardMs >= SILENCE_MS;
       // Until its first media, a replacement counts as an attempt.
       if (wasSilent) this.attempt ||= 1;
       drop(this.active);
       [this.active, this.candidate, this.incoming, this.heardMs] = [socket, null, null, performance.now()];
       // TCP, TLS and the upgrade take a round trip each. A handshake during an outage says nothing about the link.
-      const roundTripMs = (this.heardMs - nowMs) / (url.startsWith('wss:') ? 3 : 2);
+      const roundTripMs = ((early?.openedMs ?? this.heardMs) - (early?.beganMs ?? nowMs)) / (url.startsWith('wss:') ? 3 : 2);
       if (!wasSilent) this.roundTripMs = roundTripMs;
       this.presentedToken = token;
       this.present();
       this.events.opened(wasSilent);
     };
+    socket.onopen = onOpen;
     socket.onmessage = ({ data }: MessageEvent<string | ArrayBuffer>) => this.receive(data);
     socket.onclose = ({ code, reason }) => (socket === this.active ? this.closed(code, reason) : this.failed(performance.now(), `closed with ${code}`));
+    if (early === null || early.openedMs === null) return;
+    onOpen();
+    for (const data of early.messages) if (socket === this.active) this.receive(data);
   }
 
   private receive(data: string | ArrayBuffer): void {

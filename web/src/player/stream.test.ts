@@ -1,5 +1,6 @@
 /** The pushed stream's connection and splicer, against a scripted WebSocket. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { openEarly, playerId, UNCLAIMED_MS } from './early-socket';
 import { FIRST_OPEN_MS, GIVE_UP_MS, SILENCE_MS, StreamSocket } from './stream-socket';
 import { Splicer } from './stream-splicer';
 
@@ -46,6 +47,49 @@ describe('the connection', () => {
     newest().say({ t: 'hello', edges: ['https://e2/'] }, { t: 'later' }, part(0, 3), 2, 1);
     return newest();
   }
+
+  describe('that the page has opened early', () => {
+    const URL = 'wss://e1/live/c/stream';
+    const takeOver = (token: string | null, more = {}) => {
+      socket = new StreamSocket(URL, token, { ...events, query: () => ({ bps: 5_000, ...more }) });
+      socket.open();
+    };
+
+    beforeEach(() => {
+      socket.close();
+      Scripted.all = [];
+      vi.stubGlobal('tidewaterEarly', undefined);
+    });
+
+    test('is taken over with its ID and what has arrived', () => {
+      openEarly(URL, 'auto', null);
+      newest().onopen?.();
+      newest().say(part(0, 3), 3, part(200, 2), 1);
+      takeOver(null, { tw_player: playerId() });
+      newest().say(1);
+      vi.advanceTimersByTime(SILENCE_MS - 1);
+      expect(events.media.mock.calls.map(([{ start }]) => start)).toEqual([0, 200]);
+      expect([Scripted.all.length, events.opened.mock.calls.length]).toEqual([1, 1]);
+    });
+
+    test('is closed for another token', () => {
+      openEarly(URL, 'auto', 'one');
+      takeOver('two');
+      expect(Scripted.all.map(({ url, close }) => [url.split('?')[1], close.mock.calls.length])).toEqual([['bps=0&token=one', 1], ['bps=5000&token=two', 0]]);
+    });
+
+    test('is closed if no player comes', () => {
+      openEarly(URL, 'auto', 'one');
+      vi.advanceTimersByTime(UNCLAIMED_MS);
+      expect(newest().close).toHaveBeenCalledOnce();
+    });
+
+    test('is not opened after the player', () => {
+      playerId();
+      openEarly(URL, 'auto', 'one');
+      expect(Scripted.all).toEqual([]);
+    });
+  });
 
   test('delivers a part when its pieces are there', () => {
     play();

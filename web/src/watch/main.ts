@@ -8,6 +8,7 @@
  */
 import './watch.css';
 import { detectAbilities } from '../player/abilities';
+import { earlyChoice } from '../player/early-socket';
 import { Player } from '../player/index';
 import { DEFAULT_PROTOCOL, parseProtocol, type Choice } from '../player/protocol';
 import { parseQuality, type Quality } from '../player/renditions';
@@ -61,7 +62,7 @@ else void Promise.all([keepAccess(room, server), protocol]).then(([access, wante
 async function chooseProtocol(site: Promise<Site>): Promise<Choice> {
   const named = parseProtocol(new URLSearchParams(location.search).get('protocol'));
   const late = new Promise<null>((resolve) => setTimeout(() => resolve(null), SITE_WAIT_MS));
-  return named ?? parseProtocol((await Promise.race([site, late]))?.protocol ?? null) ?? DEFAULT_PROTOCOL;
+  return named ?? earlyChoice() ?? parseProtocol((await Promise.race([site, late]))?.protocol ?? null) ?? DEFAULT_PROTOCOL;
 }
 
 function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
