@@ -20,6 +20,7 @@ profile=${PROFILE:-release}
 case $profile in dev) folder=debug ;; *) folder=$profile ;; esac
 if [ -z "${NO_BUILD:-}" ]; then
   scripts/setup.sh lab
+  [ "$1" != mobile ] || scripts/compare.sh
   if [ "$profile" = dev ]; then make build-tests; else cargo build --locked --profile "$profile" -p tidewater -p netlab; fi
 fi
 if [ -z "${LAB_DIR:-}" ]; then

@@ -50,7 +50,7 @@ export async function compareQoe(page: Page, edge: string, room: string): Promis
   await page.route(/\.m4s/, (route) => outage.then(() => route.continue()).catch(() => undefined));
   const sessions: Figures[] = [];
   while (sessions.length < SESSIONS) {
-    await page.goto(`${edge}/watch/live/demo`);
+    await page.goto(`${edge}/watch/live/demo?protocol=llhls`);
     await page.waitForFunction(() => window.probe.played_ms > 3_000);
     for (let stall = 0; stall < STALLS; stall += 1) {
       await (outage = page.waitForTimeout(3_000 + 2_000 * stall));

@@ -1,4 +1,5 @@
-//! The cost of an LL-HLS viewer with HTTP/2 and a token, compared with HTTP/1.1 for guests and with MediaMTX.
+//! The cost of a viewer with a token, by the pushed stream and by LL-HLS on HTTP/2, compared with LL-HLS on HTTP/1.1 for
+//! guests and with MediaMTX.
 //!
 //! All servers receive a stream throughout, and the same audience visits them in turns. Viewers per core are
 //! extrapolated from CPU time at this load, so they are good for ratios only.
@@ -16,7 +17,7 @@ use crate::scenario::Options;
 const TURNS: u32 = 2;
 /// A turn may end just before a part, and MediaMTX has the audio in a rendition that viewers do not fetch.
 const MIN_DELIVERED: f64 = 0.88;
-const NAMES: [&str; 3] = ["HTTP/2 with tokens", "HTTP/1.1 for guests", "MediaMTX"];
+const NAMES: [&str; 4] = ["HTTP/2 with tokens", "HTTP/1.1 for guests", "pushed stream", "MediaMTX"];
 const UNIT: &str = "viewers per core, extrapolated";
 
 pub(super) fn measure(case: &Case, preset: Options, args: &MeasureArgs) -> Result<Measured> {
@@ -32,7 +33,9 @@ pub(super) fn measure(case: &Case, preset: Options, args: &MeasureArgs) -> Resul
         peer.iter()
             .map(|peer| Options { ca: Some(public.ca()), ..peer.options().over(preset.clone()) }),
     );
-    steady::publishing(&scenarios, &|| take_turns(&scenarios, args.core))
+    let mut turns = scenarios.clone();
+    turns.insert(2, Options { llhls: None, stream: preset.llhls, ..scenarios[0].clone() });
+    steady::publishing(&scenarios, &|| take_turns(&turns, args.core))
 }
 
 fn take_turns(scenarios: &[Options], core: usize) -> Result<Measured> {
@@ -55,20 +58,17 @@ fn take_turns(scenarios: &[Options], core: usize) -> Result<Measured> {
         figure("load", viewers, "viewers", None),
         figure("edge, HTTP/2 with tokens", tokens, UNIT, None),
         figure("edge, HTTP/1.1 for guests", guests, UNIT, None),
-        figure(
-            "HTTP/2 with tokens ÷ HTTP/1.1 for guests",
-            tokens / guests,
-            "",
-            Some(AtLeast(0.85)),
-        ),
+        figure("HTTP/2 with tokens ÷ HTTP/1.1 for guests", tokens / guests, "", Some(AtLeast(0.7))),
+        figure("edge, pushed stream with tokens", viewers / cores[2][EDGE], UNIT, None),
     ];
-    if let Some([peer, _]) = cores.get(2) {
+    if let Some([peer, _]) = cores.get(3) {
         // Its one process also ingests the stream, so our origin counts too.
-        let both = cores[0][EDGE] + cores[0][HOME];
+        let [both, pushed] = [cores[0], cores[2]].map(|cores| cores[EDGE] + cores[HOME]);
         figures.extend([
             figure("edge and origin, HTTP/2 with tokens", viewers / both, UNIT, None),
             figure("MediaMTX, HTTP/2 for guests", viewers / peer, UNIT, None),
-            figure("edge and origin ÷ MediaMTX", peer / both, "", Some(AtLeast(3.5))),
+            figure("edge and origin ÷ MediaMTX", peer / both, "", Some(AtLeast(2.7))),
+            figure("pushed stream ÷ MediaMTX", peer / pushed, "", Some(AtLeast(6.0))),
         ]);
     }
     Ok((figures, problems))

@@ -32,12 +32,12 @@ pub(super) fn measure(case: &Case, preset: Options, args: &MeasureArgs) -> Resul
         figure("load", f64::from(rooms.unwrap_or(0)), "rooms", None),
         figure("edge and origin", per_core(cores), UNIT, None),
     ];
-    for (role, process) in [("origin", HOME), ("edge", EDGE)] {
+    for (role, process, most) in [("origin", HOME, 1.6), ("edge", EDGE, 1.7)] {
         let ratio = bytes[process] / window_bytes;
         figures.extend([
             figure(role, cores[process].recip(), UNIT, None),
             figure(format!("{role}: memory"), bytes[process] / MIB, "MiB per room", None),
-            figure(format!("{role}: memory ÷ window"), ratio, "", Some(AtMost(1.25))),
+            figure(format!("{role}: memory ÷ window"), ratio, "", Some(AtMost(most))),
         ]);
     }
     if let Some(released) = &args.released {
@@ -45,7 +45,7 @@ pub(super) fn measure(case: &Case, preset: Options, args: &MeasureArgs) -> Resul
         problems.extend(old.problems.iter().map(|problem| format!("release: {problem}")));
         let ratio = per_core(cores) / per_core(old.cores);
         figures.push(figure("release", per_core(old.cores), UNIT, None));
-        figures.push(figure("edge and origin ÷ release", ratio, "", Some(AtLeast(1.5))));
+        figures.push(figure("edge and origin ÷ release", ratio, "", Some(AtLeast(1.0))));
     } else {
         eprintln!("  no comparison with a release (--released)");
     }

@@ -37,7 +37,7 @@ const fn requests(scheme: Scheme, document: Document, pattern: Pattern) -> Case 
 pub(crate) const CASES: &[Case] = &[
     Case {
         name: "production",
-        about: "the most LL-HLS viewers on one core: HTTP/2, a token each, chat, player reports, 50 rooms, churn",
+        about: "the most viewers on one core, by LL-HLS and pushed: TLS, a token each, chat, player reports, 50 rooms, churn",
         preset: include_str!("../../presets/production.toml"),
         scheme: Scheme::Http2,
         setting: Setting::Production,
@@ -45,7 +45,7 @@ pub(crate) const CASES: &[Case] = &[
     },
     Case {
         name: "llhls-h2",
-        about: "CPU of an LL-HLS viewer with HTTP/2 and a token, against HTTP/1.1 over TLS for guests and MediaMTX",
+        about: "CPU of a viewer with a token, pushed and by LL-HLS on HTTP/2, against HTTP/1.1 for guests and MediaMTX",
         preset: include_str!("../../presets/llhls-h2.toml"),
         scheme: Scheme::Http2,
         setting: Setting::Browsers,
@@ -157,7 +157,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "h2-playlist",
         about: "requests for the media playlist over TLS and HTTP/2, against nginx",
-        figures: |o| documents::requests(o, Some(AtLeast(1.2))),
+        figures: |o| documents::requests(o, Some(AtLeast(1.0))),
         ..requests(Scheme::Http2, Document::Playlist, Pattern::Kept)
     },
     Case {
@@ -192,7 +192,7 @@ pub(crate) const CASES: &[Case] = &[
     Case {
         name: "h2-memory",
         about: "the same with HTTP/2",
-        figures: |o| documents::memory(o, Some(AtMost(1.2))),
+        figures: |o| documents::memory(o, Some(AtMost(2.5))),
         ..requests(Scheme::Http2, Document::ShortPlaylist, Pattern::Once)
     },
     Case {

@@ -1,4 +1,5 @@
-//! The most browser-like viewers that one edge serves without a stall, an error or a refusal.
+//! The most browser-like viewers that one edge serves without a stall, an error or a refusal: by LL-HLS,
+//! and then by the pushed stream.
 //!
 //! The cluster and its publishers run throughout; each step of the [`search`] brings a new audience. The origin runs
 //! on a third core. Without one it shares the edge's: the load generator needs a whole core to saturate an edge.
@@ -7,6 +8,7 @@ mod search;
 
 use anyhow::Result;
 
+use super::cases::Promise::AtLeast;
 use super::cases::{EDGE, HOME, figure};
 use super::child::Cores;
 use super::servers::Cluster;
@@ -24,7 +26,7 @@ pub(super) fn measure(case: &Case, preset: Options, args: &MeasureArgs) -> Resul
     let cluster = Cluster::private(case, args, origin_core(args))?;
     let preset = Options { publishers: args.rooms.or(preset.publishers), ..preset };
     let options = cluster.options().over(preset);
-    steady::publishing(std::slice::from_ref(&options), &|| find_limit(&cluster, &options, args))
+    steady::publishing(std::slice::from_ref(&options), &|| compare(&cluster, &options, args))
 }
 
 /// The origin's core: as given, or else an unused one, or else the edge's.
@@ -42,14 +44,40 @@ fn edge_busy(report: &Report, args: &MeasureArgs) -> f64 {
     (steady::cores(report, EDGE) + origin) / cores.count() as f64
 }
 
-fn find_limit(cluster: &Cluster, options: &Options, args: &MeasureArgs) -> Result<Measured> {
+fn compare(cluster: &Cluster, options: &Options, args: &MeasureArgs) -> Result<Measured> {
     steady::fill_windows(options)?;
-    let mut search = Search::new(args.viewers.or(options.llhls).unwrap_or(1));
+    let first = args.viewers.or(options.llhls).unwrap_or(1);
+    let llhls = |count| Options { llhls: count, members: count, ..options.clone() };
+    let (mut figures, mut problems) = find_limit(cluster, first, &llhls, args)?;
+    let Some(polling) = figures.first().cloned() else { return Ok((figures, problems)) };
+    let stream = |count| Options { llhls: None, stream: count, members: count, ..options.clone() };
+    let (pushed, doubts) = find_limit(cluster, (polling.value * 1.5) as u32, &stream, args)?;
+    problems.extend(doubts);
+    // Of two lower bounds there is no ratio.
+    if let Some(pushed) = pushed.first().filter(|_| !polling.is_lower_bound) {
+        let ratio =
+            figure("pushed stream ÷ LL-HLS", pushed.value / polling.value, "", Some(AtLeast(1.8)));
+        figures.push(Figure { is_lower_bound: pushed.is_lower_bound, ..ratio });
+    }
+    figures.extend(
+        pushed.into_iter().map(|it| Figure { name: format!("pushed stream: {}", it.name), ..it }),
+    );
+    Ok((figures, problems))
+}
+
+/// Searches from `first` viewers on, with the scenario that `audience` makes for a number of them.
+fn find_limit(
+    cluster: &Cluster,
+    first: u32,
+    audience: &dyn Fn(Option<u32>) -> Options,
+    args: &MeasureArgs,
+) -> Result<Measured> {
+    let mut search = Search::new(first);
     let (mut best, mut problems) = (None, Vec::new());
     while let Some(viewers) = search.next() {
         cluster.wait_until_edge_admits()?;
-        let count = Some(viewers);
-        let report = steady::watch(Options { llhls: count, members: count, ..options.clone() })?;
+        let options = &audience(Some(viewers));
+        let report = steady::watch(options.clone())?;
         let step = judge(viewers, &report, options, args);
         let foreign = foreign_load(&report, args);
         if foreign > MAX_FOREIGN {
@@ -67,7 +95,7 @@ fn find_limit(cluster: &Cluster, options: &Options, args: &MeasureArgs) -> Resul
         problems.push("partial: no step was served with a sound load generator".into());
         return Ok((Vec::new(), problems));
     };
-    Ok((figures(step, &report, options, !search.found_edge_limit()), problems))
+    Ok((figures(step, &report, &audience(None), !search.found_edge_limit()), problems))
 }
 
 /// Evaluates and prints a step.

@@ -6,11 +6,12 @@
  */
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Camera } from './camera';
+import { Camera, type Ladder } from './camera';
 import { addHost, type Impairment, type Link } from './link';
-import { Phone, type Shown } from './phone';
+import { Phone, type Shown, type Tab } from './phone';
 import { eventually, file, printHead, printRow, ROWS, run, SERVER, slug, start } from './programs';
 
 interface Row {
@@ -22,10 +23,21 @@ interface Row {
   readonly claims?: object;
 }
 
+/** A page that plays the stream. */
+interface Player {
+  readonly name: string;
+  readonly rows: readonly Row[];
+  readonly url: (host: string, token: string) => string;
+  readonly isPeer?: true;
+}
+
 const RUNS = Number(process.env['LAB_RUNS'] ?? 3);
 const BROWSER = process.env['LAB_GROUP'] === 'pages' ? 'Firefox' : 'Chromium';
-/** Phones that watch at once. They load the page one after the other. */
+/** Phones that watch at once. Their browsers start and stop together, and load the page one after the other. */
 const PHONES = BROWSER === 'Firefox' ? 1 : 3;
+/** Time for browsers that have just started to come to rest, and between their page loads. */
+const REST_MS = 6_000;
+const LOAD_MS = 4_000;
 const ROW_MS = 60_000;
 const BEFORE_MS = 12_000;
 const FAULT_MS = 20_000;
@@ -33,6 +45,8 @@ const FAULT_MS = 20_000;
 const FROZEN_FROM_MS = 250;
 /** Playback has recovered when it has gone on for this long. */
 const STEADY_MS = 1_000;
+const TOP_HEIGHT = 144;
+const LADDER: Ladder = { sizes: [`256x${TOP_HEIGHT}`, '128x72'], kbits: [2_500, 400], gopS: 2 };
 const SECRET = 'the secret of the lab, of 32 bytes or more';
 
 const GOOD = { rateBps: 10e6, roundTripMs: 80, queueMs: 300 };
@@ -49,6 +63,15 @@ const LINKS: readonly Row[] = [
   { name: 'outage of 20 s', link: GOOD, fault: during({ lossPercent: 100 }), ms: 50_000 },
   { name: 'new address, one session allowed', link: GOOD, fault: (link) => link.changeAddress(), ms: 35_000, claims: { tw_max_sessions: 1 } },
   { name: 'dead connections', link: GOOD, fault: (link) => link.forgetConnections() },
+];
+
+const watchPage = (query: string) => (host: string, token: string): string => `https://${host}:8080/watch/live/c?${query}#token=${token}`;
+const PLAYERS: readonly Player[] = [
+  { name: 'auto', rows: LINKS, url: watchPage('') },
+  ...['llhls', 'flv'].map((name) => ({ name, rows: LINKS, url: watchPage(`protocol=${name}`) })),
+  // The page passes the quality on and does not adapt, like a mini program's player.
+  ...['flv', 'wsflv'].map((name) => ({ name: `${name}?q=auto`, rows: LINKS.slice(0, 4), url: watchPage(`protocol=${name}&q=auto`) })),
+  { name: 'MediaMTX', rows: LINKS.slice(0, 2), url: (host) => `https://${host}:8888/live/c/`, isPeer: true },
 ];
 
 addHost('edge');
@@ -71,6 +94,15 @@ async function startEdge(): Promise<string> {
   return run('openssl pkey -in certs/web.key -pubout -outform der | openssl dgst -sha256 -binary | base64').trim();
 }
 
+/** With the same certificate and the top rendition alone. It keeps the host's congestion control. */
+async function startPeer(): Promise<Camera> {
+  const values: Record<string, string> = { ip: '0.0.0.0', cert: file('certs/web.pem'), key: file('certs/web.key'), RTMP_PORT: '1936', HLS_PORT: '8888' };
+  writeFileSync(file('mediamtx.yml'), readFileSync('../bench/peers/mediamtx.yml', 'utf8').replace(/\{(\w+)\}/g, (_, name: string) => values[name]!));
+  start('mediamtx', `ip netns exec edge '${resolve('../target/compare/mediamtx/bin/mediamtx')}' mediamtx.yml`);
+  await eventually(() => run("ip netns exec edge curl --noproxy '*' --insecure https://127.0.0.1:8888/"));
+  return new Camera('edge', 'rtmp://127.0.0.1:1936/live/c', false, LADDER);
+}
+
 function token(user: string, more = {}): string {
   const claims = { sub: user, name: user, room: 'live/c', role: 'member', exp: Math.floor(Date.now() / 1000) + 3_600, ...more };
   const signed = [{ alg: 'HS256', typ: 'JWT' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
@@ -78,14 +110,14 @@ function token(user: string, more = {}): string {
 }
 
 /** The figures of one run, in the order of the table; NaN where a row has none. */
-function figures(samples: readonly Shown[], openedMs: number, repairedMs: number): number[] {
+function figures(camera: Camera, samples: readonly Shown[], openedMs: number, repairedMs: number): number[] {
   const endMs = samples.at(-1)?.atMs ?? openedMs;
   const pictures = samples.filter(({ frame }) => frame !== null);
   const moving = pictures.filter(({ frame }, index) => index > 0 && frame !== pictures[index - 1]?.frame);
   const firstMs = moving[0]?.atMs ?? Infinity;
   const stillMs = moving.map(({ atMs }, index) => (moving[index + 1]?.atMs ?? endMs) - atMs);
   const frozenMs = stillMs.filter((ms) => ms > FROZEN_FROM_MS).reduce((sum, ms) => sum + ms, 0);
-  const isTop = ({ stats }: Shown): boolean => stats?.rendition === 'main';
+  const isTop = ({ height }: Shown): boolean => height === TOP_HEIGHT;
   const goesOn = ({ atMs }: Shown): boolean => moving.every((it, index) => it.atMs < atMs || it.atMs > atMs + STEADY_MS || stillMs[index]! <= FROZEN_FROM_MS);
   // What was buffered before the fault does not count.
   const isFresh = ({ atMs, frame }: Shown): boolean => atMs - camera.ageS(frame!, atMs) * 1000 > repairedMs;
@@ -107,55 +139,59 @@ function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[values.length >> 1] ?? NaN;
 }
 
-let loading = Promise.resolve<unknown>(null);
+interface Job {
+  readonly player: Player;
+  readonly row: Row;
+  readonly name: string;
+  readonly runs: number[][];
+}
 
-async function measure(phone: Phone, protocol: string, row: Row, name: string): Promise<number[]> {
-  const { link } = phone;
+async function measure({ link }: Phone, tab: Tab, { player, row, name, runs }: Job): Promise<void> {
   link.set(row.link);
-  const opening = loading.then(async () => {
-    const tab = await phone.open(keyHash);
-    const openedMs = await tab.watch(`https://${link.serverIp}:8080/watch/live/c?protocol=${protocol}#token=${token(name, row.claims)}`);
-    return { tab, openedMs };
-  });
-  loading = opening.then(() => sleep(4_000));
-  const { tab, openedMs } = await opening;
+  const openedMs = await tab.watch(player.url(link.serverIp, token(name, row.claims)));
   await sleep(BEFORE_MS);
   await row.fault?.(link);
   const repairedMs = row.fault ? Date.now() : NaN;
   if (row.fault) admin('/api/v1/rooms/live/c/messages', `-d '${JSON.stringify({ t: 'chat', c: name, u: { id: 'lab', n: 'Lab', r: 'host' }, x: `at ${repairedMs}.` })}'`);
   await sleep(openedMs + (row.ms ?? ROW_MS) - Date.now());
-  const samples = await tab.samples();
-  await tab.close();
-  link.reset();
-  writeFileSync(file(`${name}.json`), JSON.stringify({ openedMs, repairedMs, samples }));
-  if (new Set(samples.slice(-50).map(({ frame }) => frame)).size < 3) stuck.push(name);
-  return figures(samples, openedMs, repairedMs);
+  const [samples, loads] = [await tab.samples(), await tab.loads()];
+  writeFileSync(file(`${name}.json`), JSON.stringify({ openedMs, repairedMs, samples, loads }));
+  if (!player.isPeer && new Set(samples.slice(-50).map(({ frame }) => frame)).size < 3) stuck.push(name);
+  runs.push(figures(player.isPeer ? peerCamera! : camera, samples, openedMs, repairedMs));
 }
 
 const stuck: string[] = [];
 const keyHash = await startEdge();
-const camera = new Camera('edge', 'rtmp://127.0.0.1/live/c', true, { sizes: ['256x144', '128x72'], kbits: [2_500, 400], gopS: 2 });
-await sleep(8_000);
+const table = PLAYERS.flatMap((player) => player.rows.map((row) => ({ player, row, runs: [] as number[][] })));
+const chosen = table.filter(({ player, row }) => ROWS.test(`${player.name} ${row.name}`));
+const camera = new Camera('edge', 'rtmp://127.0.0.1/live/c', true, LADDER);
+const peerCamera = chosen.some(({ player }) => player.isPeer) ? await startPeer() : null;
+await sleep(peerCamera === null ? 8_000 : 16_000);
 
-const table = ['auto', 'llhls', 'flv'].flatMap((protocol) => LINKS.map((row) => ({ protocol, row, runs: [] as number[][] })));
-const chosen = table.filter(({ protocol, row }) => ROWS.test(`${protocol} ${row.name}`));
-const jobs = chosen.flatMap((line) => Array.from({ length: RUNS }, (_, number) => ({ ...line, number })));
-await Promise.all(
-  phones.map(async (phone) => {
-    for (let job; (job = jobs.shift()); ) {
-      job.runs.push(await measure(phone, job.protocol, job.row, slug(`${job.protocol} ${job.row.name} ${job.number}`)));
-    }
-  }),
-);
+let jobs = Array.from({ length: RUNS }).flatMap((_, run) => chosen.map((line) => ({ ...line, name: slug(`${line.player.name} ${line.row.name} ${run}`) })));
+while (jobs.length > 0) {
+  // Only the first page of a batch loads on an idle machine, and the first row has the least time for it.
+  const first = jobs.splice(Math.max(0, jobs.findIndex(({ row }) => row === LINKS[0])), 1);
+  const others = jobs.filter(({ row }) => row !== LINKS[0]).slice(0, PHONES - 1);
+  jobs = jobs.filter((job) => !others.includes(job));
+  const batch = await Promise.all([...first, ...others].map(async (job, at) => ({ job, phone: phones[at]!, tab: await phones[at]!.open(keyHash) })));
+  await sleep(REST_MS);
+  await Promise.all(batch.map(({ job, phone, tab }, at) => sleep(at * LOAD_MS).then(() => measure(phone, tab, job))));
+  for (const { phone, tab } of batch) {
+    await tab.close();
+    phone.link.reset();
+  }
+}
 camera.stop();
+peerCamera?.stop();
 
 const UNITS = ['s', 's', '%', 's', '%', 's', 's', 's'];
-printHead(['protocol', 'link', 'first frame', 'frozen', 'frozen share', 'latency', 'top rendition', 'video back', 'top back', 'chat back']);
-for (const { protocol, row, runs } of chosen) {
+printHead(['player', 'link', 'first frame', 'frozen', 'frozen share', 'latency', 'top rendition', 'video back', 'top back', 'chat back']);
+for (const { player, row, runs } of chosen) {
   const cells = UNITS.map((unit, column) => {
     const value = median(runs.map((figures) => figures[column]!));
     return Number.isNaN(value) ? '' : Number.isFinite(value) ? `${value.toFixed(1)} ${unit}` : 'never';
   });
-  printRow([protocol, row.name, ...cells]);
+  printRow([player.name, row.name, ...cells]);
 }
 assert.deepEqual(stuck, [], 'viewers do not play at the end');

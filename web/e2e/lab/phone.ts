@@ -2,7 +2,6 @@
  * A phone in the lab: a network namespace behind a link, and a browser with an empty cache that samples the watch page.
  */
 import { writeFileSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Choice } from '../../src/player/protocol';
 import type { Stats } from '../../src/player/stats';
 import { BROWSER, openBrowser } from '../browser.mjs';
@@ -12,14 +11,12 @@ import { Desktop } from './desktop';
 import { addHost, Link } from './link';
 import { file, run } from './programs';
 
-/** Time for a browser that has just started to come to rest. */
-const REST_MS = 2_000;
-
 /** What the page shows at a moment. */
 export interface Shown {
   readonly atMs: number;
   /** The number in the picture; null without one. */
   readonly frame: number | null;
+  readonly height: number;
   readonly stats: Stats<Choice> | null;
   /** The newest line of the chat. */
   readonly chat: string;
@@ -30,6 +27,8 @@ export interface Tab {
   watch(url: string): Promise<number>;
   /** All samples so far, ten a second. */
   samples(): Promise<Shown[]>;
+  /** The page and the first files that it has loaded. */
+  loads(): Promise<PerformanceResourceTiming[]>;
   close(): Promise<void>;
 }
 
@@ -49,13 +48,13 @@ export class Phone {
   /** `keyHash` is that of the edge's certificate. */
   async open(keyHash: string): Promise<Tab> {
     const { navigate, execute, close } = await (this.browser === 'Firefox' ? this.firefox() : this.chromium(keyHash));
-    await sleep(REST_MS);
     return {
       watch: async (url) => {
         await navigate(url);
         return execute(`(${sample})(${CELLS}); return performance.timeOrigin;`);
       },
       samples: () => execute('return window.shown;'),
+      loads: () => execute("return ['navigation', 'resource'].flatMap((type) => performance.getEntriesByType(type)).map((entry) => entry.toJSON());"),
       close,
     };
   }
@@ -94,6 +93,6 @@ function sample(cells: number): void {
       frame = reds.reduce((sum, red, bit) => sum + (red > 127 ? 2 ** bit : 0), 0);
     }
     const chat = document.querySelector('#talk-list > :last-child')?.textContent ?? '';
-    shown.push({ atMs: Date.now(), frame, stats: window.tidewater?.stats() ?? null, chat });
+    shown.push({ atMs: Date.now(), frame, height: video?.videoHeight ?? 0, stats: window.tidewater?.stats() ?? null, chat });
   }, 100);
 }
