@@ -72,12 +72,14 @@ impl Conn {
 
     /// Set by the driver of HTTP/2: whether bytes wait for the socket.
     pub(crate) fn set_full(&self, is_full: bool) {
+        // A response that waited beside others would be starved by them.
+        let is_full = is_full && self.progress.has_one_request();
         if self.is_full.swap(is_full, Ordering::Relaxed) && !is_full {
             self.has_room.notify_waiters();
         }
     }
 
-    /// Waits until the socket has taken everything.
+    /// Waits until the socket has taken everything, or the connection has a second request.
     pub(crate) async fn room(&self) {
         let has_room = self.has_room.notified();
         if self.is_full.load(Ordering::Relaxed) {

@@ -123,6 +123,11 @@ impl Progress {
         self.requests.load(Ordering::Relaxed) == 0
     }
 
+    /// Whether exactly one is.
+    pub(crate) fn has_one_request(&self) -> bool {
+        self.requests.load(Ordering::Relaxed) == 1
+    }
+
     pub(crate) fn has_served(&self) -> bool {
         self.served.load(Ordering::Relaxed)
     }
