@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use testkit::publisher::Publisher;
-use testkit::{eventually, http};
+use testkit::{eventually, flv, http};
 
 use crate::fixtures::crowd::{Crowd, keep_pushing};
 use crate::fixtures::places::{Place, lay_out};
@@ -70,14 +70,19 @@ async fn regional_relay_failure_is_not_visible() -> Result<()> {
     let copies = (after.0 - before.0) / (after.1 - before.1);
     println!("the home sends {copies:.3} of the stream to 4 edges");
     ensure!((0.7..1.3).contains(&copies), "{copies} copies");
+    // The crowd's HLS viewer counts once, whichever edges it polls.
+    let mut viewers = Vec::new();
+    for edge in at(&edges) {
+        viewers.push(flv::Viewer::connect(edge, "/live/crowded.flv").await?);
+    }
     eventually("the home knows of all viewers", async || {
         let told = crate::fixtures::crowd::room(o1, "live/crowded").await?;
-        (told["viewers"].as_u64()? >= 4).then_some(())
+        (told["viewers"].as_u64()? > viewers.len() as u64).then_some(())
     })
     .await?;
 
     // The relay dies: viewers at the remaining edges miss nothing.
-    drop(crowd);
+    drop((crowd, viewers));
     let (dead, process) = (edges.remove(relay), running.remove(relay));
     let mut crowd = Crowd::gather(&at(&edges), "live/crowded").await?;
     crowd.watch(2).await?;
