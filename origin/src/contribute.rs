@@ -32,7 +32,6 @@ use self::codec::{Decoder, Encoder};
 use self::replay::Replay;
 use crate::error::Error;
 use crate::ingest::Undelivered;
-use crate::ingest::shortcut::{Consumer, Loan, Shortcut};
 use crate::ingest::{End, IngestMessage, Intake, Publication};
 use crate::ingest::{PublisherInfo, Pushed};
 use crate::registry::{Place, Registry};
@@ -80,23 +79,6 @@ enum Way {
     Here(Publication),
     /// To another node.
     There(Sender, Receiver, Encoder),
-}
-
-/// The relay to a room of this node, run by the publisher's connection.
-struct LocalRelay {
-    room: Shortcut,
-    replay: Replay,
-    started: Instant,
-}
-
-impl Consumer for LocalRelay {
-    fn consume(&mut self, message: &IngestMessage) -> bool {
-        let is_taken = self.room.offer(message);
-        if is_taken {
-            self.replay.push(elapsed_ms(self.started), message.clone());
-        }
-        is_taken
-    }
 }
 
 /// Ends of a link to a home.
@@ -173,32 +155,18 @@ impl Relay {
             }
         }
         loop {
-            let loan = self.lend(&link.way).inspect(|loan| intake.shortcut().open(loan));
             let message = tokio::select! {
                 biased;
-                ended = ended(&mut link.way) => Err(ended),
-                () = moved(&mut self.watch, epoch) => Err(Ended::Lost),
-                message = intake.recv() => message.ok_or(Ended::Left),
+                ended = ended(&mut link.way) => return ended,
+                () = moved(&mut self.watch, epoch) => return Ended::Lost,
+                message = intake.recv() => message,
             };
-            if let Some(loan) = loan {
-                self.replay = loan.end().replay;
-            }
-            let message = match message {
-                Ok(message) => message,
-                Err(ended) => return ended,
-            };
+            let Some(message) = message else { return Ended::Left };
             self.replay.push(elapsed_ms(self.started), message.clone());
             if let Some(ended) = send(&mut link.way, message, &mut self.watch, epoch).await {
                 return ended;
             }
         }
-    }
-
-    /// Lets the publisher's connection do this task's work, if the room is on this node.
-    fn lend(&mut self, way: &Way) -> Option<Loan<LocalRelay>> {
-        let Way::Here(publication) = way else { return None };
-        let (room, replay) = (publication.shortcut().clone(), std::mem::take(&mut self.replay));
-        Some(Loan::new(LocalRelay { room, replay, started: self.started }))
     }
 
     /// Finds the home that takes the push, asking placement again until there is one.

@@ -6,7 +6,6 @@
 pub(crate) mod conversion;
 pub(crate) mod normalize;
 pub mod publication;
-pub(crate) mod shortcut;
 
 use std::net::SocketAddr;
 

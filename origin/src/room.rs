@@ -8,7 +8,6 @@ mod audience_stats;
 mod authority;
 mod core;
 mod health;
-mod lent_core;
 mod life;
 mod lifecycle_events;
 mod metrics;

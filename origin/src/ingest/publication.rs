@@ -21,7 +21,6 @@ use base::Refusal;
 use transport::signal::Signal;
 
 use super::conversion::Conversion;
-use super::shortcut::Shortcut;
 
 /// Most messages that may wait for the room: about 4 s of 60 fps video with its audio. When full the connection
 /// waits.
@@ -93,7 +92,6 @@ impl Undelivered {
 #[derive(Debug)]
 pub struct Publication {
     messages: mpsc::Sender<Queued>,
-    shortcut: Shortcut,
     bytes: Arc<Semaphore>,
     kick: watch::Receiver<Option<Refusal>>,
     /// The wait of [`Self::kicked`], kept between its calls.
@@ -106,7 +104,6 @@ pub struct Publication {
 #[derive(Debug)]
 pub struct Intake {
     messages: mpsc::Receiver<Queued>,
-    shortcut: Shortcut,
     kicker: Kicker,
     end: Arc<OnceLock<End>>,
 }
@@ -134,17 +131,15 @@ impl Publication {
         let (kick_sender, kick) = watch::channel(None);
         let end = Arc::new(OnceLock::new());
         let bytes = Arc::new(Semaphore::new(QUEUE_BYTES));
-        let shortcut = Shortcut::default();
         let publication = Self {
             messages: sender,
-            shortcut: shortcut.clone(),
             bytes,
             kick,
             kicked: None,
             conversion: None,
             end: Arc::clone(&end),
         };
-        let intake = Intake { messages: receiver, shortcut, kicker: Kicker(kick_sender), end };
+        let intake = Intake { messages: receiver, kicker: Kicker(kick_sender), end };
         (publication, intake)
     }
 
@@ -160,12 +155,7 @@ impl Publication {
         }
     }
 
-    /// The way past the queue.
-    pub(crate) fn shortcut(&self) -> &Shortcut {
-        &self.shortcut
-    }
-
-    /// Hands a message over or queues it, waiting at most `within` for room in the queue.
+    /// Queues a message, waiting at most `within` for room in the queue.
     ///
     /// # Errors
     /// [`Undelivered`] if the room wants the publish to end, or takes nothing.
@@ -191,10 +181,6 @@ impl Publication {
         message: IngestMessage,
         within: Duration,
     ) -> Result<(), Undelivered> {
-        if self.shortcut.offer(&message) {
-            return Ok(());
-        }
-        self.shortcut.note_queued();
         let bytes = u32::try_from(message.payload_bytes().min(QUEUE_BYTES)).unwrap_or(u32::MAX);
         let Self { messages, bytes: budget, kick, .. } = self;
         // Almost always there is room, and nothing is to be waited for.
@@ -268,21 +254,12 @@ async fn kicked(
 impl Intake {
     /// The next message; `None` when the publish is over, see [`Intake::end`].
     pub async fn recv(&mut self) -> Option<IngestMessage> {
-        let (message, _) = self.messages.recv().await?;
-        self.shortcut.note_received();
-        Some(message)
+        self.messages.recv().await.map(|(message, _)| message)
     }
 
     /// The next message if one is there.
     pub fn try_recv(&mut self) -> Option<IngestMessage> {
-        let (message, _) = self.messages.try_recv().ok()?;
-        self.shortcut.note_received();
-        Some(message)
-    }
-
-    /// The way past the queue.
-    pub(crate) fn shortcut(&self) -> &Shortcut {
-        &self.shortcut
+        self.messages.try_recv().ok().map(|(message, _)| message)
     }
 
     /// The end of the publish, once [`Intake::recv`] gave `None`.

@@ -7,18 +7,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::Refusal;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tracing::{Span, info};
+use tracing::info;
 use wire::Epoch;
 
 use super::core::{Core, Decision};
-use super::lent_core::{LentCore, REVIEW_MS};
 use super::lifecycle_events::LifecycleEvents;
 use super::{Answer, Authority, Command, Facts, Metrics, Room, elapsed_ms, life, metrics};
 use crate::ingest::IngestMessage;
-use crate::ingest::shortcut::Loan;
 use crate::ingest::{self, Pushed};
 
 /// Messages taken from a publisher before other inputs are looked at again.
@@ -26,9 +24,7 @@ const MESSAGES_PER_TURN: usize = 64;
 
 /// The room's one loop.
 pub(super) struct Task {
-    core: Box<Core>,
-    /// Wakes the task while its core is lent.
-    review: Arc<Notify>,
+    core: Core,
     epoch: Epoch,
     authority: Arc<Authority>,
     pauses: watch::Receiver<u64>,
@@ -51,7 +47,7 @@ enum Input {
     Command(Command),
     /// The incumbent's messages; none once it has ended.
     Messages,
-    /// Time has passed, or the lent core has changed.
+    /// Time has passed.
     Review,
 }
 
@@ -70,8 +66,7 @@ impl Task {
         lifecycle_events: LifecycleEvents,
     ) -> Self {
         Self {
-            core: Box::new(core),
-            review: Arc::default(),
+            core,
             epoch: room.epoch(),
             pauses: room.authority.watch(),
             authority: Arc::clone(&room.authority),
@@ -98,8 +93,7 @@ impl Task {
                 self.confirm(&mut decisions).await;
                 continue;
             }
-            let input;
-            (self, input) = self.wait(&mut batch).await;
+            let input = self.wait(&mut batch).await;
             // Stopped and resumed in this wait, the room may have another home by now.
             if !self.authority.is_confirmed(&self.confirmed) && !matches!(input, Input::Command(_))
             {
@@ -133,47 +127,16 @@ impl Task {
         }
     }
 
-    /// Waits for an input. Meanwhile the core is lent to the push, whose messages then need no wake-up.
-    async fn wait(mut self, batch: &mut Vec<IngestMessage>) -> (Self, Input) {
-        let deadline_ms = self.core.deadline_ms();
-        let loan = Loan::new(LentCore {
-            review_ms: self.now_ms() + REVIEW_MS,
-            core: self.core,
-            authority: Arc::clone(&self.authority),
-            confirmed: Arc::clone(&self.confirmed),
-            started: self.started,
-            deadline_ms,
-            task: Arc::clone(&self.review),
-            span: Span::current(),
-            decisions: Vec::new(),
-            error: None,
-        });
-        if let Some((_, pushed)) = &self.incumbent {
-            pushed.intake.shortcut().open(&loan);
-        }
-        let mut input = tokio::select! {
+    async fn wait(&mut self, batch: &mut Vec<IngestMessage>) -> Input {
+        let deadline = self.core.deadline_ms().map(|ms| self.started + Duration::from_millis(ms));
+        tokio::select! {
             biased;
             _ = self.pauses.changed() => Input::Review,
             // Without a handle the room closes; the registry keeps one while it is wanted.
             command = self.inbox.recv() => Input::Command(command.unwrap_or(Command::Close)),
             () = messages(&mut self.incumbent, batch) => Input::Messages,
-            () = self.review.notified() => Input::Review,
-            () = until(deadline_ms.map(|ms| self.started + Duration::from_millis(ms))) => Input::Review,
-        };
-        let LentCore { core, mut decisions, error, .. } = loan.end();
-        self.core = core;
-        let sender = self.incumbent.as_ref().map(|(id, _)| *id);
-        if let Some(error) = error {
-            self.reject(&error, &mut decisions);
+            () = until(deadline) => Input::Review,
         }
-        decisions.into_iter().for_each(|decision| self.decide(decision));
-        // Messages of a push that has lost the room are not those of the next one.
-        if matches!(input, Input::Messages) && self.incumbent.as_ref().map(|(id, _)| *id) != sender
-        {
-            batch.clear();
-            input = Input::Review;
-        }
-        (self, input)
     }
 
     fn now_ms(&self) -> u64 {

@@ -3,16 +3,12 @@
 #![cfg(test)]
 
 mod plain;
-mod shortcut;
 
 use std::time::Duration;
 
 use media::codec::Codec;
-use media::feed::Feed;
 use media::flv::{self, reader::Reader};
-use media::frame::Frame;
 use media::packet::{Packet, Timing};
-use media::track::TrackId;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Duration of a frame at 29.97 fps, in 90 kHz ticks: no whole number of milliseconds.
@@ -37,14 +33,6 @@ fn video() -> Vec<Packet> {
         }
     }
     packets
-}
-
-/// The video frames in `feed`.
-fn frames(feed: &Feed) -> Vec<Frame> {
-    let manifest = feed.announced();
-    let segments = manifest.segments().iter();
-    let frames = segments.filter_map(|segment| feed.segment_frames(segment.open.msn, 0));
-    frames.flat_map(|found| found.frames).filter(|frame| frame.track == TrackId::Video).collect()
 }
 
 async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
