@@ -7,6 +7,7 @@
 //! stops, whatever becomes of its track: the encoder may leave, or come back without it. Where players could not
 //! decode those, in the middle of a segment or from another codec, the track's last key frame stands.
 
+mod alignment;
 mod takeover;
 
 use std::collections::VecDeque;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::alignment::Alignment;
 use self::takeover::Backlog;
 use super::meter::Meter;
 use super::recut::Recut;
@@ -30,6 +32,9 @@ use crate::track::{Track, TrackId};
 /// Parts of the source that wait for the track: 1.6 s of the usual ones. Then they go without it, until it is heard of
 /// again.
 const MAX_LATE_PARTS: usize = 8;
+
+/// Segments in a row with the source's pictures from which a rendition is not listed: it lacks its announced rate.
+const MAX_BORROWED_SEGMENTS: u32 = 3;
 
 /// Samples that wait for the source, several seconds of them. Over it the oldest are dropped.
 const MAX_SAMPLES: usize = 1_024;
@@ -71,6 +76,7 @@ pub(super) struct Follower {
     frame_rate_milli: Option<u32>,
     samples: VecDeque<Sample>,
     sample_bytes: usize,
+    alignment: Alignment,
     /// Stamp of the newest sample.
     newest: Option<u32>,
     /// Whether the track sends nothing any more, though the source does.
@@ -95,6 +101,8 @@ pub(super) struct Follower {
     first: Option<Msn>,
     is_open: bool,
     picture: Picture,
+    /// The newest segments that show the source's pictures.
+    borrowed_segments: u32,
     config: Option<Config>,
     /// Frames of the open segment.
     frames: u32,
@@ -121,6 +129,7 @@ impl Follower {
             frame_rate_milli: None,
             samples: VecDeque::new(),
             sample_bytes: 0,
+            alignment: Alignment::default(),
             newest: None,
             is_silent: false,
             is_over: false,
@@ -137,6 +146,7 @@ impl Follower {
             first: None,
             is_open: false,
             picture: Picture::Source,
+            borrowed_segments: 0,
             config: None,
             frames: 0,
             video_end: 0,
@@ -214,10 +224,12 @@ impl Follower {
 
     fn drop_samples(&mut self) {
         (self.samples, self.sample_bytes, self.newest) = (VecDeque::new(), 0, None);
+        self.alignment = Alignment::default();
     }
 
     /// The next sample of the track.
-    pub(super) fn push(&mut self, sample: Sample) {
+    pub(super) fn push(&mut self, mut sample: Sample) {
+        self.alignment.apply(&mut sample);
         // A transcoder joins in the middle of a segment, which tells no rate.
         if self.producer == Producer::Publisher || self.first.is_some() || self.opening.is_some() {
             self.meter.sample(TrackId::Video, sample.payload.len());
@@ -260,7 +272,7 @@ impl Follower {
                 peak_bps: rate.peak_bps + audio.peak_bps,
                 average_bps: rate.average_bps + audio.average_bps,
             },
-            is_listed: !self.is_silent,
+            is_listed: !self.is_silent && self.borrowed_segments < MAX_BORROWED_SEGMENTS,
         })
     }
 
@@ -321,7 +333,8 @@ impl Follower {
     fn has_to_wait(&mut self, part: &SourcePart) -> bool {
         let may_come = self.track.is_some() && !self.is_silent && !self.is_over;
         let Some(last) = self.last_of(part).filter(|_| may_come) else { return false };
-        let has_come = self.newest.is_some_and(|newest| is_up_to(last.stamp_ms, newest));
+        let least_ms = last.stamp_ms.wrapping_sub(self.alignment.error_ms());
+        let has_come = self.newest.is_some_and(|newest| is_up_to(least_ms, newest));
         if has_come && self.late_parts <= MAX_LATE_PARTS / 2 {
             self.patience = MAX_LATE_PARTS;
         }
@@ -373,7 +386,18 @@ impl Follower {
         self.say(Entry::Header(Header { constants, frame_rate_milli, ..self.header.clone() }));
     }
 
+    /// Aligns the publisher's track with the key frame that begins a segment.
+    fn align(&mut self, part: &SourcePart) {
+        let first = part.frames.iter().find(|frame| frame.track == TrackId::Video);
+        let Some((key, last)) = first.filter(|frame| frame.key).zip(part.last) else { return };
+        let stamp_ms = last.stamp_ms.wrapping_sub((last.dts.saturating_sub(key.dts) / 90) as u32);
+        self.alignment.learn((stamp_ms, key.cts / 90), self.samples.iter_mut());
+    }
+
     fn follow_part(&mut self, part: &SourcePart) {
+        if self.opening.is_some() && self.producer == Producer::Publisher {
+            self.align(part);
+        }
         let mut own = self.own_samples(part);
         if let Some((open, config, discontinuities)) = self.opening.take() {
             if let (Some(last), Some(start)) = (part.last, open.start.video) {
@@ -414,7 +438,8 @@ impl Follower {
     fn own_samples(&mut self, part: &SourcePart) -> Vec<Sample> {
         let mut own = Vec::new();
         let Some(last) = part.last else { return own };
-        while self.samples.front().is_some_and(|next| is_up_to(next.timestamp_ms, last.stamp_ms)) {
+        let most_ms = last.stamp_ms.wrapping_add(self.alignment.error_ms());
+        while self.samples.front().is_some_and(|next| is_up_to(next.timestamp_ms, most_ms)) {
             own.extend(self.take_sample());
         }
         own
@@ -465,6 +490,10 @@ impl Follower {
         }
         let config = self.config.as_ref().map_or(1, |config| config.id);
         self.needs_key = picture != self.picture || self.needs_key;
+        // A track that has gone is unlisted for that, and listed again as soon as it returns.
+        let is_borrowed = picture == Picture::Source && !self.is_silent;
+        self.borrowed_segments =
+            if is_borrowed { self.borrowed_segments.saturating_add(1) } else { 0 };
         (self.picture, self.is_open, self.frames) = (picture, true, 0);
         self.video_end = open.start.video.unwrap_or(self.video_end);
         self.say(Entry::Open(SegmentOpen { config, ..open }));

@@ -28,6 +28,8 @@ struct Room {
     out: Vec<Output>,
     now_ms: u64,
     messages: u64,
+    /// Composition offset of the source's pictures.
+    cts_ms: i32,
 }
 
 /// The clip's video track with another height.
@@ -70,6 +72,7 @@ impl Room {
             out: Vec::new(),
             now_ms: 0,
             messages: 0,
+            cts_ms: 0,
         }
     }
 
@@ -100,7 +103,8 @@ impl Room {
                 sound += 1;
             }
             let stamp = from.wrapping_add(stamp);
-            self.take(sample(TrackId::Video, stamp, index.is_multiple_of(GOP), self.messages));
+            let picture = sample(TrackId::Video, stamp, index.is_multiple_of(GOP), self.messages);
+            self.take(Sample { cts_ms: self.cts_ms, ..picture });
             if let Some(sample) = other(index) {
                 let timestamp_ms = from.wrapping_add(sample.timestamp_ms);
                 self.set.push(1, Sample { timestamp_ms, ..sample });
@@ -244,6 +248,40 @@ fn rendition_is_cut_like_its_source() {
     let query = Some("audio_only=false&token=t");
     let text = playlist::multivariant(&room.source.manifest(), "c", query).unwrap();
     assert!(text.ends_with("\nc/90p.m3u8?token=t\n"), "{text}");
+}
+
+#[test]
+fn track_with_other_b_frames_shows_its_own_pictures() {
+    for (source_cts_ms, own_cts_ms) in [(67, 0), (0, 67), (33, 100)] {
+        let mut room = Room { cts_ms: source_cts_ms, ..Room::new() };
+        room.begin();
+        room.set.configure(1, low_track(), None);
+        room.push(1_000, 240, |index| {
+            let sample = in_step(index)?;
+            let timestamp_ms = sample.timestamp_ms.wrapping_add_signed(source_cts_ms - own_cts_ms);
+            Some(Sample { timestamp_ms, cts_ms: own_cts_ms, ..sample })
+        });
+        assert!(room.is_listed());
+        room.leave();
+        // The second key frame shows the shift at the latest.
+        let mut frames = room.frames();
+        frames.retain(|frame| frame.track == TrackId::Video && frame.dts >= 60 * 3_000);
+        let cts = source_cts_ms.max(own_cts_ms) * 3 / 100 * 3_000;
+        let found = own(&frames).into_iter().map(|frame| (frame.dts, frame.cts, frame.key));
+        let expected = (60..240).map(|index| (index * 3_000, cts, index % u64::from(GOP) == 0));
+        assert_eq!(Vec::from_iter(found), Vec::from_iter(expected), "{source_cts_ms} {own_cts_ms}");
+    }
+}
+
+#[test]
+fn track_whose_key_frames_are_not_aligned_is_not_listed() {
+    let mut room = Room::new();
+    room.begin();
+    room.set.configure(1, low_track(), None);
+    room.push(0, 150, |index| Some(Sample { key: index % GOP == 10, ..in_step(index)? }));
+    assert!(!room.is_listed());
+    room.push(5_000, 90, in_step);
+    assert!(room.is_listed());
 }
 
 #[test]
