@@ -23,6 +23,12 @@ impl<'a> Query<'a> {
     pub(crate) fn get(self, name: &str) -> Option<&'a str> {
         self.pairs().find(|pair| pair.0 == name).map(|(_, value)| value.unwrap_or_default())
     }
+
+    /// The value of `name` as a [`canonical`] number, or why it is none.
+    pub(crate) fn number(self, name: &str) -> Result<Option<u64>, String> {
+        let invalid = || format!("{name} must be a whole number");
+        self.get(name).map(|text| canonical(text).ok_or_else(invalid)).transpose()
+    }
 }
 
 /// A number as our own URLs spell it: no sign, no leading zero, so that a resource has one name.

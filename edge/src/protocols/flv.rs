@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use media::codec::Codec;
 use media::feed::{Cursor as FeedCursor, Feed, Read, Start, Timed};
 use media::flv::writer::TagForm;
-use media::manifest::Config;
+use media::manifest::{Config, Manifest};
 use media::track::{TrackId, Tracks};
 use tokio::time::Instant;
 
@@ -26,9 +26,9 @@ use super::push::switch::Switcher;
 use super::push::{Format, Framing, Outlet, Producer, PushContext, ViewerGuard};
 use crate::metrics::Close;
 use crate::query::Query;
-use crate::room::Room;
 use crate::room::registry::Rooms;
-use crate::session::{AUTO, ViewerSession};
+use crate::room::{Room, Viewing};
+use crate::session::{AUTO, ViewError, ViewerSession};
 use chunker::{Broken, Chunker};
 
 /// Flush interval while few watch: about what one frame takes.
@@ -51,29 +51,49 @@ const READ_FRAMES: usize = 256;
 struct Flv(TagForm);
 
 /// FLV for players that read H.265 in this form.
-pub(crate) fn format(form: TagForm) -> &'static dyn Format {
+fn format(form: TagForm) -> &'static dyn Format {
     match form {
         TagForm::FourCc => &Flv(TagForm::FourCc),
         TagForm::HevcAsCodec12 => &Flv(TagForm::HevcAsCodec12),
     }
 }
 
+/// The broadcast with which a viewer begins, and its switcher if the edge chooses its rendition.
+#[derive(Debug)]
+pub(crate) struct Prepared(ViewerGuard, Option<Switcher>);
+
+/// Waits until `room` can be served as the query asks. None if it must be opened again.
+pub(crate) async fn prepare(
+    rooms: &Arc<Rooms>,
+    push: &Arc<PushContext>,
+    room: Viewing,
+    form: TagForm,
+    query: Query<'_>,
+) -> Result<Option<Prepared>, ViewError> {
+    if query.get("q") != Some(AUTO) {
+        return Ok(push.prepare(room, format(form)).await?.map(|guard| Prepared(guard, None)));
+    }
+    let bps = query.number("bps").map_err(ViewError::Invalid)?;
+    let first = |manifest: &Manifest| adaptive::first(manifest, bps);
+    let opened = Switcher::open(rooms, push, room, format(form), first).await?;
+    Ok(opened.map(|(switcher, guard)| Prepared(guard, Some(switcher))))
+}
+
 /// The output of a viewer that starts now, as the query of its URL asks.
 pub(crate) fn outlet(
-    rooms: &Arc<Rooms>,
-    (session, guard): (ViewerSession, ViewerGuard),
+    (mut session, Prepared(guard, switcher)): (ViewerSession, Prepared),
     query: Query<'_>,
     framing: Framing,
     head: Bytes,
 ) -> Outlet {
-    let cursor = Cursor::join(&guard.ring(), query.get("gop") != Some("0"), Instant::now());
-    let switcher =
-        (query.get("q") == Some(AUTO)).then(|| Switcher::new(rooms, guard.room().clone()));
-    let outlet = Outlet::new(guard, framing, cursor, head, session);
-    match switcher {
-        Some(switcher) => outlet.with_pilot(adaptive::Autopilot::new(Instant::now()), switcher),
-        None => outlet,
-    }
+    let now = Instant::now();
+    let cursor = Cursor::join(&guard.ring(), query.get("gop") != Some("0"), now);
+    let Some(switcher) = switcher else {
+        return Outlet::new(guard, framing, cursor, head, session);
+    };
+    session.move_to(guard.room());
+    Outlet::new(guard, framing, cursor, head, session)
+        .with_pilot(adaptive::Autopilot::new(now), switcher)
 }
 
 impl Format for Flv {

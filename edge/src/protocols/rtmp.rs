@@ -16,7 +16,7 @@ use transport::socket::{ConnectionGuard, Socket, Transport};
 use wire::events::ClientKind;
 
 use super::flv;
-use super::push::{self, Framing, Player, PushContext, ViewerGuard};
+use super::push::{self, Framing, Player, PushContext};
 use crate::metrics::RequestKind;
 use crate::query::Query;
 use crate::session::{Content, Credentials, Sessions, ViewError, ViewRequest, ViewerSession};
@@ -32,7 +32,7 @@ pub struct RtmpPlayers {
 #[derive(Debug)]
 pub struct AdmittedPlayer {
     players: RtmpPlayers,
-    admitted: (ViewerSession, ViewerGuard),
+    admitted: (ViewerSession, flv::Prepared),
     connection: ConnectionGuard,
     query: String,
 }
@@ -78,7 +78,9 @@ impl RtmpPlayers {
         // Browsers cannot play RTMP.
         viewer.client = Some(ClientKind::APP);
         let form = if play.knows_hevc { TagForm::FourCc } else { TagForm::HevcAsCodec12 };
-        let admitted = viewer.connect(|room| self.push.prepare(room, flv::format(form))).await?;
+        let (rooms, parameters) = (&self.sessions.rooms, Query::new(Some(query)));
+        let admitted =
+            viewer.connect(|room| flv::prepare(rooms, &self.push, room, form, parameters)).await?;
         Ok(AdmittedPlayer { players: self.clone(), admitted, connection, query: query.to_owned() })
     }
 }
@@ -90,7 +92,7 @@ impl AdmittedPlayer {
         let Self { players, admitted, connection, query } = self;
         let (player, responses) = Player::accept(session, Instant::now());
         let (sessions, query) = (&players.sessions, Query::new(Some(&query)));
-        let outlet = flv::outlet(&sessions.rooms, admitted, query, Framing::Rtmp, responses);
+        let outlet = flv::outlet(admitted, query, Framing::Rtmp, responses);
         sessions.config.select_congestion_control(stream.tcp());
         let socket = Socket { stream, ahead: unread, guard: connection };
         players.push.tasks.spawn(push::serve(socket, outlet.with_player(player)));

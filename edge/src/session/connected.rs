@@ -24,7 +24,7 @@ use crate::metrics::Metrics;
 use crate::query::Query;
 use crate::room::{Missed, Viewing};
 
-/// The value of `q` with which the edge chooses the rendition, beginning with the stream itself.
+/// The value of `q` with which the edge chooses the rendition.
 pub(crate) const AUTO: &str = "auto";
 /// Pause before a room that has just changed is opened again.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);

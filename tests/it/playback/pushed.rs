@@ -193,10 +193,18 @@ async fn flv_steps_down_for_a_slow_reader_and_up_again() -> Result<()> {
     let mut lowest = Viewer::open(ready.http[1], &format!("{STREAM}?bps=2000000")).await?;
     ensure!(lowest.kind("init").await?["q"] == "720p");
 
+    // It begins with the lowest rendition, and leaves that after a probe.
+    let mut newcomer = flv::Viewer::connect(ready.http[1], "/live/a.flv?q=auto").await?;
+    let headers = newcomer.watch(|seen| seen.video > 0).await?.headers;
+    let risen = newcomer.watch(|seen| seen.headers > headers || seen.video > 900).await?;
+    ensure!(risen.headers > headers, "{risen:?}");
+    drop(newcomer);
+
     // The viewer checks that no timestamp goes back.
-    let mut viewer =
-        flv::Viewer::connect(ready.http[0], "/live/a.flv?q=auto").await?.keeping_bytes();
-    let headers = viewer.watch(|seen| seen.video > 0).await?.headers;
+    let mut viewer = flv::Viewer::connect(ready.http[0], "/live/a.flv?q=auto&bps=100000000")
+        .await?
+        .keeping_bytes();
+    viewer.watch(|seen| seen.video > 0).await?;
     for _ in 0..600 {
         let before = viewer.seen().video;
         if viewer.watch(|seen| seen.video > before).await?.headers > headers {

@@ -2,11 +2,14 @@
 //!
 //! In: what the viewer's connection takes. Out: switches among the renditions with the stream's video codec. While the
 //! viewer is behind, its connection shows what the link carries. While it is not, nothing shows whether more would fit.
-//! So a probe first fills its stream up towards the rate of the next rendition. Unlike that rendition, filler data is
-//! left out whenever media waits.
+//! So a probe first fills its stream up towards the rate of the highest rendition. Unlike a rendition, filler data is
+//! left out whenever media waits. Where the codec has no filler data, the next rendition is simply tried.
 
 use std::time::Duration;
 
+use media::codec::nal::NalCodec;
+use media::manifest::Manifest;
+use media::track::TrackId;
 use tokio::time::Instant;
 
 use crate::protocols::push::switch::{Haste, Rung};
@@ -14,20 +17,45 @@ use crate::protocols::push::{Controls, Pilot};
 
 /// Time for which a viewer must be behind before its rate counts: longer than a retransmission takes.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Percentage of the measured rate that a lower rendition may take.
+/// Percentage of its rendition's rate from which a viewer must be behind for [`PATIENT_WINDOWS`]. BBR pauses every ten
+/// seconds, and a large key frame leaves no slack.
+const NEARLY_PERCENT: u64 = 70;
+const PATIENT_WINDOWS: u32 = 3;
+/// Percentage of the measured rate that a rendition may take.
 const USABLE_PERCENT: u64 = 80;
-/// Time without falling behind before the first probe. It grows by half with each that fails.
+/// Time without falling behind before the first probe after a step down. It grows by half with each that fails.
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
 /// The longest such time.
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 /// Percentage of the rate of the last window that a probe offers.
-const OFFERED_PERCENT: u64 = 150;
+const OFFERED_PERCENT: u64 = 200;
+/// Percentage of its goal that a probe offers at most.
+const MAX_OFFERED_PERCENT: u64 = 130;
 /// Percentage of its best rate that counts as a rise.
 const RISE_PERCENT: u64 = 110;
-/// Time without a rise after which a probe has failed. BBR tries a higher rate every eight round trips.
+/// Time without a rise after which a probe ends. BBR tries a higher rate every eight round trips.
 const PLATEAU: Duration = Duration::from_secs(3);
 /// A step up has failed if a step down follows within this time.
 const TRIAL: Duration = Duration::from_secs(30);
+
+/// The renditions among which a viewer can move, the highest first: players fix their tracks and codecs at the start.
+fn rungs(manifest: &Manifest) -> Vec<Rung> {
+    let codec = manifest.config().and_then(|it| it.track(TrackId::Video)).map(|it| it.codec);
+    let mut rungs = Rung::all(manifest);
+    rungs.retain(|rung| codec.is_some() && rung.video().map(|it| it.codec) == codec);
+    rungs
+}
+
+fn has_filler(rung: &Rung) -> bool {
+    rung.video().is_some_and(|video| NalCodec::of(video.codec).is_some())
+}
+
+/// The rung with which a viewer begins: the best with a mean of at most `bps`. Without that, the lowest if a probe can
+/// find the right one within seconds.
+pub(super) fn first(manifest: &Manifest, bps: Option<u64>) -> Option<Rung> {
+    let rungs = rungs(manifest);
+    Rung::fitting(&rungs, bps.or(has_filler(rungs.first()?).then_some(0))?).cloned()
+}
 
 /// The state of one viewer's choice. Pure.
 #[derive(Debug)]
@@ -36,9 +64,14 @@ pub(super) struct Autopilot {
     window: (Instant, u64),
     /// The end of the last switch, probe, or window in which the viewer was behind.
     calm_since: Instant,
+    /// Windows in a row in which it was behind.
+    behind_windows: u32,
+    /// Zero until the first probe.
     pause: Duration,
     probe: Option<Probe>,
-    stepped_up: Option<Instant>,
+    /// The last step up that followed a step down.
+    returned: Option<Instant>,
+    has_fallen: bool,
 }
 
 #[derive(Debug)]
@@ -46,6 +79,7 @@ struct Probe {
     goal_bps: u64,
     /// The rate of the last window.
     last_bps: u64,
+    /// The rate after its last rise, and when that was.
     best: (u64, Instant),
 }
 
@@ -55,24 +89,23 @@ enum Reading {
     Behind(u64),
     /// It is time for a probe.
     Calm,
-    /// The link has carried a probe.
-    Spare,
+    /// A probe has found that the link carries this many.
+    Carries(u64),
 }
 
 impl Probe {
     fn offered_bps(&self) -> u64 {
-        self.last_bps.min(self.goal_bps) * OFFERED_PERCENT / 100
+        (self.last_bps * OFFERED_PERCENT).min(self.goal_bps * MAX_OFFERED_PERCENT) / 100
     }
 
-    /// Takes the rate of a window. Returns whether the link carries the goal, once that is known.
-    fn add(&mut self, bps: u64, now: Instant) -> Option<bool> {
+    /// Takes the rate of a window. Returns what the link carries, once that is known.
+    fn add(&mut self, bps: u64, now: Instant) -> Option<u64> {
         // Buffers and whole chunks distort a single window.
         let mean_bps = bps.midpoint(std::mem::replace(&mut self.last_bps, bps));
         if mean_bps * 100 >= self.best.0 * RISE_PERCENT {
             self.best = (mean_bps, now);
         }
-        let has_passed = mean_bps >= self.goal_bps;
-        (has_passed || now - self.best.1 >= PLATEAU).then_some(has_passed)
+        (mean_bps >= self.goal_bps || now - self.best.1 >= PLATEAU).then_some(mean_bps)
     }
 }
 
@@ -81,9 +114,11 @@ impl Autopilot {
         Self {
             window: (now, 0),
             calm_since: now,
-            pause: FIRST_PAUSE,
+            behind_windows: 0,
+            pause: Duration::ZERO,
             probe: None,
-            stepped_up: None,
+            returned: None,
+            has_fallen: false,
         }
     }
 
@@ -91,19 +126,20 @@ impl Autopilot {
         let (since, bytes_before) = self.window;
         let is_behind = caught_up < since;
         if !is_behind && self.probe.is_none() {
-            self.window = (now, sent_bytes);
+            (self.window, self.behind_windows) = ((now, sent_bytes), 0);
         } else if now - since >= WINDOW {
             (self.window, self.calm_since) = ((now, sent_bytes), now);
             let bps = (sent_bytes - bytes_before) * 8_000 / (now - since).as_millis() as u64;
+            self.behind_windows += u32::from(is_behind);
             let Some(probe) = &mut self.probe else { return Some(Reading::Behind(bps)) };
-            let has_passed = !is_behind && probe.add(bps, now)?;
-            self.probe = None;
-            if !has_passed {
+            let carried_bps = if is_behind { 0 } else { probe.add(bps, now)? };
+            if carried_bps < probe.goal_bps {
                 self.pause = LONGEST_PAUSE.min(self.pause * 3 / 2);
             }
-            return has_passed.then_some(Reading::Spare);
+            self.probe = None;
+            return Some(Reading::Carries(carried_bps));
         }
-        let is_calm = now - self.calm_since >= self.pause;
+        let is_calm = self.probe.is_none() && !is_behind && now - self.calm_since >= self.pause;
         is_calm.then(|| self.calm_since = now).map(|()| Reading::Calm)
     }
 
@@ -115,27 +151,35 @@ impl Autopilot {
         at: usize,
         now: Instant,
     ) -> Option<&'a Rung> {
-        match *reading {
-            Reading::Behind(bps) if bps < rungs[at].rate.average_bps => {
-                let lower = Rung::fitting(&rungs[at + 1..], bps * USABLE_PERCENT / 100)?;
-                let has_failed = self.stepped_up.take().is_some_and(|up| now - up < TRIAL);
+        let is_new = self.pause.is_zero();
+        self.pause = self.pause.max(FIRST_PAUSE);
+        let (higher, [current, lower @ ..]) = rungs.split_at_checked(at)? else { return None };
+        let least_percent =
+            if self.behind_windows < PATIENT_WINDOWS { NEARLY_PERCENT } else { 100 };
+        let next = match *reading {
+            Reading::Behind(bps) if bps * 100 < current.rate.average_bps * least_percent => {
+                let lower = Rung::fitting(lower, bps * USABLE_PERCENT / 100)?;
+                let has_failed = self.returned.take().is_some_and(|up| now - up < TRIAL);
                 self.pause =
                     if has_failed { LONGEST_PAUSE.min(self.pause * 3) } else { FIRST_PAUSE };
-                Some(lower)
+                self.has_fallen = true;
+                return Some(lower);
             }
             Reading::Behind(_) => None,
-            Reading::Calm => {
-                let goal_bps = rungs[at.checked_sub(1)?].rate.average_bps * 100 / USABLE_PERCENT;
+            Reading::Calm if has_filler(current) => {
+                let goal_bps = higher.first()?.rate.average_bps * 100 / USABLE_PERCENT;
                 // The rate of a young rendition is not known yet.
-                let last_bps = rungs[at].rate.average_bps.max(goal_bps / 16);
+                let last_bps = current.rate.average_bps.max(goal_bps / 16);
                 self.probe = Some(Probe { goal_bps, last_bps, best: (0, now) });
                 None
             }
-            Reading::Spare => {
-                self.stepped_up = Some(now);
-                Some(&rungs[at.checked_sub(1)?])
+            Reading::Calm => higher.last().filter(|_| !is_new),
+            Reading::Carries(bps) => {
+                higher.iter().find(|rung| rung.rate.average_bps * 100 / USABLE_PERCENT <= bps)
             }
-        }
+        }?;
+        self.returned = self.has_fallen.then_some(now);
+        Some(next)
     }
 }
 
@@ -147,18 +191,16 @@ impl Pilot for Autopilot {
             return;
         }
         if let Some(reading) = self.read(viewer.link.sent_bytes, viewer.link.caught_up, now) {
-            let manifest = viewer.switcher.manifest();
-            // Players fix their tracks and codecs at the start.
-            let codec = |tracks: &[media::track::Track]| tracks.first().map(|track| track.codec);
-            let mut rungs = Rung::all(&manifest);
-            rungs.retain(|rung| {
-                Some(codec(&rung.tracks)) == manifest.config().map(|it| codec(&it.tracks))
-            });
+            let rungs = rungs(&viewer.switcher.manifest());
             // A rendition that is no longer listed carries the stream's own pictures.
             let at = rungs.iter().position(|rung| rung.name == viewer.rendition()).unwrap_or(0);
-            if let Some(rung) = rungs.get(at).and_then(|_| self.choose(&reading, &rungs, at, now)) {
-                let haste = if reading == Reading::Spare { Haste::Seamless } else { Haste::Now };
-                viewer.switch(&rung.name, haste, now);
+            if let Some(rung) = self.choose(&reading, &rungs, at, now) {
+                let is_urgent = matches!(reading, Reading::Behind(_));
+                viewer.switch(
+                    &rung.name,
+                    if is_urgent { Haste::Now } else { Haste::Seamless },
+                    now,
+                );
             }
         }
         viewer.link.filled_bps = self.probe.as_ref().map(Probe::offered_bps);
@@ -167,7 +209,10 @@ impl Pilot for Autopilot {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use media::codec::Codec;
     use media::manifest::BitRate;
+    use media::track::{Params, Track};
 
     use super::*;
 
@@ -179,19 +224,30 @@ mod tests {
         /// The second of each switch, and the rendition's kbit/s.
         switches: Vec<(u64, u64)>,
         probes: usize,
-        /// The longest time that media needed to pass the link, after the first switch.
+        /// The longest time that media needed to pass the link.
         delay_ms: u64,
     }
 
-    /// A viewer on a link with this capacity at each millisecond.
-    fn watch(seconds: u64, capacity_kbps: impl Fn(u64) -> u64) -> Trace {
+    /// A viewer that begins with the rung at index `at`, on a link with this capacity at each millisecond.
+    fn watch(
+        codec: Codec,
+        mut at: usize,
+        seconds: u64,
+        capacity_kbps: impl Fn(u64) -> u64,
+    ) -> Trace {
         let rung = |kbps: u64| Rung {
             name: kbps.to_string(),
             rate: BitRate { peak_bps: kbps * 1200, average_bps: kbps * 1000 },
-            tracks: Vec::new(),
+            tracks: vec![Track {
+                id: TrackId::Video,
+                codec,
+                timescale: 1000,
+                config: Bytes::new(),
+                params: Params::Video { width: 16, height: 16 },
+            }],
         };
         let (rungs, start) = ([2500, 1000, 400].map(rung), Instant::now());
-        let (mut pilot, mut at, mut trace) = (Autopilot::new(start), 0, Trace::default());
+        let (mut pilot, mut trace) = (Autopilot::new(start), Trace::default());
         let (mut sent, mut waiting, mut hidden, mut caught_up) = (0, 0, 0_u64, start);
         for tick in 1..seconds * 10 {
             let (now, kbps) =
@@ -203,9 +259,7 @@ mod tests {
             hidden = (hidden + taken).saturating_sub(kbps * 1000 / 80);
             (sent, waiting) = (sent + taken, waiting - taken);
             caught_up = if waiting == 0 { now } else { caught_up };
-            if !trace.switches.is_empty() {
-                trace.delay_ms = trace.delay_ms.max((hidden + waiting) * 8 / kbps.max(1));
-            }
+            trace.delay_ms = trace.delay_ms.max((hidden + waiting) * 8 / kbps.max(1));
             let Some(reading) = pilot.read(sent, caught_up, now) else { continue };
             if let Some(rung) = pilot.choose(&reading, &rungs, at, now) {
                 (at, waiting) = (rungs.iter().position(|it| it == rung).unwrap(), 0);
@@ -218,20 +272,52 @@ mod tests {
 
     #[test]
     fn link_that_suffices_changes_nothing() {
-        assert_eq!(watch(600, |_| 2600).switches, []);
-        assert_eq!(watch(600, |ms| if ms % 20_000 < 600 { 0 } else { 10_000 }).switches, []);
+        assert_eq!(watch(Codec::Avc, 0, 600, |_| 2600).switches, []);
+        let outages = |ms| if ms % 20_000 < 600 { 0 } else { 10_000 };
+        assert_eq!(watch(Codec::Avc, 0, 600, outages).switches, []);
     }
 
     #[test]
-    fn viewer_steps_down_at_once_and_up_one_by_one() {
-        let fall = |ms| if (20_000..24_000).contains(&ms) { 800 } else { 10_000 };
-        assert_eq!(watch(120, fall).switches, [(21, 400), (29, 1000), (37, 2500)]);
+    fn link_that_is_a_little_too_slow_is_left_only_if_that_lasts() {
+        let dips = |ms| if ms % 10_000 < 2_500 { 2_000 } else { 10_000 };
+        assert_eq!(watch(Codec::Avc, 0, 60, dips).switches, []);
+        assert!(matches!(watch(Codec::Avc, 0, 60, |_| 2_000).switches[..], [(3..=4, 1000)]));
+    }
+
+    #[test]
+    fn low_start_is_left_in_one_step_for_what_fits() {
+        for (link, rendition, within_s) in [(10_000, 2500, 5), (2_000, 1000, 8)] {
+            let trace = watch(Codec::Avc, 2, 300, |_| link);
+            let is_right = |(second, kbps)| kbps == rendition && second <= within_s;
+            assert!(matches!(trace.switches[..], [only] if is_right(only)), "{trace:?}");
+        }
+    }
+
+    #[test]
+    fn viewer_steps_down_at_once_and_returns_whenever_the_fall_ends() {
+        for end_s in 24..50 {
+            let fall = |ms| if (20_000..end_s * 1000).contains(&ms) { 800 } else { 10_000 };
+            let trace = watch(Codec::Avc, 0, 120, fall);
+            let is_back = |second| (end_s..end_s + 20).contains(&second);
+            assert!(
+                matches!(trace.switches[..], [(21, 400), (second, 2500)] if is_back(second)),
+                "{end_s}: {trace:?}"
+            );
+        }
     }
 
     #[test]
     fn narrow_link_is_probed_ever_more_rarely_and_never_tried() {
-        let trace = watch(1200, |_| 800);
-        assert_eq!(trace.switches, [(1, 400)]);
-        assert!((10..20).contains(&trace.probes) && trace.delay_ms < 600, "{trace:?}");
+        let trace = watch(Codec::Avc, 2, 1200, |_| 800);
+        assert_eq!(trace.switches, []);
+        assert!((10..20).contains(&trace.probes) && trace.delay_ms < 700, "{trace:?}");
+    }
+
+    #[test]
+    fn codec_without_filler_data_tries_each_rendition_ever_more_rarely() {
+        let trace = watch(Codec::Av1, 2, 60, |_| 10_000);
+        assert_eq!((trace.switches, trace.probes), (vec![(4, 1000), (8, 2500)], 0));
+        let trials = watch(Codec::Av1, 2, 600, |_| 800).switches.len() / 2;
+        assert!((4..10).contains(&trials), "{trials}");
     }
 }

@@ -48,14 +48,14 @@ pub(crate) async fn answer(
     let query = Query::new(caller.query);
     let form =
         if query.get("hevc") == Some("12") { TagForm::HevcAsCodec12 } else { TagForm::FourCc };
-    let prepare = |room| push.prepare(room, super::format(form));
+    let prepare = |room| super::prepare(&app.rooms, push, room, form, query);
     if caller.method == Method::HEAD {
         viewer.probe(prepare).await?;
         return Ok(stream_reply(Body::endless(futures_util::stream::empty().boxed())));
     }
     let admitted = viewer.connect(prepare).await?;
     let framing = if upgrade.is_some() { Framing::WebSocket } else { Framing::Plain };
-    let outlet = |head| super::outlet(&app.rooms, admitted, query, framing, head);
+    let outlet = |head| super::outlet(admitted, query, framing, head);
     if caller.conn.can_hand_over() {
         let outlet = outlet(upgrade.map_or_else(response_head, |accept| upgrade_head(&accept)));
         caller.conn.hand_over(Box::new(move |socket| Box::pin(serve(socket, outlet))));

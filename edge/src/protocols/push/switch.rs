@@ -11,15 +11,18 @@ use media::manifest::{BitRate, Manifest};
 use media::playlist::Playlist;
 use media::track::{Track, TrackId};
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::ViewerGuard;
 use super::chunk::Chunk;
 use super::ring::Ring;
+use super::{Format, PushContext, ViewerGuard};
 use crate::room::Viewing;
-use crate::room::registry::Rooms;
+use crate::room::registry::{Rooms, playable};
+use crate::session::ViewError;
 
+/// Time for which a new viewer waits for the rendition that fits, before it begins with the one that it has opened.
+const RENDITION_WAIT: Duration = Duration::from_secs(2);
 /// Time for which a viewer waits at its own key frame for that of a rendition that runs later, as a transcoded one does.
 const MAX_HOLD: Duration = Duration::from_millis(1_500);
 /// Time after which key frames that never line up are no longer waited for: above the longest target duration.
@@ -108,8 +111,29 @@ struct Switch {
 }
 
 impl Switcher {
-    pub(crate) fn new(rooms: &Arc<Rooms>, stream: Viewing) -> Self {
-        Self { rooms: Arc::clone(rooms), stream, switch: None }
+    /// For a viewer that has `opened` a rendition. Also returns the broadcast to begin with: that of the rung which
+    /// `first` chooses from the stream's manifest, or else of `opened`. None if the room must be opened again.
+    pub(crate) async fn open(
+        rooms: &Arc<Rooms>,
+        push: &Arc<PushContext>,
+        opened: Viewing,
+        format: &'static dyn Format,
+        first: impl Fn(&Manifest) -> Option<Rung>,
+    ) -> Result<Option<(Self, ViewerGuard)>, ViewError> {
+        let Ok(stream) = rooms.view(&opened.id().room.clone().into()).await else {
+            return Ok(None);
+        };
+        let chosen = async {
+            // A room that this viewer has opened does not list its renditions yet.
+            let rung = first(&*playable(&stream).await.ok()?)?;
+            let feed = feed_of(&stream, &rung.name).filter(|feed| feed != opened.id())?;
+            push.prepare(rooms.view(&feed).await.ok()?, format).await.ok()?
+        };
+        let guard = match timeout(RENDITION_WAIT, chosen).await {
+            Ok(Some(guard)) => Some(guard),
+            _ => push.prepare(opened, format).await?,
+        };
+        Ok(guard.map(|guard| (Self { rooms: Arc::clone(rooms), stream, switch: None }, guard)))
     }
 
     /// The manifest of the stream itself.
@@ -202,7 +226,7 @@ impl std::fmt::Debug for Switcher {
 }
 
 /// The feed of the rendition with this name, if it is a name.
-pub(crate) fn feed_of(stream: &Viewing, name: &str) -> Option<FeedId> {
+fn feed_of(stream: &Viewing, name: &str) -> Option<FeedId> {
     let rendition = if name == Playlist::MAIN.name { None } else { Some(Rendition::new(name)?) };
     Some(FeedId { room: stream.id().room.clone(), rendition })
 }

@@ -202,9 +202,14 @@ impl Viewer {
         if let (Some(why), Some(farewell)) = (served.close, self.rest.outlet.farewell(served.close))
         {
             // As much as the socket takes: the peer may be gone, or the reason for closing.
-            if why != Close::Left {
+            if why != Close::Left || self.rest.outlet.is_adaptive() {
                 let _ = self.stream.send(&farewell);
             }
+        }
+        // The kernel would go on sending the backlog, beside the connection for which the viewer has left.
+        let outlet = &self.rest.outlet;
+        if served.close == Some(Close::Left) && outlet.is_adaptive() && !outlet.is_empty() {
+            let _ = SockRef::from(self.stream.tcp()).set_linger(Some(Duration::ZERO));
         }
         if served.close.is_some() {
             self.stream.finish();

@@ -10,6 +10,7 @@ use base::{Protocol, RoomId};
 use bytes::Bytes;
 use http::header::UPGRADE;
 use http::{HeaderValue, Method, StatusCode};
+use media::manifest::Manifest;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
 use transport::socket::Socket;
@@ -21,15 +22,11 @@ use crate::http::reply::{self, NO_STORE, Reply};
 use crate::http::{App, Caller};
 use crate::metrics::{Refusal, RequestKind};
 use crate::protocols::push::cursor::Cursor;
-use crate::protocols::push::switch::{Rung, Switcher, feed_of};
-use crate::protocols::push::{self, Framing, Outlet, PushContext, ViewerGuard};
-use crate::query::{Query, canonical};
-use crate::room::Viewing;
-use crate::room::registry::playable;
+use crate::protocols::push::switch::{Rung, Switcher};
+use crate::protocols::push::{self, Framing, Outlet, PushContext};
+use crate::query::Query;
 use crate::session::{Content, ViewError};
 
-/// Time for which a viewer waits for the rendition that fits, before it begins with the stream itself.
-const RENDITION_WAIT: Duration = Duration::from_secs(2);
 /// Time for which a refused viewer may take to read the reason and close.
 const REFUSAL_LINGER: Duration = Duration::from_secs(2);
 
@@ -95,51 +92,26 @@ async fn admit(
         .authorize(caller.view(Protocol::STREAM, room.clone().into()), Content::Live)
         .await?;
     let query = Query::new(caller.query);
-    let number = |name| {
-        let invalid = || ViewError::Invalid(format!("{name} must be a whole number"));
-        query.get(name).map(|text| canonical(text).ok_or_else(invalid)).transpose()
-    };
+    let number = |name| query.number(name).map_err(ViewError::Invalid);
     let (from_ms, bps) = (number("from")?, number("bps")?.filter(|_| query.get("q").is_none()));
-    let (mut session, (stream, guard)) =
-        viewer.connect(|opened| prepare(app, push, opened, bps)).await?;
+    let first = |manifest: &Manifest| {
+        let mut rungs = Rung::all(manifest);
+        rungs.retain(|rung| rung.video().is_some());
+        Rung::fitting(&rungs, bps?).cloned()
+    };
+    let (mut session, (switcher, guard)) =
+        viewer.connect(|opened| Switcher::open(&app.rooms, push, opened, &Parts, first)).await?;
     session.move_to(guard.room());
     let (ring, now) = (guard.ring(), Instant::now());
     let cursor = match from_ms {
         Some(from_ms) => Cursor::continue_from(&ring, from_ms, now),
         None => Cursor::join(&ring, true, now),
     };
-    let rungs = Rung::all(&stream.feed().manifest());
+    let rungs = Rung::all(&switcher.manifest());
     let head = Bytes::from([head, &message::renditions(&rungs)].concat());
-    let (conversation, switcher) =
-        (Conversation::new(caller.peer.ip(), &rungs, now), Switcher::new(&app.rooms, stream));
+    let conversation = Conversation::new(caller.peer.ip(), &rungs, now);
     Ok(Outlet::new(guard, Framing::Messages, cursor, head, session)
         .with_pilot(conversation, switcher))
-}
-
-/// The stream itself, and the broadcast to begin with: that of `opened`, or of the best rendition within `bps`.
-async fn prepare(
-    app: &App,
-    push: &Arc<PushContext>,
-    opened: Viewing,
-    bps: Option<u64>,
-) -> Result<Option<(Viewing, ViewerGuard)>, ViewError> {
-    let Ok(stream) = app.rooms.view(&opened.id().room.clone().into()).await else {
-        return Ok(None);
-    };
-    let fitting = async {
-        let bps = bps?;
-        // A room that this viewer has opened does not list its renditions yet.
-        let mut rungs = Rung::all(&*playable(&stream).await.ok()?);
-        rungs.retain(|rung| rung.video().is_some());
-        let feed = feed_of(&stream, &Rung::fitting(&rungs, bps)?.name)
-            .filter(|feed| feed != opened.id())?;
-        push.prepare(app.rooms.view(&feed).await.ok()?, &Parts).await.ok()?
-    };
-    let guard = match timeout(RENDITION_WAIT, fitting).await {
-        Ok(Some(guard)) => Some(guard),
-        _ => push.prepare(opened, &Parts).await?,
-    };
-    Ok(guard.map(|guard| (stream, guard)))
 }
 
 /// Sends `bytes`, and reads until the client closes: a reset could discard them.
