@@ -9,8 +9,15 @@ import { AUDIO, type Quality, type Rendition } from './renditions';
 
 /** Time over which the arrival of media is measured. */
 export const ARRIVAL_MS = 1_000;
+/** The same on a long link, where the repair of a lost packet would fill that time. */
+const ARRIVAL_ROUND_TRIPS = 6;
 /** The same before a step to sound alone, which costs more than a stall does. */
 const LAST_RESORT_MS = 3_000;
+/**
+ * Share of a rendition's rate from which a link is also judged over that longer time. BBR pauses every ten seconds, and a
+ * large key frame leaves no slack.
+ */
+const NEARLY = 0.7;
 /** Seconds of media a second below which a link is too slow. */
 const TOO_SLOW = 0.85;
 /** Share of a link's capacity that a rendition may take. */
@@ -39,6 +46,7 @@ export interface Link {
   readonly bytes: number;
   /** Whether the edge has media that is still on its way. */
   readonly isBehind: boolean;
+  readonly roundTripMs: number;
   /** Measures the link in bits per second, up to `goalBps`; null if that fails. */
   readonly probe: (goalBps: number) => Promise<number | null>;
 }
@@ -137,7 +145,9 @@ export class Adapter {
     if (this.probing !== null || current === undefined) return;
     if (this.limit !== null && this.steppedDownMs === -Infinity) this.steppedDownMs = nowMs - DOWN_AFTER_MS;
     const isLastResort = rungs[at + 1]?.name === AUDIO;
-    const arrival = this.arrival(isLastResort ? LAST_RESORT_MS : ARRIVAL_MS);
+    const arrivalMs = Math.min(LAST_RESORT_MS, Math.max(ARRIVAL_MS, ARRIVAL_ROUND_TRIPS * (link?.roundTripMs ?? 0)));
+    const recent = this.arrival(arrivalMs);
+    const arrival = isLastResort || (recent?.bps ?? 0) >= rateOf(current) * NEARLY ? this.arrival(LAST_RESORT_MS) : recent;
     const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
     const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
     const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;

@@ -26,6 +26,8 @@ export const MIN_SKIP_S = 0.15;
 const CHASE_FROM_S = 0.03;
 /** and from which it is skipped: chasing it would take four seconds. */
 export const SKIP_FROM_S = 0.4;
+/** A skip freezes the picture while the frames since the last key frame are decoded. It must gain this many times that. */
+const SKIP_GAIN = 5;
 /** Time for which buffer must have gone unused before it is given up: at first, and after many stalls. */
 export const PATIENCE_MS = { least: 1_500, most: 24_000 };
 /** Stalls closer together than this have one cause. */
@@ -93,6 +95,8 @@ export class Chaser {
   private stalledAtS = 0;
   private spareS = 0;
   private isChasing = false;
+  private skippedMs: number | null = null;
+  private skipFromS = SKIP_FROM_S;
   private discarded = 0;
   private discardsMs: number[] = [];
   private widenedS = 0;
@@ -113,6 +117,11 @@ export class Chaser {
 
   /** Takes a reading with the playhead at `timeS`. */
   advise(nowMs: number, timeS: number, { latencyS, targetS, aheadS }: Chase): Advice {
+    // Engines take no readings during a seek.
+    if (this.skippedMs !== null) {
+      const frozenS = (nowMs - this.skippedMs - CHASE_PERIOD_MS) / 1000;
+      [this.skipFromS, this.skippedMs] = [Math.min(JUMP_BEHIND_S, Math.max(SKIP_FROM_S, frozenS * SKIP_GAIN)), null];
+    }
     if (nowMs - this.stalledMs >= CALM_MS) this.patienceMs = PATIENCE_MS.least;
     const playheadS = (this.playheadS = timeS - nowMs / 1000);
     this.leads = this.leads.filter((lead) => nowMs - lead.nowMs < this.patienceMs);
@@ -125,7 +134,10 @@ export class Chaser {
     const isGrowing = spareS > this.spareS + CHASE_FROM_S;
     this.spareS = spareS;
     if (this.isWidening) return { rate: WIDEN.rate, skipS: 0 };
-    if (spareS >= SKIP_FROM_S && !isGrowing) return { rate: 1, skipS: spareS };
+    if (spareS >= this.skipFromS && !isGrowing) {
+      this.skippedMs = nowMs;
+      return { rate: 1, skipS: spareS };
+    }
     return { rate: this.isChasing ? CHASE_RATE : 1, skipS: 0 };
   }
 

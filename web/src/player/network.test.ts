@@ -43,6 +43,16 @@ describe('catching up', () => {
     expect(play(8, (nowS) => nowS > 2 && nowS < 2.95)).toEqual({ latencyS: 0.6, stalls: 1, skips: 0 });
   });
 
+  test('chases instead of skipping where a seek is slow', () => {
+    const skipAfter = (seekMs: number) => {
+      const chaser = new Chaser();
+      const advise = (nowMs: number, timeS: number) => chaser.advise(nowMs, timeS, { latencyS: 1.6, targetS: 0.6, aheadS: 1.6 }).skipS;
+      expect([advise(0, 0), advise(100, 0.1)]).toEqual([0, 1]);
+      return advise(200 + seekMs, 0.2 + seekMs / 1000);
+    };
+    expect([skipAfter(0), skipAfter(600)]).toEqual([1, 0]);
+  });
+
   test('slows down until the latency has reached its target', () => {
     const rate = (before: number, latencyS: number) => widened({ rate: 1, skipS: 0 }, before, { latencyS, targetS: 1 }).rate;
     expect([rate(1, 0.92), rate(1, 0.8), rate(0.92, 0.92), rate(0.92, 0.96)]).toEqual([1, 0.92, 0.92, 1]);

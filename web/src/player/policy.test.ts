@@ -44,7 +44,7 @@ async function watch(seconds: number, linkBps: (second: number) => number, { fir
       frozenS += TICK_MS / 1000;
       reserve.stalled(nowMs);
     }
-    const link = { bytes, isBehind: queue.some((it) => it.endS !== null), probe };
+    const link = { bytes, isBehind: queue.some((it) => it.endS !== null), roundTripMs: ROUND_TRIP_MS, probe };
     void adapter.observe(nowMs, { ladder, playing, endS, aheadS: endS - playheadS, targetS: 1 + reserve.seconds(nowMs), link });
     await new Promise((resolve) => setImmediate(resolve));
   }
@@ -66,10 +66,32 @@ test('probes of a link that stays slow freeze nothing', async () => {
   expect(await watch(300, () => 800e3, { first: '240p' })).toEqual({ switches: [], frozenS: 0 });
 });
 
+test('a probe of a full link ends soon and adds little delay, even if the handshake was slow', () => {
+  // The link has 40 kB/s to spare, and a round trip of 150 ms. A lost packet holds everything back for half a second.
+  const probe = new PaddingProbe(3e6, 450, 0, 0, 0);
+  const requests: { nowMs: number; bytes: number }[] = [];
+  let [nowMs, passed, arrived, mostOutstanding] = [0, 0, 0, 0];
+  const requestedBy = (ms: number) => requests.filter((it) => it.nowMs <= ms).reduce((sum, { bytes }) => sum + bytes, 0);
+  for (let step; 'request' in (step = probe.step(nowMs, arrived + nowMs * 60, arrived)); nowMs += 10) {
+    requests.push({ nowMs, bytes: step.request });
+    passed = Math.min(passed + 400, requestedBy(nowMs - 150));
+    if (nowMs < 400 || nowMs >= 900) arrived = passed;
+    mostOutstanding = Math.max(mostOutstanding, requestedBy(nowMs) - arrived);
+  }
+  expect(nowMs).toBeLessThan(3_000);
+  expect(mostOutstanding, 'a queue of 300 ms holds it').toBeLessThan(30_000);
+});
+
 test('a fall of the rate costs a short stall, and the top rendition returns', async () => {
   const { switches, frozenS } = await watch(50, (second) => (second >= 10 && second < 30 ? 800e3 : 10e6));
   expect(switches[0]).toBe('11 240p');
   expect([names(switches), frozenS < 1]).toEqual([['240p', 'main'], true]);
+});
+
+test('a link that pauses briefly keeps its rendition, and one that is a little too slow does not', async () => {
+  const pausing = (second: number) => (second % 10 >= 5 && second % 10 < 6.2 ? 2e6 : 4e6);
+  expect(await watch(60, pausing)).toEqual({ switches: [], frozenS: 0 });
+  expect(names((await watch(20, () => 2e6)).switches)).toEqual(['480p']);
 });
 
 test('sound alone is the last resort', async () => {

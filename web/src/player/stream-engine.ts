@@ -29,6 +29,8 @@ const QUEUED_MS = 250;
 const INTERRUPTED_MS = 1_000;
 /** With less buffered, the playhead has reached a gap. */
 const DRY_S = 0.15;
+/** A stream that is later than this gets its lower rendition sooner on a new connection. */
+const RESTART_FROM = { seconds: 0.5, roundTrips: 4 };
 const BITRATE_WINDOW_S = 4;
 
 export interface StreamOptions {
@@ -71,7 +73,7 @@ export class StreamEngine implements Engine {
     this.buffer = new StreamBuffer(video, () => this.onAppended(), (fault) => this.fail(fault));
     this.socket = new StreamSocket(url, token, {
       query: () => ({
-        ...(this.splicer.position ?? (this.asked === null && startBps !== null ? { bps: startBps } : { q: this.asked ?? MAIN })),
+        ...(this.resumption ?? (this.asked === null && startBps !== null ? { bps: startBps } : { q: this.asked ?? MAIN })),
         ...(player !== null && { tw_player: player }),
       }),
       opened: (wasSilent) => this.onOpened(wasSilent),
@@ -105,7 +107,7 @@ export class StreamEngine implements Engine {
     const { newest, socket } = this;
     const wasQueued = newest !== null && newest.arrivedMs - newest.part.sent - this.leastDelayMs > QUEUED_MS;
     const isBehind = socket.isReceiving || (wasQueued && nowMs - newest.arrivedMs < INTERRUPTED_MS);
-    return { bytes: socket.bytes, isBehind, probe: (goalBps) => this.probe(goalBps) };
+    return { bytes: socket.bytes, isBehind, roundTripMs: socket.roundTripMs, probe: (goalBps) => this.probe(goalBps) };
   }
 
   cause(nowMs: number): Cause | undefined {
@@ -130,7 +132,10 @@ export class StreamEngine implements Engine {
 
   setCeiling(ceiling: Quality, isUrgent = false): boolean {
     this.asked = ceiling ?? MAIN;
-    this.socket.send({ t: 'switch', q: this.asked, now: isUrgent });
+    const { socket } = this;
+    // What TCP has accepted cannot be taken back, and needs seconds on a link that has narrowed.
+    if (isUrgent && this.lateS(performance.now()) > RESTART_FROM.seconds + (RESTART_FROM.roundTrips * socket.roundTripMs) / 1000) socket.restart();
+    else socket.send({ t: 'switch', q: this.asked, now: isUrgent });
     return true;
   }
 
@@ -167,6 +172,17 @@ export class StreamEngine implements Engine {
     return TARGET_S + this.reserveS + this.chaser.extraS;
   }
 
+  /** Where a new connection continues, unless another rendition is wanted. */
+  private get resumption(): Splicer['position'] {
+    const { asked, splicer: { position } } = this;
+    return position !== null && (asked ?? position.q) === position.q ? position : null;
+  }
+
+  /** Seconds by which what has arrived is behind the live edge. */
+  private lateS(nowMs: number): number {
+    return Math.max(...this.leads.map(({ leadS }) => leadS)) + (nowMs - (this.newest?.part.end ?? 0)) / 1000;
+  }
+
   private edgeLatencyS(nowMs: number): number | null {
     if (this.leads.length === 0 || this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA) return null;
     return Math.max(...this.leads.map(({ leadS }) => leadS)) + nowMs / 1000 - this.video.currentTime;
@@ -176,8 +192,8 @@ export class StreamEngine implements Engine {
     this.leastDelayMs = Infinity;
     this.endProbe(null);
     this.events.roundTrip?.(this.socket.roundTripMs / 1000);
-    const { asked, splicer: { position } } = this;
-    if (position !== null && asked !== null && asked !== position.q) this.setCeiling(asked, true);
+    // The wish may have changed during the handshake.
+    if (this.newest !== null && this.resumption === null) this.socket.send({ t: 'switch', q: this.asked, now: true });
     if (wasSilent) this.events.reconnected?.();
   }
 
@@ -243,6 +259,7 @@ export class StreamEngine implements Engine {
   }
 
   private endProbe(bps: number | null): void {
+    this.socket.roundTripMs = Math.min(this.socket.roundTripMs, this.probing?.probe.roundTripMs ?? Infinity);
     this.probing?.resolve(bps);
     this.probing = null;
   }

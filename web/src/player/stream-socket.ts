@@ -66,6 +66,8 @@ export const GIVE_UP_MS = 60_000;
 const LOST_SESSION_MS = 25_000;
 /** Longest wait between attempts. */
 const MAX_RETRY_MS = 2_000;
+/** Time in which a full queue on the link makes room for a handshake, once the edge has stopped sending. */
+const RESTART_MS = 50;
 const CHECK_MS = 200;
 /** No part is larger. */
 const MAX_MEDIA_BYTES = 64 << 20;
@@ -124,6 +126,15 @@ export class StreamSocket {
     if (this.active !== null) this.present();
   }
 
+  /** Gives up the connection, and with it what the edge has already sent, for a new one. */
+  restart(): void {
+    if (this.active === null) return;
+    drop(this.active);
+    [this.active, this.incoming, this.abandonedMs] = [null, null, performance.now()];
+    this.retryAtMs = this.abandonedMs + RESTART_MS;
+    setTimeout(() => this.check(), RESTART_MS + 1);
+  }
+
   close(): void {
     clearInterval(this.timer);
     for (const socket of [this.active, this.candidate?.socket]) drop(socket);
@@ -162,9 +173,9 @@ export class StreamSocket {
       if (wasSilent) this.attempt ||= 1;
       drop(this.active);
       [this.active, this.candidate, this.incoming, this.heardMs] = [socket, null, null, performance.now()];
-      // TCP, TLS and the upgrade take a round trip each. A handshake during an outage says nothing about the link.
+      // TCP, TLS and the upgrade take a round trip each. An outage or a full queue says nothing about the link.
       const roundTripMs = ((early?.openedMs ?? this.heardMs) - (early?.beganMs ?? nowMs)) / (url.startsWith('wss:') ? 3 : 2);
-      if (!wasSilent) this.roundTripMs = roundTripMs;
+      if (!wasSilent && nowMs - this.abandonedMs >= SILENCE_MS) this.roundTripMs = roundTripMs;
       this.presentedToken = token;
       this.present();
       this.events.opened(wasSilent);

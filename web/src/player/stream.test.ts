@@ -113,6 +113,15 @@ describe('the connection', () => {
     expect([first.close.mock.calls.length, events.opened.mock.lastCall]).toEqual([1, [true]]);
   });
 
+  test('restarts at the same edge, and keeps its round trip although the queue delays the handshake', () => {
+    const first = play();
+    socket.restart();
+    expect([Scripted.all.length, first.close.mock.calls.length]).toEqual([1, 1]);
+    vi.advanceTimersByTime(900);
+    newest().onopen?.();
+    expect([Scripted.all.length, newest().url.split('?')[0], socket.roundTripMs]).toEqual([2, 'wss://e1/live/c/stream', 0]);
+  });
+
   test('gives up after a minute without a connection', () => {
     play();
     vi.advanceTimersByTime(GIVE_UP_MS - 1_000);
