@@ -7,6 +7,7 @@
 #
 # The run has namespaces of its own for network, mounts and processes: it reaches no other host and leaves nothing
 # behind. LAB_GROUP=pages runs only Firefox and WebKitGTK, LAB_GROUP=others only the other players.
+# LAB_MEDIA=1080p gives `mobile` a source of 6 Mbit/s with key frames of 300 kB, and an MTU of 1280.
 # PROFILE=dev uses the build that `make test` made. Clips, logs and samples stay in LAB_DIR if that is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -55,6 +55,10 @@ export class Link {
     run(`ip -n ${this.server} route replace 10.78.${this.number}.0/24 dev server${this.number} congctl cubic`);
   }
 
+  setMtu(bytes: number): void {
+    run(`ip -n ${this.client} link set client${this.number} mtu ${bytes}`);
+  }
+
   /** Takes the client's address away and gives it another, as a change from Wi-Fi to a mobile network does. */
   changeAddress(): void {
     const [old, device] = [this.addresses[0], `client${this.number}`];

@@ -9,7 +9,7 @@ import { createHmac } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Camera, type Ladder } from './camera';
+import { Camera, FULL_HD, noise } from './camera';
 import { addHost, type Impairment, type Link } from './link';
 import { Phone, type Shown, type Tab } from './phone';
 import { eventually, file, printHead, printRow, ROWS, run, SERVER, slug, start } from './programs';
@@ -33,8 +33,10 @@ interface Player {
 
 const RUNS = Number(process.env['LAB_RUNS'] ?? 3);
 const BROWSER = process.env['LAB_GROUP'] === 'pages' ? 'Firefox' : 'Chromium';
+const IS_FULL_HD = process.env['LAB_MEDIA'] === '1080p';
+const LADDER = IS_FULL_HD ? FULL_HD : noise(256, 144, [2_500, 400], 2);
 /** Phones that watch at once. Their browsers start and stop together, and load the page one after the other. */
-const PHONES = BROWSER === 'Firefox' ? 1 : 3;
+const PHONES = BROWSER === 'Firefox' || IS_FULL_HD ? 1 : 3;
 /** Time for browsers that have just started to come to rest, and between their page loads. */
 const REST_MS = 6_000;
 const LOAD_MS = 4_000;
@@ -45,8 +47,6 @@ const FAULT_MS = 20_000;
 const FROZEN_FROM_MS = 250;
 /** Playback has recovered when it has gone on for this long. */
 const STEADY_MS = 1_000;
-const TOP_HEIGHT = 144;
-const LADDER: Ladder = { sizes: [`256x${TOP_HEIGHT}`, '128x72'], kbits: [2_500, 400], gopS: 2 };
 const SECRET = 'the secret of the lab, of 32 bytes or more';
 
 const GOOD = { rateBps: 10e6, roundTripMs: 80, queueMs: 300 };
@@ -84,6 +84,7 @@ async function startEdge(): Promise<string> {
   for (const { link } of phones) {
     await link.ready();
     link.useCubic();
+    if (IS_FULL_HD) link.setMtu(1280);
   }
   const hosts = phones.map(({ link }) => `--host ${link.serverIp}`).join(' ');
   run(`rm -rf certs data; '${SERVER}' certs init --dir certs; '${SERVER}' certs node --dir certs web ${hosts}`);
@@ -117,7 +118,7 @@ function figures(camera: Camera, samples: readonly Shown[], openedMs: number, re
   const firstMs = moving[0]?.atMs ?? Infinity;
   const stillMs = moving.map(({ atMs }, index) => (moving[index + 1]?.atMs ?? endMs) - atMs);
   const frozenMs = stillMs.filter((ms) => ms > FROZEN_FROM_MS).reduce((sum, ms) => sum + ms, 0);
-  const isTop = ({ height }: Shown): boolean => height === TOP_HEIGHT;
+  const isTop = ({ height }: Shown): boolean => height === LADDER.height;
   const goesOn = ({ atMs }: Shown): boolean => moving.every((it, index) => it.atMs < atMs || it.atMs > atMs + STEADY_MS || stillMs[index]! <= FROZEN_FROM_MS);
   // What was buffered before the fault does not count.
   const isFresh = ({ atMs, frame }: Shown): boolean => atMs - camera.ageS(frame!, atMs) * 1000 > repairedMs;
