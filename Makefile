@@ -96,7 +96,7 @@ package-dev: ## the same with the development build
 	@scripts/try-packages.sh target/package-dev
 
 .PHONY: systemd
-systemd: ## follow docs/production.md with the .deb on Debian containers that boot systemd (root; 3 minutes)
+systemd: ## follow docs/operate/production.md with the .deb on Debian containers that boot systemd (root; 3 minutes)
 	@scripts/setup.sh systemd
 	@$(MAKE) build
 	@LEVEL=1 scripts/package.sh target/package-systemd "$${CARGO_TARGET_DIR:-target}/debug/tidewater"
@@ -147,7 +147,7 @@ autobahn: setup ## Autobahn's cases against the WebSocket code (AUTOBAHN_CASES="
 	$(CARGO) nextest run --locked --workspace --run-ignored only --no-capture -E 'package(transport) & test(autobahn)'
 
 .PHONY: kubernetes
-kubernetes: ## the chart and the commands of docs/kubernetes.md against a real kube-apiserver (root; minutes)
+kubernetes: ## the chart and the commands of docs/operate/kubernetes.md against a real kube-apiserver (root; minutes)
 	@$(MAKE) build
 	@scripts/kubernetes.sh
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the chart and the commands of docs/kubernetes.md against a real kube-apiserver. Run by `make kubernetes`.
+# Runs the chart and the commands of docs/operate/kubernetes.md against a real kube-apiserver. Run by `make kubernetes`.
 #
 # Needs root. The run has namespaces of its own for network, mounts and processes: it reaches no other host and leaves
 # no process behind. Logs stay in target/tmp/kubernetes. TIDEWATER_BINARY names another binary than the debug build.

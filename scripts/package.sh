@@ -16,7 +16,7 @@ mkdir -p "$folder"
 
 # Installs everything below PREFIX for programs that will be in BIN.
 stage() {
-  local prefix=$1 bin=$2 doc=$1/share/doc/tidewater unit shell
+  local prefix=$1 bin=$2 doc=$1/share/doc/tidewater page unit shell
   install -D -m 755 -t "$prefix/bin" "$work/tidewater" deploy/tidewater-backup
   for unit in deploy/systemd/*@.*; do
     install -D -m 644 -t "$prefix/lib/systemd/system" "$unit"
@@ -43,10 +43,12 @@ stage() {
   install -D -m 644 -t "$prefix/share/tidewater/grafana" deploy/grafana/*.json
 
   install -D -m 644 -t "$doc" docs/*.md CHANGELOG.md deploy/NOTICE
+  for page in docs/*/*.md; do install -D -m 644 "$page" "$doc/${page#docs/}"; done
   install -D -m 644 -t "$doc/images" docs/images/*.png
   install -m 644 deploy/README.md "$doc/deploy.md"
-  # All pages are in one folder here.
+  # These two pages are in the top folder of the manual here.
   sed -i -E 's#\]\((\.\./)?deploy/README\.md#](deploy.md#g; s#\]\((\.\./)?docs/#](#g' "$doc"/*.md
+  sed -i -E 's#\]\(\.\./\.\./deploy/README\.md#](../deploy.md#g; s#\]\(\.\./\.\./CHANGELOG#](../CHANGELOG#g' "$doc"/*/*.md
   install -D -m 644 -t "$doc/examples" deploy/config/*.toml deploy/nginx/*.conf deploy/caddy/Caddyfile
   install -m 644 web/dist/assets/licenses.txt "$doc/web-licenses.txt"
 }
@@ -71,7 +73,7 @@ changed=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 gzip -9n >"$root/usr/share/doc/tidewater/changelog.gz" <<END
 tidewater ($version) stable; urgency=medium
 
-  * See CHANGELOG.md and upgrading.md in this folder.
+  * See CHANGELOG.md and operate/upgrading.md in this folder.
 
  -- $maintainer  $(date --utc --rfc-email --date "@$changed")
 END

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Follows docs/production.md and deploy/README.md with the .deb of a folder, on Debian 12 machines that boot systemd.
-# Prints a transcript, which is also left in FOLDER/transcript.txt. Needs root, or sudo.
+# Follows docs/operate/production.md and deploy/README.md with the .deb of a folder, on Debian 12 machines that boot
+# systemd. Prints a transcript, which is also left in FOLDER/transcript.txt. Needs root, or sudo.
 #
 #   scripts/try-systemd.sh FOLDER [cluster] [manual]
 set -euo pipefail
@@ -64,7 +64,7 @@ is_refused() { [ "$(https --output /dev/null --write-out '%{http_code}' "$1")" =
 has_recording() { find "$work/recordings" -type f -size +20k | grep -q .; }
 
 cluster() {
-  local page=docs/production.md push_url watch_url hls_url n step secret
+  local page=docs/operate/production.md push_url watch_url hls_url n step secret
   secret=$(openssl rand -hex 32)
   heading "One machine"
   install_on 1

@@ -2,8 +2,8 @@
 //!
 //! In: where, and what to do ([`crate::scenario::Talk`]). Out: counts and times in a [`Tally`]. One in
 //! [`crate::scenario::TIMED_EVERY`] reads all it is sent, times it and follows the room's order; the rest cut
-//! frames, count messages and see that they keep coming. They speak the protocol of docs/rooms.md, or bare messages
-//! to servers of other makes that repeat what they are sent.
+//! frames, count messages and see that they keep coming. They speak the protocol of docs/chat/rooms.md, or bare
+//! messages to servers of other makes that repeat what they are sent.
 
 mod connection;
 mod follow;

@@ -1,4 +1,4 @@
-# Settings of the chart. values.schema.json holds their types; docs/kubernetes.md is the manual.
+# Settings of the chart. values.schema.json holds their types; docs/operate/kubernetes.md is the manual.
 
 image:
   repository: tidewater
@@ -51,7 +51,7 @@ topologySpreadConstraints: []
 
 # Nodes that vote on placement, take pushes and are the homes of rooms.
 origins:
-  # 1, 3 or 5. To change it later see "Grow" in docs/operations.md.
+  # 1, 3 or 5. To change it later see "Grow" in docs/operate/maintenance.md.
   count: 3
   storage: 20Gi
   # Default: that of the cluster.
@@ -94,7 +94,7 @@ recorders:
   resources:
     requests: { cpu: 500m, memory: 1Gi }
 
-# Nodes that run ffmpeg; see docs/transcoding.md.
+# Nodes that run ffmpeg; see docs/publish/transcoding.md.
 transcoders:
   count: 0
   # An image with ffmpeg. Default: image.repository, and image.tag with the suffix -ffmpeg.
@@ -172,5 +172,5 @@ backup:
   ledger: true
   resources: {}
 
-# Stops all origins and starts an idle pod on the volume of each; see "Disaster recovery" in docs/kubernetes.md.
+# Stops all origins and starts an idle pod on the volume of each; see "Disaster recovery" in docs/operate/kubernetes.md.
 maintenance: false

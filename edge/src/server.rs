@@ -2,7 +2,8 @@
 //!
 //! In: requests from [`connection`]s that [`listener`] accepted. Out: the responses of [`crate::http`] and
 //! [`crate::protocols`]. A path is parsed into a [`Route`] here and nowhere else; a new route is a variant, a line in
-//! [`Route::parse`], one in [`respond`], and a row in the access matrix of `docs/paid-rooms.md`, which tests hold it to.
+//! [`Route::parse`], one in [`respond`], and a row in the access matrix of `docs/play/paid-rooms.md`, which tests hold
+//! it to.
 //!
 //! GET, HEAD and OPTIONS only, except for chat, player reports and WebRTC: the bodies of other requests are not read.
 
@@ -473,7 +474,7 @@ mod tests {
     /// `tests/it/access/routes.rs` sends every kind of credentials to each row of this table.
     #[test]
     fn every_route_has_a_row_in_the_access_matrix() {
-        let manual = include_str!("../../docs/paid-rooms.md");
+        let manual = include_str!("../../docs/play/paid-rooms.md");
         let requests = manual
             .lines()
             .filter_map(|row| row.strip_prefix("| `")?.split_once('`')?.0.split_once(" /"));
@@ -497,7 +498,7 @@ mod tests {
         assert_eq!(
             (routes.len(), assets.len(), resources.len()),
             all,
-            "add the new route to docs/paid-rooms.md"
+            "add the new route to docs/play/paid-rooms.md"
         );
     }
 

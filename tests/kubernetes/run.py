@@ -1,4 +1,4 @@
-"""The chart on a real control plane, with the commands of docs/kubernetes.md. Started by scripts/kubernetes.sh."""
+"""The chart on a real control plane, with the commands of docs/operate/kubernetes.md. Run by scripts/kubernetes.sh."""
 
 import base64
 import json
@@ -25,7 +25,7 @@ COMMAND_SECONDS = 400
 
 def commands(heading):
     """The indented blocks of a section of the manual, as one script."""
-    section = (ROOT / "docs/kubernetes.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = (ROOT / "docs/operate/kubernetes.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     script = textwrap.dedent("\n".join(line for line in section.splitlines() if line.startswith("    ")))
     assert script, f"no commands under {heading}"
     return script

@@ -33,7 +33,7 @@ async function revoke(token: string): Promise<void> {
   while ((await fetch(`${edge}/${ROOM}.m3u8?token=${token}`, { method: 'HEAD' })).status !== 401);
 }
 
-/** The application's site, with the embedding page of docs/watch-page.md. */
+/** The application's site, with the embedding page of docs/play/watch-page.md. */
 const server = createServer(async (request, response) => {
   if (request.url === '/.well-known/tidewater-token') {
     const cors = { 'access-control-allow-origin': edge, 'access-control-allow-credentials': 'true', 'access-control-allow-headers': 'content-type' };

@@ -1,5 +1,5 @@
 /**
- * An application's own site: a page of another origin than the edges, on which a player runs as docs/players.md sets it up.
+ * An application's own site: a page of another origin than the edges, on which a player runs as docs/play/players.md sets it up.
  */
 import { once } from 'node:events';
 import { createServer } from 'node:http';

@@ -2,7 +2,7 @@
 //!
 //! Pure. In: welcomes and batches, in order. Out: offsets that are covered and were neither held nor counted, and
 //! offsets held twice. A batch may hold offsets beyond what it covers, when a gift before them still waits;
-//! and just after a welcome what the welcome covered: both are in order (docs/rooms.md).
+//! and just after a welcome what the welcome covered: both are in order (docs/chat/rooms.md).
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -19,7 +19,7 @@ use crate::stats::Tally;
 const STREAM_SILENCE: Duration = Duration::from_secs(5);
 /// A viewer of HLS polls less often.
 const POLL_SILENCE: Duration = Duration::from_secs(15);
-/// A member of a silent room is pinged every 25 s (docs/rooms.md).
+/// A member of a silent room is pinged every 25 s (docs/chat/rooms.md).
 const PING_SILENCE: Duration = Duration::from_secs(40);
 /// Interval of progress in a log.
 const LOG_EVERY: u32 = 10;

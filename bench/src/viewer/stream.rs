@@ -1,4 +1,4 @@
-//! Watches the pushed stream (docs/stream.md).
+//! Watches the pushed stream (docs/reference/stream.md).
 //!
 //! In: the messages of one WebSocket. Out: for a timed viewer, the age of every frame, gaps in their numbers, and stalls;
 //! for the rest, bytes.

@@ -1,7 +1,7 @@
 //! The releases of Tidewater, and the one whose behaviour a running node keeps.
 //!
 //! Where the programs of two releases expect contradictory behaviour, code compares [`Compat::get`] with the release
-//! that changed it. `docs/upgrading.md` lists those differences.
+//! that changed it. `docs/operate/upgrading.md` lists those differences.
 
 use std::fmt;
 use std::sync::Arc;

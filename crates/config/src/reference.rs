@@ -1,4 +1,4 @@
-//! The reference of the configuration, `docs/configuration.md`, made from the declared sections.
+//! The reference of the configuration, `docs/reference/configuration.md`, made from the declared sections.
 //!
 //! `TIDEWATER_BLESS=1` writes the page; without it, a page that is out of date fails the test.
 
@@ -9,7 +9,7 @@ use super::{
 };
 
 const TEMPLATE: &str = include_str!("reference.md");
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
 /// Longest line of text; rows of tables are longer.
 const WIDTH: usize = 120;
 
@@ -72,7 +72,7 @@ fn configuration_reference_is_up_to_date() {
     let current = std::fs::read_to_string(PAGE).unwrap();
     assert!(
         current == page,
-        "docs/configuration.md is out of date; run this test with TIDEWATER_BLESS=1"
+        "docs/reference/configuration.md is out of date; run this test with TIDEWATER_BLESS=1"
     );
 }
 

@@ -83,7 +83,7 @@ fn ca_fault(identity: &Identity) -> Option<String> {
     let left = identity.ca_not_after().duration_since(SystemTime::now()).unwrap_or_default();
     (left < CA_WARN_BEFORE).then(|| {
         let days = left.as_secs().div_ceil(DAY.as_secs());
-        format!("the cluster's CA expires within {days} days; see \"Replace the CA\" in docs/production.md")
+        format!("the cluster's CA expires within {days} days; see \"Replace the CA\" in docs/operate/production.md")
     })
 }
 

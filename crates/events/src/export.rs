@@ -1,7 +1,7 @@
 //! Records as lines of JSON: what an export writes and a warehouse reads.
 //!
 //! In: [`Record`]s. Out: one JSON object a line, with [`FORMAT`] in it. The fields are documented in
-//! `docs/export.md`; they are only ever added to.
+//! `docs/chat/export.md`; they are only ever added to.
 
 use serde_json::{Map, Value, json};
 use wire::events::{Cursor, Detail, Gift, Position, Record};

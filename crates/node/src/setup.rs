@@ -29,8 +29,7 @@ const SYSTEM_CONFIG: &str = "/etc/tidewater/node.toml";
 const SYSTEM_DATA: &str = "/var/lib/tidewater/node";
 /// The folder of keys and secrets, beside the configuration.
 const FILES: &str = "node";
-const HEADER: &str =
-    "# Created by tidewater init or join; you may edit it. All keys: docs/configuration.md\n";
+const HEADER: &str = "# Created by tidewater init or join; you may edit it. All keys: docs/reference/configuration.md\n";
 
 /// The configuration of this machine's node, if there is one and this user can read it.
 pub(crate) fn installed_config() -> Option<PathBuf> {

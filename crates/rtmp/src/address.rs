@@ -3,7 +3,7 @@
 //!
 //! `rtmp://host/{app}/{name}?token=…` in full; in OBS the server is `rtmp://host/live` and the stream key
 //! `name?token=…`. Devices that cannot send a query bring the token as a third part of the path or in front of the
-//! host. docs/publishing.md lists the forms.
+//! host. docs/publish/publishing.md lists the forms.
 
 use std::borrow::Cow;
 

@@ -100,7 +100,7 @@ impl Worker {
             // Older kernels cannot restrict its files.
             let unconfined = Ffmpeg { allows_files: true, ..self.ffmpeg.clone() };
             if unconfined.check_audio().await.is_ok() {
-                warn!(%reason, "ffmpeg can read the node's files; see docs/transcoding.md");
+                warn!(%reason, "ffmpeg can read the node's files; see docs/publish/transcoding.md");
                 return Some(unconfined);
             }
             warn!(%reason, "audio is not converted for WebRTC; install ffmpeg with libopus, and restart");

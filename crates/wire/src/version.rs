@@ -1,7 +1,7 @@
 //! The wire version of each release.
 //!
 //! All changes before the next release share [`CURRENT`]. Code that depends on what a peer knows compares its version
-//! with one of these constants; `docs/wire.md` lists what each release added.
+//! with one of these constants; `docs/reference/wire.md` lists what each release added.
 
 use std::ops::RangeInclusive;
 

@@ -1,6 +1,6 @@
 {{/* From values to the configuration of a component. Keys are flat, as in "record.s3.region". */}}
 
-{{/* Every key of the type "secret" in docs/configuration.md; a test compares the two. */}}
+{{/* Every key of the type "secret" in docs/reference/configuration.md; a test compares the two. */}}
 {{- define "tidewater.secretKeys" -}}
 - admin.token
 - admin.backup_token

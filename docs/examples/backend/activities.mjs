@@ -1,6 +1,6 @@
 // @ts-check
 /**
- * A poll, a product card, a red packet and a lucky draw (docs/app-events.md).
+ * A poll, a product card, a red packet and a lucky draw (docs/chat/app-events.md).
  *
  * Each is a named counter, which decides who is counted, and a key `card.ID`, which pages show while it lasts.
  * Results go out as events. Members vote and claim at their edge: no request of theirs comes here but a purchase.

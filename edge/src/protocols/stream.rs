@@ -1,5 +1,5 @@
-//! The pushed stream: a room's fMP4 parts over one WebSocket, which [`super::push`] delivers. `docs/stream.md` has the
-//! protocol.
+//! The pushed stream: a room's fMP4 parts over one WebSocket, which [`super::push`] delivers.
+//! `docs/reference/stream.md` has the protocol.
 //!
 //! In: the published parts of a feed. Out: one chunk of WebSocket messages for each. This file is the task that waits
 //! for parts; [`follower`] chooses them, [`message`] encodes them, and [`conversation`] responds to a client.

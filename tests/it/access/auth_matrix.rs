@@ -1,4 +1,4 @@
-//! Every entrance with every kind of credentials: the table in docs/access.md is what this test has seen.
+//! Every entrance with every kind of credentials: the table in docs/publish/access.md is what this test has seen.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -352,9 +352,9 @@ async fn every_entrance_checks_credentials() -> Result<()> {
     table +=
         &row("joining the cluster", async |case| join(&origin, fresh, case, &used).await).await?;
     println!("{table}");
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/access.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/publish/access.md");
     let page = std::fs::read_to_string(page)?;
-    ensure!(page.contains(&table), "docs/access.md should have this table:\n{table}");
+    ensure!(page.contains(&table), "docs/publish/access.md should have this table:\n{table}");
     pushing.abort();
     for node in nodes {
         node.kill().await?;

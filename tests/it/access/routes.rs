@@ -1,5 +1,5 @@
 //! Every route of an edge with every kind of credentials. A unit test of the router holds the table in
-//! docs/paid-rooms.md to be complete; this one holds it to be true.
+//! docs/play/paid-rooms.md to be complete; this one holds it to be true.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ use testkit::{http, json_server};
 use super::{last_segment, publish, responds, set_visibility, token};
 use crate::chat::members::SECRET;
 
-const MANUAL: &str = include_str!("../../../docs/paid-rooms.md");
+const MANUAL: &str = include_str!("../../../docs/play/paid-rooms.md");
 
 /// A client: its name, its token, and the rights that it should have.
 struct Client {

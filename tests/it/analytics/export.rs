@@ -130,9 +130,9 @@ impl Fixture {
     }
 }
 
-/// The statements in docs/export.md: two views, then queries.
+/// The statements in docs/chat/export.md: two views, then queries.
 fn manual() -> Vec<&'static str> {
-    include_str!("../../../docs/export.md")
+    include_str!("../../../docs/chat/export.md")
         .split("```sql")
         .skip(1)
         .filter_map(|rest| rest.split("```").next())

@@ -82,7 +82,7 @@ async fn pushed(ready: &Ready, push_url: &str) -> Result<Publisher> {
     Publisher::connect(ready.rtmp, "live", key).await
 }
 
-/// A cluster with the settings of docs/app.md, and the back-end.
+/// A cluster with the settings of docs/start/app.md, and the back-end.
 async fn start(data: &Path) -> Result<(Tidewater, Ready, Backend)> {
     let address = SocketAddr::from((testkit::addr::fresh(), 3000));
     let settings = [

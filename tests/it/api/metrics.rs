@@ -9,7 +9,7 @@ use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http};
 
-/// The names DESIGN promises to dashboards.
+/// The names that dashboards rely on.
 const GUARANTEED: [&str; 14] = [
     "tidewater_build_info",
     "tidewater_edge_viewers",

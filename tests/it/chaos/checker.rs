@@ -13,7 +13,7 @@ use self::timeline::Timeline;
 use super::history::{Event, History, Revocation, Service, Stored};
 use super::schedule::Node;
 
-/// Time in which a revocation reaches all nodes of a cluster without faults (docs/revoking.md).
+/// Time in which a revocation reaches all nodes of a cluster without faults (docs/publish/revoking.md).
 const PROPAGATION: Duration = Duration::from_secs(2);
 /// Time in which the healthy nodes work again after an outage begins or ends.
 pub(super) const RECOVERY: Duration = Duration::from_secs(10);
@@ -235,8 +235,8 @@ struct Acknowledged {
 /// * Other revocations reach a node in [`PROPAGATION`]. During outages it gets [`RECOVERY`] of contact with a majority.
 ///   After that it needs no contact, so a later partition or restart is no excuse.
 /// * Revocations with a time in them are not judged while any clock is wrong, and for [`CLOCK_RECOVERY`] afterwards.
-///   If the node that took the command had the wrong clock, it may have computed that time wrongly (docs/hosts.md,
-///   "Clocks"), and they are never judged. The end of a rotated key is not computed there.
+///   If the node that took the command had the wrong clock, it may have computed that time wrongly
+///   (docs/operate/hosts.md, "Clocks"), and they are never judged. The end of a rotated key is not computed there.
 fn must_refuse(
     timeline: &Timeline,
     revocation: &Acknowledged,

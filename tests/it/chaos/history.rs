@@ -76,7 +76,7 @@ pub(super) enum Event {
         node: Node,
         digest: u64,
     },
-    /// A new home replaced the end of an edge's playlist (docs/operations.md, "A node is lost").
+    /// A new home replaced the end of an edge's playlist (docs/operate/recovery.md, "A node is lost").
     TailReplaced,
     /// The encoder of the watched room connected to this node.
     Ingest(Node),

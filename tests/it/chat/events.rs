@@ -171,7 +171,7 @@ async fn ledger_is_restored_from_its_backup() -> Result<()> {
     ensure!(done.0 == Some(0), "{done:?}");
     ensure!(origin.terminate().await? == Some(0));
 
-    // The disk is lost, and the backup takes its place as docs/events.md says.
+    // The disk is lost, and the backup takes its place as docs/chat/events.md says.
     for name in ["events.db", "events.db-wal", "events.db-shm"] {
         let _ = std::fs::remove_file(o1.data().join(name));
     }

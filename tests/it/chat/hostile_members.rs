@@ -334,7 +334,7 @@ async fn from(number: usize, to: SocketAddr) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Follows a room as a client does: what is covered already is dropped (docs/rooms.md).
+/// Follows a room as a client does: what is covered already is dropped (docs/chat/rooms.md).
 struct Follower {
     member: Member,
     secret: &'static str,

@@ -236,7 +236,7 @@ impl Cluster {
         self.add_state("finished".to_owned()).await
     }
 
-    /// Restarts each node as docs/operations.md says: edges, origins, the leader last.
+    /// Restarts each node as docs/operate/maintenance.md says: edges, origins, the leader last.
     async fn change_to(&mut self, binary: &str, is_older: bool) -> Result<()> {
         let leader = self.places[0].json(&["cluster", "status"]).await?["leader"].clone();
         let mut order = vec![3, 4, 0, 1, 2];

@@ -73,7 +73,7 @@ fn alerts_keep_the_cluster_label() -> Result<()> {
 
 #[test]
 fn every_expiry_has_an_alert_and_a_panel() -> Result<()> {
-    let page = read("docs/metrics.md")?;
+    let page = read("docs/reference/metrics.md")?;
     let mut expiries = metrics(&page);
     expiries.retain(|name| name.ends_with("_expiry_timestamp_seconds"));
     ensure!(expiries.len() >= 4, "only {expiries:?} were found");
@@ -88,7 +88,7 @@ fn every_expiry_has_an_alert_and_a_panel() -> Result<()> {
 
 #[test]
 fn dashboards_use_existing_metrics() -> Result<()> {
-    let page = read("docs/metrics.md")?;
+    let page = read("docs/reference/metrics.md")?;
     let listed = metrics(&page);
     for file in [
         "deploy/grafana/fleet.json",

@@ -62,22 +62,22 @@ fn every_metric_is_documented() -> Result<()> {
         }
     }
     ensure!(there.len() > 20, "the walk found only {} metrics", there.len());
-    let page = read("docs/metrics.md")?;
+    let page = read("docs/reference/metrics.md")?;
     let page = page.split("## Questions").next().unwrap_or_default();
     let spans = quoted(page, '`', |span| span.starts_with("tidewater_"));
     let name = |span: &String| span.split('{').next().unwrap_or_default().to_owned();
     let listed = spans.iter().map(name).filter(|name| is_metric(name)).collect();
-    ensure_same("docs/metrics.md", &listed, &there)
+    ensure_same("docs/reference/metrics.md", &listed, &there)
 }
 
 #[test]
 fn every_problem_code_is_documented() -> Result<()> {
-    let page = read("docs/api.md")?;
+    let page = read("docs/reference/api.md")?;
     let rows = page.lines().filter_map(|line| line.strip_prefix("  | "));
     let cells: String = rows
         .filter_map(|row| row.split('|').nth(1))
         .fold(String::new(), |all, cell| all + cell + "\n");
     let listed = quoted(&cells, '`', |piece| piece != "code");
     let there = node::admin::problem::CODES.iter().map(|code| (*code).to_owned()).collect();
-    ensure_same("docs/api.md", &listed, &there)
+    ensure_same("docs/reference/api.md", &listed, &there)
 }

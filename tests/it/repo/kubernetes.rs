@@ -181,7 +181,7 @@ async fn numbers_of_a_values_file_stay_integers() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs Helm"]
 async fn no_secret_key_is_rendered_outside_a_secret() -> Result<()> {
-    let page = fs::read_to_string(root().join("docs/configuration.md"))?;
+    let page = fs::read_to_string(root().join("docs/reference/configuration.md"))?;
     let rows = page.lines().filter(|row| row.split('|').nth(2) == Some(" secret "));
     let keys: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
     ensure!(keys.len() > 10, "only {keys:?}");

@@ -280,7 +280,9 @@ fn documents_fit_their_columns() -> Result<()> {
 /// The documents that people read: in the root, in `docs` and in `deploy`.
 pub(super) fn documents() -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
-    for dir in ["", "docs", "docs/design", "deploy"] {
+    let sections = ["start", "publish", "play", "chat", "operate", "reference", "design"];
+    let sections = sections.map(|section| format!("docs/{section}"));
+    for dir in ["", "docs", "deploy"].into_iter().chain(sections.iter().map(String::as_str)) {
         for entry in fs::read_dir(root().join(dir))? {
             let path = entry?.path();
             if path.extension().is_some_and(|e| e == "md") {

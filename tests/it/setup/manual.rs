@@ -22,7 +22,7 @@ fn blocks(page: &str, heading: &str) -> Result<Vec<String>> {
 }
 
 fn guide(heading: &str) -> Result<Vec<String>> {
-    blocks("docs/production.md", heading)
+    blocks("docs/operate/production.md", heading)
 }
 
 /// The URL that `init` prints after `label`.
@@ -162,7 +162,7 @@ async fn secrets_rotate_without_a_restart() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs user namespaces"]
 async fn cluster_is_recovered_and_restored() -> Result<()> {
-    let operations = |heading| anyhow::Ok(blocks("docs/operations.md", heading)?.remove(0));
+    let operations = |heading| anyhow::Ok(blocks("docs/operate/recovery.md", heading)?.remove(0));
     let site = Site::new()?;
     let (mut n1, mut n2, mut n3) =
         (site.machine("n1", "")?, site.machine("n2", "")?, site.machine("n3", "")?);

@@ -1,4 +1,4 @@
-/** Sets up the renewal of a page's token from its address: `#embedder=ORIGIN` or `#renew=ORIGIN` (docs/watch-page.md). */
+/** Sets up the renewal of a page's token from its address: `#embedder=ORIGIN` or `#renew=ORIGIN` (docs/play/watch-page.md). */
 import { keepToken, takeRenewal, takeToken } from '../player/access';
 import { roomLabel, type Room } from '../player/room';
 import { TokenKeeper, type TokenSource } from './token-keeper';

@@ -1,5 +1,5 @@
 /**
- * A client of a room: chat, likes, gifts, presence, application events and counters (docs/rooms.md).
+ * A client of a room: chat, likes, gifts, presence, application events and counters (docs/chat/rooms.md).
  *
  * In: what the application says, frames of the server. Out: events. It resumes where it left off, comes
  * again with full jitter, drops what it has seen, sends likes at most once a second, and brings a newer token
@@ -91,7 +91,7 @@ const MAX_TIMER_MS = 2_147_483_647;
 /** Newer tokens in a row that did not open the room. */
 const MAX_RENEWALS = 8;
 
-/** Close codes: no close frame came (RFC 6455, 7.1.5); the others as docs/rooms.md has them. */
+/** Close codes: no close frame came (RFC 6455, 7.1.5); the others as docs/chat/rooms.md has them. */
 const ABNORMAL = 1006;
 const TOKEN_IS_OVER = 4003;
 const NOT_OPEN = 4004;

@@ -1,5 +1,5 @@
 /**
- * The frames of the room protocol, as far as the client reads them (docs/rooms.md).
+ * The frames of the room protocol, as far as the client reads them (docs/chat/rooms.md).
  *
  * In: the text of a frame. Out: its fields. A field that is null is absent: older servers write both.
  */

@@ -1,5 +1,5 @@
 /**
- * A socket made of an event stream and of requests, for networks that cut WebSocket (docs/rooms.md).
+ * A socket made of an event stream and of requests, for networks that cut WebSocket (docs/chat/rooms.md).
  *
  * In: the frames a client would send on a WebSocket. Out: the frames of the server, and the same close codes.
  * The hello opens the stream; what else is said goes in requests of its own, which bring their answers.
@@ -25,7 +25,7 @@ export type Post = (url: string, body: string, exchange: Exchange) => () => void
 
 /** No close frame came (RFC 6455, 7.1.5). */
 const ABNORMAL = 1006;
-/** Close codes for the status of a refused hello, as docs/rooms.md compares them. An older edge answers 400. */
+/** Close codes for the status of a refused hello, as docs/chat/rooms.md compares them. An older edge answers 400. */
 const CODES: Readonly<Record<number, number>> = { 401: 4003, 403: 4005, 404: 4004, 429: 4010, 503: 4013 };
 /** Codes for the status of something said that did not come to the room. */
 const REFUSALS: Readonly<Record<number, string>> = { 400: 'bad_request', 401: 'unauthorised', 403: 'forbidden' };

@@ -37,7 +37,7 @@ fn operations_page(document: &Value) -> String {
     }
     let head = "# API operations\n\n\
         <!-- Generated from openapi.json; TIDEWATER_BLESS=1 make test updates it. -->\n\n\
-        [openapi.json](openapi.json) has the parameters and fields of each operation, and [HTTP API](api.md) the conventions.\n";
+        [openapi.json](../openapi.json) has the parameters and fields of each operation, and [HTTP API](api.md) the conventions.\n";
     let section = |(tag, rows): (&str, Vec<String>)| {
         format!(
             "\n## {tag}\n\n| operation | scope | description |\n|---|---|---|\n{}",
@@ -49,7 +49,7 @@ fn operations_page(document: &Value) -> String {
 
 #[test]
 fn committed_documents_are_up_to_date() {
-    let page = COMMITTED.replace("openapi.json", "api-operations.md");
+    let page = COMMITTED.replace("openapi.json", "reference/api-operations.md");
     for (file, text) in
         [(COMMITTED, format!("{:#}\n", document())), (&page, operations_page(&document()))]
     {

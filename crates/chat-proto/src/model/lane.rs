@@ -125,7 +125,10 @@ impl Item {
 /// Reasons for a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "the names are the protocol's; docs/rooms.md says what each means")]
+#[expect(
+    missing_docs,
+    reason = "the names are the protocol's; docs/chat/rooms.md says what each means"
+)]
 pub enum Code {
     BadRequest,
     Unauthorised,

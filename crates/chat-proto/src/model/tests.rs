@@ -316,8 +316,9 @@ fn unknown_kinds_are_skipped() {
 #[test]
 fn the_examples_of_the_page_are_frames() {
     let page = concat!(
-        include_str!("../../../../docs/rooms.md"),
-        include_str!("../../../../docs/app-events.md")
+        include_str!("../../../../docs/chat/rooms.md"),
+        include_str!("../../../../docs/chat/moderation.md"),
+        include_str!("../../../../docs/chat/app-events.md")
     );
     let mut found = (0, 0);
     for block in page.split("```json ").skip(1) {

@@ -39,7 +39,7 @@ pub(super) async fn start(
     if let Err(reason) = check(&ffmpeg).await? {
         ffmpeg.allows_files = true;
         check(&ffmpeg).await?.with_context(unusable)?;
-        tracing::warn!(%reason, "ffmpeg can read the node's files; see docs/transcoding.md");
+        tracing::warn!(%reason, "ffmpeg can read the node's files; see docs/publish/transcoding.md");
     }
     Ok(Some(Arc::new(Worker::new(ffmpeg, jobs(config), &metrics.registry)?)))
 }

@@ -91,7 +91,7 @@ fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
 fn stores(client: &Client, status: &Cluster) -> Vec<Finding> {
     let ledger = ("ledger", "/api/v1/events?limit=1", "see tidewater cluster ledger status");
     let recordings =
-        ("recording store", "/api/v1/recordings?limit=1", "see docs/recording-stores.md");
+        ("recording store", "/api/v1/recordings?limit=1", "see docs/operate/recording-stores.md");
     let stores = [ledger].into_iter().chain(status.recordings.as_ref().map(|_| recordings));
     let check = |(name, path, remedy)| match client.get::<Value>(path) {
         Ok(_) => Check::Stores.ok(format!("the {name} responds")),

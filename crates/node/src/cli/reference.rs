@@ -1,4 +1,4 @@
-//! The reference of the command line, `docs/cli.md`, generated from the grammar.
+//! The reference of the command line, `docs/reference/cli.md`, generated from the grammar.
 //!
 //! `TIDEWATER_BLESS=1` writes the page; without it, a page that is out of date fails the test.
 
@@ -6,7 +6,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 
 use super::{Ask, Cli};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
 const HEAD: &str = "# Command line
 
 <!-- Generated from the program's help; TIDEWATER_BLESS=1 make test updates it. -->
@@ -94,6 +94,6 @@ fn command_reference_is_up_to_date() {
     }
     assert!(
         std::fs::read_to_string(PAGE).unwrap() == page,
-        "docs/cli.md is out of date; run this test with TIDEWATER_BLESS=1"
+        "docs/reference/cli.md is out of date; run this test with TIDEWATER_BLESS=1"
     );
 }

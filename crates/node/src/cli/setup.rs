@@ -126,7 +126,7 @@ pub(super) fn init(args: InitArgs, sources: &Sources) -> anyhow::Result<()> {
     let config = layout.load()?;
     if let Some(missing) = args.domains.iter().find(|name| !config.acme.domains.contains(name)) {
         bail!(
-            "{} exists without the domain {missing}, and is unchanged; see \"Add or change a domain\" in docs/production.md",
+            "{} exists without the domain {missing}, and is unchanged; see \"Add or change a domain\" in docs/operate/production.md",
             layout.config.display()
         );
     }

@@ -41,13 +41,14 @@ pub(crate) fn status(cluster: &Cluster) -> Vec<Finding> {
     }
     // No warning: it is a valid choice, and scripts that expect a clean result must pass after an upgrade.
     if let Some(kept) = cluster.upgrade.as_ref().and_then(|upgrade| upgrade.earlier_behaviour()) {
-        let advice = "raise compat.release once your back-end is ready; see docs/upgrading.md";
+        let advice =
+            "raise compat.release once your back-end is ready; see docs/operate/upgrading.md";
         findings.push(Check::Settings.ok(format!("{kept}; {advice}")));
     }
     if let Some(node) = cluster.ledger.as_ref().and_then(|ledger| ledger.node.as_deref())
         && cluster.members.len() > 1
     {
-        let remedy = "see \"Migrating to PostgreSQL\" in docs/cluster-state.md";
+        let remedy = "see \"Migrating to PostgreSQL\" in docs/operate/cluster-state.md";
         findings.push(
             Check::Stores
                 .warning("gifts, counters and chat history depend on this node", remedy)
@@ -62,7 +63,7 @@ fn quorum(cluster: &Cluster) -> Vec<Finding> {
         || cluster.source.as_deref().is_some_and(|source| source != "leader")
     {
         let remedy = "start a majority of the control nodes; if they run, check this node's network, \
-                      cluster.ca and log; if they are lost, see docs/operations.md";
+                      cluster.ca and log; if they are lost, see docs/operate/recovery.md";
         return vec![
             Check::Nodes.error("no leader is reachable: new streams cannot start", remedy),
         ];
@@ -120,20 +121,22 @@ fn of_node(node: &Node) -> Vec<Finding> {
         );
     }
     for condition in &node.conditions {
-        let remedy = "add nodes or capacity; see \"Overload\" in docs/operations.md";
+        let remedy = "add nodes or capacity; see \"Overload\" in docs/operate/capacity.md";
         findings.push(Check::Limits.warning(format!("it refuses new work ({condition})"), remedy));
     }
     for fault in &node.faults {
         let (check, fallback) = match fault.subject.as_str() {
-            "acme" => (Check::Certificates, "see \"HTTPS certificates\" in docs/production.md"),
+            "acme" => {
+                (Check::Certificates, "see \"HTTPS certificates\" in docs/operate/production.md")
+            }
             "certificate" => {
-                (Check::Certificates, "see \"Node certificates\" in docs/production.md")
+                (Check::Certificates, "see \"Node certificates\" in docs/operate/production.md")
             }
             "address" | "config" | crate::assemble::RELOAD_FAULT => {
                 (Check::Settings, "see \"Cluster state\" in docs/runbook.md")
             }
             subject if subject == ledger::backups::NAME => {
-                (Check::Backups, "see \"Backups\" in docs/cluster-state.md")
+                (Check::Backups, "see \"Backups\" in docs/operate/cluster-state.md")
             }
             _ => (Check::Stores, "see \"Cluster state\" in docs/runbook.md"),
         };
@@ -147,7 +150,8 @@ fn of_node(node: &Node) -> Vec<Finding> {
 pub(crate) fn links(links: &Links) -> Vec<Finding> {
     let mut findings = Vec::new();
     for link in &links.links {
-        let (to, remedy) = (&link.to, "add bandwidth or an edge in that region; see docs/links.md");
+        let (to, remedy) =
+            (&link.to, "add bandwidth or an edge in that region; see docs/operate/links.md");
         let finding = if link.suspended_rooms > 0 {
             Check::Links.error(
                 format!("the link to {to} lacks capacity for {} rooms", link.suspended_rooms),
@@ -164,7 +168,7 @@ pub(crate) fn links(links: &Links) -> Vec<Finding> {
         } else if link.loss_ppm >= LOSSY_PPM {
             let message =
                 format!("the link to {to} loses {} % of its packets", link.loss_ppm / 10_000);
-            Check::Links.warning(message, "check the path and its MTU; see docs/links.md")
+            Check::Links.warning(message, "check the path and its MTU; see docs/operate/links.md")
         } else {
             continue;
         };

@@ -92,9 +92,9 @@ fn conditions(cluster: &Cluster, node: &NodeCheckup) -> Vec<Finding> {
 fn certificate(certificate: &CertificateExpiry, now_s: u64) -> Option<Finding> {
     let CertificateExpiry { key, expires_unix_s, automatic } = certificate;
     let remedy = match (key.as_str(), automatic) {
-        ("cluster.ca", _) => "see \"Replace the CA\" in docs/production.md",
-        ("cluster.cert", _) => "see \"Node certificates\" in docs/production.md",
-        (_, true) => "see \"HTTPS certificates\" in docs/production.md",
+        ("cluster.ca", _) => "see \"Replace the CA\" in docs/operate/production.md",
+        ("cluster.cert", _) => "see \"Node certificates\" in docs/operate/production.md",
+        (_, true) => "see \"HTTPS certificates\" in docs/operate/production.md",
         (_, false) => "replace the file, or set acme.domains instead",
     };
     let margin_s = if key == "cluster.ca" { CA_WARN_BEFORE.as_secs() } else { WARN_BEFORE_S };
@@ -177,7 +177,7 @@ fn backups(cluster: &Cluster, nodes: &[NodeCheckup], now_s: u64) -> Vec<Finding>
         Some(("control plane", control)),
         holder.map(|node| ("ledger", node.ledger_backup_unix_s)),
     ];
-    let remedy = "set backup.interval, or with systemd enable tidewater-backup@node.timer; see \"Backup\" in docs/operations.md";
+    let remedy = "set backup.interval, or with systemd enable tidewater-backup@node.timer; see \"Backup\" in docs/operate/recovery.md";
     let finding =
         |(what, time): (&str, Option<u64>)| match time.map(|time| now_s.saturating_sub(time)) {
             None => Check::Backups

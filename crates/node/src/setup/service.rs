@@ -59,7 +59,9 @@ pub(crate) fn start_backups(config: &Config) {
     let started = systemctl(&["enable", "--now", BACKUP_TIMER])
         .and_then(|()| systemctl(&["start", BACKUP_SERVICE]));
     if let Err(error) = started {
-        eprintln!("warning: no daily backups ({error}); see \"Backup\" in docs/operations.md");
+        eprintln!(
+            "warning: no daily backups ({error}); see \"Backup\" in docs/operate/recovery.md"
+        );
     }
 }
 
