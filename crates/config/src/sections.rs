@@ -1,6 +1,6 @@
 //! Every section and key of the configuration: its name, type, range, default and documentation.
 //!
-//! This is the one place to add a key. `docs/configuration.md` is made from it; see [`super::reference`].
+//! This is the one place to add a key. `docs/reference/configuration.md` is made from it; see [`super::reference`].
 
 use std::path::PathBuf;
 
@@ -44,7 +44,7 @@ sections! {
         /// Maximum time to wait for connections and streams to end during shutdown.
         shutdown_grace: DurationMs<0, HOUR> = "10s" [reload],
         /// Rejects new publishers, rooms and viewers while this node is short of CPU, memory or file descriptors, and
-        /// sheds excess load. See [overload](operations.md#overload).
+        /// sheds excess load. See [overload](../operate/capacity.md#overload).
         overload_protection: bool = "true",
     }
 
@@ -70,10 +70,10 @@ sections! {
         /// the TCP port of `cluster.listen`.
         ca_key: Option<PathBuf> = "",
         /// Set by `init` and `join`. Allows an incomplete `cluster.control`, and lets a node with `cluster.ca_key`
-        /// provide [joining nodes](production.md#add-nodes) with the settings and secrets for their roles.
+        /// provide [joining nodes](../operate/production.md#add-nodes) with the settings and secrets for their roles.
         managed: bool = "false",
         /// Kubernetes service account whose pods are issued edge certificates, as `namespace/name`. Used by nodes with
-        /// `cluster.ca_key`. See [Kubernetes](kubernetes.md).
+        /// `cluster.ca_key`. See [Kubernetes](../operate/kubernetes.md).
         kubernetes_account as "kubernetes.account": Option<String> = "",
         /// URL of the Kubernetes API server, which validates the tokens of these pods.
         kubernetes_api as "kubernetes.api": Option<Url> = "https://kubernetes.default.svc",
@@ -106,15 +106,15 @@ sections! {
         /// Maximum number of RTMP connections per IP address; additional connections cannot publish. 0 disables the
         /// limit.
         max_connections_per_address: Number<0, 1_000_000> = "256",
-        /// Networks of load balancers that [send the publisher's address in a PROXY header](proxies.md#balancers), such
-        /// as `10.0.0.0/24`.
+        /// Networks of load balancers that [send the publisher's address in a PROXY
+        /// header](../play/proxies.md#balancers), such as `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
         /// Interval at which publishers are read while the node has more than 16 RTMP connections per CPU. It reduces
         /// CPU usage on origins and edges, and adds up to this much latency. `0s` reads every message on arrival.
         read_interval: DurationMs<0, 100> = "30ms",
     }
 
-    /// [SRT listener](srt.md) for publishers. Used by origins.
+    /// [SRT listener](../publish/srt.md) for publishers. Used by origins.
     srt: Srt {
         /// UDP listen address, such as `0.0.0.0:9000`. IPv4 only.
         listen: OptionalListen = "off",
@@ -129,7 +129,7 @@ sections! {
         max_connections: Number<1, 1_000_000> = "1024",
     }
 
-    /// Media port for [WebRTC](webrtc.md): WHIP on origins, WHEP on edges. Signalling uses `http.listen`.
+    /// Media port for [WebRTC](../publish/webrtc.md): WHIP on origins, WHEP on edges. Signalling uses `http.listen`.
     webrtc: Webrtc {
         /// UDP and TCP listen address, such as `[::]:8189`.
         listen: OptionalListen = "off",
@@ -161,18 +161,19 @@ sections! {
         /// Web origins whose pages may connect to rooms, such as `https://example.org`. Default: all.
         origins: List<String> = "",
         /// Networks of proxies and CDNs in front of the edges, such as `203.0.113.0/24`. The client address and request
-        /// URL are taken from their [`X-Forwarded-…` headers](proxies.md#proxies), and the per-address connection limit
-        /// does not apply to them.
+        /// URL are taken from their [`X-Forwarded-…` headers](../play/proxies.md#proxies), and the per-address
+        /// connection limit does not apply to them.
         trusted_proxies: List<Network> = "",
-        /// Networks of load balancers that [send the viewer's address in a PROXY header](proxies.md#balancers), such as
-        /// `10.0.0.0/24`.
+        /// Networks of load balancers that [send the viewer's address in a PROXY header](../play/proxies.md#balancers),
+        /// such as `10.0.0.0/24`.
         proxy_protocol: List<Network> = "",
         /// Idle timeout of keep-alive connections; capped at 60s while more than 75% of `http.max_connections` are
         /// open. Keep it above your load balancer's idle timeout (600s on Google Cloud, 60s on AWS), or the load
         /// balancer returns 502 when the edge closes a connection first.
         keep_alive: DurationMs<{ 5 * SECOND }, DAY> = "620s",
-        /// TCP congestion control for viewers. `bbr` keeps its rate on [mobile links](mobile.md#congestion-control) that
-        /// lose packets; where the host lacks it, the system's applies. `init` sets `bbr`.
+        /// TCP congestion control for viewers. `bbr` keeps its rate on [mobile
+        /// links](../play/mobile.md#congestion-control) that lose packets; where the host lacks it, the system's
+        /// applies. `init` sets `bbr`.
         congestion_control: CongestionControl = "system",
         /// Maximum time for which frames are batched into one FLV chunk on a fully loaded node. Lower values reduce
         /// latency and increase CPU usage.
@@ -192,9 +193,9 @@ sections! {
         http: Option<Url> = "" [reload],
     }
 
-    /// [Automatic certificates](production.md#https-certificates) for HTTPS and RTMPS. If `acme.domains` is set, the
-    /// `http`, `rtmp` and `api` listeners use them unless they have their own `tls.cert`. Control nodes order the
-    /// certificates.
+    /// [Automatic certificates](../operate/production.md#https-certificates) for HTTPS and RTMPS. If `acme.domains` is
+    /// set, the `http`, `rtmp` and `api` listeners use them unless they have their own `tls.cert`. Control nodes order
+    /// the certificates.
     acme: Acme {
         /// Domain names in the certificate. Setting this key accepts the CA's terms of service.
         domains: List<Domain> = "",
@@ -217,7 +218,7 @@ sections! {
         require_token: bool = "false" [reload],
         /// Bearer token of the admin API. Prefer the environment variable `TIDEWATER_ADMIN__TOKEN`.
         token: Option<Secret> = "" [reload],
-        /// Second token that is accepted during a [rotation](production.md#rotate-a-secret).
+        /// Second token that is accepted during a [rotation](../operate/production.md#rotate-a-secret).
         backup_token: Option<Secret> = "" [reload],
     }
 
@@ -266,8 +267,8 @@ sections! {
         /// Redirects a viewer to the best edge for the room if the requested edge is not among the best three. The
         /// redirect uses status 302 and adds `via=` to the query.
         redirect: bool = "false",
-        /// Uses [content steering](players.md#content-steering) to move HLS players from a failed or draining edge to
-        /// the `http.advertise` URL of another. Use the same value on all edges.
+        /// Uses [content steering](../play/players.md#content-steering) to move HLS players from a failed or draining
+        /// edge to the `http.advertise` URL of another. Use the same value on all edges.
         steering: bool = "false",
     }
 
@@ -275,8 +276,8 @@ sections! {
     room: Room {
         /// Time that a room waits for its publisher to reconnect.
         publish_grace: DurationMs<0, HOUR> = "60s",
-        /// FLV file with a [slate](publishing.md#a-slate) to show while the room waits for its publisher. Default: the
-        /// last frame.
+        /// FLV file with a [slate](../publish/publishing.md#a-slate) to show while the room waits for its publisher.
+        /// Default: the last frame.
         slate: Option<PathBuf> = "",
         /// Maximum size of the media cache per room, on its home and on each edge.
         cache: ByteSize<{ 1 << 20 }> = "64MiB",
@@ -299,27 +300,27 @@ sections! {
         /// file is not ready.
         filter: Option<PathBuf> = "",
         /// Key that shops sign their orders with; at least 32 bytes. Prefer the environment variable
-        /// `TIDEWATER_ROOM__SHOP_KEY`. See [events.md](events.md).
+        /// `TIDEWATER_ROOM__SHOP_KEY`. See [events.md](../chat/events.md).
         shop_key: Option<Secret> = "" [reload],
-        /// Second key whose orders are accepted during a [rotation](production.md#rotate-a-secret).
+        /// Second key whose orders are accepted during a [rotation](../operate/production.md#rotate-a-secret).
         backup_shop_key: Option<Secret> = "" [reload],
     }
 
     /// Authentication of publishers, viewers and members. If any of these settings allows unauthenticated access, `run`
-    /// warns at startup and in `/readyz`. [Access](access.md) describes tokens and signed URLs.
+    /// warns at startup and in `/readyz`. [Access](../publish/access.md) describes tokens and signed URLs.
     auth: Auth {
         /// Whether publishing requires a credential, such as a publish key (`key`), or none (`open`).
         publish: PublishPolicy = "key",
         /// Lets a publisher with a newer key or token replace one with an older credential. Must be the same on all
         /// nodes.
         take_over: bool = "false",
-        /// Lets guests watch, chat and open rooms without a token, unless a [rule](paid-rooms.md#public-and-private-rooms)
-        /// of the room or its app overrides it.
+        /// Lets guests watch, chat and open rooms without a token, unless a
+        /// [rule](../play/paid-rooms.md#public-and-private-rooms) of the room or its app overrides it.
         allow_guests: bool = "false",
         /// Secret for signing tokens with HS256; at least 32 bytes, and the same on all nodes. Prefer setting it in the
         /// environment.
         token_secret: Option<Secret> = "" [reload],
-        /// Second secret whose tokens are accepted during a [rotation](production.md#rotate-a-secret).
+        /// Second secret whose tokens are accepted during a [rotation](../operate/production.md#rotate-a-secret).
         backup_token_secret: Option<Secret> = "" [reload],
         /// File with the JSON Web Key Set (JWKS) of a token issuer; reloaded when it changes.
         jwks: Option<PathBuf> = "",
@@ -354,7 +355,7 @@ sections! {
     /// Per-node rate limits, in operations per minute. After an idle period, a full minute's allowance may be used in
     /// one burst. 0 disables a limit. An address is an IPv4 address or an IPv6 /64 network; loopback is exempt. The
     /// defaults allow for an office or a carrier-grade NAT behind one address. A client that exceeds a limit receives
-    /// an error with a retry time: see [access](access.md#limits).
+    /// an error with a retry time: see [access](../publish/access.md#limits).
     ///
     /// The concurrency limits are `rtmp.max_connections_per_address`, `http.max_connections_per_address` and
     /// `room.max_guests_per_address`.
@@ -380,7 +381,7 @@ sections! {
         /// Publish attempts to all rooms.
         pushes_per_node: Number<0, 1_000_000_000> = "6000" [reload],
         /// Requests from one address for `/route`, a stream's health and WebRTC sessions.
-        questions_per_address: Number<0, 1_000_000_000> = "3000" [reload],
+        questions_per_address: Number<0, 1_000_000_000> = "300" [reload],
         /// Player quality (QoE) reports from one address; a player sends two per minute.
         qoe_per_address: Number<0, 1_000_000_000> = "600" [reload],
     }
@@ -415,7 +416,7 @@ sections! {
         ca: Option<PathBuf> = "",
     }
 
-    /// Connections to restream targets and pull sources: see [restreaming](restreaming.md). Used by origins.
+    /// Connections to restream targets and pull sources: see [restreaming](../publish/restreaming.md). Used by origins.
     forward: Forward {
         /// Allows servers on loopback or in a private network.
         allow_private: bool = "false",
@@ -425,8 +426,8 @@ sections! {
         pull_linger: DurationMs<{ 5 * SECOND }, HOUR> = "30s",
     }
 
-    /// Adaptive bitrate (ABR) renditions encoded with ffmpeg: see [transcoding](transcoding.md). Origins use `ladder`,
-    /// `viewers`, `fallback` and `audio`; nodes with the `transcode` role use the other keys.
+    /// Adaptive bitrate (ABR) renditions encoded with ffmpeg: see [transcoding](../publish/transcoding.md). Origins use
+    /// `ladder`, `viewers`, `fallback` and `audio`; nodes with the `transcode` role use the other keys.
     transcode: Transcode {
         /// ABR ladder. Each rendition is named by the shorter side of its video, with an optional bitrate: `480p`,
         /// `480p@900k`.
@@ -436,7 +437,8 @@ sections! {
         viewers: Number<0, 100_000_000> = "50",
         /// Adds one H.264 rendition to a room whose video is not plain H.264, as soon as it has a viewer.
         fallback: bool = "true",
-        /// Audio codecs that are [converted to AAC](transcoding.md#audio): `mp3`, `g711`, `opus`, `ac3`, `eac3`, `flac`.
+        /// Audio codecs that are [converted to AAC](../publish/transcoding.md#audio): `mp3`, `g711`, `opus`, `ac3`,
+        /// `eac3`, `flac`.
         audio: List<AudioFormat> = "mp3, g711",
         /// Name or path of ffmpeg 5.1 or later, with x264.
         ffmpeg: String = "ffmpeg",
@@ -459,8 +461,8 @@ sections! {
         protocol: PageProtocol = "llhls",
     }
 
-    /// Recording, DVR, video on demand (VOD) and clips: see [recording](recording.md). Use the same values on all
-    /// nodes, except for `recorder`.
+    /// Recording, DVR, video on demand (VOD) and clips: see [recording](../play/recording.md). Use the same values on
+    /// all nodes, except for `recorder`.
     record: Record {
         /// `off`, `file` (the directory `recordings` in `node.data`), `file:DIR` or `s3://bucket/prefix`. All nodes
         /// must share the same store.
@@ -502,8 +504,8 @@ sections! {
         s3_secret_key as "s3.secret_key": Option<Secret> = "",
         /// Session token of a temporary access key. It is not renewed.
         s3_session_token as "s3.session_token": Option<Secret> = "",
-        /// File with an OIDC token that is exchanged for [temporary credentials](recording-stores.md#credentials),
-        /// instead of an access key.
+        /// File with an OIDC token that is exchanged for [temporary
+        /// credentials](../operate/recording-stores.md#credentials), instead of an access key.
         s3_web_identity_token_file as "s3.web_identity_token_file": Option<PathBuf> = "",
         /// Role to assume; required for web identity.
         s3_role_arn as "s3.role_arn": Option<String> = "",
@@ -513,7 +515,7 @@ sections! {
         s3_ca as "s3.ca": Option<PathBuf> = "",
     }
 
-    /// Preview images of live streams: see [thumbnails](recording.md#thumbnails). Used by origins.
+    /// Preview images of live streams: see [thumbnails](../play/recording.md#thumbnails). Used by origins.
     thumbnails: Thumbnails {
         /// Generates thumbnails for `cover.jpg` and `on_snapshot`.
         enabled: bool = "true",
@@ -521,13 +523,14 @@ sections! {
         interval: DurationMs<SECOND, HOUR> = "10s",
     }
 
-    /// The event store (ledger) for gifts and events: see [events.md](events.md).
+    /// The event store (ledger) for gifts and events: see [events.md](../chat/events.md).
     events: Events {
         /// `sqlite` (events.db in `node.data`), `sqlite:FILE` or `postgres://…`. The value is never displayed, because
         /// it may contain a password.
         store: EventStore = "sqlite",
         /// Node that hosts the store. Default: the first node in `cluster.control`, or all of them with PostgreSQL. A
-        /// SQLite store [moves](cluster-state.md#moving-the-ledger) when all control nodes specify another node.
+        /// SQLite store [moves](../operate/cluster-state.md#moving-the-ledger) when all control nodes specify another
+        /// node.
         node: Option<NodeId> = "",
         /// CA certificate for verifying the PostgreSQL server; setting it enables TLS.
         ca: Option<PathBuf> = "",
@@ -535,8 +538,8 @@ sections! {
         retention: DurationMs<0, { 3650 * DAY }> = "90d",
     }
 
-    /// Scheduled [backups](cluster-state.md#backups) to `record.store`. Used by the control nodes and by the node that
-    /// hosts a SQLite ledger.
+    /// Scheduled [backups](../operate/cluster-state.md#backups) to `record.store`. Used by the control nodes and by the
+    /// node that hosts a SQLite ledger.
     backup: Backup {
         /// Interval between backups of the cluster's state and of a SQLite ledger; `0s` disables them.
         interval: DurationMs<0, { 30 * DAY }> = "0s",
@@ -544,7 +547,8 @@ sections! {
         keep: Number<1, 10_000> = "14",
     }
 
-    /// Watch time, location and quality of experience (QoE) of viewers: see [analytics](analytics.md). Used by edges.
+    /// Watch time, location and quality of experience (QoE) of viewers: see [analytics](../play/analytics.md). Used by
+    /// edges.
     analytics: Analytics {
         /// Interval at which an edge stores its per-room totals. An edge that is killed loses up to one interval of
         /// data.
@@ -557,7 +561,7 @@ sections! {
         mmdb: Option<PathBuf> = "",
     }
 
-    /// [Export](export.md#export) of gifts and events. Used by the nodes that host the event store.
+    /// [Export](../chat/export.md#export) of gifts and events. Used by the nodes that host the event store.
     export: Export {
         /// Writes Parquet files to `record.store`.
         parquet as "parquet.enabled": bool = "false",
@@ -595,8 +599,8 @@ sections! {
 
     /// Compatibility with programs that were written for an earlier release.
     compat: Compat {
-        /// The release whose [behaviour](upgrading.md#behaviour-of-earlier-releases) applies where releases contradict
-        /// each other. `auto` keeps the behaviour that the cluster had before its upgrade.
+        /// The release whose [behaviour](../operate/upgrading.md#behaviour-of-earlier-releases) applies where releases
+        /// contradict each other. `auto` keeps the behaviour that the cluster had before its upgrade.
         release: CompatRelease = "auto",
     }
 
@@ -625,6 +629,8 @@ pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("auth.allow_guests", "true"),
     ("room.open_gifts", "true"),
     ("room.max_guests_per_address", "5000"),
+    ("limits.questions_per_address", "3000"),
+    ("limits.qoe_per_address", "10000"),
 ];
 
 /// Keys that cannot be set for `tidewater dev`, which names its nodes and makes their certificates.

@@ -71,6 +71,7 @@ fn add_listeners(draft: &mut Draft, given: &Config, advertise: &str) {
     draft.default_to("pages.protocol", "auto");
     // Thousands of phones share the address of a carrier's NAT.
     draft.default_to("room.max_guests_per_address", 5_000);
+    draft.default_to("limits.questions_per_address", 3_000);
     draft.default_to("limits.qoe_per_address", 10_000);
     draft.default_to(
         "http.listen",
