@@ -8,6 +8,7 @@ use super::writer::{self, TagForm};
 use super::{Body, TagKind, audio, video};
 use crate::amf0::{self, Amf0};
 use crate::clip;
+use crate::codec::nal::{Framing, NalCodec};
 use crate::codec::{Codec, avc};
 use crate::error::Error;
 use crate::frame::Frame;
@@ -44,6 +45,28 @@ fn legacy_video() {
     assert_eq!(video_of(&[&[0x57, 0]]), Body::Ignored("a video command"));
     assert_eq!(video_of(&[&[0x12, 0]]), Body::Unsupported { codec: "Sorenson H.263" });
     assert_eq!(video_of(&[&[0x1c, 0, 0, 0, 0], b"hvcC"]), config(Codec::Hevc, b"hvcC"));
+}
+
+#[test]
+fn filled_frame_is_the_same_picture_among_the_same_tags() {
+    let tag = |kind: TagKind, body: &[u8]| {
+        let len = body.len() as u32;
+        [&[kind as u8][..], &len.to_be_bytes()[1..], &[0; 7], body, &(len + 11).to_be_bytes()]
+            .concat()
+    };
+    let sound = tag(TagKind::Audio, &[0xaf, 1, 0x21]);
+    let avc = (NalCodec::Avc, &[0x17, 1, 0, 0, 0], [0, 0, 0, 3, 0x65, 0x88, 0x80]);
+    let hevc = (NalCodec::Hevc, b"\x93hvc1", [0, 0, 0, 3, 0x26, 1, 0x80]);
+    for (codec, header, unit) in [avc, hevc] {
+        let (picture, mut out) = (tag(TagKind::Video, &body(&[header, &unit])), BytesMut::new());
+        assert!(!writer::write_filled(&mut out, &sound, codec, 1_000) && out.is_empty());
+        assert!(writer::write_filled(&mut out, &body(&[&sound, &picture, &picture]), codec, 1_000));
+        let filled = &out[sound.len() + 11..out.len() - picture.len() - 4];
+        assert_eq!(out, body(&[&sound, &tag(TagKind::Video, filled), &picture]));
+        let Body::Frame { payload, .. } = video_of(&[filled]) else { panic!("no frame") };
+        assert!(payload.len() > 1_000);
+        assert_eq!(Framing::default().clean(codec, &payload).unwrap().0, unit[..]);
+    }
 }
 
 #[test]

@@ -5,9 +5,11 @@
 //!
 //! A segment whose key frame the track lacks shows the source's own pictures. So a rendition that is played never
 //! stops, whatever becomes of its track: the encoder may leave, or come back without it. Where players could not
-//! decode those, in the middle of a segment or from another codec, the track's last key frame stands.
+//! decode those, in the middle of a segment or from another codec, the track's last key frame stands. It also
+//! does while the source's picture is held.
 
 mod alignment;
+mod held;
 mod takeover;
 
 use std::collections::VecDeque;
@@ -16,6 +18,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::alignment::Alignment;
+use self::held::Held;
 use self::takeover::Backlog;
 use super::meter::Meter;
 use super::recut::Recut;
@@ -113,6 +116,7 @@ pub(super) struct Follower {
     last_key: Option<Bytes>,
     /// Composition offset of that frame.
     key_cts: i32,
+    held: Held,
     meter: Meter,
     /// The highest bit rate of a transcoder's pictures, or 0.
     pub(super) limit_bps: u64,
@@ -153,6 +157,7 @@ impl Follower {
             needs_key: true,
             last_key: None,
             key_cts: 0,
+            held: Held::default(),
             meter: Meter::new(None),
             limit_bps: 0,
             out: Vec::new(),
@@ -395,8 +400,12 @@ impl Follower {
     }
 
     fn follow_part(&mut self, part: &SourcePart) {
-        if self.opening.is_some() && self.producer == Producer::Publisher {
-            self.align(part);
+        let is_published = self.held.is_published(part);
+        if self.producer == Producer::Publisher {
+            self.held.see(part, self.codec());
+            if self.opening.is_some() && is_published {
+                self.align(part);
+            }
         }
         let mut own = self.own_samples(part);
         if let Some((open, config, discontinuities)) = self.opening.take() {
@@ -413,6 +422,10 @@ impl Follower {
                 (self.track, self.last_key) = (self.next_track.take(), None);
             }
             let Some(picture) = self.choose(part, &config, &own) else { return };
+            // A track that has gone is unlisted for that, and listed again as soon as it returns.
+            let is_borrowed = picture == Picture::Source && is_published && !self.is_silent;
+            self.borrowed_segments =
+                if is_borrowed { self.borrowed_segments.saturating_add(1) } else { 0 };
             self.begin_segment(open, &config, discontinuities, picture);
         }
         if !self.is_open {
@@ -452,7 +465,8 @@ impl Follower {
             let has_key = self.track.is_some() && own.first().is_some_and(|sample| sample.key);
             let codec = |track: Option<&Track>| track.map(|track| track.codec);
             let is_other_codec = codec(self.track.as_ref()) != codec(source.track(TrackId::Video));
-            if has_key || is_other_codec && self.last_key.is_some() {
+            let is_held = self.held.is_active() && self.picture == Picture::Own;
+            if has_key || (is_other_codec || is_held) && self.last_key.is_some() {
                 return Some(Picture::Own);
             }
             return (!is_other_codec || self.first.is_some()).then_some(Picture::Source);
@@ -490,10 +504,6 @@ impl Follower {
         }
         let config = self.config.as_ref().map_or(1, |config| config.id);
         self.needs_key = picture != self.picture || self.needs_key;
-        // A track that has gone is unlisted for that, and listed again as soon as it returns.
-        let is_borrowed = picture == Picture::Source && !self.is_silent;
-        self.borrowed_segments =
-            if is_borrowed { self.borrowed_segments.saturating_add(1) } else { 0 };
         (self.picture, self.is_open, self.frames) = (picture, true, 0);
         self.video_end = open.start.video.unwrap_or(self.video_end);
         self.say(Entry::Open(SegmentOpen { config, ..open }));
@@ -502,8 +512,9 @@ impl Follower {
     /// The source's sound with the track's pictures, in the order of their times.
     fn merge(&mut self, part: &SourcePart, own: Vec<Sample>) -> Vec<Frame> {
         let mut pictures = self.place(part, own);
-        if pictures.is_empty() {
-            pictures.extend(self.held_picture(part));
+        if let Some(key) = self.last_key.as_ref().filter(|_| pictures.is_empty()) {
+            pictures = self.held.pictures(part, (key, self.key_cts), self.codec());
+            self.needs_key |= !pictures.is_empty();
         }
         let mut pictures = pictures.into_iter().peekable();
         let mut frames = Vec::with_capacity(part.frames.len() + pictures.len());
@@ -521,24 +532,14 @@ impl Follower {
             // No part is empty: the last key frame stands where there is no sound either.
             let dts = part.frames.first().map_or(self.video_end, |frame| frame.dts);
             let (track, dts) = (TrackId::Video, dts.max(self.video_end));
-            let held = self.held_payload();
+            let held = self.last_key.as_ref().map(|key| held::repeated(key, self.codec()));
             frames.extend(held.map(|payload| Frame { track, dts, cts: 0, key: true, payload }));
         }
         frames
     }
 
-    /// The last key frame in place of a part's pictures: players stop at a gap in the video.
-    fn held_picture(&mut self, part: &SourcePart) -> Option<Frame> {
-        let first = part.frames.iter().find(|frame| frame.track == TrackId::Video)?;
-        let payload = self.held_payload()?;
-        self.needs_key = true;
-        Some(Frame { key: true, cts: self.key_cts, payload, ..first.clone() })
-    }
-
-    /// The last key frame without its captions and cues, which have been delivered.
-    fn held_payload(&self) -> Option<Bytes> {
-        let (key, codec) = (self.last_key.as_ref()?, NalCodec::of(self.track.as_ref()?.codec));
-        Some(codec.map_or_else(|| key.clone(), |codec| codec.without_timed_data(key)))
+    fn codec(&self) -> Option<NalCodec> {
+        NalCodec::of(self.track.as_ref()?.codec)
     }
 
     /// Gives samples their places on the source's clock: that of the frame with the same stamp.

@@ -285,6 +285,27 @@ fn track_whose_key_frames_are_not_aligned_is_not_listed() {
 }
 
 #[test]
+fn rendition_holds_its_own_picture_while_the_publisher_is_away() {
+    let mut room = Room::new();
+    room.begin();
+    room.set.configure(1, low_track(), None);
+    room.push(0, 90, in_step);
+    room.leave();
+    let before = room.frames().len();
+    for _ in 0..80 {
+        room.now_ms += 100;
+        let now = room.now();
+        room.segmenter.fill_absence(now, &mut room.out);
+        room.settle();
+    }
+    room.leave();
+    let frames = room.frames().split_off(before);
+    let pictures = frames.iter().filter(|frame| frame.track == TrackId::Video).count();
+    assert!(pictures >= 4 && own(&frames).len() == pictures, "{frames:?}");
+    assert!(room.is_listed());
+}
+
+#[test]
 fn late_track_delays_its_rendition_alone() {
     let mut room = Room::new();
     room.begin();
