@@ -50,7 +50,7 @@ fn has_filler(rung: &Rung) -> bool {
     rung.video().is_some_and(|video| NalCodec::of(video.codec).is_some())
 }
 
-/// The rung with which a viewer begins: the best with a mean of at most `bps`. Without that, the lowest if a probe can
+/// The rung with which a viewer begins: the best that needs at most `bps`. Without that, the lowest if a probe can
 /// find the right one within seconds.
 pub(super) fn first(manifest: &Manifest, bps: Option<u64>) -> Option<Rung> {
     let rungs = rungs(manifest);
@@ -154,10 +154,13 @@ impl Autopilot {
         let is_new = self.pause.is_zero();
         self.pause = self.pause.max(FIRST_PAUSE);
         let (higher, [current, lower @ ..]) = rungs.split_at_checked(at)? else { return None };
-        let least_percent =
-            if self.behind_windows < PATIENT_WINDOWS { NEARLY_PERCENT } else { 100 };
+        let least_bps = if self.behind_windows < PATIENT_WINDOWS {
+            current.needed_bps() * NEARLY_PERCENT / 100
+        } else {
+            current.rate.peak_bps
+        };
         let next = match *reading {
-            Reading::Behind(bps) if bps * 100 < current.rate.average_bps * least_percent => {
+            Reading::Behind(bps) if bps < least_bps => {
                 let lower = Rung::fitting(lower, bps * USABLE_PERCENT / 100)?;
                 let has_failed = self.returned.take().is_some_and(|up| now - up < TRIAL);
                 self.pause =
@@ -167,7 +170,7 @@ impl Autopilot {
             }
             Reading::Behind(_) => None,
             Reading::Calm if has_filler(current) => {
-                let goal_bps = higher.first()?.rate.average_bps * 100 / USABLE_PERCENT;
+                let goal_bps = higher.first()?.needed_bps() * 100 / USABLE_PERCENT;
                 // The rate of a young rendition is not known yet.
                 let last_bps = current.rate.average_bps.max(goal_bps / 16);
                 self.probe = Some(Probe { goal_bps, last_bps, best: (0, now) });
@@ -175,7 +178,7 @@ impl Autopilot {
             }
             Reading::Calm => higher.last().filter(|_| !is_new),
             Reading::Carries(bps) => {
-                higher.iter().find(|rung| rung.rate.average_bps * 100 / USABLE_PERCENT <= bps)
+                higher.iter().find(|rung| rung.needed_bps() * 100 / USABLE_PERCENT <= bps)
             }
         }?;
         self.returned = self.has_fallen.then_some(now);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use base::{FeedId, Rendition};
 use media::manifest::{BitRate, Manifest};
 use media::playlist::Playlist;
-use media::track::{Track, TrackId};
+use media::track::{Params, Track, TrackId};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -40,7 +40,8 @@ pub(crate) struct Rung {
 }
 
 impl Rung {
-    /// Those of the stream with this manifest, the highest bit rate first.
+    /// Those of the stream with this manifest, the largest picture first. Rates have no stable order: a still slide
+    /// needs next to nothing at any size.
     pub(crate) fn all(manifest: &Manifest) -> Vec<Self> {
         let (Some(config), header) = (manifest.config(), manifest.header()) else {
             return Vec::new();
@@ -57,7 +58,7 @@ impl Rung {
         all.extend(
             manifest.renditions().listed().map(|it| rung(&it.name, it.rate, Some(&it.track))),
         );
-        all.sort_by_key(|rung| std::cmp::Reverse(rung.rate.average_bps));
+        all.sort_by_key(|rung| std::cmp::Reverse((rung.height(), rung.needed_bps())));
         all.extend(manifest.renditions().audio.map(|rate| rung(Playlist::AUDIO.name, rate, None)));
         all
     }
@@ -66,9 +67,21 @@ impl Rung {
         self.tracks.iter().find(|track| track.id == TrackId::Video)
     }
 
-    /// The best of `rungs` whose mean is at most `bps`, else the last.
+    fn height(&self) -> u16 {
+        match self.video().map(|video| video.params) {
+            Some(Params::Video { height, .. }) => height,
+            _ => 0,
+        }
+    }
+
+    /// The rate that a link must carry. The mean alone is of the whole broadcast, its still slides included.
+    pub(crate) fn needed_bps(&self) -> u64 {
+        self.rate.average_bps.max(self.rate.peak_bps / 4 * 3)
+    }
+
+    /// The best of `rungs` that needs at most `bps`, else the last.
     pub(crate) fn fitting(rungs: &[Self], bps: u64) -> Option<&Self> {
-        rungs.iter().find(|rung| rung.rate.average_bps <= bps).or(rungs.last())
+        rungs.iter().find(|rung| rung.needed_bps() <= bps).or(rungs.last())
     }
 }
 

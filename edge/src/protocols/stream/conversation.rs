@@ -128,7 +128,7 @@ impl Pilot for Conversation {
 }
 
 fn summary(rungs: &[Rung]) -> Vec<(String, u64)> {
-    rungs.iter().map(|rung| (rung.name.clone(), rung.rate.average_bps)).collect()
+    rungs.iter().map(|rung| (rung.name.clone(), rung.needed_bps())).collect()
 }
 
 #[cfg(test)]
