@@ -383,17 +383,19 @@ function reportQoe(player, url, signal) {
 function fitting(rungs, bps) {
 	return rungs.find((rung) => rateOf(rung) <= bps * USABLE);
 }
-/** The ceiling below which playback begins at a mean of at most `bps`, or else with the smallest picture. */
+/** The ceiling below which playback begins with a need of at most `bps`, or else with the smallest picture. */
 function firstCeiling(ladder, bps) {
-	const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === void 0).sort((a, b) => rateOf(b) - rateOf(a));
+	const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === void 0).sort(bestFirst);
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, LAST_RESORT_MS, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, rateOf, startBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, rateOf, bestFirst, startBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
+	ARRIVAL_ROUND_TRIPS = 6;
 	LAST_RESORT_MS = 3e3;
+	NEARLY = .7;
 	TOO_SLOW = .85;
 	USABLE = .75;
 	LOW_BUFFER = .5;
@@ -409,7 +411,8 @@ var init_adapter = __esmMin((() => {
 		most: 12e4
 	};
 	UP_PATIENCE = .3;
-	rateOf = ({ averageBps, bitrateBps }) => averageBps ?? bitrateBps;
+	rateOf = ({ averageBps, bitrateBps }) => Math.max(averageBps ?? bitrateBps, bitrateBps * .75);
+	bestFirst = (a, b) => (b.height ?? 0) - (a.height ?? 0) || rateOf(b) - rateOf(a);
 	startBps = (bps) => Math.floor(bps * USABLE);
 	Adapter = class {
 		probe;
@@ -463,13 +466,15 @@ var init_adapter = __esmMin((() => {
 				nowMs,
 				endS
 			};
-			const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
+			const rungs = [...ladder].sort(bestFirst);
 			const at = rungs.findIndex(({ name }) => name === playing);
 			const current = rungs[at];
 			if (this.probing !== null || current === void 0) return;
 			if (this.limit !== null && this.steppedDownMs === -Infinity) this.steppedDownMs = nowMs - DOWN_AFTER_MS;
 			const isLastResort = rungs[at + 1]?.name === AUDIO;
-			const arrival = this.arrival(isLastResort ? LAST_RESORT_MS : ARRIVAL_MS);
+			const arrivalMs = Math.min(LAST_RESORT_MS, Math.max(ARRIVAL_MS, ARRIVAL_ROUND_TRIPS * (link?.roundTripMs ?? 0)));
+			const recent = this.arrival(arrivalMs);
+			const arrival = isLastResort || (recent?.bps ?? 0) >= rateOf(current) * NEARLY ? this.arrival(LAST_RESORT_MS) : recent;
 			const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
 			const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
 			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
@@ -480,7 +485,7 @@ var init_adapter = __esmMin((() => {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
 				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher);
 				const next = fitting(rungs, await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download()) ?? 0);
-				if (next !== void 0 && rateOf(next) >= rateOf(higher)) this.set(next === top ? null : next.name, false);
+				if (next !== void 0 && rungs.indexOf(next) < Math.max(1, at)) this.set(next === top ? null : next.name, false);
 			}
 		}
 		async stepDown(nowMs, current, lower, arrival, link) {
@@ -495,7 +500,7 @@ var init_adapter = __esmMin((() => {
 				if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
 			}
-			if (bps === null || bps >= rateOf(current)) return;
+			if (bps === null || link === void 0 && bps >= rateOf(current)) return;
 			[this.steppedDownMs, this.probedMs] = [nowMs, nowMs];
 			this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
 		}
@@ -773,12 +778,14 @@ function follow(video, { rate, skipS }) {
 	if (skipS > 0) video.currentTime += skipS;
 	if (video.playbackRate !== rate && canChangeRate()) video.playbackRate = rate;
 }
-var CHASE_RATE, MIN_AHEAD_S, CHASE_FROM_S, PATIENCE_MS, EPISODE_MS$1, STARVED, WIDEN, BELOW_TARGET, StartSkip, Chaser;
+var CHASE_RATE, MIN_AHEAD_S, CHASE_FROM_S, SKIP_FROM_S, SKIP_GAIN, PATIENCE_MS, EPISODE_MS$1, STARVED, WIDEN, BELOW_TARGET, StartSkip, Chaser;
 var init_chaser = __esmMin((() => {
 	init_quirks();
 	CHASE_RATE = 1.1;
 	MIN_AHEAD_S = .3;
 	CHASE_FROM_S = .03;
+	SKIP_FROM_S = .4;
+	SKIP_GAIN = 5;
 	PATIENCE_MS = {
 		least: 1500,
 		most: 24e3
@@ -821,6 +828,8 @@ var init_chaser = __esmMin((() => {
 		stalledAtS = 0;
 		spareS = 0;
 		isChasing = false;
+		skippedMs = null;
+		skipFromS = SKIP_FROM_S;
 		discarded = 0;
 		discardsMs = [];
 		widenedS = 0;
@@ -839,6 +848,10 @@ var init_chaser = __esmMin((() => {
 		}
 		/** Takes a reading with the playhead at `timeS`. */
 		advise(nowMs, timeS, { latencyS, targetS, aheadS }) {
+			if (this.skippedMs !== null) {
+				const frozenS = (nowMs - this.skippedMs - 100) / 1e3;
+				[this.skipFromS, this.skippedMs] = [Math.min(5, Math.max(SKIP_FROM_S, frozenS * SKIP_GAIN)), null];
+			}
 			if (nowMs - this.stalledMs >= 6e4) this.patienceMs = PATIENCE_MS.least;
 			const playheadS = this.playheadS = timeS - nowMs / 1e3;
 			this.leads = this.leads.filter((lead) => nowMs - lead.nowMs < this.patienceMs);
@@ -856,10 +869,13 @@ var init_chaser = __esmMin((() => {
 				rate: WIDEN.rate,
 				skipS: 0
 			};
-			if (spareS >= .4 && !isGrowing) return {
-				rate: 1,
-				skipS: spareS
-			};
+			if (spareS >= this.skipFromS && !isGrowing) {
+				this.skippedMs = nowMs;
+				return {
+					rate: 1,
+					skipS: spareS
+				};
+			}
 			return {
 				rate: this.isChasing ? CHASE_RATE : 1,
 				skipS: 0
@@ -1333,7 +1349,8 @@ var MAX_SAMPLE_AGE_MS = 3e4;
 function recentDownloadBps(server) {
 	const samples = recentFiles(server).filter(({ transferSize }) => transferSize >= MIN_SAMPLE_BYTES);
 	if (samples.length === 0) return null;
-	return Math.max(rateBps(samples), ...samples.map((sample) => rateBps([sample])));
+	const roundTripMs = (recentRoundTripS(server) ?? 0) * 1e3;
+	return Math.max(...[samples, ...samples.map((sample) => [sample])].map((files) => rateBps(files, roundTripMs)));
 }
 /** The shortest time in which `server` has just begun to respond with one of them. */
 function recentRoundTripS(server) {
@@ -1346,9 +1363,10 @@ function recentFiles(server) {
 		return name.startsWith(`${server}/assets/`) && transferSize > 0 && performance.now() - responseEnd < MAX_SAMPLE_AGE_MS;
 	});
 }
-function rateBps(samples) {
+/** Timed from the request: a response that has waited behind others, or for a whole TLS record, arrives at once. */
+function rateBps(samples, roundTripMs) {
 	const bytes = samples.reduce((sum, { transferSize }) => sum + transferSize, 0);
-	const ms = Math.max(...samples.map(({ responseEnd }) => responseEnd)) - Math.min(...samples.map(({ responseStart }) => responseStart));
+	const ms = Math.max(...samples.map(({ responseEnd }) => responseEnd)) - Math.min(...samples.map(({ requestStart }) => requestStart)) - roundTripMs;
 	return bytes * 8e3 / Math.max(1, ms);
 }
 // src/player/protocol.ts
@@ -1468,15 +1486,22 @@ init_room();
 * Measures a link with the padding of the pushed stream. Pure.
 *
 * In: the bytes that have arrived. Out: how much padding to request, and the result. Padding delays the media behind it,
-* so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}.
+* so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}. A lost packet
+* delays some padding, and a full link all of it: the probe ends when none has been on time for a while, or the rate has
+* stopped rising.
 */
 /** Delay that a probe may add. */
 var QUEUE_MS = 200;
 var FIRST_BYTES = 16384;
 /** The edge sends padding in messages of this size. */
 var PAD_BYTES = 4096;
-/** A probe ends when the rate has not grown by this factor for one and a half windows, or after so many windows. */
-var GROWTH = 1.1;
+/** Padding is on time if it arrives within one and a half round trips and this. */
+var ON_TIME_MS = 100;
+/** Factor by which the outstanding padding grows while it is. */
+var GROWTH = 1.5;
+/** A rate has risen if it is this many times the last that has. */
+var RISE = 1.1;
+/** The longest probe, in windows. */
 var MAX_WINDOWS = 8;
 /** Padding is requested at no more than this times the goal, which is within the edge's limit. */
 var PACE = 1.2;
@@ -1486,14 +1511,18 @@ var PaddingProbe = class {
 	beganMs;
 	padBytes;
 	readings;
-	windowMs;
 	requested = 0;
-	best = {
+	/** When each request that is not complete yet was made, and the padding requested before it. */
+	requests = [];
+	/** Time from its request until the newest padding arrived. */
+	tookMs = 0;
+	onTimeMs;
+	bestBps = 0;
+	risen = {
 		bps: 0,
-		grewMs: 0,
-		grownBps: 0
+		nowMs: 0
 	};
-	/** `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding. */
+	/** `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding. */
 	constructor(goalBps, roundTripMs, beganMs, bytes, padBytes) {
 		this.goalBps = goalBps;
 		this.roundTripMs = roundTripMs;
@@ -1504,32 +1533,45 @@ var PaddingProbe = class {
 			bytes,
 			padBytes
 		}];
-		this.windowMs = Math.max(800, 4 * roundTripMs);
-		this.best.grewMs = beganMs + this.windowMs;
+		this.onTimeMs = beganMs + roundTripMs;
 	}
 	/** The bytes to request now, or the bits per second that the link carries. */
 	step(nowMs, bytes, padBytes) {
+		if (padBytes > (this.readings.at(-1)?.padBytes ?? 0)) this.arrived(nowMs, padBytes - this.padBytes);
 		this.readings.push({
 			nowMs,
 			bytes,
 			padBytes
 		});
-		const bps = this.rateBps("bytes", this.windowMs);
-		if (bps > this.best.grownBps * GROWTH) this.best = {
-			bps,
-			grownBps: bps,
-			grewMs: Math.max(nowMs, this.best.grewMs)
-		};
-		this.best.bps = Math.max(this.best.bps, bps);
+		const windowMs = Math.max(800, 4 * this.roundTripMs);
+		this.bestBps = Math.max(this.bestBps, this.rateBps("bytes", windowMs));
 		const elapsedMs = nowMs - this.beganMs;
-		const isOver = nowMs - this.best.grewMs >= 1.5 * this.windowMs || elapsedMs >= MAX_WINDOWS * this.windowMs;
-		if (bps >= this.goalBps || isOver) return { bps: this.best.bps };
+		if (this.bestBps > this.risen.bps * RISE || elapsedMs < windowMs) this.risen = {
+			bps: this.bestBps,
+			nowMs
+		};
+		const isOver = nowMs - this.onTimeMs >= windowMs || nowMs - this.risen.nowMs >= 1.5 * windowMs || elapsedMs >= MAX_WINDOWS * windowMs;
+		if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 		const loopMs = this.roundTripMs + QUEUE_MS;
-		const window = Math.max(FIRST_BYTES, this.rateBps("padBytes", loopMs) * loopMs * 1.5 / 8e3);
+		const padBps = this.rateBps("padBytes", Math.max(loopMs, this.tookMs));
+		const window = Math.max(FIRST_BYTES, padBps * loopMs * (this.isOnTime ? GROWTH : 1) / 8e3);
 		const allowed = Math.min(window + padBytes - this.padBytes, this.goalBps * PACE * (elapsedMs + loopMs) / 8e3);
-		const request = Math.floor((allowed - this.requested) / (2 * PAD_BYTES)) * 2 * PAD_BYTES;
-		this.requested += Math.max(0, request);
-		return { request: Math.max(0, request) };
+		const request = Math.max(0, Math.floor((allowed - this.requested) / (2 * PAD_BYTES)) * 2 * PAD_BYTES);
+		if (request > 0) this.requests.push({
+			nowMs,
+			before: this.requested
+		});
+		this.requested += request;
+		return { request };
+	}
+	arrived(nowMs, received) {
+		while ((this.requests[1]?.before ?? Infinity) < received) this.requests.shift();
+		this.tookMs = nowMs - (this.requests[0]?.nowMs ?? this.beganMs);
+		this.roundTripMs = Math.min(this.roundTripMs, this.tookMs);
+		if (this.isOnTime) this.onTimeMs = nowMs;
+	}
+	get isOnTime() {
+		return this.tookMs <= 1.5 * this.roundTripMs + ON_TIME_MS;
 	}
 	/** Over the last `ms`, or as if the probe had run that long. */
 	rateBps(of, ms) {
@@ -1619,7 +1661,7 @@ function retryDelayMs(attempt, random) {
 }
 // src/player/stream-socket.ts
 /**
-* The connection of the pushed stream (docs/stream.md), for as long as one can be had.
+* The connection of the pushed stream (docs/reference/stream.md), for as long as one can be had.
 *
 * In: where to continue, and messages to send. Out: whole init segments and parts, or one fault or end. A connection that
 * closes or falls silent is replaced, at the same edge or another; a silent one stays until its successor is open.
@@ -1633,6 +1675,8 @@ var OPEN_MS = 2e3;
 var LOST_SESSION_MS = 25e3;
 /** Longest wait between attempts. */
 var MAX_RETRY_MS = 2e3;
+/** Time in which a full queue on the link makes room for a handshake, once the edge has stopped sending. */
+var RESTART_MS = 50;
 var CHECK_MS = 200;
 /** No part is larger. */
 var MAX_MEDIA_BYTES = 64 << 20;
@@ -1683,6 +1727,18 @@ var StreamSocket = class {
 		this.token = token;
 		if (this.active !== null) this.present();
 	}
+	/** Gives up the connection, and with it what the edge has already sent, for a new one. */
+	restart() {
+		if (this.active === null) return;
+		drop(this.active);
+		[this.active, this.incoming, this.abandonedMs] = [
+			null,
+			null,
+			performance.now()
+		];
+		this.retryAtMs = this.abandonedMs + RESTART_MS;
+		setTimeout(() => this.check(), 51);
+	}
 	close() {
 		clearInterval(this.timer);
 		for (const socket of [this.active, this.candidate?.socket]) drop(socket);
@@ -1732,7 +1788,7 @@ var StreamSocket = class {
 				performance.now()
 			];
 			const roundTripMs = ((early?.openedMs ?? this.heardMs) - (early?.beganMs ?? nowMs)) / (url.startsWith("wss:") ? 3 : 2);
-			if (!wasSilent) this.roundTripMs = roundTripMs;
+			if (!wasSilent && nowMs - this.abandonedMs >= 2200) this.roundTripMs = roundTripMs;
 			this.presentedToken = token;
 			this.present();
 			this.events.opened(wasSilent);
@@ -1925,6 +1981,11 @@ var QUEUED_MS = 250;
 var INTERRUPTED_MS = 1e3;
 /** With less buffered, the playhead has reached a gap. */
 var DRY_S = .15;
+/** A stream that is later than this gets its lower rendition sooner on a new connection. */
+var RESTART_FROM = {
+	seconds: .5,
+	roundTrips: 4
+};
 var BITRATE_WINDOW_S$1 = 4;
 var StreamEngine = class {
 	video;
@@ -1954,7 +2015,7 @@ var StreamEngine = class {
 		this.buffer = new StreamBuffer(video, () => this.onAppended(), (fault) => this.fail(fault));
 		this.socket = new StreamSocket(url, token, {
 			query: () => ({
-				...this.splicer.position ?? (this.asked === null && startBps !== null ? { bps: startBps } : { q: this.asked ?? "main" }),
+				...this.resumption ?? (this.asked === null && startBps !== null ? { bps: startBps } : { q: this.asked ?? "main" }),
 				...player !== null && { tw_player: player }
 			}),
 			opened: (wasSilent) => this.onOpened(wasSilent),
@@ -1994,6 +2055,7 @@ var StreamEngine = class {
 		return {
 			bytes: socket.bytes,
 			isBehind,
+			roundTripMs: socket.roundTripMs,
 			probe: (goalBps) => this.probe(goalBps)
 		};
 	}
@@ -2015,7 +2077,9 @@ var StreamEngine = class {
 	}
 	setCeiling(ceiling, isUrgent = false) {
 		this.asked = ceiling ?? "main";
-		this.socket.send({
+		const { socket } = this;
+		if (isUrgent && this.lateS(performance.now()) > RESTART_FROM.seconds + RESTART_FROM.roundTrips * socket.roundTripMs / 1e3) socket.restart();
+		else socket.send({
 			t: "switch",
 			q: this.asked,
 			now: isUrgent
@@ -2051,6 +2115,15 @@ var StreamEngine = class {
 	get targetS() {
 		return TARGET_S + this.reserveS + this.chaser.extraS;
 	}
+	/** Where a new connection continues, unless another rendition is wanted. */
+	get resumption() {
+		const { asked, splicer: { position } } = this;
+		return position !== null && (asked ?? position.q) === position.q ? position : null;
+	}
+	/** Seconds by which what has arrived is behind the live edge. */
+	lateS(nowMs) {
+		return Math.max(...this.leads.map(({ leadS }) => leadS)) + (nowMs - (this.newest?.part.end ?? 0)) / 1e3;
+	}
 	edgeLatencyS(nowMs) {
 		if (this.leads.length === 0 || this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA) return null;
 		return Math.max(...this.leads.map(({ leadS }) => leadS)) + nowMs / 1e3 - this.video.currentTime;
@@ -2059,8 +2132,11 @@ var StreamEngine = class {
 		this.leastDelayMs = Infinity;
 		this.endProbe(null);
 		this.events.roundTrip?.(this.socket.roundTripMs / 1e3);
-		const { asked, splicer: { position } } = this;
-		if (position !== null && asked !== null && asked !== position.q) this.setCeiling(asked, true);
+		if (this.newest !== null && this.resumption === null) this.socket.send({
+			t: "switch",
+			q: this.asked,
+			now: true
+		});
 		if (wasSilent) this.events.reconnected?.();
 	}
 	onRenditions(all) {
@@ -2140,6 +2216,7 @@ var StreamEngine = class {
 		});
 	}
 	endProbe(bps) {
+		this.socket.roundTripMs = Math.min(this.socket.roundTripMs, this.probing?.probe.roundTripMs ?? Infinity);
 		this.probing?.resolve(bps);
 		this.probing = null;
 	}
@@ -3832,13 +3909,16 @@ var Player = class {
 			const quality = this.attachedQuality = this.decodable;
 			this.isSoundOnly = quality === AUDIO;
 			const downloadBps = isFresh ? recentDownloadBps(this.origin) : null;
-			if (library === "stream") return new StreamEngine(video, {
-				url: urls.stream.replace(/\?.*/, ""),
-				token: this.token,
-				player: this.sentId,
-				quality,
-				startBps: isFresh ? startBps(downloadBps ?? 0) : null
-			}, events);
+			if (library === "stream") {
+				const knownBps = (recentRoundTripS(this.origin) ?? Infinity) < .03 ? downloadBps : null;
+				return new StreamEngine(video, {
+					url: urls.stream.replace(/\?.*/, ""),
+					token: this.token,
+					player: this.sentId,
+					quality,
+					startBps: isFresh ? startBps(knownBps ?? 0) : null
+				}, events);
+			}
 			if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === "flv" ? urls.flv : urls.wsflv, quality), events);
 			if (library === "webrtc") return new WebRtcEngine(video, this.isSoundOnly ? urls.whep : flvUrl(urls.whep, quality), this.isSoundOnly, events);
 			if (library === "native") return new NativeEngine(video, quality === null || (wanted ?? ceiling) === null ? urls.hls : playlistUrl(urls.hls, quality), events);

@@ -46,14 +46,14 @@ function detailOf(body) {
 }
 // src/talk/http-socket.ts
 /**
-* A socket made of an event stream and of requests, for networks that cut WebSocket (docs/rooms.md).
+* A socket made of an event stream and of requests, for networks that cut WebSocket (docs/chat/rooms.md).
 *
 * In: the frames a client would send on a WebSocket. Out: the frames of the server, and the same close codes.
 * The hello opens the stream; what else is said goes in requests of its own, which bring their answers.
 */
 /** No close frame came (RFC 6455, 7.1.5). */
 var ABNORMAL$2 = 1006;
-/** Close codes for the status of a refused hello, as docs/rooms.md compares them. An older edge answers 400. */
+/** Close codes for the status of a refused hello, as docs/chat/rooms.md compares them. An older edge answers 400. */
 var CODES = {
 	401: 4003,
 	403: 4005,
@@ -410,7 +410,7 @@ var Route = class {
 };
 // src/talk/client.ts
 /**
-* A client of a room: chat, likes, gifts, presence, application events and counters (docs/rooms.md).
+* A client of a room: chat, likes, gifts, presence, application events and counters (docs/chat/rooms.md).
 *
 * In: what the application says, frames of the server. Out: events. It resumes where it left off, comes
 * again with full jitter, drops what it has seen, sends likes at most once a second, and brings a newer token
@@ -443,7 +443,7 @@ var MIN_RENEW_MS = 2e3;
 var MAX_TIMER_MS = 2147483647;
 /** Newer tokens in a row that did not open the room. */
 var MAX_RENEWALS = 8;
-/** Close codes: no close frame came (RFC 6455, 7.1.5); the others as docs/rooms.md has them. */
+/** Close codes: no close frame came (RFC 6455, 7.1.5); the others as docs/chat/rooms.md has them. */
 var ABNORMAL$1 = 1006;
 var TOKEN_IS_OVER = 4003;
 var NOT_OPEN = 4004;

@@ -1,5 +1,6 @@
 //! The pages in Chromium: the player's states, its quality menu, tokens, and playback from another site.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -23,9 +24,8 @@ async fn player_shows_every_state() -> Result<()> {
     browser("states.mjs", &["--untimed"]).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium"]
-async fn quality_menu_switches_renditions() -> Result<()> {
+/// Runs `watch` with the address of an edge whose live/c has the rendition 144p.
+async fn with_rendition(watch: impl AsyncFnOnce(SocketAddr) -> Result<()>) -> Result<()> {
     let data = tempfile::tempdir()?;
     let small = data.path().join("small.flv");
     // The frame rate and key frames of the test card.
@@ -41,10 +41,35 @@ async fn quality_menu_switches_renditions() -> Result<()> {
         http::get(ready.http[0], "/live/c.m3u8").await.ok()?.text().contains("144p").then_some(())
     })
     .await?;
-    let base = format!("http://{}", ready.http[0]);
-    browser("quality.mjs", &["--base", &base, "--room", "live/c", "--untimed"]).await?;
+    watch(ready.http[0]).await?;
     pushing.abort();
     node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
+async fn quality_menu_switches_renditions() -> Result<()> {
+    with_rendition(async |edge| {
+        let base = format!("http://{edge}");
+        for protocol in ["llhls", "stream"] {
+            let arguments =
+                ["--base", &base, "--room", "live/c", "--protocol", protocol, "--untimed"];
+            browser("quality.mjs", &arguments).await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
+async fn auto_connects_early_replaces_a_silent_connection_and_falls_back() -> Result<()> {
+    with_rendition(async |edge| {
+        let (web, edge) = (concat!(env!("CARGO_MANIFEST_DIR"), "/../web"), edge.to_string());
+        let arguments = ["--prefix", web, "run", "e2e:auto", "--", &edge];
+        tool::run("npm", &arguments, Duration::from_secs(300)).await.map(drop)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,19 +75,23 @@ interface Arrival {
   readonly bps: number | null;
 }
 
-const rateOf = ({ averageBps, bitrateBps }: Rendition): number => averageBps ?? bitrateBps;
+/** The rate that a link must carry. The mean alone is of the whole broadcast, its still slides included. */
+const rateOf = ({ averageBps, bitrateBps }: Rendition): number => Math.max(averageBps ?? bitrateBps, bitrateBps * 0.75);
+
+/** The largest picture first. Rates have no stable order: a still slide needs next to nothing at any size. */
+const bestFirst = (a: Rendition, b: Rendition): number => (b.height ?? 0) - (a.height ?? 0) || rateOf(b) - rateOf(a);
 
 /** The best of `rungs`, which are sorted, that a link of `bps` carries. */
 function fitting(rungs: readonly Rendition[], bps: number): Rendition | undefined {
   return rungs.find((rung) => rateOf(rung) <= bps * USABLE);
 }
 
-/** The mean bit rate that a first rendition may have, on a link that has delivered `bps`. */
+/** The rate that a first rendition may need, on a link that has delivered `bps`. */
 export const startBps = (bps: number): number => Math.floor(bps * USABLE);
 
-/** The ceiling below which playback begins at a mean of at most `bps`, or else with the smallest picture. */
+/** The ceiling below which playback begins with a need of at most `bps`, or else with the smallest picture. */
 export function firstCeiling(ladder: readonly Rendition[], bps: number): Quality {
-  const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === undefined).sort((a, b) => rateOf(b) - rateOf(a));
+  const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === undefined).sort(bestFirst);
   const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
   return first === pictures[0] ? null : (first?.name ?? null);
 }
@@ -139,7 +143,7 @@ export class Adapter {
   async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link }: Reception): Promise<void> {
     this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
     this.newest = { nowMs, endS };
-    const rungs = [...ladder].sort((a, b) => rateOf(b) - rateOf(a));
+    const rungs = [...ladder].sort(bestFirst);
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
     if (this.probing !== null || current === undefined) return;
@@ -160,7 +164,7 @@ export class Adapter {
       const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher);
       const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
       const next = fitting(rungs, bps ?? 0);
-      if (next !== undefined && rateOf(next) >= rateOf(higher)) this.set(next === top ? null : next.name, false);
+      if (next !== undefined && rungs.indexOf(next) < Math.max(1, at)) this.set(next === top ? null : next.name, false);
     }
   }
 
@@ -181,8 +185,8 @@ export class Adapter {
       // The download has shared the link with the stream.
       if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
     }
-    // A link that carries this rendition is busy with a segment or a probe.
-    if (bps === null || bps >= rateOf(current)) return;
+    // Downloads that are fast enough are busy with a segment or a probe. A pushed stream has outgrown its announced rate.
+    if (bps === null || (link === undefined && bps >= rateOf(current))) return;
     [this.steppedDownMs, this.probedMs] = [nowMs, nowMs];
     this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
   }

@@ -20,7 +20,7 @@ import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { currentPool, usePool } from './pool';
-import { probe, recentDownloadBps, recentRoundTripS } from './probe';
+import { NEAR_ROUND_TRIP_S, probe, recentDownloadBps, recentRoundTripS } from './probe';
 import { DEFAULT_PROTOCOL, engineFor, preferred, type Abilities, type Accepted, type Choice, type Library, type Playing, type Protocol } from './protocol';
 import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
 import { Reserve } from './reserve';
@@ -526,8 +526,9 @@ export class Player<Chosen extends Choice = Protocol> {
       this.isSoundOnly = quality === AUDIO;
       const downloadBps = isFresh ? recentDownloadBps(this.origin) : null;
       if (library === 'stream') {
-        // It measures the link within a second, so it can afford to begin low where nothing is known.
-        const options = { url: urls.stream.replace(/\?.*/, ''), token: this.token, player: this.sentId, quality, startBps: isFresh ? startBps(downloadBps ?? 0) : null };
+        // It measures the link within a second, so it can afford to begin low where little is known.
+        const knownBps = (recentRoundTripS(this.origin) ?? Infinity) < NEAR_ROUND_TRIP_S ? downloadBps : null;
+        const options = { url: urls.stream.replace(/\?.*/, ''), token: this.token, player: this.sentId, quality, startBps: isFresh ? startBps(knownBps ?? 0) : null };
         return new StreamEngine(video, options, events);
       }
       if (flv !== null) return new flv.FlvEngine(video, flvUrl(chosen === 'flv' ? urls.flv : urls.wsflv, quality), events);

@@ -5,11 +5,11 @@ import { PaddingProbe } from './padding-probe';
 import { HOLD_MS, MAX_RESERVE_S, Reserve } from './reserve';
 
 const RATES: Record<string, number> = { main: 2_500_000, '480p': 1_000_000, '240p': 400_000, audio: 70_000 };
-const ladder = Object.entries(RATES).map(([name, bitrateBps]) => ({ name, bitrateBps, height: name === 'audio' ? null : 1 }));
+const ladder = Object.entries(RATES).map(([name, bitrateBps]) => ({ name, bitrateBps, height: name === 'audio' ? null : parseInt(name) || 1080 }));
 const [TICK_MS, PART_MS, ROUND_TRIP_MS] = [100, 200, 100];
 
 /** Plays for `seconds`; the edge produces `upstream` seconds of media a second. Returns switches as `second name`. */
-async function watch(seconds: number, linkBps: (second: number) => number, { first = null as string | null, upstream = 1 } = {}) {
+async function watch(seconds: number, linkBps: (second: number) => number, { first = null as string | null, upstream = 1, listed = ladder } = {}) {
   const [switches, reserve] = [[] as string[], new Reserve()];
   let queue: { left: number; endS: number | null }[] = [];
   let [nowMs, bytes, padBytes, producedS, endS, playheadS, frozenS] = [0, 0, 0, 0, 0, -1, 0];
@@ -45,7 +45,7 @@ async function watch(seconds: number, linkBps: (second: number) => number, { fir
       reserve.stalled(nowMs);
     }
     const link = { bytes, isBehind: queue.some((it) => it.endS !== null), roundTripMs: ROUND_TRIP_MS, probe };
-    void adapter.observe(nowMs, { ladder, playing, endS, aheadS: endS - playheadS, targetS: 1 + reserve.seconds(nowMs), link });
+    void adapter.observe(nowMs, { ladder: listed, playing, endS, aheadS: endS - playheadS, targetS: 1 + reserve.seconds(nowMs), link });
     await new Promise((resolve) => setImmediate(resolve));
   }
   return { switches, frozenS: Number(frozenS.toFixed(1)) };
@@ -92,6 +92,13 @@ test('a link that pauses briefly keeps its rendition, and one that is a little t
   const pausing = (second: number) => (second % 10 >= 5 && second % 10 < 6.2 ? 2e6 : 4e6);
   expect(await watch(60, pausing)).toEqual({ switches: [], frozenS: 0 });
   expect(names((await watch(20, () => 2e6)).switches)).toEqual(['480p']);
+});
+
+test('a source that has outgrown the mean of its opening slide is left, and not tried again', async () => {
+  const listed = ladder.map((it) => ({ ...it, averageBps: it.name === 'main' ? 300_000 : it.bitrateBps }));
+  expect(names((await watch(60, () => 1e6, { listed })).switches)).toEqual(['240p']);
+  const stale = listed.map((it) => ({ ...it, bitrateBps: it.averageBps }));
+  expect(names((await watch(5, () => 1e6, { listed: stale })).switches)).toEqual(['240p']);
 });
 
 test('sound alone is the last resort', async () => {

@@ -84,12 +84,16 @@ const MIN_SAMPLE_BYTES = 16_000;
 /** Older ones may be from another network. */
 const MAX_SAMPLE_AGE_MS = 30_000;
 
+/** On a link with a shorter round trip, the page's files tell which rendition the pushed stream can begin with. */
+export const NEAR_ROUND_TRIP_S = 0.03;
+
 /** The bits per second at which the page's own files have just arrived from `server`; null if there are none. */
 export function recentDownloadBps(server: string): number | null {
   const samples = recentFiles(server).filter(({ transferSize }) => transferSize >= MIN_SAMPLE_BYTES);
   if (samples.length === 0) return null;
+  const roundTripMs = (recentRoundTripS(server) ?? 0) * 1000;
   // Files that were loaded later, after a pause, count by themselves.
-  return Math.max(rateBps(samples), ...samples.map((sample) => rateBps([sample])));
+  return Math.max(...[samples, ...samples.map((sample) => [sample])].map((files) => rateBps(files, roundTripMs)));
 }
 
 /** The shortest time in which `server` has just begun to respond with one of them. */
@@ -106,8 +110,9 @@ function recentFiles(server: string): PerformanceResourceTiming[] {
   });
 }
 
-function rateBps(samples: readonly PerformanceResourceTiming[]): number {
+/** Timed from the request: a response that has waited behind others, or for a whole TLS record, arrives at once. */
+function rateBps(samples: readonly PerformanceResourceTiming[], roundTripMs: number): number {
   const bytes = samples.reduce((sum, { transferSize }) => sum + transferSize, 0);
-  const ms = Math.max(...samples.map(({ responseEnd }) => responseEnd)) - Math.min(...samples.map(({ responseStart }) => responseStart));
+  const ms = Math.max(...samples.map(({ responseEnd }) => responseEnd)) - Math.min(...samples.map(({ requestStart }) => requestStart)) - roundTripMs;
   return (bytes * 8_000) / Math.max(1, ms);
 }

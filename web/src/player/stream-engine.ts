@@ -40,7 +40,7 @@ export interface StreamOptions {
   /** The player's ID, if it sends one. */
   readonly player: string | null;
   readonly quality: Quality;
-  /** Without a quality: the highest mean bit rate to begin with; null for the stream itself. */
+  /** Without a quality: the highest bit rate to begin with; null for the stream itself. */
   readonly startBps: number | null;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The connection of the pushed stream (docs/stream.md), for as long as one can be had.
+ * The connection of the pushed stream (docs/reference/stream.md), for as long as one can be had.
  *
  * In: where to continue, and messages to send. Out: whole init segments and parts, or one fault or end. A connection that
  * closes or falls silent is replaced, at the same edge or another; a silent one stays until its successor is open.
