@@ -27,7 +27,6 @@ pub(crate) struct Conn {
     http1: bool,
     progress: Progress,
     handover: Mutex<Option<HandoverSlot>>,
-    speeds_up: AtomicBool,
     dismissed: AtomicBool,
     is_full: AtomicBool,
     has_room: Notify,
@@ -52,7 +51,6 @@ impl Conn {
             http1,
             progress: Progress::new(),
             handover: Mutex::new(None),
-            speeds_up: AtomicBool::new(false),
             dismissed: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             has_room: Notify::new(),
@@ -104,16 +102,6 @@ impl Conn {
     /// dropped with hyper.
     pub(crate) fn hand_over(&self, handover: Handover) {
         *self.handover.lock() = Some(HandoverSlot(handover));
-    }
-
-    /// Tells the driver that a response is about to need more bandwidth.
-    pub(crate) fn speed_up(&self) {
-        self.speeds_up.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether [`Self::speed_up`] was called since the last time.
-    pub(crate) fn take_speed_up(&self) -> bool {
-        self.speeds_up.load(Ordering::Relaxed) && self.speeds_up.swap(false, Ordering::Relaxed)
     }
 
     /// Lets an HTTP/2 connection finish its streams and take no other: the peer opens its next ones on

@@ -61,7 +61,7 @@ pub(crate) async fn answer(
         caller.conn.hand_over(Box::new(move |socket| Box::pin(serve(socket, outlet))));
         return std::future::pending().await;
     }
-    let body = Body::endless(body::stream(outlet(Bytes::new()), caller.conn));
+    let body = Body::endless(body::stream(outlet(Bytes::new())));
     Ok(stream_reply(body.counted(app.metrics.sent_bytes(protocol))))
 }
 

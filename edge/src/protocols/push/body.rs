@@ -10,7 +10,6 @@ use futures_util::stream::{BoxStream, StreamExt, unfold};
 use tokio::time::{Instant, sleep};
 
 use super::outlet::Outlet;
-use crate::http::connection::Conn;
 use crate::metrics::Close;
 
 /// Interval at which a viewer that switches looks at the other rendition.
@@ -18,7 +17,6 @@ const SWITCH_CHECK: Duration = Duration::from_millis(20);
 
 struct Served {
     outlet: Outlet,
-    conn: Arc<Conn>,
     /// Since when the driver holds bytes without asking for more.
     handed: Option<Instant>,
     end: Option<Close>,
@@ -37,8 +35,8 @@ impl Drop for Served {
 }
 
 /// The tags for one viewer, until the stream ends.
-pub(crate) fn stream(outlet: Outlet, conn: &Arc<Conn>) -> BoxStream<'static, Bytes> {
-    let served = Served { outlet, conn: Arc::clone(conn), handed: None, end: None };
+pub(crate) fn stream(outlet: Outlet) -> BoxStream<'static, Bytes> {
+    let served = Served { outlet, handed: None, end: None };
     unfold(served, |mut served| async move {
         served.handed = None;
         let bytes = next(&mut served).await?;
@@ -48,13 +46,11 @@ pub(crate) fn stream(outlet: Outlet, conn: &Arc<Conn>) -> BoxStream<'static, Byt
     .boxed()
 }
 
-async fn next(Served { outlet, conn, end, .. }: &mut Served) -> Option<Bytes> {
+async fn next(Served { outlet, end, .. }: &mut Served) -> Option<Bytes> {
     loop {
         let (mut changes, now) = (outlet.broadcast().changes(), Instant::now());
         *end = end.or_else(|| outlet.revoked());
-        if outlet.tend(now) {
-            conn.speed_up();
-        }
+        outlet.tend(now);
         let broadcast = Arc::clone(outlet.broadcast());
         if outlet.is_empty() && end.is_none() {
             *end = outlet.fill(&broadcast.ring(), now);
