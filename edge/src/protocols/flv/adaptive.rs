@@ -27,8 +27,9 @@ const USABLE_PERCENT: u64 = 80;
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
 /// The longest such time.
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
-/// Percentage of the rate of the last window that a probe offers.
-const OFFERED_PERCENT: u64 = 200;
+/// Percentage of its offer that a link must have taken for a probe to double it. A larger offer to a full link would
+/// only delay the media behind it.
+const TAKEN_PERCENT: u64 = 90;
 /// Percentage of its goal that a probe offers at most.
 const MAX_OFFERED_PERCENT: u64 = 130;
 /// Percentage of its best rate that counts as a rise.
@@ -77,6 +78,8 @@ pub(super) struct Autopilot {
 #[derive(Debug)]
 struct Probe {
     goal_bps: u64,
+    /// The rate to which the stream is filled up.
+    offered_bps: u64,
     /// The rate of the last window.
     last_bps: u64,
     /// The rate after its last rise, and when that was.
@@ -93,13 +96,36 @@ enum Reading {
     Carries(u64),
 }
 
+impl Reading {
+    /// How to leave `current`. Leaving at once skips up to a key frame interval, which is worse than a short delay.
+    fn haste(&self, current: &Rung) -> Haste {
+        match *self {
+            Self::Behind(bps) if bps < nearly_bps(current) => Haste::Now,
+            _ => Haste::Seamless,
+        }
+    }
+}
+
+fn nearly_bps(rung: &Rung) -> u64 {
+    rung.needed_bps() * NEARLY_PERCENT / 100
+}
+
 impl Probe {
-    fn offered_bps(&self) -> u64 {
-        (self.last_bps * OFFERED_PERCENT).min(self.goal_bps * MAX_OFFERED_PERCENT) / 100
+    fn new(from_bps: u64, goal_bps: u64, now: Instant) -> Self {
+        let mut probe = Self { goal_bps, offered_bps: 0, last_bps: from_bps, best: (0, now) };
+        probe.raise(from_bps);
+        probe
+    }
+
+    fn raise(&mut self, taken_bps: u64) {
+        if taken_bps * 100 >= self.offered_bps * TAKEN_PERCENT {
+            self.offered_bps = (2 * taken_bps).min(self.goal_bps * MAX_OFFERED_PERCENT / 100);
+        }
     }
 
     /// Takes the rate of a window. Returns what the link carries, once that is known.
     fn add(&mut self, bps: u64, now: Instant) -> Option<u64> {
+        self.raise(bps);
         // Buffers and whole chunks distort a single window.
         let mean_bps = bps.midpoint(std::mem::replace(&mut self.last_bps, bps));
         if mean_bps * 100 >= self.best.0 * RISE_PERCENT {
@@ -155,7 +181,7 @@ impl Autopilot {
         self.pause = self.pause.max(FIRST_PAUSE);
         let (higher, [current, lower @ ..]) = rungs.split_at_checked(at)? else { return None };
         let least_bps = if self.behind_windows < PATIENT_WINDOWS {
-            current.needed_bps() * NEARLY_PERCENT / 100
+            nearly_bps(current)
         } else {
             current.rate.peak_bps
         };
@@ -172,8 +198,8 @@ impl Autopilot {
             Reading::Calm if has_filler(current) => {
                 let goal_bps = higher.first()?.needed_bps() * 100 / USABLE_PERCENT;
                 // The rate of a young rendition is not known yet.
-                let last_bps = current.rate.average_bps.max(goal_bps / 16);
-                self.probe = Some(Probe { goal_bps, last_bps, best: (0, now) });
+                let from_bps = current.rate.average_bps.max(goal_bps / 16);
+                self.probe = Some(Probe::new(from_bps, goal_bps, now));
                 None
             }
             Reading::Calm => higher.last().filter(|_| !is_new),
@@ -198,15 +224,10 @@ impl Pilot for Autopilot {
             // A rendition that is no longer listed carries the stream's own pictures.
             let at = rungs.iter().position(|rung| rung.name == viewer.rendition()).unwrap_or(0);
             if let Some(rung) = self.choose(&reading, &rungs, at, now) {
-                let is_urgent = matches!(reading, Reading::Behind(_));
-                viewer.switch(
-                    &rung.name,
-                    if is_urgent { Haste::Now } else { Haste::Seamless },
-                    now,
-                );
+                viewer.switch(&rung.name, reading.haste(&rungs[at]), now);
             }
         }
-        viewer.link.filled_bps = self.probe.as_ref().map(Probe::offered_bps);
+        viewer.link.filled_bps = self.probe.as_ref().map(|probe| probe.offered_bps);
     }
 }
 
@@ -226,6 +247,8 @@ mod tests {
     struct Trace {
         /// The second of each switch, and the rendition's kbit/s.
         switches: Vec<(u64, u64)>,
+        /// Those of them that skip media.
+        skips: usize,
         probes: usize,
         /// The longest time that media needed to pass the link.
         delay_ms: u64,
@@ -256,7 +279,7 @@ mod tests {
             let (now, kbps) =
                 (start + Duration::from_millis(tick * 100), capacity_kbps(tick * 100));
             let filled_bps =
-                pilot.probe.as_ref().filter(|_| waiting == 0).map_or(0, Probe::offered_bps);
+                pilot.probe.as_ref().filter(|_| waiting == 0).map_or(0, |it| it.offered_bps);
             waiting += filled_bps.max(rungs[at].rate.average_bps) / 80;
             let taken = waiting.min(HIDDEN_BYTES - hidden + kbps * 1000 / 80);
             hidden = (hidden + taken).saturating_sub(kbps * 1000 / 80);
@@ -265,6 +288,7 @@ mod tests {
             trace.delay_ms = trace.delay_ms.max((hidden + waiting) * 8 / kbps.max(1));
             let Some(reading) = pilot.read(sent, caught_up, now) else { continue };
             if let Some(rung) = pilot.choose(&reading, &rungs, at, now) {
+                trace.skips += usize::from(reading.haste(&rungs[at]) == Haste::Now);
                 (at, waiting) = (rungs.iter().position(|it| it == rung).unwrap(), 0);
                 trace.switches.push((tick / 10, rung.rate.average_bps / 1000));
             }
@@ -284,7 +308,8 @@ mod tests {
     fn link_that_is_a_little_too_slow_is_left_only_if_that_lasts() {
         let dips = |ms| if ms % 10_000 < 2_500 { 2_000 } else { 10_000 };
         assert_eq!(watch(Codec::Avc, 0, 60, dips).switches, []);
-        assert!(matches!(watch(Codec::Avc, 0, 60, |_| 2_000).switches[..], [(3..=4, 1000)]));
+        let trace = watch(Codec::Avc, 0, 60, |_| 2_000);
+        assert!(matches!(trace.switches[..], [(3..=4, 1000)]) && trace.skips == 0, "{trace:?}");
     }
 
     #[test]
@@ -301,6 +326,7 @@ mod tests {
         for end_s in 24..50 {
             let fall = |ms| if (20_000..end_s * 1000).contains(&ms) { 800 } else { 10_000 };
             let trace = watch(Codec::Avc, 0, 120, fall);
+            assert_eq!(trace.skips, 1);
             let is_back = |second| (end_s..end_s + 20).contains(&second);
             assert!(
                 matches!(trace.switches[..], [(21, 400), (second, 2500)] if is_back(second)),
@@ -313,7 +339,7 @@ mod tests {
     fn narrow_link_is_probed_ever_more_rarely_and_never_tried() {
         let trace = watch(Codec::Avc, 2, 1200, |_| 800);
         assert_eq!(trace.switches, []);
-        assert!((10..20).contains(&trace.probes) && trace.delay_ms < 700, "{trace:?}");
+        assert!((10..20).contains(&trace.probes) && trace.delay_ms < 600, "{trace:?}");
     }
 
     #[test]
