@@ -63,7 +63,7 @@ async fn quality_menu_switches_renditions() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
-async fn auto_connects_early_replaces_a_silent_connection_and_falls_back() -> Result<()> {
+async fn auto_connects_early_reconnects_falls_back_and_follows_the_edges_choice() -> Result<()> {
     with_rendition(async |edge| {
         let (web, edge) = (concat!(env!("CARGO_MANIFEST_DIR"), "/../web"), edge.to_string());
         let arguments = ["--prefix", web, "run", "e2e:auto", "--", &edge];

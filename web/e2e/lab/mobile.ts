@@ -147,7 +147,8 @@ interface Job {
   readonly runs: number[][];
 }
 
-async function measure({ link }: Phone, tab: Tab, { player, row, name, runs }: Job): Promise<void> {
+/** Plays a row. Returns what collects its figures, which takes enough CPU to disturb the camera and the other phones. */
+async function measure({ link }: Phone, tab: Tab, { player, row, name, runs }: Job): Promise<() => Promise<void>> {
   link.set(row.link);
   const openedMs = await tab.watch(player.url(link.serverIp, token(name, row.claims)));
   await sleep(BEFORE_MS);
@@ -155,10 +156,13 @@ async function measure({ link }: Phone, tab: Tab, { player, row, name, runs }: J
   const repairedMs = row.fault ? Date.now() : NaN;
   if (row.fault) admin('/api/v1/rooms/live/c/messages', `-d '${JSON.stringify({ t: 'chat', c: name, u: { id: 'lab', n: 'Lab', r: 'host' }, x: `at ${repairedMs}.` })}'`);
   await sleep(openedMs + (row.ms ?? ROW_MS) - Date.now());
-  const [samples, loads] = [await tab.samples(), await tab.loads()];
-  writeFileSync(file(`${name}.json`), JSON.stringify({ openedMs, repairedMs, samples, loads }));
-  if (!player.isPeer && new Set(samples.slice(-50).map(({ frame }) => frame)).size < 3) stuck.push(name);
-  runs.push(figures(player.isPeer ? peerCamera! : camera, samples, openedMs, repairedMs));
+  const endMs = Date.now();
+  return async () => {
+    const [samples, loads] = [(await tab.samples()).filter(({ atMs }) => atMs <= endMs), await tab.loads()];
+    writeFileSync(file(`${name}.json`), JSON.stringify({ openedMs, repairedMs, samples, loads }));
+    if (!player.isPeer && new Set(samples.slice(-50).map(({ frame }) => frame)).size < 3) stuck.push(name);
+    runs.push(figures(player.isPeer ? peerCamera! : camera, samples, openedMs, repairedMs));
+  };
 }
 
 const stuck: string[] = [];
@@ -177,7 +181,8 @@ while (jobs.length > 0) {
   jobs = jobs.filter((job) => !others.includes(job));
   const batch = await Promise.all([...first, ...others].map(async (job, at) => ({ job, phone: phones[at]!, tab: await phones[at]!.open(keyHash) })));
   await sleep(REST_MS);
-  await Promise.all(batch.map(({ job, phone, tab }, at) => sleep(at * LOAD_MS).then(() => measure(phone, tab, job))));
+  const played = await Promise.all(batch.map(({ job, phone, tab }, at) => sleep(at * LOAD_MS).then(() => measure(phone, tab, job))));
+  for (const collect of played) await collect();
   for (const { phone, tab } of batch) {
     await tab.close();
     phone.link.reset();

@@ -8,6 +8,8 @@ import type { Choice } from './protocol';
 
 /** Time after which a connection that no player has taken is closed. */
 export const UNCLAIMED_MS = 10_000;
+/** On a shorter round trip an early connection gains little, and the page's files tell which rendition to begin with. */
+export const NEAR_ROUND_TRIP_S = 0.03;
 
 export interface EarlySocket {
   readonly socket: WebSocket;

@@ -12,7 +12,7 @@ import type { Fault } from './fault';
 import { loaderOf } from './flv-loader';
 import { FlvSource } from './flv-source';
 import { SpanMeter } from './meter';
-import { bufferedAheadS, bufferedEndS } from './playhead';
+import { bufferedAheadS, bufferedEndS, crossGap } from './playhead';
 import { discardedFrames } from './quirks';
 import { MAIN } from './renditions';
 import { withToken } from './room';
@@ -78,9 +78,10 @@ export class FlvEngine implements Engine {
   tick(nowMs: number, reserveS: number): void {
     const { video } = this;
     this.reserveS = reserveS;
+    // An edge skips ahead for a viewer that lags, and mpegts.js loses up to two frames at a change of resolution.
+    crossGap(video);
     const endS = bufferedEndS(video.buffered);
     if (endS === null || video.seeking) return;
-    // Over gaps, too: an edge skips ahead for a viewer that lags.
     const aheadS = endS - video.currentTime;
     const targetS = TARGET_LATENCY_S + reserveS;
     const advice = this.chaser.advise(nowMs, video.currentTime, { latencyS: aheadS, targetS, aheadS });

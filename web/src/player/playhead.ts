@@ -1,9 +1,11 @@
 /**
- * Where the playhead is in what is buffered. Reads a media element's ranges; changes nothing.
+ * Where the playhead is in what is buffered, and how it gets over gaps.
  */
 
 /** Ranges closer than this are one to a player, which steps over the gap. */
 const GAP_S = 0.1;
+/** With less buffered, the playhead has reached a gap. */
+export const DRY_S = 0.15;
 
 type Ranges = Pick<TimeRanges, 'length' | 'start' | 'end'>;
 
@@ -20,4 +22,17 @@ export function bufferedAheadS(ranges: Ranges, timeS: number): number {
 /** The end of everything buffered; null if nothing is. */
 export function bufferedEndS(ranges: Ranges): number | null {
   return ranges.length === 0 ? null : ranges.end(ranges.length - 1);
+}
+
+/**
+ * Moves the playhead to the first media, and over a gap that it has reached. After a gap in the video alone, Chromium
+ * would play the audio for three seconds without a picture.
+ */
+export function crossGap(video: Pick<HTMLMediaElement, 'buffered' | 'currentTime' | 'readyState' | 'seeking' | 'HAVE_FUTURE_DATA'>): void {
+  const { buffered, currentTime } = video;
+  const starts = Array.from({ length: buffered.length }, (_, at) => buffered.start(at));
+  const at = starts.findIndex((startS) => startS > currentTime);
+  // A browser that has run dry waits for more than the rest before a gap.
+  const isStarved = video.readyState < video.HAVE_FUTURE_DATA && !video.seeking;
+  if (at === 0 || (at > 0 && (isStarved || buffered.end(at - 1) - currentTime < DRY_S))) video.currentTime = buffered.start(at) + 0.001;
 }

@@ -84,9 +84,6 @@ const MIN_SAMPLE_BYTES = 16_000;
 /** Older ones may be from another network. */
 const MAX_SAMPLE_AGE_MS = 30_000;
 
-/** On a link with a shorter round trip, the page's files tell which rendition the pushed stream can begin with. */
-export const NEAR_ROUND_TRIP_S = 0.03;
-
 /** The bits per second at which the page's own files have just arrived from `server`; null if there are none. */
 export function recentDownloadBps(server: string): number | null {
   const samples = recentFiles(server).filter(({ transferSize }) => transferSize >= MIN_SAMPLE_BYTES);

@@ -11,7 +11,7 @@ import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } f
 import type { Fault } from './fault';
 import { SpanMeter } from './meter';
 import { PaddingProbe } from './padding-probe';
-import { bufferedAheadS, bufferedEndS } from './playhead';
+import { bufferedAheadS, bufferedEndS, crossGap, DRY_S } from './playhead';
 import { discardedFrames } from './quirks';
 import { MAIN, type Quality, type Rendition } from './renditions';
 import type { Cause } from './stall';
@@ -27,8 +27,6 @@ const EDGE_WINDOW_MS = 5_000;
 const QUEUED_MS = 250;
 /** Time without a part after which the stream counts as interrupted. */
 const INTERRUPTED_MS = 1_000;
-/** With less buffered, the playhead has reached a gap. */
-const DRY_S = 0.15;
 /** A stream that is later than this gets its lower rendition sooner on a new connection. */
 const RESTART_FROM = { seconds: 0.5, roundTrips: 4 };
 const BITRATE_WINDOW_S = 4;
@@ -94,7 +92,7 @@ export class StreamEngine implements Engine {
   tick(nowMs: number, reserveS: number): void {
     this.reserveS = reserveS;
     this.stepProbe(nowMs);
-    this.crossGap();
+    crossGap(this.video);
     const { video, targetS } = this;
     const latencyS = this.edgeLatencyS(nowMs);
     if (latencyS === null || video.seeking) return;
@@ -232,17 +230,7 @@ export class StreamEngine implements Engine {
     this.replacedFromS = null;
     // Without a seek, Chromium shows no picture of the new rendition before its next key frame.
     if (replacedFromS !== null && replacedFromS < video.currentTime + DRY_S) video.currentTime += 0.001;
-    this.crossGap();
-  }
-
-  /** Moves the playhead to the first media, and to what follows a skip by the edge. */
-  private crossGap(): void {
-    const { buffered, currentTime } = this.video;
-    const starts = Array.from({ length: buffered.length }, (_, at) => buffered.start(at));
-    const at = starts.findIndex((startS) => startS > currentTime);
-    // A browser that has run dry waits for more than the rest before a gap.
-    const isStarved = this.video.readyState < HTMLMediaElement.HAVE_FUTURE_DATA && !this.video.seeking;
-    if (at === 0 || (at > 0 && (isStarved || buffered.end(at - 1) - currentTime < DRY_S))) this.video.currentTime = buffered.start(at) + 0.001;
+    crossGap(this.video);
   }
 
   private probe(goalBps: number): Promise<number | null> {

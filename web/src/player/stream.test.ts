@@ -1,30 +1,34 @@
-/** The pushed stream's connection and splicer, against a scripted WebSocket. */
+/** The pushed stream's connection, engine and splicer, against a scripted WebSocket. */
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { openEarly, playerId, UNCLAIMED_MS } from './early-socket';
+import { StreamEngine } from './stream-engine';
 import { FIRST_OPEN_MS, GIVE_UP_MS, SILENCE_MS, StreamSocket } from './stream-socket';
 import { Splicer } from './stream-splicer';
 
+vi.mock('./stream-buffer');
+
 const part = (start: number, bytes = 1) => ({ t: 'part', start, end: start + 200, key: true, date: 0, sent: 0, bytes }) as const;
 
-describe('the connection', () => {
-  class Scripted {
-    static all: Scripted[] = [];
-    onopen: (() => void) | null = null;
-    onmessage: ((event: { data: unknown }) => void) | null = null;
-    onclose: ((event: { code: number; reason: string }) => void) | null = null;
-    readonly send = vi.fn();
-    readonly close = vi.fn();
+class Scripted {
+  static all: Scripted[] = [];
+  onopen: (() => void) | null = null;
+  onmessage: ((event: { data: unknown }) => void) | null = null;
+  onclose: ((event: { code: number; reason: string }) => void) | null = null;
+  readonly send = vi.fn();
+  readonly close = vi.fn();
 
-    constructor(readonly url: string) {
-      Scripted.all.push(this);
-    }
-
-    say(...messages: (object | number)[]): void {
-      for (const it of messages) this.onmessage?.({ data: typeof it === 'number' ? new ArrayBuffer(it) : JSON.stringify(it) });
-    }
+  constructor(readonly url: string) {
+    Scripted.all.push(this);
   }
+
+  say(...messages: (object | number)[]): void {
+    for (const it of messages) this.onmessage?.({ data: typeof it === 'number' ? new ArrayBuffer(it) : JSON.stringify(it) });
+  }
+}
+const newest = () => Scripted.all.at(-1)!;
+
+describe('the connection', () => {
   const events = { query: () => ({ from: 200 }), opened: vi.fn(), renditions: vi.fn(), media: vi.fn(), progress: vi.fn(), ended: vi.fn(), fault: vi.fn() };
-  const newest = () => Scripted.all.at(-1)!;
   let socket: StreamSocket;
 
   beforeEach(() => {
@@ -181,5 +185,41 @@ describe('the splicer', () => {
     expect(take(0)).toBeNull();
     init('audio', 'audio/mp4; codecs="mp4a.40.2"');
     expect(take(20_400)).toBeNull();
+  });
+});
+
+describe('an urgent step down', () => {
+  afterEach(() => {
+    vi.useRealTimers();
+    vi.unstubAllGlobals();
+  });
+
+  /** The first connection, after a step that follows its last part by `lateMs`. */
+  function stepDown(lateMs: number): Scripted {
+    vi.useFakeTimers();
+    vi.stubGlobal('WebSocket', Scripted);
+    vi.stubGlobal('MediaSource', { isTypeSupported: () => true });
+    Scripted.all = [];
+    const video = new EventTarget() as HTMLVideoElement;
+    const options = { url: 'wss://e1/live/c/stream', token: null, player: null, quality: null, startBps: null };
+    const engine = new StreamEngine(video, options, { fault: (fault) => expect.unreachable(fault.detail), ended: vi.fn(), steered: vi.fn() });
+    engine.attach();
+    newest().onopen?.();
+    newest().say({ t: 'init', q: 'main', type: 'video/mp4', bytes: 1 }, 1, part(0), 1);
+    vi.advanceTimersByTime(lateMs);
+    engine.setCeiling('360p', true);
+    vi.advanceTimersByTime(100);
+    engine.destroy();
+    return Scripted.all[0]!;
+  }
+
+  test('uses the connection while little is queued', () => {
+    expect(stepDown(300).send).toHaveBeenCalledWith('{"t":"switch","q":"360p","now":true}');
+    expect(Scripted.all).toHaveLength(1);
+  });
+
+  test('leaves a long backlog for a new connection', () => {
+    expect(stepDown(1_500).send).not.toHaveBeenCalled();
+    expect(newest().url).toBe('wss://e1/live/c/stream?q=360p');
   });
 });

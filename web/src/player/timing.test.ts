@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { FIRST_RETRY_MS, MAX_DELAY_MS, retryDelayMs } from './backoff';
 import { Chaser, follow, shouldJump, START_MS, StartSkip } from './chaser';
 import { CounterMeter, SpanMeter } from './meter';
-import { bufferedAheadS, bufferedEndS } from './playhead';
+import { bufferedAheadS, bufferedEndS, crossGap } from './playhead';
 import { BLIND_MS, STALL_AFTER_MS, StallWatch } from './stall';
 
 describe('back-off', () => {
@@ -164,5 +164,17 @@ describe('playhead', () => {
     expect(bufferedAheadS(ranges(), 1)).toBe(0);
     expect(bufferedEndS(ranges([0, 10], [11, 12]))).toBe(12);
     expect(bufferedEndS(ranges())).toBeNull();
+  });
+
+  test.each([
+    ['before the first media', 0, 1, 5.001],
+    ['far from a gap', 9, 4, 9],
+    ['at a gap', 9.9, 4, 10.081],
+    ['starved before a gap', 9.7, 2, 10.081],
+    ['at the end', 12, 2, 12],
+  ])('goes to the right place when it is %s', (_, currentTime, readyState, expected) => {
+    const video = { buffered: ranges([5, 10], [10.08, 12]), currentTime, readyState, seeking: false, HAVE_FUTURE_DATA: 3 } as const;
+    crossGap(video);
+    expect(video.currentTime).toBeCloseTo(expected, 4);
   });
 });

@@ -5,12 +5,9 @@
  * It leaves every unusual case to the page, and changes neither the address nor the storage.
  */
 import { takeRenewal, takeToken } from '../player/access';
-import { openEarly } from '../player/early-socket';
+import { NEAR_ROUND_TRIP_S, openEarly } from '../player/early-socket';
 import { parseProtocol, type Choice } from '../player/protocol';
 import { endpoints, roomFromPath, serverBase } from '../player/room';
-
-/** On a shorter round trip little is gained, and the page knows better which rendition to begin with. */
-const FROM_ROUND_TRIP_MS = 30;
 
 async function operatorsChoice(server: string): Promise<Choice | null> {
   const { protocol } = (await (await fetch(`${server}/assets/site.json`)).json()) as { protocol?: string };
@@ -20,7 +17,7 @@ async function operatorsChoice(server: string): Promise<Choice | null> {
 async function open(): Promise<void> {
   const [room, server, query] = [roomFromPath(location.pathname), serverBase(location), new URLSearchParams(location.search)];
   const [page] = performance.getEntriesByType('navigation') as PerformanceNavigationTiming[];
-  if (room === null || query.has('q') || !page || page.responseStart - page.requestStart < FROM_ROUND_TRIP_MS) return;
+  if (room === null || query.has('q') || !page || page.responseStart - page.requestStart < NEAR_ROUND_TRIP_S * 1000) return;
   const ignore = (): void => {};
   const readOnly = { location, history: { replaceState: ignore }, sessionStorage: { getItem: (key: string) => sessionStorage.getItem(key), setItem: ignore } };
   const [isRenewed, token] = [takeRenewal(room, readOnly).toString() !== '', takeToken(room, readOnly)];
