@@ -14,6 +14,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use crate::Warning;
 use crate::codec::nal::NalCodec;
 use crate::feed::Feed;
 use crate::frame::Frame;
@@ -208,6 +209,14 @@ impl RenditionSet {
     #[must_use]
     pub fn is_multitrack(&self) -> bool {
         !self.tracks.is_empty()
+    }
+
+    /// Warnings about the renditions of the push under way.
+    pub fn warnings(&self) -> impl Iterator<Item = Warning> {
+        let published = self.tracks.iter().map(|(_, place)| &self.followers[*place]);
+        published
+            .filter(|follower| follower.is_unaligned())
+            .map(|follower| Warning::UnalignedTrack(follower.name().to_owned()))
     }
 
     /// Whether a track of the push under way has this name.

@@ -80,6 +80,8 @@ pub enum Warning {
     TimestampJump,
     /// Packets were lost lately and not retransmitted in time.
     PacketLoss,
+    /// The key frames of a further video track are not those of the first, so this rendition is not listed.
+    UnalignedTrack(String),
 }
 
 impl Warning {
@@ -114,6 +116,7 @@ impl Warning {
             Self::OpenGop => "open_gop",
             Self::TimestampJump => "timestamp_jump",
             Self::PacketLoss => "packet_loss",
+            Self::UnalignedTrack(_) => "unaligned_track",
         }
     }
 }
@@ -214,6 +217,11 @@ impl std::fmt::Display for Warning {
                 f.write_str("timestamps jump: check the encoder's source and clock")
             }
             Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
+            Self::UnalignedTrack(name) => write!(
+                f,
+                "{name} is not offered: give all video tracks the same key-frame interval, without \
+                 scene detection"
+            ),
         }
     }
 }

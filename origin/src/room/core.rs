@@ -265,6 +265,7 @@ impl Core {
             .any(|it| matches!(it, Warning::UnsupportedTrack { track: "audio", .. }));
         let of_segmenter = self.segmenter.warnings().into_iter();
         warnings.extend(of_segmenter.filter(|it| !(has_audio && *it == Warning::NoSound)));
+        warnings.extend(self.renditions.warnings());
         warnings.extend(self.pace.warnings());
         self.health.warnings(self.state() == State::Live, &mut warnings);
         warnings

@@ -124,6 +124,24 @@ async fn ffprobe_decodes_a_held_picture_whose_sei_is_not_repeated() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ffmpeg"]
+async fn ffprobe_decodes_an_absence_in_a_rendition_at_its_own_size() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let low = clip(data.path(), "160x90").await?.into_track(1);
+    let both = clip(data.path(), "320x180").await?.and(low);
+    let settings = ["--set", "hls.window_time=60s", "--set", "room.publish_grace=8s"];
+    let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
+    let mut publisher = Publisher::connect(ready.rtmp, "live", "a").await?.with_clip(both);
+    publisher.send(Duration::from_millis(2_900)).await?;
+    publisher.finish().await?;
+    let decoded = sizes(ready.http[0], "/live/a/90p.m3u8").await?;
+    let pictures = Vec::from_iter(decoded.iter().filter(|it| it.contains('x')));
+    ensure!(pictures.iter().all(|size| size.starts_with("160x90")), "{pictures:?}");
+    ensure!(pictures.len() >= 73 + 50, "{} frames, of which 73 were pushed", pictures.len());
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn ffprobe_decodes_h265_from_ts_and_opus_is_refused() -> Result<()> {
     let data = tempfile::tempdir()?;
     let (node, ready) = Tidewater::dev(data.path(), &["--set", "room.publish_grace=0ms"]).await?;

@@ -93,8 +93,8 @@ pub(super) struct Follower {
     /// After a takeover, all events wait behind it.
     backlog: Option<Backlog>,
     recut: Option<Recut>,
-    /// Whether the publisher's track may continue the earlier home's group of pictures.
-    may_continue: bool,
+    /// The earlier home's last picture, if the publisher's track may continue its group of pictures.
+    continued: Option<Frame>,
     /// The segment that begins with the next part.
     opening: Option<(SegmentOpen, Arc<Config>, u64)>,
     header: Header,
@@ -142,7 +142,7 @@ impl Follower {
             patience: MAX_LATE_PARTS,
             backlog: None,
             recut: None,
-            may_continue: false,
+            continued: None,
             opening: None,
             header: header.clone(),
             has_constants: false,
@@ -277,8 +277,13 @@ impl Follower {
                 peak_bps: rate.peak_bps + audio.peak_bps,
                 average_bps: rate.average_bps + audio.average_bps,
             },
-            is_listed: !self.is_silent && self.borrowed_segments < MAX_BORROWED_SEGMENTS,
+            is_listed: !self.is_silent && !self.is_unaligned(),
         })
+    }
+
+    /// Whether the track has lacked the key frames of the source's newest segments.
+    pub(super) fn is_unaligned(&self) -> bool {
+        self.borrowed_segments >= MAX_BORROWED_SEGMENTS
     }
 
     /// Takes the next event of the source.
@@ -391,12 +396,19 @@ impl Follower {
         self.say(Entry::Header(Header { constants, frame_rate_milli, ..self.header.clone() }));
     }
 
-    /// Aligns the publisher's track with the key frame that begins a segment.
+    /// Aligns the publisher's track with the earlier home's last picture, and with the key frame that begins a segment.
     fn align(&mut self, part: &SourcePart) {
+        let Some(last) = part.last else { return };
+        let stamp_ms = |frame: &Frame| {
+            last.stamp_ms.wrapping_sub((last.dts.saturating_sub(frame.dts) / 90) as u32)
+        };
+        if let Some(frame) = &self.continued {
+            self.alignment.recall(stamp_ms(frame), &frame.payload, &mut self.samples);
+        }
         let first = part.frames.iter().find(|frame| frame.track == TrackId::Video);
-        let Some((key, last)) = first.filter(|frame| frame.key).zip(part.last) else { return };
-        let stamp_ms = last.stamp_ms.wrapping_sub((last.dts.saturating_sub(key.dts) / 90) as u32);
-        self.alignment.learn((stamp_ms, key.cts / 90), self.samples.iter_mut());
+        if let Some(key) = first.filter(|frame| frame.key) {
+            self.alignment.learn((stamp_ms(key), key.cts / 90), &mut self.samples);
+        }
     }
 
     fn follow_part(&mut self, part: &SourcePart) {
@@ -415,9 +427,9 @@ impl Follower {
                 own.retain(|sample| located(&last, sample.timestamp_ms) > start);
                 // Samples from before the start show that none is missing.
                 let is_whole = own.len() < count && self.producer == Producer::Publisher;
-                self.needs_key &= !(self.may_continue && is_whole);
+                self.needs_key &= !(self.continued.is_some() && is_whole);
             }
-            self.may_continue = false;
+            self.continued = None;
             if own.first().is_some_and(|sample| sample.key) && self.next_track.is_some() {
                 (self.track, self.last_key) = (self.next_track.take(), None);
             }

@@ -280,8 +280,9 @@ fn track_whose_key_frames_are_not_aligned_is_not_listed() {
     room.set.configure(1, low_track(), None);
     room.push(0, 150, |index| Some(Sample { key: index % GOP == 10, ..in_step(index)? }));
     assert!(!room.is_listed());
+    assert_eq!(Vec::from_iter(room.set.warnings()), [Warning::UnalignedTrack("90p".into())]);
     room.push(5_000, 90, in_step);
-    assert!(room.is_listed());
+    assert!(room.is_listed() && room.set.warnings().next().is_none());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! The transcoder is a model that returns the source's frames late, each marked with its job. It starts where the
 //! real job does, by [`transcode::Start`].
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use media::codec::nal::{Cue, NalCodec};
@@ -80,12 +80,31 @@ fn multitrack(card: &Card, lag_ms: u64) -> Card {
     Arc::new(messages)
 }
 
+/// Gives the card's second track two B-frames less than the first, or more: the same pictures are decoded at other times.
+fn with_other_b_frames(card: &Card, has_more: bool) -> Card {
+    let shift = |(at_ms, packet): &(u64, Packet)| {
+        let mut packet = packet.clone();
+        if let Packet::Frame { track, codec, timing, .. } = &mut packet
+            && codec.is_video()
+        {
+            timing.pts += 67;
+            timing.dts += if (*track == 1) == has_more { 0 } else { 67 };
+        }
+        (*at_ms, packet)
+    };
+    Arc::new(card.iter().map(shift).collect())
+}
+
 impl World {
     /// A run with a transcoded rendition, or with one that the encoder sends `lag_ms` late.
     fn with_rendition(seed: u64, card: &Card, lag_ms: Option<u64>) -> Self {
         let card = lag_ms.map_or_else(|| Arc::clone(card), |lag_ms| multitrack(card, lag_ms));
-        let mut world = Self::new(seed, &card);
-        let mut watched = Watched { is_transcoded: lag_ms.is_none(), ..Watched::default() };
+        Self::watching(seed, &card, lag_ms.is_none())
+    }
+
+    fn watching(seed: u64, card: &Card, is_transcoded: bool) -> Self {
+        let mut world = Self::new(seed, card);
+        let mut watched = Watched { is_transcoded, ..Watched::default() };
         watched.checker.is_rendition = true;
         world.watched = Some(watched);
         world.edges.extend((0..EDGES).map(|_| Edge::new(1, 0)));
@@ -233,6 +252,33 @@ fn rendition_loses_no_frame_when_its_home_changes() {
                     pause_ms <= limit_ms && last_ms > 15_500,
                     "{what}: {pause_ms} ms, {last_ms}"
                 );
+            }
+        }
+    }
+}
+
+#[test]
+fn rendition_with_other_b_frames_keeps_its_order_when_its_home_changes() {
+    let card = multitrack(&card(), 0);
+    let pictures = Vec::from_iter(card.iter().filter_map(|(_, packet)| match packet {
+        // Ingest rewrites key frames.
+        Packet::Frame { track: 1, key: false, data, .. } => Some(data),
+        _ => None,
+    }));
+    let neighbors: HashSet<_> = pictures.iter().zip(pictures.iter().cycle().skip(1)).collect();
+    for (has_more, phase) in [false, true].into_iter().flat_map(|it| (0..8).map(move |n| (it, n))) {
+        let mut world = World::watching(phase, &with_other_b_frames(&card, has_more), false);
+        world.faults = [(CHAOS_MS + 4_000 + 130 * phase, Fault::KillHome)].into();
+        world.end_ms = 14_000;
+        world.run().unwrap_or_else(|violation| panic!("phase {phase}: {violation}"));
+        for viewer in &world.watched.unwrap().viewers {
+            let is_compared =
+                |(at_ms, frame): &&(u64, Frame)| *at_ms > CHAOS_MS + 3_000 && !frame.key;
+            let frames = Vec::from_iter(viewer.frames.iter().filter(is_compared));
+            assert!(frames.last().is_some_and(|(at_ms, _)| *at_ms > 13_500));
+            for [(_, before), (_, frame)] in frames.array_windows() {
+                let is_next = neighbors.contains(&(&&before.payload, &&frame.payload));
+                assert!(is_next, "more: {has_more}, phase {phase}: the frame at {}", frame.dts);
             }
         }
     }

@@ -3,6 +3,8 @@
 //! Encoders align key frames by their presentation times. With another number of B-frames, a track's key frames are
 //! therefore decoded up to a few frames before or after the source's, at which segments begin.
 
+use std::collections::VecDeque;
+
 use crate::segmenter::Sample;
 
 /// Milliseconds by which rounding may separate two presentation times of one picture.
@@ -31,16 +33,26 @@ impl Alignment {
     }
 
     /// Takes a key frame of the source. If that changes the shift, it is also applied to the `waiting` samples.
-    pub(super) fn learn<'a>(
-        &mut self,
-        (stamp_ms, cts_ms): (u32, i32),
-        waiting: impl Iterator<Item = &'a mut Sample>,
-    ) {
+    pub(super) fn learn(&mut self, (stamp_ms, cts_ms): (u32, i32), waiting: &mut VecDeque<Sample>) {
         let Some((own_ms, own_cts_ms)) = self.key else { return };
         let shift_ms = stamp_ms.wrapping_sub(own_ms).cast_signed();
-        let is_same_picture = shift_ms.abs_diff(own_cts_ms.saturating_sub(cts_ms)) <= ROUNDING_MS;
-        if is_same_picture && shift_ms.abs_diff(self.shift_ms) > ROUNDING_MS {
-            waiting.for_each(|sample| reshift(sample, self.shift_ms, shift_ms));
+        if shift_ms.abs_diff(own_cts_ms.saturating_sub(cts_ms)) <= ROUNDING_MS {
+            self.set(shift_ms, waiting);
+        }
+    }
+
+    /// Takes a picture that an earlier home has placed at `stamp_ms`. If it has arrived again, it shows that home's shift.
+    pub(super) fn recall(&mut self, stamp_ms: u32, payload: &[u8], waiting: &mut VecDeque<Sample>) {
+        let same = waiting.iter().filter(|sample| sample.payload == payload);
+        let errors_ms = same.map(|sample| stamp_ms.wrapping_sub(sample.timestamp_ms).cast_signed());
+        if let Some(error_ms) = errors_ms.min_by_key(|ms| ms.unsigned_abs()) {
+            self.set(self.shift_ms.saturating_add(error_ms), waiting);
+        }
+    }
+
+    fn set(&mut self, shift_ms: i32, waiting: &mut VecDeque<Sample>) {
+        if shift_ms.abs_diff(self.shift_ms) > ROUNDING_MS {
+            waiting.iter_mut().for_each(|sample| reshift(sample, self.shift_ms, shift_ms));
             self.shift_ms = shift_ms;
         }
     }

@@ -75,7 +75,7 @@ impl Follower {
             return;
         };
         let found = backlog.events(source).zip(last_group(own));
-        let Some((((recut, events), (key, is_last)), is_same_push)) =
+        let Some((((recut, events), (key, last)), is_same_push)) =
             found.zip(Some(backlog.is_same_push))
         else {
             if self.is_over || self.late_parts > self.patience {
@@ -87,7 +87,7 @@ impl Follower {
         if self.picture == Picture::Own {
             (self.last_key, self.key_cts) = (Some(key.payload), key.cts);
             // A key frame at the end may be a held one, which the track's next frames do not refer to.
-            self.may_continue = is_same_push && !is_last;
+            self.continued = Some(last).filter(|last| is_same_push && !last.key);
         }
         let later = std::mem::take(&mut self.events);
         (self.backlog, self.recut, self.late_parts) = (None, Some(recut), 0);
@@ -141,17 +141,17 @@ impl Backlog {
     }
 }
 
-/// The newest key frame of `feed`, and whether it is the last video frame; none while bytes up to it are missing.
-fn last_group(feed: &Feed) -> Option<(Frame, bool)> {
-    let mut is_last = true;
+/// The newest key frame of `feed`, and its last video frame; none while bytes up to that are missing.
+fn last_group(feed: &Feed) -> Option<(Frame, Frame)> {
+    let mut last = None;
     for segment in feed.announced().segments().iter().rev() {
         let frames = feed.segment_frames(segment.open.msn, 0)?.frames;
         let frames = frames.get(..segment.frames() as usize)?;
         for frame in frames.iter().rev().filter(|frame| frame.track == TrackId::Video) {
+            let last = last.get_or_insert_with(|| frame.clone());
             if frame.key {
-                return Some((frame.clone(), is_last));
+                return Some((frame.clone(), last.clone()));
             }
-            is_last = false;
         }
     }
     None
