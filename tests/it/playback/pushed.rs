@@ -88,6 +88,21 @@ async fn viewer_changes_rendition_and_edge_without_a_gap() -> Result<()> {
     Ok(())
 }
 
+/// The kernel would otherwise go on sending it, beside the viewer's next connection.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backlog_of_a_viewer_that_leaves_is_discarded() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (_node, ready) = Tidewater::dev(data.path(), &[]).await?;
+    let _pushing = keep_pushing(Publisher::connect(ready.rtmp, "live", "a").await?);
+    flv::Viewer::when_live(ready.http[0], "/live/a.flv").await?;
+    let mut viewer = Viewer::open(ready.http[0], STREAM).await?;
+    viewer.part().await?;
+    for _ in 0..10 {
+        viewer.send(&json!({"t": "pad", "bytes": 250_000})).await?;
+    }
+    viewer.leave_until_reset().await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_ends_with_a_reason() -> Result<()> {
     let data = tempfile::tempdir()?;

@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_websockets::{ClientBuilder, MaybeTlsStream, Message, WebSocketStream};
 
-use crate::PATIENCE;
 use crate::member::Closed;
+use crate::{PATIENCE, eventually};
 
 /// A connection, and what it has received.
 #[derive(Debug)]
@@ -91,6 +91,16 @@ impl Viewer {
     /// If it does so without a close frame, or not in time.
     pub async fn closed(mut self) -> Result<Closed> {
         self.kind("no such kind").await.err().context("a message of no kind")?.downcast()
+    }
+
+    /// Sends a close frame, reads nothing more, and waits for a TCP reset.
+    ///
+    /// # Errors
+    /// If none comes in time.
+    pub async fn leave_until_reset(mut self) -> Result<()> {
+        self.socket.send(Message::close(None, "")).await?;
+        let MaybeTlsStream::Plain(tcp) = self.socket.get_ref();
+        eventually("a reset", async || tcp.take_error().ok()?.map(drop)).await
     }
 
     async fn receive(&mut self) -> Result<Message> {

@@ -40,8 +40,7 @@ pub(crate) struct Rung {
 }
 
 impl Rung {
-    /// Those of the stream with this manifest, the largest picture first. Rates have no stable order: a still slide
-    /// needs next to nothing at any size.
+    /// Those of the stream with this manifest, the best first.
     pub(crate) fn all(manifest: &Manifest) -> Vec<Self> {
         let (Some(config), header) = (manifest.config(), manifest.header()) else {
             return Vec::new();
@@ -58,7 +57,7 @@ impl Rung {
         all.extend(
             manifest.renditions().listed().map(|it| rung(&it.name, it.rate, Some(&it.track))),
         );
-        all.sort_by_key(|rung| std::cmp::Reverse((rung.height(), rung.needed_bps())));
+        all.sort_by_key(|rung| std::cmp::Reverse(rung.rank()));
         all.extend(manifest.renditions().audio.map(|rate| rung(Playlist::AUDIO.name, rate, None)));
         all
     }
@@ -67,10 +66,11 @@ impl Rung {
         self.tracks.iter().find(|track| track.id == TrackId::Video)
     }
 
-    fn height(&self) -> u16 {
+    /// The picture's size comes first. Rates have no stable order: a still slide needs next to nothing at any size.
+    fn rank(&self) -> (u16, u64) {
         match self.video().map(|video| video.params) {
-            Some(Params::Video { height, .. }) => height,
-            _ => 0,
+            Some(Params::Video { height, .. }) => (height, self.needed_bps()),
+            _ => (0, self.needed_bps()),
         }
     }
 
@@ -303,6 +303,25 @@ mod tests {
             ring.push(Chunk::new(at, 0, at % 5 == 0, span, Arc::clone(&preamble), now, media), now);
         }
         ring
+    }
+
+    #[test]
+    fn still_slide_neither_lowers_a_rank_nor_hides_a_peak() {
+        let rung = |height, average_bps, peak_bps| Rung {
+            name: String::new(),
+            rate: BitRate { peak_bps, average_bps },
+            tracks: vec![Track {
+                id: TrackId::Video,
+                codec: media::codec::Codec::Avc,
+                timescale: 1000,
+                config: Bytes::new(),
+                params: Params::Video { width: 16, height },
+            }],
+        };
+        assert!(rung(1080, 50_000, 60_000).rank() > rung(360, 400_000, 400_000).rank());
+        let rungs = [rung(1080, 300_000, 6_000_000), rung(360, 400_000, 400_000)];
+        assert_eq!(Rung::fitting(&rungs, 4_000_000), rungs.last());
+        assert_eq!(Rung::fitting(&rungs, 4_500_000), rungs.first());
     }
 
     #[test]
