@@ -36,6 +36,8 @@ const DOWN_AFTER_MS = 3_000;
 export const UP_AFTER_MS = { first: 6_000, most: 120_000 };
 /** The pause between probes, as a share of the time since the last step down. */
 const UP_PATIENCE = 0.3;
+/** A return to a higher rendition has failed if a step down follows within this time. The next then waits much longer. */
+const TRIAL = { ms: 30_000, backOff: 3 };
 
 /** Seconds of a rendition that the link carries in a second; null if that cannot be measured. */
 export type Probe = (rendition: string) => Promise<number | null>;
@@ -104,6 +106,9 @@ export class Adapter {
   private probing: object | null = null;
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
+  private hasFallen = false;
+  private returnedMs = -Infinity;
+  private leastPauseMs = UP_AFTER_MS.first;
 
   /** `changed` is told whether the link is too slow for what is playing. */
   constructor(
@@ -136,7 +141,7 @@ export class Adapter {
   /** Lifts the limit. */
   reset(): void {
     this.interrupt();
-    this.limit = null;
+    [this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
   }
 
   /** Takes a reading; settles when what follows from it is done. */
@@ -155,7 +160,7 @@ export class Adapter {
     const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
     const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
     const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
-    const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(UP_AFTER_MS.first, (nowMs - this.steppedDownMs) * UP_PATIENCE));
+    const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
 
     if (isStarving) {
       if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
@@ -164,7 +169,9 @@ export class Adapter {
       const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher);
       const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
       const next = fitting(rungs, bps ?? 0);
-      if (next !== undefined && rungs.indexOf(next) < Math.max(1, at)) this.set(next === top ? null : next.name, false);
+      if (next === undefined || rungs.indexOf(next) >= Math.max(1, at)) return;
+      if (this.hasFallen) this.returnedMs = nowMs;
+      this.set(next === top ? null : next.name, false);
     }
   }
 
@@ -187,7 +194,9 @@ export class Adapter {
     }
     // Downloads that are fast enough are busy with a segment or a probe. A pushed stream has outgrown its announced rate.
     if (bps === null || (link === undefined && bps >= rateOf(current))) return;
-    [this.steppedDownMs, this.probedMs] = [nowMs, nowMs];
+    if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
+    else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
+    [this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [nowMs, nowMs, true, -Infinity];
     this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
   }
 

@@ -94,6 +94,14 @@ test('a link that pauses briefly keeps its rendition, and one that is a little t
   expect(names((await watch(20, () => 2e6)).switches)).toEqual(['480p']);
 });
 
+test('a rendition that keeps failing is tried ever more rarely, until it has held', async () => {
+  const unsteady = (second: number) => (second < 300 && second % 15 >= 10 ? 800e3 : 10e6);
+  const downs = (await watch(300, unsteady)).switches.filter((it) => it.endsWith('240p'));
+  expect(downs.length).toBeLessThanOrEqual(6);
+  const { switches } = await watch(540, (second) => (second >= 500 && second < 505 ? 800e3 : unsteady(second)));
+  expect(switches.slice(-2)).toEqual(['501 240p', expect.stringMatching(/^50\d main$/)]);
+});
+
 test('a source that has outgrown the mean of its opening slide is left, and not tried again', async () => {
   const listed = ladder.map((it) => ({ ...it, averageBps: it.name === 'main' ? 300_000 : it.bitrateBps }));
   expect(names((await watch(60, () => 1e6, { listed })).switches)).toEqual(['240p']);
