@@ -4,16 +4,12 @@
 //! BBR does not. Any process may select it once the module `tcp_bbr` is loaded.
 
 use std::io;
-use std::time::{Duration, Instant};
 
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::TcpStream;
 
 /// The name of BBR in the kernel.
 pub const BBR: &str = "bbr";
-
-/// Least time between two restarts, and the age from which a [`Backlog`] is more than the repair of a loss.
-const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Selects an algorithm for an accepted connection, unless its peer is on this host. A listener does not pass its
 /// algorithm on where a route names another. If the host lacks it, the connection keeps the default: see [`effective`].
@@ -35,47 +31,17 @@ pub fn effective(wanted: Option<&str>) -> io::Result<String> {
     name(&socket)
 }
 
-/// Makes BBR search for bandwidth as in a new connection. See [`Backlog`].
+/// Makes BBR search for bandwidth as in a new connection, before the rate is to rise. It remembers a slow period for as
+/// long as the application sends little, and then needs eight round trips for every 25 %.
+///
+/// It is for probes only. Repeated after every backlog, its large window overflows the queue of a link that has little
+/// to spare, and the losses cost more than the search gains.
 pub fn restart(tcp: &TcpStream) {
     let socket = SockRef::from(tcp);
     if name(&socket).is_ok_and(|name| name == BBR) {
         // The kernel initialises an algorithm only when it changes. Reno is always available.
         let _ = socket.set_tcp_congestion(b"reno");
         let _ = socket.set_tcp_congestion(BBR.as_bytes());
-    }
-}
-
-/// Decides when a connection needs a [`restart`].
-///
-/// Live media leaves a link idle most of the time. BBR keeps its estimate meanwhile, but lets it expire, so that the
-/// next sample with bytes waiting replaces it. After a loss, that can be a fiftieth of the link's rate, and BBR then
-/// needs eight round trips for every 25 %. In its start-up phase it never lowers its rate, and only a backlog ends that
-/// phase. So it is restarted after each backlog, and once in a long one.
-///
-/// It is not restarted when a backlog begins: that is often during the repair of a loss, when BBR would forget the
-/// window to which it is about to return.
-#[derive(Debug, Default)]
-pub struct Backlog {
-    began: Option<Instant>,
-    restarted: Option<Instant>,
-}
-
-impl Backlog {
-    /// Notes whether bytes wait after a write. Returns whether to restart.
-    pub fn note(&mut self, exists: bool, now: impl FnOnce() -> Instant) -> bool {
-        if !exists && self.began.is_none() {
-            return false;
-        }
-        let now = now();
-        let is_due = if exists {
-            let began = *self.began.get_or_insert(now);
-            now - began >= RESTART_INTERVAL && self.restarted.is_none_or(|last| last <= began)
-        } else {
-            self.began = None;
-            self.restarted.is_none_or(|last| now - last >= RESTART_INTERVAL)
-        };
-        self.restarted = if is_due { Some(now) } else { self.restarted };
-        is_due
     }
 }
 
@@ -86,17 +52,6 @@ fn name(socket: &Socket) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn restart_follows_a_backlog_and_interrupts_a_long_one_once() {
-        let (mut backlog, start) = (Backlog::default(), Instant::now());
-        let short = [(0, false), (100, true), (200, false), (300, true), (400, false)];
-        let long = [(2_000, true), (2_900, true), (3_000, true), (8_000, true), (8_100, false)];
-        let writes = short.into_iter().chain(long).chain([(20_000, false)]);
-        let restarts = writes
-            .filter(|&(ms, exists)| backlog.note(exists, || start + Duration::from_millis(ms)));
-        assert_eq!(restarts.map(|(ms, _)| ms).collect::<Vec<_>>(), [200, 3_000, 8_100]);
-    }
 
     #[test]
     fn missing_algorithm_leaves_the_default() {

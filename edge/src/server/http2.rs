@@ -11,7 +11,7 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -22,7 +22,6 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request};
 use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
-use transport::congestion::{self, Backlog};
 use transport::signal::Signal;
 use transport::socket::{ConnectionGuard, Corked, Transport};
 
@@ -69,8 +68,7 @@ pub(super) async fn serve(
         return;
     }
     let ends = Ends::new(&conn, ending, app.config.timeouts);
-    let (socket, backlog) = (Corked::new(stream), Backlog::default());
-    let mut driver = Driver { socket, backlog, ends, conn: Arc::clone(&conn) };
+    let mut driver = Driver { socket: Corked::new(stream), ends, conn: Arc::clone(&conn) };
     let io = Watched::new(driver.socket.clone(), ahead, Arc::clone(&conn));
     let Some(mut framing) = Box::pin(driver.handshake(&app, io)).await else { return };
     let mut silence = Signal::new(until_silent(framing.ping_pong().expect("taken only here")));
@@ -111,7 +109,6 @@ async fn linger(mut socket: Corked) {
 /// Flushes the socket and applies the time limits.
 struct Driver {
     socket: Corked,
-    backlog: Backlog,
     ends: Ends,
     conn: Arc<Conn>,
 }
@@ -138,13 +135,6 @@ impl Driver {
         Some(framing)
     }
 
-    fn set_full(&mut self, is_full: bool) {
-        self.conn.set_full(is_full);
-        if self.backlog.note(is_full, Instant::now) {
-            congestion::restart(self.socket.tcp());
-        }
-    }
-
     /// Polls `step` to its result, with a flag when a graceful shutdown begins. None if the connection is cut first.
     async fn run<T>(
         &mut self,
@@ -157,7 +147,7 @@ impl Driver {
                 match (step(cx, shuts_down), self.socket.poll_uncork(cx)) {
                     (Poll::Ready(result), _) => return Poll::Ready(Some(result)),
                     (_, Poll::Ready(Err(_))) => return Poll::Ready(None),
-                    (_, flushed) => self.set_full(flushed.is_pending()),
+                    (_, flushed) => self.conn.set_full(flushed.is_pending()),
                 }
                 if let End::Now(why) = ready!(self.ends.poll(cx)) {
                     why.into_iter().for_each(|why| app.refuse(why));

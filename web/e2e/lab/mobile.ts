@@ -63,6 +63,7 @@ const LINKS: readonly Row[] = [
   { name: 'outage of 20 s', link: GOOD, fault: during({ lossPercent: 100 }), ms: 50_000 },
   { name: 'new address, one session allowed', link: GOOD, fault: (link) => link.changeAddress(), ms: 35_000, claims: { tw_max_sessions: 1 } },
   { name: 'dead connections', link: GOOD, fault: (link) => link.forgetConnections() },
+  { name: 'little to spare: 3.8 Mbit/s, 150 ms', link: { ...GOOD, rateBps: 3.8e6, roundTripMs: 150 } },
 ];
 
 const watchPage = (query: string) => (host: string, token: string): string => `https://${host}:8080/watch/live/c?${query}#token=${token}`;

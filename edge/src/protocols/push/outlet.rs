@@ -80,6 +80,8 @@ pub(crate) struct Link {
     pub(crate) sent: Instant,
     /// Time at which it last had everything that the ring has.
     pub(crate) caught_up: Instant,
+    /// Set by the pilot when the rate is about to rise.
+    pub(crate) speeds_up: bool,
     /// Set by the pilot of an FLV viewer: the bit rate to which its stream is filled up.
     pub(crate) filled_bps: Option<u64>,
 }
@@ -184,7 +186,8 @@ impl Outlet {
     /// As this, for a viewer that changes its rendition.
     pub(crate) fn with_pilot(self, pilot: impl Pilot + 'static, switcher: Switcher) -> Self {
         let now = self.taken;
-        let link = Link { sent_bytes: 0, sent: now, caught_up: now, filled_bps: None };
+        let link =
+            Link { sent_bytes: 0, sent: now, caught_up: now, speeds_up: false, filled_bps: None };
         let adaptive =
             Adaptive { pilot: Box::new(pilot), switcher, link, position_ms: None, filled_ms: 0 };
         Self { adaptive: Some(Box::new(adaptive)), ..self }
@@ -215,9 +218,13 @@ impl Outlet {
             .is_some_and(|it| it.switcher.is_switching() || it.pilot.awaits_message(now))
     }
 
-    /// Lets the pilot act.
-    pub(super) fn tend(&mut self, now: Instant) {
-        self.with_controls(|pilot, viewer| pilot.tend(viewer, now));
+    /// Lets the pilot act. Returns whether the rate is about to rise.
+    pub(super) fn tend(&mut self, now: Instant) -> bool {
+        self.with_controls(|pilot, viewer| {
+            pilot.tend(viewer, now);
+            std::mem::take(&mut viewer.link.speeds_up)
+        })
+        .unwrap_or(false)
     }
 
     fn with_controls<T>(

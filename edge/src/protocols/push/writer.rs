@@ -13,7 +13,7 @@ use base::Protocol;
 use futures_util::future::BoxFuture;
 use socket2::SockRef;
 use tokio::time::Instant;
-use transport::congestion::{self, Backlog};
+use transport::congestion;
 use transport::signal::Signal;
 use transport::socket::{ConnectionGuard, Transport};
 use transport::workers::{PoolSettings, WorkerPool, WorkerQueue};
@@ -102,7 +102,6 @@ struct Rest {
     outlet: Outlet,
     /// Its socket was full at the last try, or it waits for something else than a chunk.
     blocked: bool,
-    backlog: Backlog,
     /// Closes once everything pending is taken.
     closing: Option<Close>,
 }
@@ -117,8 +116,7 @@ impl Viewer {
         let unsent =
             if outlet.is_adaptive() { ADAPTIVE_NOTSENT_LOWAT_BYTES } else { NOTSENT_LOWAT_BYTES };
         SockRef::from(stream.tcp()).set_tcp_notsent_lowat(unsent)?;
-        let backlog = Backlog::default();
-        let rest = Rest { _guard: guard, outlet, blocked: false, backlog, closing: None };
+        let rest = Rest { _guard: guard, outlet, blocked: false, closing: None };
         Ok(Self { stream, awaits: None, rest: Box::new(rest) })
     }
 
@@ -144,9 +142,6 @@ impl Viewer {
             self.rest.outlet.resume(awaited.sequence, None, now);
         }
         let served = self.write(ring, now, scratch);
-        if self.rest.backlog.note(!self.rest.outlet.is_empty(), || now.into_std()) {
-            congestion::restart(self.stream.tcp());
-        }
         self.rest.blocked |= self.rest.outlet.is_busy(now);
         let (outlet, is_closing) = (&self.rest.outlet, self.rest.closing.is_some());
         let awaited = outlet.awaits(now).filter(|_| !is_closing);
@@ -157,8 +152,8 @@ impl Viewer {
     fn write(&mut self, ring: &Ring, now: Instant, scratch: &mut [u8]) -> Served {
         let ended = self.receive(scratch, now).or_else(|| self.rest.outlet.revoked());
         let mut served = Served { bytes: 0, close: ended, has_moved: false };
-        if ended.is_none() {
-            self.rest.outlet.tend(now);
+        if ended.is_none() && self.rest.outlet.tend(now) {
+            congestion::restart(self.stream.tcp());
         }
         while served.close.is_none() {
             if self.rest.outlet.is_empty() {

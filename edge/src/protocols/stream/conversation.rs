@@ -57,6 +57,7 @@ impl Conversation {
     }
 
     fn pad(&mut self, bytes: u32, viewer: &mut Controls<'_>, now: Instant) {
+        viewer.link.speeds_up |= !self.awaits_message(now);
         self.padded = Some(now);
         let highest_bps = self.listed.iter().map(|(_, bps)| *bps).fold(MIN_PADDING_BPS, u64::max);
         if self.quota.padding_bytes < highest_bps / 8 * MAX_PADDING_S
