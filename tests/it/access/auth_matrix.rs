@@ -5,10 +5,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail, ensure};
 use auth::{AdminClaims, AdminScope, Capability, Claims, Role, TxKeys, sign, sign_admin};
 use serde_json::{Value, json};
+use testkit::member::Closed;
 use testkit::player::Player;
 use testkit::process::Tidewater;
 use testkit::publisher::{Publisher, Refused};
 use testkit::raw::Raw;
+use testkit::stream::Viewer;
 use testkit::{eventually, http};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -16,6 +18,7 @@ use tokio::task::JoinHandle;
 use wire::RoomId;
 
 use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::realtime::{call_srt, offer, open_ports};
 
 const SECRET: &str = "a secret of thirty-two bytes, here";
 const OTHER_SECRET: &str = "a secret of somebody else's, as long";
@@ -88,7 +91,11 @@ async fn ask(to: std::net::SocketAddr, path: &str, lines: &str) -> Result<String
     let length = head.split("content-length: ").nth(1).and_then(|rest| rest.split('\r').next());
     let mut body = vec![0; length.context("a length")?.parse()?];
     socket.read_exact(&mut body).await?;
-    let problem: Value = serde_json::from_slice(&body)?;
+    refusal(&status, &body)
+}
+
+fn refusal(status: &str, body: &[u8]) -> Result<String> {
+    let problem: Value = serde_json::from_slice(body)?;
     let detail = problem["detail"].as_str().unwrap_or_default();
     let detail = detail.strip_prefix("guest playback is not allowed: ").unwrap_or(detail);
     Ok(format!("{status}: {detail}"))
@@ -122,10 +129,7 @@ async fn push(to: &Place, name: &str, token: Option<&str>) -> Result<String> {
 
 /// Plays the room of [`stream`].
 async fn play(from: &Place, case: Case) -> Result<String> {
-    let name = match case {
-        Case::Nothing => "c".to_owned(),
-        _ => format!("c?token={}", token(case, "live/c", Role::Guest, Role::Publisher)?),
-    };
+    let name = format!("c{}", query(case, "live/c", Role::Guest, Role::Publisher)?);
     match Player::connect(from.at(1935), "live", &name).await {
         Ok(mut player) => {
             player.watch(1).await?;
@@ -134,6 +138,38 @@ async fn play(from: &Place, case: Case) -> Result<String> {
         Err(error) => {
             let Refused(code) = error.downcast::<Refused>()?;
             Ok(format!("`{}`", code.trim_start_matches("NetStream.")))
+        }
+    }
+}
+
+/// The query with the token of a case.
+fn query(case: Case, room: &str, right: Role, other: Role) -> Result<String> {
+    let token = token(case, room, right, other)?;
+    Ok(if case == Case::Nothing { String::new() } else { format!("?token={token}") })
+}
+
+async fn srt(origin: &Place, node: &Tidewater, case: Case) -> Result<String> {
+    let id = format!("live/s{}", query(case, "live/s", Role::Publisher, Role::Member)?);
+    let is_ours = |line: &&String| line.contains("push accepted") && line.contains("live/s");
+    let accepted = || node.log().lines().iter().filter(is_ours).count();
+    let before = accepted();
+    Ok(if call_srt(origin, &id, || accepted() > before).await? { "accepted" } else { "closed" }
+        .to_owned())
+}
+
+async fn webrtc(edge: &Place, path: &str) -> Result<String> {
+    let response = offer(edge.at(8080), path).await?;
+    let status = response.status.to_string();
+    if response.status == 201 { Ok(status) } else { refusal(&status, &response.body) }
+}
+
+async fn pushed(edge: &Place, case: Case) -> Result<String> {
+    let path = format!("/live/c/stream{}", query(case, "live/c", Role::Guest, Role::Publisher)?);
+    match Viewer::open(edge.at(8080), &path).await?.part().await {
+        Ok(_) => Ok("accepted".to_owned()),
+        Err(error) => {
+            let Closed(code, why) = error.downcast()?;
+            Ok(format!("{code}: {}", why.trim_start_matches("guest playback is not allowed: ")))
         }
     }
 }
@@ -262,6 +298,7 @@ async fn closed(dir: &std::path::Path) -> Result<([Place; 2], [Tidewater; 2])> {
         place.set("admin", &format!("token = \"{ROOT}\"\nrequire_token = true"))?;
     }
     places[1].set("rtmp", "play = true")?;
+    open_ports(&places[0], &places[1])?;
     places[0].set("cluster", r#"ca_key = "certs/ca.key""#)?;
     let nodes = [places[0].start().await?, places[1].start().await?];
     Ok((places, nodes))
@@ -298,10 +335,7 @@ async fn every_entrance_checks_credentials() -> Result<()> {
     let ([origin, edge], nodes) = closed(dir.path()).await?;
     let (pushing, segment) = stream(&origin, &edge).await?;
     let watch = async |path: &str, case, lines: &str| {
-        let query = match case {
-            Case::Nothing => String::new(),
-            _ => format!("?token={}", token(case, "live/c", Role::Guest, Role::Publisher)?),
-        };
+        let query = query(case, "live/c", Role::Guest, Role::Publisher)?;
         ask(edge.at(8080), &format!("{path}{query}"), lines).await
     };
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
@@ -338,6 +372,12 @@ async fn every_entrance_checks_credentials() -> Result<()> {
     table += &row("RTMP, token", pushes).await?;
     table +=
         &row("RTMP, key for one push", async |case| with_key(&origin, case, once).await).await?;
+    table += &row("SRT", async |case| srt(&origin, &nodes[0], case).await).await?;
+    let whip = async |case| {
+        let query = query(case, "live/w", Role::Publisher, Role::Member)?;
+        webrtc(&edge, &format!("/whip/live/w{query}")).await
+    };
+    table += &row("WHIP", whip).await?;
     table += &row("RTMP, playing", async |case| play(&edge, case).await).await?;
     table += &row("HLS playlist", async |case| watch("/live/c.m3u8", case, "").await).await?;
     let file = format!("/live/c/{segment}");
@@ -345,6 +385,12 @@ async fn every_entrance_checks_credentials() -> Result<()> {
     table += &row("HTTP-FLV", async |case| watch("/live/c.flv", case, "").await).await?;
     table += &row("HTTP-FLV, `txSecret`", signed).await?;
     table += &row("WS-FLV", async |case| watch("/live/c.flv", case, upgrade).await).await?;
+    table += &row("the pushed stream", async |case| pushed(&edge, case).await).await?;
+    let whep = async |case| {
+        let query = query(case, "live/c", Role::Guest, Role::Publisher)?;
+        webrtc(&edge, &format!("/whep/live/c{query}")).await
+    };
+    table += &row("WHEP", whep).await?;
     table += &row("`/ws`", async |case| members(&edge, case).await).await?;
     table += &row("`/sse`", async |case| watch("/sse/live/c", case, "").await).await?;
     table += &row("API", async |case| operator(&origin, "/api/v1/rooms", case).await).await?;

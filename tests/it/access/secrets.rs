@@ -10,11 +10,13 @@ use testkit::http;
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
 use testkit::raw::Raw;
+use testkit::stream::Viewer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire::RoomId;
 
 use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::realtime::{call_srt, offer, open_ports};
 
 const ROOT: &str = "root-9f31c0aa51";
 const SIGNER: &str = "signer-5b1d7e90c3a2418f9d02b7c6e1f5";
@@ -70,6 +72,7 @@ filter = "debug"
         place.set("auth", &format!("token_secret = \"{SIGNER}\"\n{keys}"))?;
         place.set("admin", &format!("token = \"{ROOT}\"\nrequire_token = true"))?;
     }
+    open_ports(&places[0], &places[1])?;
     places[0].set("cluster", r#"ca_key = "certs/ca.key""#)?;
     let nodes = [places[0].start().await?, places[1].start().await?];
     Ok((places, nodes))
@@ -160,6 +163,14 @@ async fn bring(query: &str, origin: &Place, edge: &Place) -> Result<Vec<String>>
     for path in ["/live/none.m3u8", "/live/none/main/s1-1.m4s", "/live/none.flv", "/nothing"] {
         answers.push(http::get(viewers, &format!("{path}?{query}")).await?.text());
     }
+    for stream_id in [format!("live/c?{query}"), format!("#!::r=live/c?{query},m=request")] {
+        call_srt(origin, &stream_id, || true).await?;
+    }
+    for path in ["/whip/live/c", "/whep/live/none"] {
+        answers.push(offer(viewers, &format!("{path}?{query}")).await?.text());
+    }
+    let pushed = Viewer::open(viewers, &format!("/live/none/stream?{query}")).await?;
+    answers.push(pushed.closed().await?.1);
     // Requests that are no HTTP, and paths that do not exist.
     raw(viewers, &format!("GET /live/c.flv?{query} HTTP/9.9\r\n\r\n")).await?;
     raw(viewers, &format!("PUT /live/c.flv?{query} HTTP/1.1\r\nhost: a\r\n\r\n")).await?;
