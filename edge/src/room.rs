@@ -440,14 +440,9 @@ impl Room {
         &self.audience
     }
 
-    /// The viewers on this edge, by kind.
-    fn present(&self) -> Vec<Count> {
-        self.audience.present.counts(Scope::Present, Instant::now())
-    }
-
-    /// Their sum.
+    /// The viewers on this edge.
     pub(crate) fn viewers(&self) -> u64 {
-        total(&self.present())
+        total(&self.audience.present.counts(Scope::Present, Instant::now()))
     }
 
     /// Reports this edge's share of the audience to the source, if it has changed.

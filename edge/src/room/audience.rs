@@ -5,7 +5,7 @@
 //! request is overdue. It may be present at several edges, so the room's home learns of it only from the edge to which
 //! the session registry has granted it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -155,6 +155,14 @@ impl Audience {
         counts.map(|((protocol, client), viewers)| Count { protocol, client, viewers }).collect()
     }
 
+    /// Adds its HLS viewers to those of the room's other renditions, with whether they use LL-HLS. A player that has
+    /// switched is present in two for a while.
+    pub(super) fn add_pollers(&self, all: &mut HashMap<u64, bool>, now: Instant) {
+        for poller in self.polling.iter().filter(|poller| poller.is_present(now)) {
+            *all.entry(*poller.key()).or_default() |= poller.kind.0 == Protocol::LLHLS;
+        }
+    }
+
     /// Forgets the HLS viewers that have left. Returns what the registry is to be told, by their keys.
     pub(super) fn take_claims(&self, now: Instant) -> Vec<(u64, Step)> {
         let mut claims = Vec::new();
@@ -208,6 +216,16 @@ mod tests {
         assert_eq!(present(&audience, at(13)), [("hls", "web", 1)]);
         assert_eq!(present(&audience, at(20)), []);
         assert!(audience.take_claims(at(20)).is_empty() && audience.polling.is_empty());
+    }
+
+    #[test]
+    fn viewer_of_two_renditions_is_one_poller() {
+        let ([main, low], now) = (<[Audience; 2]>::default(), Instant::now());
+        low.saw(LOW, 1, now);
+        [1, 2].into_iter().for_each(|viewer| main.saw(WEB, viewer, now));
+        let mut all = HashMap::new();
+        [low, main].iter().for_each(|audience| audience.add_pollers(&mut all, now));
+        assert_eq!(all, HashMap::from([(1, true), (2, false)]));
     }
 
     #[test]

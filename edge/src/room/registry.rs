@@ -4,7 +4,7 @@
 //! wait for the same answer; a room without requests during the grace time is dropped, and its subscription with
 //! it.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -284,7 +284,7 @@ impl Rooms {
     }
 
     fn sample(&self) {
-        let (mut rooms, mut hls, mut llhls, mut lag) = (0, 0, 0, 0.0_f64);
+        let (mut rooms, mut pollers, mut lag) = (0, HashMap::<RoomId, _>::new(), 0.0_f64);
         let unix_ms = base::clock::unix_ms();
         for slot in &self.slots {
             let Slot::Open(room) = slot.value() else { continue };
@@ -293,20 +293,18 @@ impl Rooms {
             if room.tracks() == Tracks::Audio {
                 continue; // its viewers are among those of the stream
             }
-            for count in room.present() {
-                match count.protocol {
-                    Protocol::HLS => hls += i64::from(count.viewers),
-                    Protocol::LLHLS => llhls += i64::from(count.viewers),
-                    _ => {}
-                }
-            }
+            let of_room = pollers.entry(room.id.room.clone()).or_default();
+            room.audience.present.add_pollers(of_room, Instant::now());
             if let Some(head_ms) = room.feed().manifest().live_edge_unix_ms() {
                 lag = lag.max(unix_ms.saturating_sub(head_ms) as f64 / 1000.0);
             }
         }
         self.metrics.rooms.set(rooms);
-        self.metrics.viewers(Protocol::HLS).set(hls);
-        self.metrics.viewers(Protocol::LLHLS).set(llhls);
+        for (protocol, is_low_latency) in [(Protocol::HLS, false), (Protocol::LLHLS, true)] {
+            let viewers = pollers.values().flat_map(HashMap::values);
+            let count = viewers.filter(|it| **it == is_low_latency).count();
+            self.metrics.viewers(protocol).set(count as i64);
+        }
         self.metrics.media_lag_seconds.set(lag);
     }
 }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::Transport;
 use super::tcp::NonBlocking;
@@ -23,12 +22,6 @@ impl Corked {
     #[must_use]
     pub fn new(stream: Transport) -> Self {
         Self(Arc::new(stream))
-    }
-
-    /// The socket below.
-    #[must_use]
-    pub fn tcp(&self) -> &TcpStream {
-        self.0.tcp()
     }
 
     /// Sends what has collected.
