@@ -49,7 +49,7 @@ stage() {
   # These two pages are in the top folder of the manual here.
   sed -i -E 's#\]\((\.\./)?deploy/README\.md#](deploy.md#g; s#\]\((\.\./)?docs/#](#g' "$doc"/*.md
   sed -i -E 's#\]\(\.\./\.\./deploy/README\.md#](../deploy.md#g; s#\]\(\.\./\.\./CHANGELOG#](../CHANGELOG#g' "$doc"/*/*.md
-  install -D -m 644 -t "$doc/examples" deploy/config/*.toml deploy/nginx/*.conf deploy/caddy/Caddyfile
+  install -D -m 644 -t "$doc/examples" deploy/config/*.toml deploy/nginx/*.conf deploy/caddy/Caddyfile deploy/sysctl/*.conf
   install -m 644 web/dist/assets/licenses.txt "$doc/web-licenses.txt"
 }
 

@@ -259,7 +259,7 @@ sections! {
     /// as JSON. Edges with spare capacity come first, then the nearest. Equally near edges are ranked in a
     /// room-specific order, so that a room's viewers concentrate on few edges and spread out as the audience grows.
     /// `region` defaults to the edge's own region. Edges that are draining or have no `http.advertise` are excluded.
-    /// Each IP address is limited to 5 requests per second, with a burst of 20.
+    /// `limits.questions_per_address` limits the requests.
     route: Route {
         /// Distances between regions, such as `eu/us=80`. They are symmetric and may use any unit, such as round-trip
         /// time in milliseconds. Unlisted pairs count as the farthest.
