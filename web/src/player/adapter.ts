@@ -110,7 +110,7 @@ export class Adapter {
   private returnedMs = -Infinity;
   private leastPauseMs = UP_AFTER_MS.first;
 
-  /** `changed` is told whether the link is far too slow for what is playing. */
+  /** `changed` is told whether the link is too slow for what is playing. */
   constructor(
     private readonly probe: Probe,
     private readonly changed: (isUrgent: boolean) => void,
@@ -197,8 +197,7 @@ export class Adapter {
     if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
     else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
     [this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [nowMs, nowMs, true, -Infinity];
-    // An urgent step abandons what is on its way, which costs more than waiting for a link that nearly suffices.
-    this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, bps < rateOf(current) * NEARLY);
+    this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
   }
 
   /** Over the last `ms`; null until there are enough readings. */
