@@ -389,13 +389,17 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, rateOf, bestFirst, startBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, TRIAL, rateOf, bestFirst, startBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
 	ARRIVAL_ROUND_TRIPS = 6;
 	LAST_RESORT_MS = 3e3;
 	NEARLY = .7;
+	PAUSE = {
+		seconds: .25,
+		roundTrips: 2
+	};
 	TOO_SLOW = .85;
 	USABLE = .75;
 	LOW_BUFFER = .5;
@@ -411,6 +415,10 @@ var init_adapter = __esmMin((() => {
 		most: 12e4
 	};
 	UP_PATIENCE = .3;
+	TRIAL = {
+		ms: 3e4,
+		backOff: 3
+	};
 	rateOf = ({ averageBps, bitrateBps }) => Math.max(averageBps ?? bitrateBps, bitrateBps * .75);
 	bestFirst = (a, b) => (b.height ?? 0) - (a.height ?? 0) || rateOf(b) - rateOf(a);
 	startBps = (bps) => Math.floor(bps * USABLE);
@@ -427,6 +435,9 @@ var init_adapter = __esmMin((() => {
 		probing = null;
 		probedMs = -Infinity;
 		steppedDownMs = -Infinity;
+		hasFallen = false;
+		returnedMs = -Infinity;
+		leastPauseMs = UP_AFTER_MS.first;
 		/** `changed` is told whether the link is too slow for what is playing. */
 		constructor(probe, changed) {
 			this.probe = probe;
@@ -453,10 +464,10 @@ var init_adapter = __esmMin((() => {
 		/** Lifts the limit. */
 		reset() {
 			this.interrupt();
-			this.limit = null;
+			[this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
 		}
 		/** Takes a reading; settles when what follows from it is done. */
-		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link }) {
+		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0 }) {
 			this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), {
 				nowMs,
 				endS,
@@ -477,15 +488,18 @@ var init_adapter = __esmMin((() => {
 			const arrival = isLastResort || (recent?.bps ?? 0) >= rateOf(current) * NEARLY ? this.arrival(LAST_RESORT_MS) : recent;
 			const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
 			const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
-			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
-			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(UP_AFTER_MS.first, (nowMs - this.steppedDownMs) * UP_PATIENCE));
+			const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === void 0 ? roundTripS : link.roundTripMs / 1e3);
+			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
+			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
 			if (isStarving) {
 				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
 			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
 				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher);
 				const next = fitting(rungs, await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download()) ?? 0);
-				if (next !== void 0 && rungs.indexOf(next) < Math.max(1, at)) this.set(next === top ? null : next.name, false);
+				if (next === void 0 || rungs.indexOf(next) >= Math.max(1, at)) return;
+				if (this.hasFallen) this.returnedMs = nowMs;
+				this.set(next === top ? null : next.name, false);
 			}
 		}
 		async stepDown(nowMs, current, lower, arrival, link) {
@@ -501,7 +515,14 @@ var init_adapter = __esmMin((() => {
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
 			}
 			if (bps === null || link === void 0 && bps >= rateOf(current)) return;
-			[this.steppedDownMs, this.probedMs] = [nowMs, nowMs];
+			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
+			else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
+			[this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [
+				nowMs,
+				nowMs,
+				true,
+				-Infinity
+			];
 			this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
 		}
 		/** Over the last `ms`; null until there are enough readings. */
@@ -513,8 +534,10 @@ var init_adapter = __esmMin((() => {
 			const [all, seconds] = [this.readings.slice(this.readings.indexOf(oldest)), (nowMs - oldest.nowMs) / 1e3];
 			const hasFlowed = all[all.length >> 1]?.link?.bytes !== oldest.link?.bytes;
 			const wasBehind = link !== void 0 && hasFlowed && all.every((it) => it.link?.isBehind);
+			const arrivedS = endS - oldest.endS;
 			return {
-				speed: (endS - oldest.endS) / seconds,
+				speed: arrivedS / seconds,
+				missingS: seconds - arrivedS,
 				bps: wasBehind ? (link.bytes - (oldest.link?.bytes ?? 0)) * 8 / seconds : null
 			};
 		}
@@ -912,12 +935,6 @@ function claimsOf(token) {
 		return {};
 	}
 }
-// src/player/early-socket.ts
-/**
-* A connection of the pushed stream that a page opens before its player has loaded, and the player takes over.
-*
-* The two are in different bundles, so they meet in a global.
-*/
 var meeting = () => globalThis.tidewaterEarly ??= {};
 /** An ID for a new player. */
 function playerId() {
@@ -1257,6 +1274,16 @@ function bufferedAheadS(ranges, timeS) {
 /** The end of everything buffered; null if nothing is. */
 function bufferedEndS(ranges) {
 	return ranges.length === 0 ? null : ranges.end(ranges.length - 1);
+}
+/**
+* Moves the playhead to the first media, and over a gap that it has reached. After a gap in the video alone, Chromium
+* would play the audio for three seconds without a picture.
+*/
+function crossGap(video) {
+	const { buffered, currentTime } = video;
+	const at = Array.from({ length: buffered.length }, (_, at) => buffered.start(at)).findIndex((startS) => startS > currentTime);
+	const isStarved = video.readyState < video.HAVE_FUTURE_DATA && !video.seeking;
+	if (at === 0 || at > 0 && (isStarved || buffered.end(at - 1) - currentTime < .15)) video.currentTime = buffered.start(at) + .001;
 }
 var GAP_S;
 var init_playhead = __esmMin((() => {
@@ -1979,8 +2006,6 @@ var EDGE_WINDOW_MS = 5e3;
 var QUEUED_MS = 250;
 /** Time without a part after which the stream counts as interrupted. */
 var INTERRUPTED_MS = 1e3;
-/** With less buffered, the playhead has reached a gap. */
-var DRY_S = .15;
 /** A stream that is later than this gets its lower rendition sooner on a new connection. */
 var RESTART_FROM = {
 	seconds: .5,
@@ -2034,7 +2059,7 @@ var StreamEngine = class {
 	tick(nowMs, reserveS) {
 		this.reserveS = reserveS;
 		this.stepProbe(nowMs);
-		this.crossGap();
+		crossGap(this.video);
 		const { video, targetS } = this;
 		const latencyS = this.edgeLatencyS(nowMs);
 		if (latencyS === null || video.seeking) return;
@@ -2188,15 +2213,8 @@ var StreamEngine = class {
 	onAppended() {
 		const { replacedFromS, video } = this;
 		this.replacedFromS = null;
-		if (replacedFromS !== null && replacedFromS < video.currentTime + DRY_S) video.currentTime += .001;
-		this.crossGap();
-	}
-	/** Moves the playhead to the first media, and to what follows a skip by the edge. */
-	crossGap() {
-		const { buffered, currentTime } = this.video;
-		const at = Array.from({ length: buffered.length }, (_, at) => buffered.start(at)).findIndex((startS) => startS > currentTime);
-		const isStarved = this.video.readyState < HTMLMediaElement.HAVE_FUTURE_DATA && !this.video.seeking;
-		if (at === 0 || at > 0 && (isStarved || buffered.end(at - 1) - currentTime < DRY_S)) this.video.currentTime = buffered.start(at) + .001;
+		if (replacedFromS !== null && replacedFromS < video.currentTime + .15) video.currentTime += .001;
+		crossGap(this.video);
 	}
 	probe(goalBps) {
 		this.endProbe(null);
@@ -3760,13 +3778,15 @@ var Player = class {
 		const endS = bufferedEndS(buffered);
 		if (endS === null || targetS === null) return;
 		const ladder = this.offered.filter((rendition) => rendition.missingCodec === void 0).filter(({ name }) => name !== "audio" || !muted || this.isSoundOnly);
+		const [link, { roundTripS }] = [engine.link?.(nowMs), this.reserve];
 		this.adapter.observe(nowMs, {
 			ladder,
 			playing: rendition,
 			endS,
 			aheadS: endS - currentTime,
 			targetS,
-			link: engine.link?.(nowMs)
+			link,
+			roundTripS
 		});
 	}
 	probe(rendition) {

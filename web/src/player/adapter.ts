@@ -18,6 +18,8 @@ const LAST_RESORT_MS = 3_000;
  * large key frame leaves no slack.
  */
 const NEARLY = 0.7;
+/** Time for which BBR pauses every ten seconds, or the repair of a loss takes. Less than that says nothing of the link. */
+const PAUSE = { seconds: 0.25, roundTrips: 2 };
 /** Seconds of media a second below which a link is too slow. */
 const TOO_SLOW = 0.85;
 /** Share of a link's capacity that a rendition may take. */
@@ -63,6 +65,8 @@ export interface Reception {
   readonly aheadS: number;
   readonly targetS: number;
   readonly link?: Link | undefined;
+  /** For an engine without a link. */
+  readonly roundTripS?: number;
 }
 
 interface Reading {
@@ -71,9 +75,10 @@ interface Reading {
   readonly link: Link | undefined;
 }
 
-/** Recent rates: seconds of media a second, and bits per second if media waited all that time. */
+/** Recent rates: seconds of media a second, those that are missing, and bits per second if media waited all that time. */
 interface Arrival {
   readonly speed: number;
+  readonly missingS: number;
   readonly bps: number | null;
 }
 
@@ -145,7 +150,7 @@ export class Adapter {
   }
 
   /** Takes a reading; settles when what follows from it is done. */
-  async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link }: Reception): Promise<void> {
+  async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0 }: Reception): Promise<void> {
     this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
     this.newest = { nowMs, endS };
     const rungs = [...ladder].sort(bestFirst);
@@ -159,7 +164,8 @@ export class Adapter {
     const arrival = isLastResort || (recent?.bps ?? 0) >= rateOf(current) * NEARLY ? this.arrival(LAST_RESORT_MS) : recent;
     const isLow = aheadS < (isLastResort ? DRY_BUFFER_S : Math.max(targetS * LOW_BUFFER, Math.min(targetS, MIN_LOW_BUFFER_S)));
     const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
-    const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW;
+    const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === undefined ? roundTripS : link.roundTripMs / 1000);
+    const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
     const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
 
     if (isStarving) {
@@ -210,7 +216,8 @@ export class Adapter {
     // The rate says nothing about the link while it includes an outage.
     const hasFlowed = all[all.length >> 1]?.link?.bytes !== oldest.link?.bytes;
     const wasBehind = link !== undefined && hasFlowed && all.every((it) => it.link?.isBehind);
-    return { speed: (endS - oldest.endS) / seconds, bps: wasBehind ? ((link.bytes - (oldest.link?.bytes ?? 0)) * 8) / seconds : null };
+    const arrivedS = endS - oldest.endS;
+    return { speed: arrivedS / seconds, missingS: seconds - arrivedS, bps: wasBehind ? ((link.bytes - (oldest.link?.bytes ?? 0)) * 8) / seconds : null };
   }
 
   private async measure(nowMs: number, result: Promise<number | null>): Promise<number | null> {

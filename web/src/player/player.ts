@@ -373,7 +373,8 @@ export class Player<Chosen extends Choice = Protocol> {
     const ladder = this.offered
       .filter((rendition) => rendition.missingCodec === undefined)
       .filter(({ name }) => name !== AUDIO || !muted || this.isSoundOnly);
-    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link: engine.link?.(nowMs) });
+    const [link, { roundTripS }] = [engine.link?.(nowMs), this.reserve];
+    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link, roundTripS });
   }
 
   private probe(rendition: string): Promise<number | null> {

@@ -94,6 +94,11 @@ test('a link that pauses briefly keeps its rendition, and one that is a little t
   expect(names((await watch(20, () => 2e6)).switches)).toEqual(['480p']);
 });
 
+test('the pauses of BBR cost no rendition on a link with little to spare', async () => {
+  const pausing = (second: number) => (second % 10 >= 5 && second % 10 < 5.45 ? 0 : 2.65e6);
+  expect(await watch(60, pausing)).toEqual({ switches: [], frozenS: 0 });
+});
+
 test('a rendition that keeps failing is tried ever more rarely, until it has held', async () => {
   const unsteady = (second: number) => (second < 300 && second % 15 >= 10 ? 800e3 : 10e6);
   const downs = (await watch(300, unsteady)).switches.filter((it) => it.endsWith('240p'));
