@@ -239,7 +239,7 @@ bad-networks: ## lose, limit and delay packets on each link (root); prints stall
 	@scripts/lab.sh network '$(ROWS)'
 
 .PHONY: last-mile
-last-mile: ## the watch page on a phone's links (root); prints first frame, freezes and latency (45 minutes; ROWS=^auto)
+last-mile: ## the watch page on a phone's links (root); prints first frame, freezes and latency (50 minutes; ROWS=^auto)
 	@scripts/lab.sh mobile '$(ROWS)'
 
 .PHONY: backbone
