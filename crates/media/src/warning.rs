@@ -137,6 +137,14 @@ fn missing_players(codec: Codec) -> Option<&'static str> {
     }
 }
 
+fn rarity(format: RareFormat) -> &'static str {
+    match format {
+        RareFormat::Yuv422 => "4:2:2",
+        RareFormat::Yuv444 => "4:4:4",
+        RareFormat::HighBitDepth => "more than 8 bits",
+    }
+}
+
 fn remedy(track: &str, codec: &str) -> &'static str {
     if track == "video" {
         "set the encoder to H.264"
@@ -182,11 +190,7 @@ impl std::fmt::Display for Warning {
                 write!(f, "{track} cannot be decoded ({why}); restart the encoder or try another")
             }
             Self::RareFormat(format) => {
-                let found = match format {
-                    RareFormat::Yuv422 => "4:2:2",
-                    RareFormat::Yuv444 => "4:4:4",
-                    RareFormat::HighBitDepth => "more than 8 bits",
-                };
+                let found = rarity(*format);
                 write!(f, "the video has {found}, which few phones can play; use 8-bit 4:2:0")
             }
             Self::CodecSupport(codec) => {

@@ -163,6 +163,16 @@ async fn webrtc(edge: &Place, path: &str) -> Result<String> {
     if response.status == 201 { Ok(status) } else { refusal(&status, &response.body) }
 }
 
+async fn whip(edge: &Place, case: Case) -> Result<String> {
+    let query = query(case, "live/w", Role::Publisher, Role::Member)?;
+    webrtc(edge, &format!("/whip/live/w{query}")).await
+}
+
+async fn whep(edge: &Place, case: Case) -> Result<String> {
+    let query = query(case, "live/c", Role::Guest, Role::Publisher)?;
+    webrtc(edge, &format!("/whep/live/c{query}")).await
+}
+
 async fn pushed(edge: &Place, case: Case) -> Result<String> {
     let path = format!("/live/c/stream{}", query(case, "live/c", Role::Guest, Role::Publisher)?);
     match Viewer::open(edge.at(8080), &path).await?.part().await {
@@ -373,11 +383,7 @@ async fn every_entrance_checks_credentials() -> Result<()> {
     table +=
         &row("RTMP, key for one push", async |case| with_key(&origin, case, once).await).await?;
     table += &row("SRT", async |case| srt(&origin, &nodes[0], case).await).await?;
-    let whip = async |case| {
-        let query = query(case, "live/w", Role::Publisher, Role::Member)?;
-        webrtc(&edge, &format!("/whip/live/w{query}")).await
-    };
-    table += &row("WHIP", whip).await?;
+    table += &row("WHIP", async |case| whip(&edge, case).await).await?;
     table += &row("RTMP, playing", async |case| play(&edge, case).await).await?;
     table += &row("HLS playlist", async |case| watch("/live/c.m3u8", case, "").await).await?;
     let file = format!("/live/c/{segment}");
@@ -386,11 +392,7 @@ async fn every_entrance_checks_credentials() -> Result<()> {
     table += &row("HTTP-FLV, `txSecret`", signed).await?;
     table += &row("WS-FLV", async |case| watch("/live/c.flv", case, upgrade).await).await?;
     table += &row("the pushed stream", async |case| pushed(&edge, case).await).await?;
-    let whep = async |case| {
-        let query = query(case, "live/c", Role::Guest, Role::Publisher)?;
-        webrtc(&edge, &format!("/whep/live/c{query}")).await
-    };
-    table += &row("WHEP", whep).await?;
+    table += &row("WHEP", async |case| whep(&edge, case).await).await?;
     table += &row("`/ws`", async |case| members(&edge, case).await).await?;
     table += &row("`/sse`", async |case| watch("/sse/live/c", case, "").await).await?;
     table += &row("API", async |case| operator(&origin, "/api/v1/rooms", case).await).await?;
