@@ -17,7 +17,7 @@ use crate::protocols::push::chunk::{Chunk, Preamble};
 
 /// Media before the newest part with which a broadcast begins, for viewers that continue from another edge.
 const BACKLOG_MS: u64 = 4_000;
-/// Distance between two parts that is rounding, and no gap.
+/// Distance between the parts of two homes that is rounding, and no gap.
 const ROUNDING_MS: u64 = 50;
 /// Time by which a new part may lie in the past before the timeline counts as restarted.
 const MAX_REWIND_MS: u64 = 10_000;
@@ -28,12 +28,28 @@ const TICKS_PER_MS: u64 = 90;
 pub(super) struct Follower {
     rendition: String,
     tracks: Tracks,
-    /// The number after that of the last part that was sent, and its end.
-    last: Option<(PartNumber, u64)>,
+    last: Option<Sent>,
     /// The whole configuration of that part, and what viewers have of it.
     preamble: Option<(Arc<Config>, Arc<Preamble>)>,
     sequence: u64,
     offset: u64,
+}
+
+/// The last part that was sent.
+#[derive(Debug, Clone, Copy)]
+struct Sent {
+    epoch: Epoch,
+    next: PartNumber,
+    end_ms: u64,
+}
+
+impl Sent {
+    /// Whether no frame is missing before `part`. A new home may have cut the part before it differently.
+    fn is_followed_by(self, part: &Listed<'_>) -> bool {
+        self.next == part.number
+            && (self.epoch == part.segment.open.epoch
+                || self.end_ms.abs_diff(part.span.start) <= ROUNDING_MS)
+    }
 }
 
 /// A part as the manifest lists it.
@@ -60,19 +76,16 @@ impl Follower {
         now: Instant,
         unix_ms: u64,
     ) -> Result<Vec<Chunk>, Close> {
-        let first = self.last.map_or_else(|| first_part(manifest, self.tracks), |(next, _)| next);
+        let first = self.last.map_or_else(|| first_part(manifest, self.tracks), |last| last.next);
         let segments =
             manifest.segments().iter().skip_while(|segment| segment.next_part() <= first);
         let parts = segments.flat_map(|segment| listed(segment, self.tracks));
         let mut chunks = Vec::new();
         for listed in Vec::from_iter(parts.filter(|part| part.number >= first)) {
-            let (start_ms, end_ms) = (listed.span.start, self.last.map(|(_, end_ms)| end_ms));
-            if end_ms.is_some_and(|end_ms| start_ms + MAX_REWIND_MS < end_ms) {
+            if self.last.is_some_and(|last| listed.span.start + MAX_REWIND_MS < last.end_ms) {
                 return Err(Close::Changed);
             }
-            let follows = self.last.is_some_and(|(next, end_ms)| {
-                next == listed.number && end_ms.abs_diff(start_ms) <= ROUNDING_MS
-            });
+            let follows = self.last.is_some_and(|last| last.is_followed_by(&listed));
             if (listed.is_key || follows && self.knows(&listed.segment.config))
                 && let Some(part) = look_up(listed.segment.open.epoch, listed.number)
             {
@@ -113,7 +126,7 @@ impl Follower {
         let chunk =
             Chunk::new(self.sequence, self.offset, *is_key, span.clone(), preamble, now, messages);
         (self.sequence, self.offset) = (self.sequence + 1, self.offset + chunk.len() as u64);
-        self.last = Some((number.next(), span.end));
+        self.last = Some(Sent { epoch: segment.open.epoch, next: number.next(), end_ms: span.end });
         Ok(chunk)
     }
 }
@@ -130,6 +143,9 @@ fn first_part(manifest: &Manifest, tracks: Tracks) -> PartNumber {
 }
 
 fn listed(segment: &SegmentMeta, tracks: Tracks) -> impl Iterator<Item = Listed<'_>> {
+    // The last duration of a home that hands over includes audio that is ahead. The next home starts where video ended.
+    let end = segment.duration.and(segment.parts.last()).and_then(|last| last.end.video);
+    let end = end.and_then(|end| ticks(segment, TrackId::Video, end)).unwrap_or(u64::MAX);
     segment.parts.iter().scan(start_ticks(segment), move |ticks, part| {
         let start = std::mem::replace(ticks, *ticks + u64::from(part.duration));
         let is_key = part.independent || tracks == Tracks::Audio;
@@ -137,16 +153,22 @@ fn listed(segment: &SegmentMeta, tracks: Tracks) -> impl Iterator<Item = Listed<
             segment,
             number: part.part,
             is_key,
-            span: start / TICKS_PER_MS..*ticks / TICKS_PER_MS,
+            span: start / TICKS_PER_MS..end.clamp(start, *ticks) / TICKS_PER_MS,
         })
     })
 }
 
 /// The start of a segment on the clock of its parts' durations.
 fn start_ticks(segment: &SegmentMeta) -> u64 {
-    let start = |id| {
-        let (ticks, track) = (segment.open.start.get(id)?, segment.config.track(id)?);
-        u64::try_from((u128::from(ticks) * 90_000).checked_div(track.timescale.into())?).ok()
-    };
+    let start = |id| ticks(segment, id, segment.open.start.get(id)?);
     start(TrackId::Video).or_else(|| start(TrackId::Audio)).unwrap_or(0)
 }
+
+/// A time of a track on that clock.
+fn ticks(segment: &SegmentMeta, id: TrackId, time: u64) -> Option<u64> {
+    let timescale = segment.config.track(id)?.timescale;
+    u64::try_from((u128::from(time) * 90_000).checked_div(timescale.into())?).ok()
+}
+
+#[cfg(test)]
+mod tests;
