@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use media::playlist::check::Checker;
 use testkit::process::Tidewater;
-use testkit::publisher::Publisher;
+use testkit::publisher::{Clip, Publisher};
 use testkit::{eventually, flv, hls, http};
 
 use crate::fixtures::crowd::{keep_pushing, settle_at};
@@ -127,5 +127,43 @@ async fn rendition_goes_on_at_the_next_home() -> Result<()> {
     for node in [edge, third, second] {
         ensure!(node.terminate().await? == Some(0));
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn track_with_other_keyframes_gets_a_warning() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (_node, ready) = Tidewater::dev(data.path(), &[]).await?;
+    let late = Clip::card()?.map_frames(|tag| tag.timestamp_ms += 600).into_track(1);
+    let clip = Clip::card()?.and(late);
+    let _pushing = keep_pushing(Publisher::connect(ready.rtmp, "live", "c").await?.with_clip(clip));
+    eventually("the room has the warning", async || {
+        let room = http::get(ready.admin, "/api/v1/rooms/live/c").await.ok()?;
+        room.text().contains("\"unaligned_track\"").then_some(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn player_of_two_renditions_is_one_viewer_in_the_gauge() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (_node, ready) = Tidewater::dev(data.path(), &[]).await?;
+    let _pushing =
+        keep_pushing(Publisher::connect(ready.rtmp, "live", "c").await?.with_rendition());
+    let counted = async || {
+        for list in ["main.m3u8", "720p.m3u8"] {
+            let playlist = http::get(ready.http[0], &format!("/live/c/{list}")).await.ok()?;
+            (playlist.status == 200).then_some(())?;
+        }
+        let metrics = http::get(ready.admin, "/metrics").await.ok()?.text();
+        let gauges = metrics.lines().filter(|line| line.starts_with("tidewater_edge_viewers{"));
+        let counts = gauges.map(|line| line.rsplit_once(' ')?.1.parse::<u32>().ok());
+        counts.sum::<Option<u32>>().filter(|count| *count > 0)
+    };
+    eventually("the player is counted", counted).await?;
+    // The gauge is sampled, so it may have seen the first rendition alone.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let count = counted().await;
+    ensure!(count == Some(1), "{count:?}");
     Ok(())
 }
