@@ -13,16 +13,31 @@ use super::{Record, Setup};
 type Line = (&'static str, &'static str, &'static str);
 
 const CAPACITY: &[Line] = &[
-    ("production", "viewers", "**LL-HLS viewers with chat on one core, without stalls**"),
-    ("production", "edge's core used", "CPU use of that core"),
+    (
+        "production",
+        "pushed stream: viewers",
+        "**Viewers of the pushed stream with chat on one core, without stalls**",
+    ),
+    ("production", "pushed stream: edge's core used", "CPU use of that core"),
+    ("production", "pushed stream: edge: memory", "Memory of the edge with that audience"),
+    (
+        "production",
+        "pushed stream: video latency p99",
+        "Publisher to viewer, p99, before the player's buffer",
+    ),
+    ("production", "pushed stream: chat latency p99", "Chat delivery, p99"),
+    ("production", "viewers", "**The same with LL-HLS**"),
     ("production", "origin's CPU", "CPU use of the origin alone, with its 50 rooms"),
-    ("production", "edge: memory", "Memory of the edge with that audience"),
-    ("production", "video latency p99", "Publisher to viewer, p99, before the player's buffer"),
-    ("production", "chat latency p99", "Chat delivery, p99"),
     ("rooms", "edge and origin", "Origin and edge on one core"),
     ("carry-3000", "edge's core used", "CPU of the edge with 3,000 guests on cleartext HTTP-FLV"),
 ];
 const THROUGHPUT: &[Line] = &[
+    (
+        "llhls-h2",
+        "pushed stream ÷ MediaMTX",
+        "Pushed stream with tokens ÷ MediaMTX's LL-HLS without",
+    ),
+    ("production", "pushed stream ÷ LL-HLS", "Viewers without stalls, pushed stream ÷ LL-HLS"),
     (
         "llhls-h2",
         "edge and origin ÷ MediaMTX",
