@@ -160,10 +160,12 @@ async fn player_of_two_renditions_is_one_viewer_in_the_gauge() -> Result<()> {
         let counts = gauges.map(|line| line.rsplit_once(' ')?.1.parse::<u32>().ok());
         counts.sum::<Option<u32>>().filter(|count| *count > 0)
     };
-    eventually("the player is counted", counted).await?;
-    // The gauge is sampled, so it may have seen the first rendition alone.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    let count = counted().await;
-    ensure!(count == Some(1), "{count:?}");
+    eventually("the player is counted", &counted).await?;
+    // The first sample may have seen one rendition alone; there is one each second.
+    for _ in 0..10 {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        let count = eventually("the player is counted", &counted).await?;
+        ensure!(count == 1, "{count}");
+    }
     Ok(())
 }

@@ -81,14 +81,14 @@ impl Follower {
             manifest.segments().iter().skip_while(|segment| segment.next_part() <= first);
         let parts = segments.flat_map(|segment| listed(segment, self.tracks));
         let mut chunks = Vec::new();
-        for listed in Vec::from_iter(parts.filter(|part| part.number >= first)) {
+        for mut listed in Vec::from_iter(parts.filter(|part| part.number >= first)) {
             if self.last.is_some_and(|last| listed.span.start + MAX_REWIND_MS < last.end_ms) {
                 return Err(Close::Changed);
             }
             let follows = self.last.is_some_and(|last| last.is_followed_by(&listed));
-            if (listed.is_key || follows && self.knows(&listed.segment.config))
-                && let Some(part) = look_up(listed.segment.open.epoch, listed.number)
-            {
+            let Some(part) = look_up(listed.segment.open.epoch, listed.number) else { continue };
+            listed.is_key &= self.tracks == Tracks::Audio || !has_leading_frames(&part);
+            if listed.is_key || follows && self.knows(&listed.segment.config) {
                 chunks.push(self.chunk(&listed, &part, now, unix_ms).map_err(|error| {
                     tracing::error!(%error, "stream cannot be written as fMP4");
                     Close::Failed
@@ -129,6 +129,12 @@ impl Follower {
         self.last = Some(Sent { epoch: segment.open.epoch, next: number.next(), end_ms: span.end });
         Ok(chunk)
     }
+}
+
+/// Whether its video begins with frames that need an earlier part. HLS calls a part independent that has a keyframe
+/// anywhere, as after a move or with keyframes closer than `hls.segment`.
+fn has_leading_frames(part: &Part) -> bool {
+    part.frames.iter().find(|frame| frame.track == TrackId::Video).is_some_and(|frame| !frame.key)
 }
 
 /// The part with which a broadcast begins: the last key part before the backlog, else the oldest.

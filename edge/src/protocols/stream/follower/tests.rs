@@ -49,11 +49,11 @@ fn identity(epoch: u64) -> Identity {
     Identity { epoch: Epoch(epoch), generation: 1, msn_base: 1_000 * epoch }
 }
 
-/// An edge with the spans that it has sent.
+/// An edge with the chunks that it has sent.
 struct Edge {
     feed: Feed,
     follower: Follower,
-    spans: Vec<Range<u64>>,
+    chunks: Vec<Chunk>,
 }
 
 impl Edge {
@@ -74,16 +74,16 @@ impl Edge {
             Lookup::Pending | Lookup::Unknown => None,
         };
         let chunks = self.follower.advance(&self.feed.manifest(), look_up, Instant::now(), 0);
-        self.spans.extend(chunks.unwrap().into_iter().map(|chunk| chunk.span));
+        self.chunks.extend(chunks.unwrap());
     }
 }
 
-fn spans_across_a_move(lead_ms: u64, moves_at_ms: u64) -> Vec<Range<u64>> {
+fn chunks_across_a_move(lead_ms: u64, moves_at_ms: u64) -> Vec<Chunk> {
     let (samples, mut out) = (push(lead_ms), Vec::new());
     let mut home = Segmenter::new(Settings::default(), identity(1));
     let feed = Feed::new(home.header(), Limits::default());
     let follower = Follower::new("main".to_owned(), Tracks::All);
-    let mut edge = Edge { feed, follower, spans: Vec::new() };
+    let mut edge = Edge { feed, follower, chunks: Vec::new() };
     home.identify(7);
     home.begin(now(0), &mut out);
     configure(&mut home);
@@ -103,18 +103,28 @@ fn spans_across_a_move(lead_ms: u64, moves_at_ms: u64) -> Vec<Range<u64>> {
         home.push(now(*at), sample.clone(), &mut out);
         edge.take(&mut out);
     }
-    edge.spans
+    edge.chunks
 }
 
 #[test]
 fn parts_are_contiguous_across_a_move_while_audio_is_ahead() {
     for lead_ms in [0, 10, 70, 95, 300] {
         for moves_at_ms in (4_000..4_500).step_by(23) {
-            let spans = spans_across_a_move(lead_ms, moves_at_ms);
+            let chunks = chunks_across_a_move(lead_ms, moves_at_ms);
+            let spans = Vec::from_iter(chunks.into_iter().map(|chunk| chunk.span));
             assert!(spans.last().unwrap().end - spans[0].start > LENGTH_MS - 500, "{spans:?}");
             for pair in spans.windows(2) {
                 assert_eq!(pair[0].end, pair[1].start, "lead {lead_ms}, move at {moves_at_ms}");
             }
         }
+    }
+}
+
+#[test]
+fn key_part_begins_with_its_keyframe_after_a_move() {
+    for moves_at_ms in (5_000..6_000).step_by(37) {
+        let chunks = chunks_across_a_move(0, moves_at_ms);
+        let keys = Vec::from_iter(chunks.iter().filter(|it| it.key).map(|it| it.span.start));
+        assert!(keys.len() >= 3 && keys.iter().all(|ms| ms % 2_000 == 0), "{keys:?}");
     }
 }
