@@ -2365,6 +2365,11 @@ var HIDDEN_POLL_MS = 15e3;
 * transcoding.
 */
 var RENDITION_POLL_MS = 2e3;
+/** The fault of a stall in which no look-up was answered. */
+var NOT_RESPONDING = {
+	kind: "network",
+	detail: "the server is not responding"
+};
 var Supervisor = class {
 	random;
 	current = { name: "loading" };
@@ -2603,10 +2608,7 @@ var Supervisor = class {
 			return;
 		}
 		if (stillMs >= 6e3) {
-			this.reconnect(nowMs, {
-				kind: "network",
-				detail: "the server is not responding"
-			});
+			this.reconnect(nowMs, NOT_RESPONDING);
 			return;
 		}
 		if (stillMs >= (this.suspectHead === null ? 1500 : 3e3) && this.lookUpAtMs === null) this.lookUpAtMs = nowMs;
@@ -3820,9 +3822,9 @@ var Player = class {
 	notice() {
 		const state = this.supervisor.state;
 		if (state === this.shown) return;
-		const wasCut = this.shown?.name === "reconnecting" && this.shown.fault.kind === "network";
+		const wasCut = this.shown?.name === "reconnecting" && ["network", "frozen"].includes(this.shown.fault.kind);
 		this.shown = state;
-		if (wasCut && state.name === "playing" && this.engine?.library !== "stream") callHandler(() => this.events.reconnected?.());
+		if (state.name === "reconnecting" && state.fault === NOT_RESPONDING || wasCut && state.name === "playing" && this.engine?.library !== "stream") callHandler(() => this.events.reconnected?.());
 		this.reportState?.();
 		if (state.name === "paused") this.adapter.interrupt();
 		if (state.name === "ended" || state.name === "offline") {

@@ -41,6 +41,8 @@ const PHONES = BROWSER === 'Firefox' || IS_FULL_HD ? 1 : 3;
 const REST_MS = 6_000;
 const LOAD_MS = 4_000;
 const ROW_MS = 60_000;
+/** Firefox gives up a silent HTTP/2 connection after 66 s, and a page cannot open another. */
+const DEAD_MS = BROWSER === 'Firefox' ? 100_000 : ROW_MS;
 const BEFORE_MS = 12_000;
 const FAULT_MS = 20_000;
 /** A picture that stands for longer is frozen. */
@@ -62,7 +64,7 @@ const LINKS: readonly Row[] = [
   { name: '800 kbit/s for 20 s', link: GOOD, fault: during({ rateBps: 800e3 }) },
   { name: 'outage of 20 s', link: GOOD, fault: during({ lossPercent: 100 }), ms: 50_000 },
   { name: 'new address, one session allowed', link: GOOD, fault: (link) => link.changeAddress(), ms: 35_000, claims: { tw_max_sessions: 1 } },
-  { name: 'dead connections', link: GOOD, fault: (link) => link.forgetConnections() },
+  { name: 'dead connections', link: GOOD, fault: (link) => link.forgetConnections(), ms: DEAD_MS },
   { name: 'little to spare: 3.8 Mbit/s, 150 ms', link: { ...GOOD, rateBps: 3.8e6, roundTripMs: 150 } },
 ];
 

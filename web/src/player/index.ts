@@ -20,7 +20,7 @@ export interface PlayOptions<Chosen extends Choice = Protocol> {
   readonly qoe?: boolean;
   /** State, volume or muting changed. */
   readonly changed?: (player: Player<Chosen>) => void;
-  /** The video has replaced a connection that was lost: call `wake(true)` on the room's client. */
+  /** The video has replaced its connection, or given up a silent one: call `wake(true)` on the room's client. */
   readonly reconnected?: () => void;
 }
 

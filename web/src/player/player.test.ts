@@ -136,3 +136,39 @@ test('a closed recording neither reports nor touches the element', () => {
   playback.close();
   expect([failed.mock.calls, video.src, video.currentTime]).toEqual([[], 'https://e/next.m3u8', 7]);
 });
+
+/** Plays for a second, and then stands still. */
+async function stalls(reconnected: () => void): Promise<Player> {
+  Object.defineProperty(video, 'paused', { value: false });
+  const player = await started({ reconnected });
+  await advancePlayhead();
+  expect(player.state.name).toBe('playing');
+  return player;
+}
+
+async function advancePlayhead(): Promise<void> {
+  for (let step = 0; step < 10; step++) {
+    video.currentTime += 0.1;
+    await vi.advanceTimersByTimeAsync(100);
+  }
+}
+
+test('the page hears once of a silent connection, although the video gets no other', async () => {
+  const reconnected = vi.fn();
+  await stalls(reconnected);
+  await vi.advanceTimersByTimeAsync(7_000);
+  expect(reconnected).toHaveBeenCalledOnce();
+  await vi.advanceTimersByTimeAsync(40_000);
+  expect(reconnected).toHaveBeenCalledOnce();
+});
+
+test('the page hears of a stream that froze while new requests worked', async () => {
+  const reconnected = vi.fn();
+  let head = 0;
+  vi.stubGlobal('fetch', async (url: string) => new Response(url.includes('main.m3u8') ? `#EXTM3U\ns${head++}.m4s\n` : PLAYLISTS));
+  const player = await stalls(reconnected);
+  await vi.advanceTimersByTimeAsync(5_500);
+  expect(player.state).toMatchObject({ name: 'reconnecting', fault: { kind: 'frozen' } });
+  await advancePlayhead();
+  expect(reconnected).toHaveBeenCalledOnce();
+});

@@ -27,7 +27,7 @@ import { Reserve } from './reserve';
 import { endpoints, roomLabel, withPlayer, withToken, type Endpoints, type Room } from './room';
 import type { Stats } from './stats';
 import { StreamEngine } from './stream-engine';
-import { Supervisor, type Action, type State } from './supervisor';
+import { NOT_RESPONDING, Supervisor, type Action, type State } from './supervisor';
 import { WebRtcEngine } from './webrtc-engine';
 
 const FPS_WINDOW_MS = 2_000;
@@ -40,7 +40,7 @@ export interface PlayerEvents {
   changed(): void;
   /** The picture is about to go: the engine is being dropped. */
   leaving(): void;
-  /** The video has a new connection, because the last was lost. The page's other connections may be dead too. */
+  /** The video has replaced its connection, or given up a silent one. The page's other connections may be dead too. */
   reconnected?(): void;
 }
 
@@ -412,10 +412,12 @@ export class Player<Chosen extends Choice = Protocol> {
   private notice(): void {
     const state = this.supervisor.state;
     if (state === this.shown) return;
-    const wasCut = this.shown?.name === 'reconnecting' && this.shown.fault.kind === 'network';
+    const wasCut = this.shown?.name === 'reconnecting' && ['network', 'frozen'].includes(this.shown.fault.kind);
     this.shown = state;
+    // Firefox keeps a dead HTTP/2 connection for a minute, in which a new WebSocket works.
+    const isSilent = state.name === 'reconnecting' && state.fault === NOT_RESPONDING;
     // The pushed stream reports its new connections itself, and earlier.
-    if (wasCut && state.name === 'playing' && this.engine?.library !== 'stream') callHandler(() => this.events.reconnected?.());
+    if (isSilent || (wasCut && state.name === 'playing' && this.engine?.library !== 'stream')) callHandler(() => this.events.reconnected?.());
     this.reportState?.();
     if (state.name === 'paused') this.adapter.interrupt();
     if (state.name === 'ended' || state.name === 'offline') {

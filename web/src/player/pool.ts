@@ -2,8 +2,8 @@
  * Which of the browser's two connection pools the player's requests use.
  *
  * With HTTP/2, all requests to a host share one connection. When a NAT forgets it, Chromium keeps sending on it for about
- * 25 s. Browsers keep requests without cookies on other connections, so changing the credentials mode opens a new one.
- * Requests to other origins have no cookies in either mode, and so no second pool.
+ * 25 s. It keeps requests without cookies on other connections, so changing the credentials mode opens a new one.
+ * Requests to other origins have no cookies in either mode, and so no second pool. Firefox uses one connection for both.
  */
 
 export type Pool = 'same-origin' | 'omit';

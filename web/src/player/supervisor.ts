@@ -41,6 +41,9 @@ export const RENDITION_POLL_MS = 2_000;
 /** A pause longer than this lets go of the stream. */
 export const PAUSE_KEEPS_MS = 30_000;
 
+/** The fault of a stall in which no look-up was answered. */
+export const NOT_RESPONDING: Fault = { kind: 'network', detail: 'the server is not responding' };
+
 export type State =
   /** A player is starting; nothing to see yet. */
   | { readonly name: 'loading' }
@@ -317,7 +320,7 @@ export class Supervisor {
       return;
     }
     if (stillMs >= HUNG_AFTER_MS) {
-      this.reconnect(nowMs, { kind: 'network', detail: 'the server is not responding' });
+      this.reconnect(nowMs, NOT_RESPONDING);
       return;
     }
     const due = this.suspectHead === null ? SUSPECT_AFTER_MS : FROZEN_AFTER_MS;
