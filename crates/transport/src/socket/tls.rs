@@ -13,6 +13,11 @@ use tokio::io::ReadBuf;
 const BATCH_BYTES: usize = 120 * 1024;
 /// The same for [`Session::queue`] after the socket was full. What waits here cannot be cancelled, and hides a slow link.
 const CONGESTED_BATCH_BYTES: usize = 16 * 1024;
+/// Most bytes that rustls copies at once. Above it glibc 2.36 uses `rep movsb`, which on AMD Zen 3 is 15 times slower
+/// if the target lies a few bytes past the source within a page, as it does behind a record's header.
+const PIECE_BYTES: usize = 2048;
+/// Enough pieces for a batch, with as many short slices between them.
+const MAX_PIECES: usize = 2 * BATCH_BYTES / PIECE_BYTES;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -76,7 +81,7 @@ impl Session {
         let is_new = self.unreported == 0;
         if is_new {
             self.flush(socket)?;
-            self.unreported = self.connection.writer().write_vectored(slices)?;
+            self.unreported = self.encrypt(slices)?;
         }
         let sent = self.send_records(socket)?;
         let mut written = self.unreported;
@@ -100,7 +105,7 @@ impl Session {
     ) -> io::Result<usize> {
         loop {
             self.connection.set_buffer_limit(Some(self.queue_limit));
-            let queued = self.connection.writer().write_vectored(slices)?;
+            let queued = self.encrypt(slices)?;
             if queued > 0 || !self.connection.wants_write() {
                 return Ok(queued);
             }
@@ -120,6 +125,17 @@ impl Session {
     pub(super) fn close(&mut self, socket: &mut impl Write) -> io::Result<()> {
         self.connection.send_close_notify();
         self.flush(socket)
+    }
+
+    /// Makes records of as many bytes as the buffer's limit allows; returns that number.
+    fn encrypt(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        if slices.iter().all(|slice| slice.len() <= PIECE_BYTES) {
+            return self.connection.writer().write_vectored(slices);
+        }
+        let all = slices.iter().flat_map(|slice| slice.chunks(PIECE_BYTES));
+        let mut pieces = Vec::with_capacity(MAX_PIECES);
+        pieces.extend(all.take(MAX_PIECES).map(IoSlice::new));
+        self.connection.writer().write_vectored(&pieces)
     }
 
     /// Sends until no record is left or the socket is full; returns the bytes it took.
