@@ -51,8 +51,9 @@ fn the_headline_has_only_the_newest_build() {
 #[test]
 fn a_search_reports_its_bound_with_the_cpu_of_the_same_run() {
     let runs = [(900.0, 70.0), (1000.0, 50.0), (1100.0, 60.0)].map(|(viewers, cpu)| {
-        let viewers = Figure { is_lower_bound: true, ..figure("viewers", viewers, "", None) };
-        (vec![viewers, figure("edge's core used", cpu, "%", None)], Vec::new())
+        let viewers =
+            Figure { is_lower_bound: true, ..figure("pushed stream: viewers", viewers, "", None) };
+        (vec![viewers, figure("pushed stream: edge's core used", cpu, "%", None)], Vec::new())
     });
     let (headline, _) = pages([record("production", "a", &runs)]);
     assert!(headline.contains("| at least 1000 |") && headline.contains("| 50 % | 70, 50, 60 |"));
