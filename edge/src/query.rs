@@ -21,7 +21,10 @@ impl<'a> Query<'a> {
 
     /// The value of `name`; empty if it is present without one.
     pub(crate) fn get(self, name: &str) -> Option<&'a str> {
-        self.pairs().find(|pair| pair.0 == name).map(|(_, value)| value.unwrap_or_default())
+        self.0.split('&').find_map(|pair| match pair.strip_prefix(name)? {
+            "" => Some(""),
+            rest => rest.strip_prefix('='),
+        })
     }
 
     /// The value of `name` as a [`canonical`] number, or why it is none.
@@ -48,6 +51,7 @@ mod tests {
         assert_eq!(query.get("x"), Some(""));
         assert_eq!(query.get("gop"), Some(""));
         assert_eq!(query.get("oken"), None);
+        assert_eq!(query.get("toke"), None);
         assert_eq!(Query::new(None).get("x"), None);
     }
 

@@ -89,7 +89,7 @@ pub(super) struct Ends {
 
 impl Ends {
     pub(super) fn new(conn: &Arc<Conn>, ending: &Ending, limits: Timeouts) -> Self {
-        let watch = Signal::new(watch(Arc::clone(conn), ending.clone(), limits));
+        let watch = watch(Arc::clone(conn), ending.clone(), limits);
         Self { conn: Arc::clone(conn), ending: ending.clone(), limits, watch, polite: false }
     }
 
@@ -104,35 +104,37 @@ impl Ends {
             return Poll::Ready(End::Now(None));
         }
         self.polite = true;
-        self.watch = Signal::new(watch(Arc::clone(&self.conn), self.ending.clone(), self.limits));
+        self.watch = watch(Arc::clone(&self.conn), self.ending.clone(), self.limits);
         Poll::Ready(end)
     }
 }
 
-async fn watch(conn: Arc<Conn>, ending: Ending, limits: Timeouts) -> End {
-    let already_draining = ending.drain.is_cancelled();
-    let drain = async {
-        if already_draining {
-            std::future::pending::<()>().await;
-        }
-        ending.drain.cancelled().await;
-    };
-    let clock = async {
-        loop {
-            match conn.progress().verdict(ending.capacity.limits(limits), conn.is_http1()) {
-                Verdict::Fine(next) => tokio::time::sleep(next).await,
-                Verdict::Idle => return End::Politely,
-                Verdict::SlowRequest => return End::Now(Some(Refusal::SlowRequest)),
-                Verdict::SlowReader => return End::Now(Some(Refusal::SlowReader)),
+fn watch(conn: Arc<Conn>, ending: Ending, limits: Timeouts) -> Signal<End> {
+    Signal::new(async move {
+        let already_draining = ending.drain.is_cancelled();
+        let drain = async {
+            if already_draining {
+                std::future::pending::<()>().await;
             }
+            ending.drain.cancelled().await;
+        };
+        let clock = async {
+            loop {
+                match conn.progress().verdict(ending.capacity.limits(limits), conn.is_http1()) {
+                    Verdict::Fine(next) => tokio::time::sleep(next).await,
+                    Verdict::Idle => return End::Politely,
+                    Verdict::SlowRequest => return End::Now(Some(Refusal::SlowRequest)),
+                    Verdict::SlowReader => return End::Now(Some(Refusal::SlowReader)),
+                }
+            }
+        };
+        tokio::select! {
+            () = drain => End::Politely,
+            () = ending.abort.cancelled() => End::Now(None),
+            never = conn.wake_on_dismissal() => match never {},
+            end = clock => end,
         }
-    };
-    tokio::select! {
-        () = drain => End::Politely,
-        () = ending.abort.cancelled() => End::Now(None),
-        never = conn.wake_on_dismissal() => match never {},
-        end = clock => end,
-    }
+    })
 }
 
 #[cfg(test)]

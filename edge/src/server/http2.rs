@@ -53,7 +53,8 @@ const NOTSENT_LOWAT_BYTES: u32 = 16 * 1024;
 /// Time for which a connection that has ended in order waits for the peer to close.
 const LINGER: Duration = Duration::from_secs(5);
 
-type Framing = h2::server::Connection<Watched<Corked>, Chunk>;
+/// With the socket boxed, it fits into a smaller size class of the allocator.
+type Framing = h2::server::Connection<Box<Watched<Corked>>, Chunk>;
 
 /// Serves HTTP/2 until the connection ends.
 pub(super) async fn serve(
@@ -61,13 +62,13 @@ pub(super) async fn serve(
     stream: Transport,
     ahead: Bytes,
     conn: Arc<Conn>,
-    ending: &Ending,
+    ending: Ending,
     _guard: ConnectionGuard,
 ) {
     if SockRef::from(stream.tcp()).set_tcp_notsent_lowat(NOTSENT_LOWAT_BYTES).is_err() {
         return;
     }
-    let ends = Ends::new(&conn, ending, app.config.timeouts);
+    let ends = Ends::new(&conn, &ending, app.config.timeouts);
     let mut driver = Driver { socket: Corked::new(stream), ends, conn: Arc::clone(&conn) };
     let io = Watched::new(driver.socket.clone(), ahead, Arc::clone(&conn));
     let Some(mut framing) = Box::pin(driver.handshake(&app, io)).await else { return };
@@ -90,7 +91,10 @@ pub(super) async fn serve(
         requests.poll(cx, &mut framing, &waker).map_ok(|()| true)
     });
     match served.await {
-        Some(Ok(true)) => drop(ending.abort.run_until_cancelled(linger(driver.socket)).await),
+        // Boxed, like the handshake: an open connection needs no room for it.
+        Some(Ok(true)) => {
+            Box::pin(ending.abort.run_until_cancelled(linger(driver.socket))).await;
+        }
         Some(Err(error)) => tracing::debug!(peer = %conn.peer(), %error, "connection failed"),
         Some(Ok(false)) | None => {}
     }
@@ -122,7 +126,7 @@ impl Driver {
             .max_header_list_size(MAX_HEAD_BYTES as u32)
             .max_send_buffer_size(MAX_SEND_BUFFER_BYTES)
             .initial_connection_window_size(RECEIVE_WINDOW_BYTES)
-            .handshake(io);
+            .handshake(Box::new(io));
         let mut is_closing = false;
         let framing = self.run(app, |cx, shuts_down| {
             is_closing |= shuts_down;

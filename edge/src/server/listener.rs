@@ -34,7 +34,7 @@ use super::direct::{self, Left};
 use super::ending::Ending;
 use super::http2;
 use crate::http::connection::Conn;
-use crate::metrics::Refusal;
+use crate::metrics::{Metrics, Refusal};
 use crate::server::Server;
 pub(crate) use turned::Turned;
 
@@ -157,18 +157,22 @@ impl Listener {
             return; // it is gone already
         }
         self.app.config.select_congestion_control(&tcp);
-        let connection =
-            Connection { app: Arc::clone(&self.app), ending: self.ending.clone(), peer };
+        let (app, tasks) = (Arc::clone(&self.app), self.tasks.clone());
+        let connection = Connection { app, ending: self.ending.clone(), peer, tasks };
         let certificate = self.certificate.clone();
         self.tasks.spawn(async move {
             let metrics = Arc::clone(&connection.app.metrics);
             let serve = connection.serve(tcp, certificate.as_deref(), guard);
-            // Shared state is behind locks that do not poison.
-            if AssertUnwindSafe(serve).catch_unwind().await.is_err() {
-                metrics.panics.inc();
-                tracing::error!(%peer, "viewer connection panicked");
-            }
+            note_panic(&AssertUnwindSafe(serve).catch_unwind().await, &metrics, peer);
         });
+    }
+}
+
+/// A panic costs only its connection: shared state is behind locks that do not poison.
+fn note_panic(served: &std::thread::Result<()>, metrics: &Metrics, peer: SocketAddr) {
+    if served.is_err() {
+        metrics.panics.inc();
+        tracing::error!(%peer, "viewer connection panicked");
     }
 }
 
@@ -184,6 +188,7 @@ struct Connection {
     app: Arc<Server>,
     ending: Ending,
     peer: SocketAddr,
+    tasks: TaskTracker,
 }
 
 /// A connection whose protocol is known.
@@ -205,11 +210,15 @@ impl Connection {
         let Some(Opened { stream, ahead, is_http2 }) = Box::pin(opened).await.flatten() else {
             return;
         };
-        let Self { app, ending, peer } = self;
+        let Self { app, ending, peer, tasks } = self;
         let conn = Conn::new(peer, !is_http2);
-        // Boxed, so that connections of the direct path keep no room for hyper.
         if is_http2 {
-            return Box::pin(http2::serve(app, stream, ahead, conn, &ending, guard)).await;
+            // In a task of its own, which does not keep the 2 KiB that HTTP/1.1 needs.
+            let metrics = Arc::clone(&app.metrics);
+            let serve = AssertUnwindSafe(http2::serve(app, stream, ahead, conn, ending, guard));
+            tasks
+                .spawn(serve.catch_unwind().map(move |served| note_panic(&served, &metrics, peer)));
+            return;
         }
         let stream = Arc::new(stream);
         let Left::ToHyper(ahead) = direct::serve(&app, &conn, &stream, ahead, &ending).await else {
@@ -217,6 +226,7 @@ impl Connection {
         };
         // Tasks that wrote to the socket in the meantime have released it: see `PendingResponse::poll`.
         if let Some(stream) = Arc::into_inner(stream) {
+            // Boxed, so that connections of the direct path keep no room for hyper.
             Box::pin(serve_http1(app, stream, ahead, conn, &ending, guard)).await;
         }
     }

@@ -10,6 +10,7 @@ use auth::limits::Operation;
 use base::Protocol;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use wire::events::ClientKind;
 use wire::sessions::Step;
 
 use super::seats::ConnectionSession;
@@ -27,6 +28,7 @@ pub(crate) struct LastPoll {
 struct Counted {
     audience: Arc<RoomAudience>,
     key: u64,
+    client: ClientKind,
     /// Whether the player reuses the connection. Otherwise its close does not mean that the player has stopped.
     is_reused: bool,
 }
@@ -130,7 +132,16 @@ impl Viewer<'_> {
 
     /// Counts a request for a media playlist of `room`.
     pub(crate) fn count(&self, last: &LastPoll, room: &Room, protocol: Protocol) {
-        last.count(room, self.player_key, audience::Viewer { protocol, ..self.audience() });
+        let key = self.player_key;
+        let viewer = match last.reuse(room, key) {
+            Some(client) => self.audience_as(client),
+            None => {
+                let viewer = self.audience();
+                last.begin(room, key, viewer.client);
+                viewer
+            }
+        };
+        room.saw(key, audience::Viewer { protocol, ..viewer });
     }
 
     /// Notes that its player has sent a report.
@@ -140,23 +151,25 @@ impl Viewer<'_> {
 }
 
 impl LastPoll {
-    fn count(&self, room: &Room, key: u64, viewer: audience::Viewer<'_>) {
-        room.saw(key, viewer);
-        match &mut *self.counted.lock() {
-            Some(last) if last.key == key && Arc::ptr_eq(&last.audience, room.audience()) => {
-                last.is_reused = true;
-            }
-            last => {
-                *last =
-                    Some(Counted { audience: Arc::clone(room.audience()), key, is_reused: false });
-            }
-        }
+    /// Notes a further request of the same viewer. Returns its kind of program, which is costly to determine.
+    fn reuse(&self, room: &Room, key: u64) -> Option<ClientKind> {
+        let mut counted = self.counted.lock();
+        let is_same =
+            |last: &Counted| last.key == key && Arc::ptr_eq(&last.audience, room.audience());
+        let last = counted.as_mut().filter(|last| is_same(last))?;
+        last.is_reused = true;
+        Some(last.client)
+    }
+
+    fn begin(&self, room: &Room, key: u64, client: ClientKind) {
+        let audience = Arc::clone(room.audience());
+        *self.counted.lock() = Some(Counted { audience, key, client, is_reused: false });
     }
 }
 
 impl Drop for LastPoll {
     fn drop(&mut self) {
-        if let Some(Counted { audience, key, is_reused }) = self.counted.get_mut() {
+        if let Some(Counted { audience, key, is_reused, .. }) = self.counted.get_mut() {
             audience.touch(*key, *is_reused);
         }
     }

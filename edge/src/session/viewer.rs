@@ -85,8 +85,12 @@ impl<'a> Viewer<'a> {
 
     /// The viewer as it is counted.
     pub(super) fn audience(&self) -> audience::Viewer<'_> {
-        let ViewRequest { protocol, peer, agent, .. } = self.request;
-        let client = self.client.unwrap_or_else(|| client_kind(agent));
+        self.audience_as(self.client.unwrap_or_else(|| client_kind(self.request.agent)))
+    }
+
+    /// The same, where its kind of program is known.
+    pub(super) fn audience_as(&self, client: ClientKind) -> audience::Viewer<'_> {
+        let ViewRequest { protocol, peer, .. } = self.request;
         audience::Viewer { protocol, client, address: peer.ip(), user: self.user() }
     }
 
@@ -177,7 +181,7 @@ const AGENTS: [(ClientKind, &[&str]); 4] = [
     ),
 ];
 
-/// The kind of program with this user agent. Cheap enough for every playlist request.
+/// The kind of program with this user agent.
 pub(crate) fn client_kind(agent: &[u8]) -> ClientKind {
     let words = agent.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let place = |word: &[u8]| {

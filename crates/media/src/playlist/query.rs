@@ -4,8 +4,6 @@
 //! credentials behind each URI. Players on pages of other origins send no cookies and add nothing to URIs,
 //! so a URI has to hold all that its request needs. Whether credentials are valid is not decided here.
 
-use std::fmt::Write as _;
-
 /// The parameter with a random ID that a player has chosen for itself.
 pub const PLAYER: &str = "tw_player";
 
@@ -26,12 +24,14 @@ pub fn to_playlist(query: &str) -> String {
 /// beginning with `?`.
 #[must_use]
 pub fn credentials(query: &str) -> String {
-    let first = |name: &&str| {
-        query
-            .split('&')
-            .find(|pair| pair.strip_prefix(name).is_some_and(|rest| rest.starts_with('=')))
-    };
-    joined(CREDENTIALS.iter().filter_map(first))
+    let mut first = [None; CREDENTIALS.len()];
+    for pair in query.split('&') {
+        let is_named = |name| pair.strip_prefix(name).is_some_and(|rest| rest.starts_with('='));
+        if let Some(at) = CREDENTIALS.into_iter().position(is_named) {
+            first[at].get_or_insert(pair);
+        }
+    }
+    joined(first.into_iter().flatten())
 }
 
 /// The same where any parameter may be a credential: all but those that players and edges add to single requests.
@@ -75,13 +75,15 @@ pub fn with_query(playlist: &str, query: &str) -> String {
 /// The pairs as a query. Those with characters that have no place in a quoted URI are left out: a playlist
 /// line must stay one line, and `{$name}` is a variable (RFC 8216bis, 4.3).
 fn joined<'a>(pairs: impl Iterator<Item = &'a str>) -> String {
-    let fits = |pair: &&str| {
-        !pair.is_empty() && pair.bytes().all(|b| b.is_ascii_graphic() && !b"\"<>#{}".contains(&b))
-    };
+    let is_allowed =
+        |b: u8| b.is_ascii_graphic() & !matches!(b, b'"' | b'<' | b'>' | b'#' | b'{' | b'}');
+    // Without an early exit, so that the compiler checks many bytes at once.
+    let fits = |pair: &&str| pair.bytes().fold(!pair.is_empty(), |all, b| all & is_allowed(b));
     let mut out = String::new();
-    for (index, pair) in pairs.filter(fits).enumerate() {
-        let mark = if index == 0 { '?' } else { '&' };
-        write!(out, "{mark}{pair}").expect("a String takes any text");
+    for pair in pairs.filter(fits) {
+        out.reserve(1 + pair.len());
+        out.push(if out.is_empty() { '?' } else { '&' });
+        out.push_str(pair);
     }
     out
 }
