@@ -9,6 +9,7 @@ use wire::{
     ClusterId, Hello, NodeId, Region, RoomId,
     contribute::{self, MediaMessage},
     control::{self, Roles},
+    envelope::{HEADER_BYTES, Header, PIECE_BYTES, Reassembly},
     events,
     frame::{FrameDecoder, decode_message, encode_message, length_prefix},
     hello::{MAX_SOFTWARE_BYTES, VersionRange},
@@ -41,6 +42,17 @@ pub(crate) fn frame(data: &[u8]) {
     }
     assert!(stream.starts_with(&again), "frames have one form, and nothing is lost between them");
     assert_eq!(decoder.is_inside_frame(), again.len() < stream.len());
+}
+
+/// Datagrams of the size of a full piece, from anyone.
+pub(crate) fn envelope(data: &[u8]) {
+    let mut reassembly = Reassembly::default();
+    for datagram in data.chunks(HEADER_BYTES + PIECE_BYTES) {
+        let Some((header, content)) = Header::parse(datagram) else { continue };
+        assert_eq!(header.wrap(content), datagram, "an envelope has one form");
+        let joined = reassembly.add(header, content).unwrap_or_default();
+        assert!(joined.len() <= data.len(), "a datagram has only bytes that were sent");
+    }
 }
 
 /// The first frame of a peer.

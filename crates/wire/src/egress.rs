@@ -11,7 +11,7 @@ mod controller;
 mod scheduler;
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -124,6 +124,10 @@ pub(crate) struct Egress {
     state: Mutex<State>,
     /// Starts the scheduler's ticks.
     busy: Notify,
+    /// Set from a dialler's change of path until the first acknowledgement on it.
+    has_new_path: AtomicBool,
+    /// Set when a packet is acknowledged for the first time.
+    has_delivered: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -175,7 +179,18 @@ impl Egress {
             is_ticking: false,
             is_closed: false,
         };
-        Arc::new(Self { state: Mutex::new(state), busy: Notify::new() })
+        let (busy, has_new_path, has_delivered) = Default::default();
+        Arc::new(Self { state: Mutex::new(state), busy, has_new_path, has_delivered })
+    }
+
+    /// Whether the peer has acknowledged a new packet since the last call.
+    pub(crate) fn take_delivery(&self) -> bool {
+        self.has_delivered.swap(false, Ordering::Relaxed)
+    }
+
+    /// Has congestion control start over, which quinn does by itself only at the acceptor.
+    pub(crate) fn note_new_path(&self) {
+        self.has_new_path.store(true, Ordering::Relaxed);
     }
 
     /// Adds a flow: a subscription with `viewers`, or a push.

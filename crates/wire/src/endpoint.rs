@@ -14,8 +14,9 @@ mod membership;
 pub mod metrics;
 mod peer;
 pub mod service;
+pub(crate) mod socket;
 mod stats;
-mod transport;
+pub(crate) mod transport;
 
 use std::{
     collections::HashMap,
@@ -33,6 +34,7 @@ use tokio::{
 use self::{
     metrics::Metrics,
     service::{Service, Services},
+    socket::Socket,
     stats::PeerSet,
 };
 use crate::{
@@ -72,6 +74,7 @@ pub struct Endpoint {
 
 struct Inner {
     quinn: quinn::Endpoint,
+    socket: Arc<Socket>,
     factory: transport::TransportFactory,
     dial_config: RwLock<DialConfig>,
     tasks: Mutex<Tasks>,
@@ -154,10 +157,11 @@ impl Endpoint {
         let server = factory.server(identity)?;
         let client = transport::TransportFactory::client(identity)?;
         let config = transport::endpoint_config(identity, backend.seed)?;
+        let socket = Socket::new(backend.socket, metrics.forwarded_bytes.clone());
         let quinn = quinn::Endpoint::new_with_abstract_socket(
             config,
             Some(server.clone()),
-            backend.socket,
+            Arc::clone(&socket) as _,
             backend.runtime,
         )
         .map_err(|error| Error::Transport { why: error.to_string() })?;
@@ -174,6 +178,7 @@ impl Endpoint {
         };
         let inner = Inner {
             quinn,
+            socket,
             factory,
             dial_config: RwLock::new(DialConfig { identity: identity.clone(), client }),
             tasks: Mutex::default(),
@@ -321,6 +326,10 @@ impl Endpoint {
         *write(&self.inner.shared.services) = Arc::default();
         // A peer that does not answer finds out by itself.
         let _ = timeout(CLOSE_LINGER, self.inner.quinn.wait_idle()).await;
+    }
+
+    pub(crate) fn socket(&self) -> &Arc<Socket> {
+        &self.inner.socket
     }
 
     async fn dial(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {

@@ -16,6 +16,7 @@
 //! | [`identity`], [`hello`], [`version`] | certificates, agreement on a version |
 //! | [`frame`], [`stream`], [`service`] | messages in streams, their transfer, kinds of streams |
 //! | [`endpoint`], [`links`] | accepting, dialling and dispatching; one connection per node |
+//! | [`envelope`] | datagrams on their way through a third node |
 //! | [`egress`] | congestion control, and the order in which a connection sends |
 //! | [`control`] | requests to the control plane |
 //! | [`contribute`], [`replica`] | media from the ingest node to a room's home, and from there to its subscribers |
@@ -30,6 +31,7 @@ pub mod control;
 pub mod credentials;
 pub mod egress;
 pub mod endpoint;
+pub mod envelope;
 pub mod error;
 pub mod events;
 mod extensible;

@@ -8,7 +8,10 @@
 //! [`Directory`] may name further ones: they are dialled beside the first one, and the first to answer counts.
 //! Certificates prove that it is the node, whatever its address.
 //!
-//! Time limits of requests follow the measured round trip of their link: see [`Links::within`].
+//! Time limits of requests follow the measured round trip of their link: see [`Links::within`]. A node whose direct path
+//! has failed is reached through a third one: see [`Links::with_bypasses`].
+
+mod bypass;
 
 use std::{
     collections::HashMap,
@@ -23,8 +26,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
+use self::bypass::{Bypasses, Intermediary};
 use crate::{
-    Error, NodeId,
+    Error, NodeId, Service,
     endpoint::{Endpoint, Peer},
     error::CloseCode,
 };
@@ -45,6 +49,11 @@ const MAX_STALE: usize = 8;
 pub trait Directory: Send + Sync {
     /// The addresses a node may have now, best first. Answers within a fraction of a second.
     fn addresses<'a>(&'a self, node: &'a NodeId) -> Addresses<'a>;
+
+    /// The nodes that may serve as intermediaries.
+    fn nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
 }
 
 /// Answer of a [`Directory`].
@@ -56,6 +65,9 @@ pub struct Links {
     endpoint: Endpoint,
     directory: Option<Arc<dyn Directory>>,
     links: Arc<Mutex<HashMap<NodeId, Arc<Link>>>>,
+    bypasses: Option<Arc<Bypasses>>,
+    /// Whether a dial that gets no response fails, without a search for a bypass.
+    dials_directly: bool,
 }
 
 /// The way to one node.
@@ -89,13 +101,34 @@ impl Links {
     /// Links over `endpoint`.
     #[must_use]
     pub fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, directory: None, links: Arc::default() }
+        Self {
+            endpoint,
+            directory: None,
+            links: Arc::default(),
+            bypasses: None,
+            dials_directly: false,
+        }
     }
 
     /// Links over `endpoint` that try the addresses of `directory` too.
     #[must_use]
     pub fn with_directory(endpoint: Endpoint, directory: Arc<dyn Directory>) -> Self {
         Self { directory: Some(directory), ..Self::new(endpoint) }
+    }
+
+    /// The same links, whose connections go through a third node while their direct path has failed. The service makes
+    /// this node such an intermediary for others.
+    #[must_use]
+    pub fn with_bypasses(self) -> (Self, Arc<dyn Service>) {
+        let bypasses = Bypasses::new(self.clone());
+        let service = Arc::new(Intermediary(Arc::downgrade(&bypasses)));
+        (Self { bypasses: Some(bypasses), ..self }, service)
+    }
+
+    /// Each node that is reached through an intermediary, with that intermediary.
+    #[must_use]
+    pub fn bypasses(&self) -> Vec<(NodeId, NodeId)> {
+        self.bypasses.as_ref().map(|bypasses| bypasses.in_use()).unwrap_or_default()
     }
 
     /// The endpoint that dials.
@@ -134,7 +167,7 @@ impl Links {
         match &mut *state {
             State::Up { peer, known } if !peer.is_closed() => {
                 if remember(known, address)
-                    && let Ok(moved) = self.endpoint.connect(node, address).await
+                    && let Ok(moved) = self.connect(node, address).await
                 {
                     peer.close(CloseCode::Replaced, "the node has moved to another address");
                     *link.latest() = Arc::downgrade(&moved);
@@ -194,14 +227,14 @@ impl Links {
     /// Looks for a node that has stopped answering at the address that the directory has for it now. Without this, the
     /// connection to a node that crashed and came back elsewhere is used until it times out.
     pub async fn look_again(&self, node: &NodeId) {
-        let (Some(directory), Ok(link)) = (&self.directory, self.link(node)) else { return };
+        let Ok(link) = self.link(node) else { return };
         let silent = match link.state.try_lock().as_deref() {
             Ok(State::Up { peer, .. }) => Arc::clone(peer),
             _ => return,
         };
-        let best = directory.addresses(node).await.first().copied();
+        let best = self.address_of(node).await;
         let Some(address) = best.filter(|best| *best != silent.address()) else { return };
-        let Ok(moved) = self.endpoint.connect(node, address).await else { return };
+        let Ok(moved) = self.connect(node, address).await else { return };
         match &mut *link.state.lock().await {
             State::Up { peer, known } if Arc::ptr_eq(peer, &silent) => {
                 silent.close(CloseCode::Replaced, "the node has moved to another address");
@@ -218,12 +251,12 @@ impl Links {
     /// side by side. The error is that of `address`.
     async fn dial(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
         let Some(directory) = &self.directory else {
-            return self.endpoint.connect(node, address).await;
+            return self.connect(node, address).await;
         };
         let mut dials = JoinSet::new();
         let dial = |dials: &mut JoinSet<_>, to: SocketAddr| {
-            let (endpoint, node) = (self.endpoint.clone(), node.clone());
-            dials.spawn(async move { (endpoint.connect(&node, to).await, to) });
+            let (links, node) = (self.clone(), node.clone());
+            dials.spawn(async move { (links.connect(&node, to).await, to) });
         };
         dial(&mut dials, address);
         let mut others = None;
@@ -259,6 +292,30 @@ impl Links {
             }
         }
         connected.ok_or(failure.unwrap_or(Error::LocallyClosed))
+    }
+
+    async fn connect(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
+        match &self.bypasses {
+            Some(bypasses) if !self.dials_directly && !address.ip().is_unspecified() => {
+                bypasses.connect(node, address).await
+            }
+            bypasses => {
+                let peer = self.endpoint.connect(node, address).await?;
+                bypasses.iter().for_each(|bypasses| bypasses.monitor(&peer, address));
+                Ok(peer)
+            }
+        }
+    }
+
+    /// The directory's best address of `node`.
+    async fn address_of(&self, node: &NodeId) -> Option<SocketAddr> {
+        self.directory.as_ref()?.addresses(node).await.first().copied()
+    }
+
+    fn connections(&self) -> Vec<Arc<Peer>> {
+        let links = self.links();
+        let latest = links.values().filter_map(|link| link.latest().upgrade());
+        latest.filter(|peer| !peer.is_closed()).collect()
     }
 
     /// Closes the connection to a node that has left the cluster, if there is one, and forgets it.

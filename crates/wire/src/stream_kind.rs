@@ -25,6 +25,8 @@
 /// | 17 EncodeOpus | home | both | a room's audio to a transcoder, and Opus back |
 /// | 18 Opus | edge | both | a request, then a room's audio as Opus, for WebRTC viewers |
 /// | 19 Signal | edge | both | a WHIP or WHEP request to the node with the media port, and its response |
+/// | 20 Bypass | dialler | both | a request to forward a path to a third node, for as long as the stream is open |
+/// | 21 Padding | dialler | one | bytes that are not read, after a change of path |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -49,11 +51,13 @@ pub enum StreamKind {
     EncodeOpus = 17,
     Opus = 18,
     Signal = 19,
+    Bypass = 20,
+    Padding = 21,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -74,6 +78,8 @@ impl StreamKind {
         Self::EncodeOpus,
         Self::Opus,
         Self::Signal,
+        Self::Bypass,
+        Self::Padding,
     ];
 
     /// The byte on the wire.
@@ -91,7 +97,7 @@ impl StreamKind {
     /// Whether only its opener sends on it.
     #[must_use]
     pub fn is_one_way(self) -> bool {
-        self == Self::Segment
+        matches!(self, Self::Segment | Self::Padding)
     }
 
     /// A closed-set label for metrics and logs.
@@ -118,6 +124,8 @@ impl StreamKind {
             Self::EncodeOpus => "encode_opus",
             Self::Opus => "opus",
             Self::Signal => "signal",
+            Self::Bypass => "bypass",
+            Self::Padding => "padding",
         }
     }
 }
@@ -138,7 +146,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(20), None);
+        assert_eq!(StreamKind::from_byte(22), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

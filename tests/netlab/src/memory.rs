@@ -126,6 +126,7 @@ impl AsyncUdpSocket for Socket {
             buffers[0][..payload.len()].copy_from_slice(&payload);
             meta[0] = RecvMeta::default();
             (meta[0].addr, meta[0].len, meta[0].stride) = (source, payload.len(), payload.len());
+            meta[0].dst_ip = Some(self.address.ip());
             Ok(1)
         })
     }

@@ -194,6 +194,11 @@ impl Congestion {
         }
     }
 
+    /// The state of a path that replaces another, whose losses are yet to be declared.
+    pub(super) fn after_outage(now: Instant) -> Self {
+        Self { outage_end: Some(now), ..Self::new(now) }
+    }
+
     /// Bytes that may be in flight.
     pub(super) fn window(&self) -> u64 {
         // The late acknowledgement has inflated quinn's RTT, so lost packets would fill the window for as long again.

@@ -4,6 +4,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quinn::congestion::{Controller, ControllerFactory};
@@ -50,7 +51,11 @@ impl Controller for PathController {
         // quinn's time is that of a batch of packets. On a busy host it can precede their arrival, and give a round
         // trip shorter than the path's.
         let now = super::now();
+        self.egress.has_delivered.store(true, Ordering::Relaxed);
         let congestion = &mut self.congestion;
+        if self.egress.has_new_path.swap(false, Ordering::Relaxed) {
+            *congestion = Congestion::after_outage(now);
+        }
         congestion.on_ack(now, sent, bytes, !app_limited);
         let min_rtt = congestion.min_rtt().unwrap_or_default();
         let path = Path {
@@ -74,7 +79,9 @@ impl Controller for PathController {
     fn on_mtu_update(&mut self, _mtu: u16) {}
 
     fn window(&self) -> u64 {
-        self.congestion.window()
+        // What was lost on the failed path fills the window until the new one has delivered an acknowledgement.
+        let is_new = self.egress.has_new_path.load(Ordering::Relaxed);
+        self.congestion.window() + if is_new { INITIAL_WINDOW } else { 0 }
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

@@ -144,6 +144,9 @@ async fn serve(
         tracing::debug!(%kind, "stream opened in the wrong direction");
         return refuse(&shared, sender, receiver, ResetCode::UnknownKind, "wrong_way");
     }
+    if kind == StreamKind::Padding {
+        return;
+    }
     if kind != StreamKind::Control && !shared.membership.admits(peer.version()) {
         return refuse(&shared, sender, receiver, ResetCode::UnknownKind, "older_release");
     }

@@ -4,7 +4,7 @@
 
 mod links;
 
-use prometheus::{GaugeVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
+use prometheus::{GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
 /// Counters and gauges of one or more endpoints. Clones share the figures.
 #[derive(Debug, Clone)]
@@ -15,6 +15,8 @@ pub struct Metrics {
     pub(crate) retries: IntCounter,
     pub(crate) streams_refused: IntCounterVec,
     pub(crate) services_failed: IntCounter,
+    pub(crate) bypasses: IntGauge,
+    pub(crate) forwarded_bytes: IntCounter,
     pub(crate) links: links::LinkMetrics,
     certificate_expiry: GaugeVec,
 }
@@ -61,6 +63,15 @@ impl Metrics {
                 "tidewater_wire_services_failed_total",
                 "Streams whose service panicked; each is a bug.",
             ),
+            bypasses: IntGauge::new(
+                "tidewater_wire_bypasses",
+                "Nodes that this node reaches through a third node, because the direct path has failed.",
+            )
+            .expect("a valid metric"),
+            forwarded_bytes: counter(
+                "tidewater_wire_forwarded_bytes_total",
+                "Bytes forwarded between other nodes whose direct path has failed.",
+            ),
             links: links::LinkMetrics::new(),
             certificate_expiry: GaugeVec::new(
                 Opts::new(
@@ -84,6 +95,8 @@ impl Metrics {
         registry.register(Box::new(self.retries.clone()))?;
         registry.register(Box::new(self.streams_refused.clone()))?;
         registry.register(Box::new(self.services_failed.clone()))?;
+        registry.register(Box::new(self.bypasses.clone()))?;
+        registry.register(Box::new(self.forwarded_bytes.clone()))?;
         registry.register(Box::new(self.links.clone()))?;
         registry.register(Box::new(self.certificate_expiry.clone()))
     }

@@ -1,11 +1,12 @@
 //! One live connection to another node, after both sides said hello.
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
+use bytes::Bytes;
 use quinn::Connection;
 use tokio::time::{sleep, timeout};
 
@@ -13,6 +14,7 @@ use super::{DIALLER_KEEP_ALIVE, LinkStats, stats::Rates};
 use crate::{
     Error, NodeId, StreamKind,
     egress::{Egress, Flow},
+    envelope::Label,
     error::{CloseCode, MAX_REASON_BYTES},
     hello::Hello,
     stream::{Receiver, Sender},
@@ -20,6 +22,9 @@ use crate::{
 
 /// Time for which opening a stream may wait for the peer to allow one more.
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Until it has validated a new path, an acceptor sends three times what it has received there (RFC 9000, 8). With
+/// keep-alives alone, it would take seconds to repeat a challenge that is lost.
+const PADDING_BYTES: usize = 4096;
 
 /// Another node, over one connection. The connection lasts until either side closes it or is not
 /// heard from; a new one is a new `Peer`.
@@ -68,12 +73,39 @@ impl Peer {
         self.is_dialled
     }
 
-    /// Its address on this connection.
+    /// Its address on this connection. For a dialler that uses a bypass, the address of the intermediary.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         let mut address = self.connection.remote_address();
+        if let Some((_, intermediary)) = Label::of(address) {
+            return intermediary;
+        }
         address.set_ip(address.ip().to_canonical());
         address
+    }
+
+    /// Its address, unless its packets come through an intermediary.
+    pub(crate) fn direct_address(&self) -> Option<SocketAddr> {
+        Some(self.connection.remote_address()).filter(|address| Label::of(*address).is_none())
+    }
+
+    /// The address of this node that it has dialled.
+    pub(crate) fn local_ip(&self) -> Option<IpAddr> {
+        self.connection.local_ip()
+    }
+
+    /// Tells a dialled connection that its path has changed. It sends padding, so that the acceptor follows at once.
+    pub(crate) async fn note_new_path(&self) -> Result<(), Error> {
+        self.egress.note_new_path();
+        let mut sender = self.open_uni(StreamKind::Padding).await?;
+        sender.write_frame(Bytes::from_static(&[0; PADDING_BYTES])).await?;
+        sender.finish();
+        Ok(())
+    }
+
+    /// The largest datagram that it is sent.
+    pub(crate) fn mtu(&self) -> u16 {
+        self.connection.stats().path.current_mtu
     }
 
     /// A number that is unique among the connections of this process.
@@ -190,7 +222,7 @@ impl Peer {
         &self.connection
     }
 
-    pub(super) fn egress(&self) -> &Arc<Egress> {
+    pub(crate) fn egress(&self) -> &Arc<Egress> {
         &self.egress
     }
 

@@ -29,12 +29,12 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// First guess at the path's datagram size, in bytes: fits in every common tunnel (1,420 bytes of
 /// `WireGuard`, 1,450 of VXLAN) with IPv6 and UDP headers. Discovery goes up from here.
-const INITIAL_MTU: u16 = 1350;
+pub(crate) const INITIAL_MTU: u16 = 1350;
 /// Largest datagram tried, in bytes, for data centres whose Ethernet carries frames of 9,000: a picture of 2 Mbit/s is
 /// two packets then instead of seven. Where the path takes less, discovery loses a few probes and nothing else (RFC
 /// 8899). quinn gives the kernel up to ten packets at a time, which it drops unless they fit into 65,507 bytes
 /// together; and it sets aside 2,048 times this for what it receives, 13 MB a node.
-const MAX_MTU: u16 = 6500;
+pub(super) const MAX_MTU: u16 = 6500;
 /// Socket buffers asked for, in bytes: some 20 ms of 1 Gbit/s, which rides out a busy scheduler.
 /// The kernel may give less (`net.core.rmem_max`, `net.core.wmem_max`).
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;

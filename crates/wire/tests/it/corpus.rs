@@ -24,6 +24,11 @@ fn frame() {
 }
 
 #[test]
+fn envelope() {
+    replay("envelope", bodies::envelope);
+}
+
+#[test]
 fn hello() {
     replay("hello", bodies::hello);
 }
