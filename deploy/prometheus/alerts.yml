@@ -310,6 +310,17 @@ groups:
             Viewers of the least-watched rooms receive no media in that region. Run `tidewater cluster links` to
             identify the link.
 
+      - alert: TidewaterLinkFailed
+        expr: tidewater_wire_bypasses > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterlinkfailed
+          summary: "{{ $labels.instance }} reaches another node only through a third."
+          action: >-
+            The direct path between two nodes has failed. The warnings of this node's /readyz name them; check the
+            route and the firewall between them.
+
       - alert: TidewaterAddressChanged
         expr: tidewater_cluster_fault{subject="address"} == 1
         for: 5m

@@ -29,3 +29,14 @@ tests:
       - { series: 'tidewater_link_suspended_rooms{cluster="a",instance="o1",region="ap"}', values: "0x12 20x6 0x60" }
     promql_expr_test:
       - { expr: 'max_over_time(ALERTS{alertname="TidewaterLinkSaturated",alertstate="firing"}[6m])', eval_time: 6m }
+
+  - name: a bypass that lasts, and one of a minute
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_wire_bypasses{cluster="a",instance="o1"}', values: "1x10" }
+      - { series: 'tidewater_wire_bypasses{cluster="a",instance="o2"}', values: "0x4 1 1 0x4" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="TidewaterLinkFailed",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{instance="o1"}', value: 1 }

@@ -82,6 +82,9 @@ sections! {
         /// Minimum number of edges in a region that must receive a room before one becomes their regional relay. With
         /// 0, the home always sends to each edge directly. The value on the control nodes applies.
         hub_edges: Number<0, 10_000> = "4",
+        /// Reaches a node [through a third one](../operate/links.md#bypasses) while the direct path has failed, and
+        /// forwards such traffic for other nodes.
+        bypass: bool = "true",
     }
 
     /// RTMP listener for publishers and players. Used by origins, and by edges if `rtmp.play` is set.

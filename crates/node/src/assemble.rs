@@ -230,6 +230,7 @@ impl Node {
         let (lock, own) = (lock(&plan.data)?, plan.own(config));
         let transcoder = transcode_role::start(&plan, &own, &metrics).await?;
         let (endpoint, directory, links) = network(&plan, &metrics)?;
+        let (links, intermediary) = bypass(links, &own, facts);
         let bound = endpoint.local_addr()?;
         let (voters, address) = address::find(&plan, bound).await?;
 
@@ -285,6 +286,7 @@ impl Node {
         let publishers = origin.as_ref().map(Origin::whip);
         services.push(Arc::new(rtc::signal::Signalling { port: webrtc.clone(), publishers }));
         services.push(Arc::clone(&issuer) as _);
+        services.extend(intermediary);
         endpoint.serve(services)?;
         let mut upkeep = certificates::start(&plan, config, bound, (issuer, links), &metrics)?;
         upkeep.extend(membership::request_vote(&plan, address, control.as_ref(), &client));
@@ -589,6 +591,20 @@ fn network(
     let directory = Arc::new(Directory::new(&plan.control));
     let links = Links::with_directory(endpoint.clone(), Arc::clone(&directory) as _);
     Ok((endpoint, directory, links))
+}
+
+/// Gives the links bypasses unless they are turned off, and has `/readyz` name those in use.
+fn bypass(links: Links, config: &Config, facts: &Facts) -> (Links, Option<Arc<dyn Service>>) {
+    if !config.cluster.bypass {
+        return (links, None);
+    }
+    let (links, intermediary) = links.with_bypasses();
+    let in_use = links.clone();
+    facts.add_warnings(Box::new(move || {
+        let warning = |(node, via)| format!("the direct path to {node} has failed; using {via}");
+        in_use.bypasses().into_iter().map(warning).collect()
+    }));
+    (links, Some(intermediary))
 }
 
 /// Tells overload protection and the control plane how busy the roles are.

@@ -37,10 +37,11 @@ async fn watch(viewer: &mut flv::Viewer, seconds: u64) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn cut_edge_takes_rooms_through_another_edge() -> Result<()> {
+async fn cut_edge_without_bypasses_takes_rooms_through_another_edge() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
     let [o1, e1, e2] = &places;
+    e1.set("cluster", "bypass = false")?;
     let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let _edges = (e2.start().await?, e1.start().await?);

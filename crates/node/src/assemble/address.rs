@@ -4,7 +4,7 @@
 //! routing table, sends nothing.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     net::{Ipv4Addr, SocketAddr, UdpSocket},
     sync::{Arc, OnceLock},
     time::Duration,
@@ -86,6 +86,12 @@ impl wire::links::Directory for Directory {
             found.extend(listed.filter(|listed| !found.contains(listed)));
             found
         })
+    }
+
+    fn nodes(&self) -> Vec<NodeId> {
+        let table = self.nodes.get().map(|nodes| Arc::clone(&nodes.borrow()));
+        let listed = table.iter().flat_map(|table| table.up()).map(|row| &row.spec.id);
+        BTreeSet::from_iter(listed.chain(self.names.keys())).into_iter().cloned().collect()
     }
 }
 
