@@ -156,6 +156,10 @@ schemathesis: setup ## the API against its own OpenAPI document, a minute
 	@$(MAKE) build
 	@scripts/schemathesis.sh
 
+.PHONY: cuts
+cuts: ## cut each pair of five nodes at three sites in turn, and time video, chat, new rooms and access (5 minutes)
+	$(CARGO) nextest run --locked --run-ignored only --no-capture -E 'test(cuts::audit_of_each_pair)'
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZ_SECONDS (60) each
 	@scripts/fuzz.sh $(FUZZ_SECONDS)

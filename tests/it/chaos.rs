@@ -107,6 +107,8 @@ impl Options {
                 has_cluster_state && self.store == Store::Sqlite && self.released.is_none()
             }
             Kind::Build => self.released.is_some(),
+            // The release has no bypasses.
+            Kind::Cut => self.released.is_none(),
             _ => true,
         };
         let kinds: Vec<_> = self.kinds.iter().copied().filter(is_possible).collect();
@@ -224,7 +226,7 @@ fn failure(history: &History, report: &Report) -> Result<String> {
 
 /// The two runs of `make test-all`.
 fn short_runs() -> [Options; 2] {
-    [Options::new(1, 45, Store::Sqlite), Options::new(2, 45, Store::Postgres)]
+    [Options::new(1, 60, Store::Sqlite), Options::new(2, 45, Store::Postgres)]
 }
 
 #[test]

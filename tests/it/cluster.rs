@@ -2,6 +2,7 @@
 
 mod addresses;
 mod clocks;
+mod cuts;
 mod detours;
 mod distant;
 mod homes;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::{join_all, try_join_all};
+use netlab::Conditions;
 use serde_json::Value;
 use testkit::process::Tidewater;
 use tokio::time::{sleep, timeout};
@@ -89,6 +90,10 @@ async fn inject(cluster: &Cluster, fault: &Fault, node: Node) -> Result<()> {
                 cluster.impair(node, by, length).await;
                 Ok(())
             }
+            (_, Parameter::Cut(places, directions)) => {
+                cut(cluster, node, (places, directions), length).await;
+                Ok(())
+            }
             (_, Parameter::ClockOffsetS(offset_s)) => {
                 step_clock(cluster, fault, node, offset_s).await
             }
@@ -119,6 +124,21 @@ pub(super) async fn freeze(cluster: &Cluster, node: Node, length: Duration) -> R
     cluster.host(node).signal("STOP").await?;
     sleep(length).await;
     cluster.host(node).signal("CONT").await
+}
+
+async fn cut(
+    cluster: &Cluster,
+    node: Node,
+    (places, directions): (usize, [bool; 2]),
+    length: Duration,
+) {
+    let peer = NODES.into_iter().cycle().skip_while(|it| *it != node).nth(places).unwrap_or(node);
+    let links =
+        [(node, peer), (peer, node)].into_iter().zip(directions).filter(|(_, is_cut)| *is_cut);
+    let set = |to| links.clone().for_each(|((a, b), _)| cluster.wan.network.set(a, b, to));
+    set(Conditions::CUT);
+    sleep(length).await;
+    set(Conditions::CLEAN);
 }
 
 /// Holds back the last statement of gift transactions, freezes the node that waits there, and lets its statement run.

@@ -30,6 +30,8 @@ pub(super) enum Kind {
     /// A freeze inside a PostgreSQL transaction.
     FreezeWrite,
     Partition,
+    /// Of the link between two nodes.
+    Cut,
     LossyLink,
     ClockStep,
     /// A restart with a wrong clock, because retention runs at startup.
@@ -44,11 +46,12 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::Kill,
         Self::Freeze,
         Self::FreezeWrite,
         Self::Partition,
+        Self::Cut,
         Self::LossyLink,
         Self::ClockStep,
         Self::BootClock,
@@ -66,6 +69,7 @@ impl Kind {
             Self::Freeze => "freeze",
             Self::FreezeWrite => "freeze-write",
             Self::Partition => "partition",
+            Self::Cut => "cut",
             Self::LossyLink => "lossy-link",
             Self::ClockStep => "clock-step",
             Self::BootClock => "boot-clock",
@@ -119,6 +123,8 @@ pub(super) enum Parameter {
     None,
     ClockOffsetS(i64),
     Link(Impairment),
+    /// The peer is so many places further in [`NODES`]; the directions to and from it that are cut.
+    Cut(usize, [bool; 2]),
     /// Selects a mistake in a file, or the shutdown mode of the database.
     Variant(usize),
 }
@@ -164,6 +170,9 @@ impl fmt::Display for Parameter {
             Self::ClockOffsetS(offset) => write!(f, "{offset:+} s"),
             Self::Link(Impairment { round_trip, inbound_loss, outbound_loss }) => {
                 write!(f, "round trip {round_trip:?}, loss {inbound_loss} in, {outbound_loss} out")
+            }
+            Self::Cut(places, [to, from]) => {
+                write!(f, "node +{places}, to it {to}, from it {from}")
             }
             Self::Variant(variant) => write!(f, "variant {variant}"),
         }
@@ -215,7 +224,7 @@ fn fault(kind: Kind, is_first: bool, rng: &mut StdRng) -> Fault {
     let target = match kind {
         Kind::Wipe | Kind::BootClock if is_first => Target::Ledger,
         Kind::ClockStep | Kind::Freeze if is_first => Target::Leader,
-        Kind::Kill if is_first => Target::Home,
+        Kind::Kill | Kind::Cut if is_first => Target::Home,
         Kind::Partition if is_first => Target::Node(EDGES[0]),
         Kind::LedgerMove | Kind::Build => any,
         _ => [any, any, any, Target::Leader, Target::Ledger, Target::Home][rng.random_range(0..6)],
@@ -227,7 +236,7 @@ fn fault(kind: Kind, is_first: bool, rng: &mut StdRng) -> Fault {
         Kind::Partition if is_first => 2,
         Kind::Freeze | Kind::Partition => *[2, 3, 4, 7, 12].choose(rng).unwrap_or(&0),
         // Longer than the checker's limits.
-        Kind::FreezeWrite => 13,
+        Kind::FreezeWrite | Kind::Cut => 13,
         Kind::StalledLog => rng.random_range(8..=12),
         Kind::LossyLink | Kind::ClockStep | Kind::BootClock => rng.random_range(6..=10),
         Kind::DatabaseRestart => rng.random_range(0..=4),
@@ -258,6 +267,10 @@ fn parameter(kind: Kind, is_first: bool, rng: &mut StdRng) -> Parameter {
         Kind::Partition if is_first => link(0, 1.0, 0.0),
         Kind::Partition => {
             [link(0, 1.0, 1.0), link(0, 1.0, 0.0), link(0, 0.0, 1.0)][rng.random_range(0..3)]
+        }
+        Kind::Cut => {
+            let directions = [[true, true], [true, false], [false, true]][rng.random_range(0..3)];
+            Parameter::Cut(rng.random_range(1..NODES.len()), directions)
         }
         Kind::LossyLink => {
             let loss = f64::from(rng.random_range(1..=5)) / 100.0;

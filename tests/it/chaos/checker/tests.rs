@@ -148,6 +148,7 @@ fn node_that_is_cut_off_is_excused_only_until_it_has_had_contact() {
     accepted(Revocation::Token, 79).fault(Kind::Partition, "e2", 40..70).breaks(&[]);
     accepted(Revocation::Token, 80).fault(Kind::Partition, "e2", 40..70).breaks(ACCEPTED);
     accepted(Revocation::Token, 60).fault(Kind::Partition, "e1", 40..70).breaks(ACCEPTED);
+    accepted(Revocation::Token, 60).fault(Kind::Cut, "e2", 40..70).breaks(ACCEPTED);
     accepted(Revocation::Token, 60).fault(Kind::Partition, "e2", 55..70).breaks(ACCEPTED);
     let without_majority = accepted(Revocation::Token, 65).fault(Kind::Kill, "o1", 51..70);
     without_majority.fault(Kind::Freeze, "o2", 51..70).breaks(&[]);

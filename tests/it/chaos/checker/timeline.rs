@@ -1,7 +1,7 @@
 //! Which node was healthy when, and so what it owed its clients.
 //!
-//! An outage is a fault that stops a node, impairs its links or stops the store. A wrong clock and a stalled log are
-//! none: they excuse no missing service, at their own node either.
+//! An outage is a fault that stops a node, impairs its links or stops the store. A wrong clock, a stalled log and
+//! one cut link are none: they excuse no missing service, at their own node either.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -52,7 +52,9 @@ impl Period {
 
 impl<'a> Timeline<'a> {
     pub(super) fn new(history: &'a History) -> Self {
-        let is_outage = |span: &&Span| !span.kind.is_clock() && span.kind != Kind::StalledLog;
+        let is_outage = |span: &&Span| {
+            !span.kind.is_clock() && !matches!(span.kind, Kind::StalledLog | Kind::Cut)
+        };
         let outages = || history.faults.iter().filter(is_outage);
         let mut bounds: BTreeSet<_> = outages().flat_map(|span| [span.from, span.until]).collect();
         bounds.extend([Duration::ZERO, Duration::MAX]);
