@@ -134,11 +134,11 @@ fn flush_interval(context: &PushContext) -> Duration {
     MIN_FLUSH + context.max_flush.saturating_sub(MIN_FLUSH).mul_f64(share)
 }
 
-/// Time to wait for the rest of the segment at `cursor`. After a change of home it may never come.
+/// Time to wait for the rest of the segment at `cursor`. After a change of home it comes from a donor through the new
+/// home, which takes several round trips.
 fn patience(feed: &Feed, cursor: &FeedCursor) -> Duration {
     let [own, next] = [cursor.msn, cursor.msn.next()].map(|msn| feed.segment_frames(msn, u32::MAX));
-    let is_overtaken =
-        own.zip(next).is_some_and(|(own, next)| own.epoch == next.epoch && !own.is_abandoned);
+    let is_overtaken = next.is_some() && own.is_some_and(|own| !own.is_abandoned);
     if is_overtaken { OVERTAKEN_PATIENCE } else { STALL_PATIENCE }
 }
 

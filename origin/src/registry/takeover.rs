@@ -3,8 +3,8 @@
 //! In: donors that arrive at a node which has just become the home, and report what they have: subscribers of the
 //! earlier home, and that home itself where it has given the room up in good order. Out: the past of the stream
 //! from the donor that has most, and its bytes, which go into the new feed while the stream goes on. How long to
-//! wait for which donor is decided in [`candidates`]; one that does not answer costs no time where another does, and
-//! no past while another has it. The past of renditions is asked for beside it.
+//! wait for which donor is decided in [`candidates`]; one that does not respond costs no time unless it has offered
+//! most, and no past while another has it. The past of renditions is asked for beside it.
 
 pub(crate) mod candidates;
 
@@ -28,13 +28,13 @@ use wire::service::StreamKind;
 use wire::version::V0_2;
 use wire::{FeedId, NodeId, Rendition, RoomId};
 
-use self::candidates::{Candidate, Candidates, RECOVERY_TIMEOUT_MS, choose};
+use self::candidates::{Candidate, Candidates, Progress, RECOVERY_TIMEOUT_MS, choose, has_best};
 use crate::room::{Past, Room};
 
 /// Time limit for a donor's manifest.
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time for the other donors after the first answer: it may not be of the one with most.
+/// Time for the other donors after the response of one that has offered most. They can supply missing bytes.
 const OTHERS_TIME: Duration = Duration::from_millis(100);
 
 /// Time limit for a donor's bytes of one segment.
@@ -179,7 +179,7 @@ pub(crate) async fn recover(
         for some in arrived.chunks(MAX_DONORS) {
             let mut renditions = ask_for_renditions(room, some, donors);
             let mut recovered = ask(room, some, donors.now_ms()).await;
-            recovered.add_renditions(&mut renditions).await;
+            recovered.add_renditions(&mut renditions, distance).await;
             if recovered.past.is_some() || is_late() {
                 return recovered;
             }
@@ -193,7 +193,7 @@ pub(crate) async fn recover(
 async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> RecoveredStream {
     let mut asked = JoinSet::new();
     let mut until = Instant::now();
-    for candidate in candidates {
+    for (place, candidate) in candidates.iter().enumerate() {
         let limit = candidate.donor.0.patience(MANIFEST_TIMEOUT);
         until = until.max(Instant::now() + limit);
         let (room, donor) = (room.clone(), candidate.donor.clone());
@@ -203,22 +203,22 @@ async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> Rec
             let node = donor.0.node();
             match answer {
                 Ok(Ok(manifest)) => {
-                    let past = Past::new(manifest?, age_ms);
-                    return past.is_there().then_some((past, donor));
+                    let past = manifest.map(|manifest| Past::new(manifest, age_ms));
+                    return (place, past.filter(Past::is_there));
                 }
                 Ok(Err(error)) => debug!(donor = %node, %error, "donor failed"),
                 Err(_) => debug!(donor = %node, "donor timed out"),
             }
-            None
+            (place, None)
         });
     }
-    let mut answers: Vec<(Past, Donor)> = Vec::new();
+    let (mut answers, mut progress) = (Vec::new(), vec![Progress::Asked; candidates.len()]);
     while let Ok(Some(answer)) = timeout_at(until, asked.join_next()).await {
-        if let Ok(Some(answer)) = answer {
-            if answers.is_empty() {
-                until = until.min(Instant::now() + OTHERS_TIME);
-            }
-            answers.push(answer);
+        let Ok((place, past)) = answer else { continue };
+        progress[place] = if past.is_some() { Progress::Donated } else { Progress::Failed };
+        answers.extend(past.map(|past| (past, candidates[place].donor.clone())));
+        if has_best(candidates, &progress) {
+            until = until.min(Instant::now() + OTHERS_TIME);
         }
     }
     let (past, donors) = choose(answers);
@@ -281,11 +281,16 @@ impl RecoveredStream {
         self.donors.first().map(|donor| donor.0.node())
     }
 
-    /// Adds the renditions that donors name within [`OTHERS_TIME`].
-    async fn add_renditions(&mut self, asked: &mut JoinSet<DonatedRenditions>) {
+    /// Adds the renditions that donors name within [`OTHERS_TIME`] and two round trips.
+    async fn add_renditions(
+        &mut self,
+        asked: &mut JoinSet<DonatedRenditions>,
+        distance: &Distance,
+    ) {
         let has_any = |past: &&mut Past| !past.manifest.renditions().video.is_empty();
         let Some(past) = self.past.as_mut().filter(has_any) else { return };
-        let until = Instant::now() + OTHERS_TIME;
+        let until =
+            Instant::now() + OTHERS_TIME + Duration::from_millis(distance.allowance_ms() / 2);
         while let Ok(Some(Ok((donor, answer)))) = timeout_at(until, asked.join_next()).await {
             for (name, manifest) in answer.unwrap_or_default() {
                 if past.offer(name, manifest) {

@@ -178,8 +178,9 @@ async fn key_frame_flushes_and_restarts_the_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overtaken_segment_is_awaited_unless_its_home_has_gone() {
-    for (next_epoch, expected) in [(0, OVERTAKEN_PATIENCE), (1, STALL_PATIENCE)] {
+async fn overtaken_segment_is_awaited_unless_no_node_has_it() {
+    for (next_epoch, is_abandoned) in [(0, false), (1, false), (1, true)] {
+        let expected = if is_abandoned { STALL_PATIENCE } else { OVERTAKEN_PATIENCE };
         let (context, room) = (context(1, MIN_FLUSH), crate::room::tests::empty_room());
         let task =
             FlvMuxTask { producer: Producer::new(&context, &room), form: TagForm::default() };
@@ -218,6 +219,9 @@ async fn overtaken_segment_is_awaited_unless_its_home_has_gone() {
         let close = Entry::Close(SegmentClose { msn, duration });
         feed.apply(vec![close, Entry::Header(header), open(1, epoch + next_epoch)]).unwrap();
         feed.push(Msn(1), 0, picture(&config, 2, 2, 100).frame).unwrap();
+        if is_abandoned {
+            assert_eq!(feed.abandon_missing(), 1);
+        }
 
         let stalled_at = Instant::now();
         while task.take(&mut state).is_none() && context.metrics.flv_jumps.get() == 0 {

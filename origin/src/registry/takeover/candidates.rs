@@ -9,7 +9,7 @@ use wire::replica::Resume;
 
 use crate::room::Past;
 
-/// Time for further donors after the first.
+/// Time for further donors after the first, before the two round trips that a distant one needs to connect.
 const SETTLE_MS: u64 = 500;
 
 /// Time for the first to arrive: an edge whose own control node has died with the home learns of the new one only
@@ -76,7 +76,7 @@ impl<D: PartialEq> Candidates<D> {
     /// manifest before the bytes, and before the number of other edges. A home that has given the room up is not
     /// the last one either: cut off, it may have been the home long ago.
     ///
-    /// The first donor may be the most distant node, whose round trips take `allowance_ms`.
+    /// Any donor may be the most distant node, four of whose round trips take `allowance_ms`.
     pub(crate) fn wait_until_ms(&self, begun_ms: u64, allowance_ms: u64) -> Option<u64> {
         let Some(first) = self.first_ms else {
             return Some(begun_ms + FIRST_TIMEOUT_MS + allowance_ms);
@@ -87,7 +87,7 @@ impl<D: PartialEq> Candidates<D> {
         let expected = self.arrived.iter().map(subscribers).max().unwrap_or(0).max(1);
         let arrived = self.arrived.iter().filter(|candidate| !candidate.is_home).count();
         let is_complete = arrived >= expected as usize;
-        (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS)
+        (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS + allowance_ms / 2)
     }
 
     /// The donors that have arrived; the one that has most is first.
@@ -96,6 +96,25 @@ impl<D: PartialEq> Candidates<D> {
         arrived.sort_by_key(|candidate| Reverse(candidate.rank()));
         arrived
     }
+}
+
+/// State of the request to a donor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Asked,
+    Donated,
+    Failed,
+}
+
+/// Whether no donor that has yet to respond has offered more than one that has donated. The nearest donor responds first,
+/// but a stream that continued from less would replace entries that another edge has listed.
+pub(crate) fn has_best<D>(candidates: &[Candidate<D>], progress: &[Progress]) -> bool {
+    let best = |wanted: Progress| {
+        let of_state = candidates.iter().zip(progress).filter(|(_, state)| **state == wanted);
+        of_state.map(|(candidate, _)| candidate.rank()).max()
+    };
+    best(Progress::Donated)
+        .is_some_and(|best_donated| best(Progress::Asked).is_none_or(|it| it <= best_donated))
 }
 
 /// The past that goes furthest among the answers of donors, and the donors, the one it is from first.
@@ -151,11 +170,26 @@ mod tests {
     }
 
     #[test]
-    fn distance_extends_only_the_wait_for_the_first_donor() {
+    fn distance_extends_the_waits_for_donors() {
         let mut candidates = Candidates::default();
         assert_eq!(candidates.wait_until_ms(50, 1_000), Some(1_050 + FIRST_TIMEOUT_MS));
         candidates.add(candidate(2, (7, 300, 2), 3));
-        assert_eq!(candidates.wait_until_ms(50, 1_000), Some(200 + SETTLE_MS));
+        assert_eq!(candidates.wait_until_ms(50, 1_000), Some(700 + SETTLE_MS));
+    }
+
+    #[test]
+    fn donor_that_has_offered_most_is_awaited() {
+        use Progress::{Asked, Donated, Failed};
+        let offers = [(7, 301, 1), (7, 301, 1), (7, 300, 9)].map(|head| candidate(1, head, 2));
+        for (progress, is_enough) in [
+            ([Asked, Asked, Donated], false),
+            ([Failed, Asked, Donated], false),
+            ([Failed, Failed, Asked], false),
+            ([Failed, Failed, Donated], true),
+            ([Asked, Donated, Asked], true),
+        ] {
+            assert_eq!(has_best(&offers, &progress), is_enough, "{progress:?}");
+        }
     }
 
     #[test]
