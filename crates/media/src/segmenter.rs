@@ -429,6 +429,7 @@ impl Segmenter {
         let audio = audio.or_else(|| video.is_some().then(|| AudioConfig::usual().track()));
         let layout = audio.as_ref().map(audio_layout);
         let goes_on = self.clock.goes_on(now, self.timeline.end());
+        let audio_clock = self.timeline.audio().cloned();
         self.timeline.begin(first_stamp, fixed.video, layout);
         if matches!(fixed.video, Some(Cadence::Variable { .. })) {
             self.counters.lost_grid += 1;
@@ -439,6 +440,9 @@ impl Segmenter {
             self.discontinuity_due |= known.tracks != tracks || !goes_on;
         }
         self.activate(tracks);
+        if let Some(before) = audio_clock.filter(|_| !self.discontinuity_due) {
+            self.continue_audio(before);
+        }
         self.clock.forget_tracks();
         if !self.listing.is_frozen() {
             self.part_target_ms = self.part_target(fixed, layout);

@@ -451,12 +451,6 @@ fn single_track_streams_survive_faults() {
             world.encoder.dark_ms = spans(3);
             world.checker.has_breaks = true;
         }
-        // A known fault: 200 ms of audio are missing without a discontinuity. This fails once it is fixed.
-        if seed == 9 {
-            let violation = world.run().unwrap_err();
-            assert!(violation.contains("Audio at 268800 where 259216 is due"), "{violation}");
-            continue;
-        }
         if let Err(violation) = world.run() {
             panic!("seed {seed} at {} ms: {violation}", world.now_ms);
         }

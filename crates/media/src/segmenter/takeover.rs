@@ -57,8 +57,8 @@ impl Segmenter {
         let timeline_past = timeline_past(&sealed, mark);
         let (video, audio) = mark.map_or((None, None), |mark| (mark.video, mark.audio));
         segmenter.video_state = VideoState::take_over(video, timeline_past.video_end);
-        segmenter.audio_state = AudioState::take_over(video, audio);
         segmenter.timeline = Timeline::take_over(timeline_past);
+        segmenter.audio_state = AudioState::take_over(video, audio, segmenter.timeline.audio());
         segmenter.listing = Listing::take_over(&settings, sealed.header().clone(), &sealed);
         segmenter.cutter = cutter;
         segmenter.active = Some((*last.config).clone());

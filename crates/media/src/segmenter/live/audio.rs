@@ -12,7 +12,7 @@ use crate::codec::aac::AudioConfig;
 use crate::codec::{Codec, opus};
 use crate::manifest::TrackMark;
 use crate::timeline::Timeline;
-use crate::timeline::audio::AudioClock;
+use crate::timeline::audio::{AudioClock, TOLERANCE_MS};
 use crate::track::{Params, Track, TrackId};
 
 /// Lag of sound behind the picture beyond the lateness that its push has shown.
@@ -71,16 +71,26 @@ impl AudioState {
         Self { lateness: Lateness { recent, ..Lateness::default() }, ..Self::default() }
     }
 
-    /// The sound of a push that an earlier home had, with the last frames of each track that it took.
+    /// The audio of a push that an earlier home had: the last frames of each track that it took, and its audio clock.
     pub(in crate::segmenter) fn take_over(
         video: Option<TrackMark>,
         audio: Option<TrackMark>,
+        clock: Option<&AudioClock>,
     ) -> Self {
-        let positions =
-            video.zip(audio).map(|(video, audio)| video.position.saturating_sub(audio.position));
-        let lateness_ms = positions.and_then(|ticks| u64::try_from(ticks / 90).ok());
-        // More is no lateness: the sound was missing.
-        let lateness_ms = lateness_ms.filter(|ms| *ms <= MAX_LATENESS_MS).unwrap_or(0);
+        let Some((video, clock)) = video.zip(clock) else {
+            return Self { last: audio, ..Self::default() };
+        };
+        let lag_ms = |position: i64| u64::try_from((video.position - position) / 90).unwrap_or(0);
+        let lateness_ms = match audio {
+            Some(audio) if clock.next() <= audio.dts + clock.frame_samples() => {
+                lag_ms(audio.position)
+            }
+            // The track ends with silence, which that home kept this far behind the lateness that it had seen.
+            _ => {
+                let end = clock.end() + clock.ticks(clock.frame_samples());
+                lag_ms(end.cast_signed()).saturating_sub(WAIT_MS)
+            }
+        };
         Self { last: audio, ..Self::begin(lateness_ms) }
     }
 
@@ -156,6 +166,24 @@ impl Segmenter {
     pub(in crate::segmenter) fn end_silence(&mut self, now: Now, out: &mut Vec<Output>) {
         if self.audio_state.missing.is_some() {
             self.follow_with_silence(now, self.timeline.video().end(), 0, true, out);
+        }
+    }
+
+    /// A publish begins without a discontinuity, and the audio clock was `before` until now. If the last publish has left
+    /// its audio behind its video, the track continues from there, so that the gap is filled like any other.
+    pub(in crate::segmenter) fn continue_audio(&mut self, mut before: AudioClock) {
+        let Some(start) = self.timeline.audio().map(AudioClock::end) else { return };
+        let gap_ms = start.saturating_sub(before.end()) / 90;
+        if gap_ms <= TOLERANCE_MS.unsigned_abs() {
+            return;
+        }
+        let can_fill = self.silence().is_some();
+        match self.timeline.audio_mut() {
+            Some(clock) if can_fill && gap_ms <= MAX_LATENESS_MS + 2 * WAIT_MS => {
+                before.append(0);
+                *clock = before;
+            }
+            _ => self.discontinuity_due = true,
         }
     }
 

@@ -294,6 +294,52 @@ fn new_push_begins_after_a_discontinuity() {
     assert_eq!(manifest.mark().map(|m| m.publish), Some(PUBLISH + 1));
 }
 
+/// The decode times of one track of a feed, in milliseconds.
+fn times_ms(feed: &Feed, track: TrackId) -> Vec<u64> {
+    let per_ms = if track == TrackId::Video { 90 } else { 48 };
+    let manifest = feed.announced();
+    let frames = manifest
+        .segments()
+        .iter()
+        .flat_map(|it| feed.segment_frames(it.open.msn, 0).unwrap().frames);
+    frames.filter(|frame| frame.track == track).map(|frame| frame.dts / per_ms).collect()
+}
+
+#[test]
+fn silence_keeps_up_after_a_move() {
+    let source = Source::default();
+    let mut pushes = numbered(&source);
+    pushes.retain(|(at, sample)| sample.track == TrackId::Video || *at < 3_000);
+    let mut home = Home::new(&source);
+    pushes.iter().filter(|(at, _)| *at < 6_000).for_each(|push| home.push(push.clone()));
+    let mut next = Home::after(&home.feed, 4, 0).unwrap();
+    let (publish, from) = next.segmenter.wants().unwrap();
+    next.segmenter.identify(publish);
+    let mut out = Vec::new();
+    assert!(next.segmenter.continue_push(&mut out));
+    next.configure(&source);
+    next.publish(out);
+    pushes.into_iter().filter(|(_, it)| it.message_number >= from).for_each(|push| next.push(push));
+    let [video, audio] =
+        [TrackId::Video, TrackId::Audio].map(|it| times_ms(&next.feed, it).pop().unwrap());
+    assert!(video > 11_000 && video - audio < 300, "video at {video} ms, audio at {audio} ms");
+}
+
+#[test]
+fn late_audio_has_no_gap_when_its_encoder_reconnects() {
+    let source = Source { audio_lag_ms: 500, ..Source::default() };
+    let (mut home, pushes) = dead(&source, 4_000);
+    let mut out = Vec::new();
+    home.segmenter.begin(now(4_000), &mut out);
+    home.configure(&source);
+    home.publish(out);
+    pushes.into_iter().for_each(|(at, sample)| home.push((4_000 + at, sample)));
+    assert!(home.feed.announced().segments().iter().all(|it| !it.open.discontinuity));
+    let audio = times_ms(&home.feed, TrackId::Audio);
+    assert!(audio.last().is_some_and(|last| *last > 15_000));
+    assert_eq!(audio.array_windows().find(|[before, after]| after - before > 22), None);
+}
+
 #[test]
 fn segment_of_a_dead_home_keeps_its_name() {
     let source = Source { audio: None, ..Source::default() };
