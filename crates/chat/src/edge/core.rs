@@ -111,6 +111,8 @@ pub(crate) struct Core {
     tally: Vec<(u64, u64)>,
     /// Likes taken here since the start.
     likes: u64,
+    /// Likes that this process had reported before the room last became empty here; unknown until the home has said.
+    earlier_likes: Option<u64>,
     members: HashMap<String, Presence>,
     /// Whether members joined or left since their names were last sent.
     members_changed: bool,
@@ -156,6 +158,7 @@ impl Core {
             stats_shown: (Stats::default(), 0),
             tally: Vec::new(),
             likes: 0,
+            earlier_likes: None,
             members: HashMap::new(),
             members_changed: false,
             listed: Vec::new(),
@@ -407,9 +410,16 @@ impl Core {
         self.likes += u64::from(n);
     }
 
-    /// Likes taken here, in all.
-    pub(crate) fn likes(&self) -> u64 {
-        self.likes
+    /// Continues from the home's total of this `incarnation`, once its first table has arrived. The home keeps the highest
+    /// total of each, so a count that began at zero again would be ignored.
+    pub(crate) fn resume_likes(&mut self, incarnation: u64) {
+        let confirmed = self.likes_confirmed(incarnation);
+        self.earlier_likes.get_or_insert(confirmed);
+    }
+
+    /// The total to report; none before [`Self::resume_likes`].
+    pub(crate) fn likes(&self) -> Option<u64> {
+        Some(self.earlier_likes? + self.likes)
     }
 
     /// Likes that the home is known to have, under this edge's incarnation.
@@ -817,6 +827,21 @@ mod tests {
         core.apply(0, FromHome::Members { users: names });
         assert_eq!(core.member_list("w".into()).u.len(), SOME_LISTED);
         assert_eq!(core.remove_all().len(), MAX_LISTED + 2);
+    }
+
+    #[test]
+    fn likes_continue_from_those_before_the_room_was_empty() {
+        let mut core = core();
+        core.add_likes(5);
+        assert_eq!(core.likes(), None);
+        for total in [150, 155] {
+            core.apply_counters(Counters {
+                tally: vec![(7, total), (8, 1)],
+                ..Counters::default()
+            });
+            core.resume_likes(7);
+            assert_eq!(core.likes(), Some(155));
+        }
     }
 
     #[test]

@@ -229,6 +229,7 @@ impl RoomTask {
                 if is_whole && std::mem::take(&mut self.has_entered) {
                     let now_unix_ms = self.room.shared.now_unix_ms();
                     self.room.core.lock().enforce_bans(self.room.now_ms(), now_unix_ms);
+                    self.room.core.lock().resume_likes(self.room.shared.incarnation);
                     self.backoff.reset();
                     self.refusals = 0;
                     if !matches!(*self.room.phase.borrow(), Phase::Connected) {
@@ -409,8 +410,10 @@ impl RoomTask {
                 self.likes_reported = known;
             }
         }
-        if likes != self.likes_reported && self.send(ToHome::Likes { total: likes }) {
-            self.likes_reported = likes;
+        if let Some(total) = likes.filter(|total| *total != self.likes_reported)
+            && self.send(ToHome::Likes { total })
+        {
+            self.likes_reported = total;
         }
         self.fail_pending(ANSWER_TIMEOUT).await;
         self.empty_since_ms = match self.room.is_empty() {
