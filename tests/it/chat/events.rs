@@ -144,6 +144,15 @@ async fn gift_is_committed_once_through_every_edge() -> Result<()> {
     let totals: Value = serde_json::from_str(&out)?;
     ensure!(totals["rows"] == 2 && totals["count"] == 4 && totals["value"] == 520, "{totals}");
     ensure!(totals["duplicates"] == 0, "{totals}");
+
+    ensure!(!first.text().contains("warning"), "{}", first.text());
+    for (number, value) in [json!("520"), json!(5.2), json!(-1)].iter().enumerate() {
+        let body =
+            json!({"t": "gift", "c": format!("v{number}"), "u": buyer, "g": "car", "value": value});
+        let response = http::post(ready.admin, path, &body).await?;
+        let is_reported = response.text().contains(r#""warning":"value is ignored and not booked"#);
+        ensure!(response.status == 200 && is_reported, "{}", response.text());
+    }
     ensure!(node.terminate().await? == Some(0));
     Ok(())
 }

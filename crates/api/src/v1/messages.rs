@@ -161,6 +161,9 @@ struct MessageResult {
     /// Value of the counter after an addition.
     #[serde(skip_serializing_if = "Option::is_none")]
     v: Option<u64>,
+    /// Fields of a gift that were ignored because of their type, so that its value is not booked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// Pagination of chat history.
@@ -198,7 +201,9 @@ async fn post_message(
     body: Bytes,
 ) -> ApiResult<Response> {
     let room = RoomId::new(&app, &name).map_err(|e| Problem::bad_request(e.to_string()))?;
-    let what = message(json(&headers, &body)?)?;
+    let mut body = json(&headers, &body)?;
+    let warning = remove_unbookable(&mut body);
+    let what = message(body)?;
     super::pushes::require_open_chat(&state, &room)?;
     let (Message::Chat { c, u, .. }
     | Message::Gift { c, u, .. }
@@ -221,7 +226,7 @@ async fn post_message(
         (None, Message::App { .. } | Message::Count { .. }) => User::default(),
         (None, _) => return Err(Problem::bad_request("body: missing field `u`")),
     };
-    let ok = MessageResult { t: "ok", c: cid.clone(), id: None, o: None, v: None };
+    let ok = MessageResult { t: "ok", c: cid.clone(), id: None, o: None, v: None, warning };
     Ok(match send(&state, &room, cid, &user, content(what)?).await? {
         Verdict::Placed { id, offset } => {
             Json(MessageResult { id: Some(id), o: Some(offset), ..ok }).into_response()
@@ -241,14 +246,24 @@ fn message(mut body: Map<String, Value>) -> ApiResult<Message> {
         Some("gift") => &["t", "c", "u", "g", "n", "order", "value", "auth"],
         _ => &[],
     };
-    body.retain(|name, field| match name.as_str() {
-        _ if known.is_empty() => true,
-        // With another type, these are still such fields of the shop.
-        "value" if !field.is_u64() => false,
-        "auth" if !field.is_string() => false,
-        name => known.contains(&name),
-    });
+    body.retain(|name, _| known.is_empty() || known.contains(&name.as_str()));
     serde_json::from_value(body.into()).map_err(|e| Problem::bad_request(format!("body: {e}")))
+}
+
+/// Removes a gift's `value` and `auth` if they have another type, and says so. Such a gift is not refused, because shops
+/// that were written for the first release may have fields of these names.
+fn remove_unbookable(body: &mut Map<String, Value>) -> Option<String> {
+    if body.get("t")? != "gift" {
+        return None;
+    }
+    let mut remove = |name: &str, is_valid: fn(&Value) -> bool, expected: &str| {
+        body.get(name).filter(|field| !field.is_null() && !is_valid(field))?;
+        body.remove(name);
+        Some(format!("{name} is ignored and not booked: it must be {expected}"))
+    };
+    let value = remove("value", Value::is_u64, "a whole number from 0, without quotes");
+    let auth = remove("auth", Value::is_string, "a signed order, as a string");
+    value.into_iter().chain(auth).reduce(|first, second| format!("{first}; {second}"))
 }
 
 fn checked(user: User) -> ApiResult<User> {
