@@ -4,7 +4,7 @@
 //! [`AudienceStats`]. A broadcast goes on while its publisher is away for the grace time, and so do its viewers. One
 //! that changes its home has a share at each: they add up.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use chat::home::ledger::AudienceStats;
 use parking_lot::Mutex;
@@ -12,6 +12,10 @@ use tokio::time::Instant;
 use wire::Region;
 use wire::audience::{Audience, Count, Protocol};
 use wire::events::ClientKind;
+
+/// Time for which an audience must last to be a peak. A viewer that reconnects or changes its edge is counted twice
+/// until its old connection is seen closed, which takes up to a second, and that is reported, which takes another.
+const PEAK_LASTS_MS: u64 = 2_500;
 
 /// The viewers of one room.
 #[derive(Debug)]
@@ -44,9 +48,35 @@ struct Book {
 #[derive(Debug, Default)]
 struct Broadcast {
     since_unix_ms: u64,
-    peak: u64,
+    peak: Peak,
     /// Viewers times milliseconds.
     watched_ms: u128,
+}
+
+/// The largest audience, without viewers that were counted twice.
+#[derive(Debug, Default)]
+struct Peak {
+    highest: u64,
+    /// Since when there have been at least so many viewers, in ascending order of both; only audiences that have not
+    /// lasted yet.
+    rising: VecDeque<(u64, u64)>,
+}
+
+impl Peak {
+    /// Takes the number of viewers from now on.
+    fn note(&mut self, now_ms: u64, viewers: u64) {
+        let has_lasted = |(since_ms, _): &mut (u64, u64)| now_ms >= *since_ms + PEAK_LASTS_MS;
+        while let Some((_, lasting)) = self.rising.pop_front_if(has_lasted) {
+            self.highest = self.highest.max(lasting);
+        }
+        // Nobody is counted more than twice, so a short visit is still a peak of one.
+        self.highest = self.highest.max(viewers.div_ceil(2));
+        let mut since_ms = now_ms;
+        while let Some((earlier_ms, _)) = self.rising.pop_back_if(|(_, more)| *more >= viewers) {
+            since_ms = earlier_ms;
+        }
+        self.rising.push_back((since_ms, viewers));
+    }
 }
 
 impl Default for AudienceTracker {
@@ -105,7 +135,7 @@ impl Book {
         let before = before.as_ref().map_or(0, of);
         self.viewers = (self.viewers + now).saturating_sub(before);
         if let Some(broadcast) = &mut self.broadcast {
-            broadcast.peak = broadcast.peak.max(self.viewers);
+            broadcast.peak.note(now_ms, self.viewers);
         }
     }
 
@@ -113,19 +143,21 @@ impl Book {
         let passed = now_ms.saturating_sub(std::mem::replace(&mut self.counted_ms, now_ms));
         if let Some(broadcast) = &mut self.broadcast {
             broadcast.watched_ms += u128::from(passed) * u128::from(self.viewers);
+            broadcast.peak.note(now_ms, self.viewers);
         }
     }
 
     fn begin(&mut self, now_ms: u64, since_unix_ms: u64) {
         if self.broadcast.is_none() {
             self.count_to(now_ms);
-            self.broadcast = Some(Broadcast { since_unix_ms, peak: self.viewers, watched_ms: 0 });
+            let peak = Peak { highest: self.viewers, ..Peak::default() };
+            self.broadcast = Some(Broadcast { since_unix_ms, peak, watched_ms: 0 });
         }
     }
 
     fn end(&mut self, now_ms: u64) -> Option<AudienceStats> {
         self.count_to(now_ms);
-        self.broadcast.take().map(|broadcast| broadcast.audience())
+        self.broadcast.take().map(|broadcast| broadcast.audience(self.viewers))
     }
 
     fn tell(&mut self, now_ms: u64) -> Viewers {
@@ -140,15 +172,17 @@ impl Book {
         let groups = groups.into_iter().map(|((region, protocol, client), viewers)| {
             (region, Count { protocol, client, viewers })
         });
-        let audience = self.broadcast.as_ref().map(Broadcast::audience);
+        let audience = self.broadcast.as_ref().map(|broadcast| broadcast.audience(self.viewers));
         Viewers { groups: groups.collect(), audience }
     }
 }
 
 impl Broadcast {
-    fn audience(&self) -> AudienceStats {
+    /// Its peak is never below the current `viewers`.
+    fn audience(&self, viewers: u64) -> AudienceStats {
         let watched_s = u64::try_from(self.watched_ms / 1000).unwrap_or(u64::MAX);
-        AudienceStats { since_unix_ms: self.since_unix_ms, peak: self.peak, watched_s }
+        let peak = self.peak.highest.max(viewers);
+        AudienceStats { since_unix_ms: self.since_unix_ms, peak, watched_s }
     }
 }
 
@@ -181,6 +215,22 @@ mod tests {
         assert_eq!(book.end(40_000), Some(audience));
         book.set(90_000, 2, None);
         assert_eq!((book.end(90_000), book.viewers), (None, 0));
+    }
+
+    #[test]
+    fn viewers_that_reconnect_raise_no_peak() {
+        let peak = |counts: &[(u64, u32)]| {
+            let mut book = Book::default();
+            book.begin(0, 7);
+            for (at_ms, viewers) in counts {
+                book.set(*at_ms, 1, audience("eu", &[(Protocol::FLV, *viewers)]));
+            }
+            book.end(60_000).unwrap().peak
+        };
+        assert_eq!(peak(&[(0, 10), (9_000, 20), (10_000, 14), (11_000, 10), (30_000, 0)]), 10);
+        assert_eq!(peak(&[(0, 10), (9_000, 20), (10_000, 14), (11_000, 12), (12_000, 0)]), 12);
+        assert_eq!(peak(&[(1_000, 1), (2_000, 0)]), 1);
+        assert_eq!(peak(&[(1_000, 3), (59_000, 5)]), 5);
     }
 
     #[test]
