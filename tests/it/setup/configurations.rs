@@ -52,6 +52,24 @@ async fn unreachable_control_node_is_named() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_names_what_the_host_of_a_proxy_needs() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, e1, e2, e3] = &lay_out(dir.path(), ["o1", "e1", "e2", "e3"]).await?;
+    e1.set("http", "trusted_proxies = [\"127.0.0.1\"]")?;
+    e2.set("http", "proxy_protocol = [\"10.0.0.0/8\"]")?;
+    let _nodes = tokio::try_join!(o1.start(), e1.start(), e2.start(), e3.start())?;
+    let report = eventually("both proxies are named", async || {
+        let (_, report, _) = o1.command(&["doctor", "--no-stream"]).await.ok()?;
+        (report.matches("90-tidewater-proxy.conf").count() >= 2).then_some(report)
+    })
+    .await?;
+    ensure!(report.contains("e1: the proxy on this host hides slow viewers"), "{report}");
+    ensure!(report.contains("e2: for viewers on mobile links, the proxy's host"), "{report}");
+    ensure!(report.matches("90-tidewater-proxy.conf").count() == 2, "{report}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_names_the_edge_that_refuses_the_test_stream() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [o1, e1, e2] = &lay_out(dir.path(), ["o1", "e1", "e2"]).await?;

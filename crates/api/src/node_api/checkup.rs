@@ -2,8 +2,10 @@
 //!
 //! In: the configuration in force, metrics and conditions. Out: facts without a verdict; `tidewater doctor` judges them.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use base::Network;
 use cluster::NodeTable;
 use config::{Config, Role};
 use futures_util::future::join_all;
@@ -19,6 +21,9 @@ use wire::{
 use super::{Inner, NodeApi, links::GATHER_TIMEOUT};
 use crate::facts::Process;
 use crate::view::{CertificateExpiry, Checkup, MissingNode, MissingReason, NodeCheckup};
+
+/// Twice the largest buffer of `deploy/sysctl/90-tidewater-proxy.conf`.
+const SHORT_QUEUE_BYTES: u64 = 256 << 10;
 
 impl NodeApi {
     /// The self-checks of the nodes of `table`.
@@ -92,16 +97,23 @@ impl Process {
             Some(CertificateExpiry { key: key.to_owned(), expires_unix_s, automatic })
         });
         let wanted = self.http.map(|_| config.http.congestion_control.algorithm());
-        let udp = std::fs::read_to_string("/proc/sys/net/core/rmem_max");
+        let mut proxies =
+            config.http.trusted_proxies.iter().chain(config.http.proxy_protocol.iter()).peekable();
+        let behind_proxy = wanted.is_some() && proxies.peek().is_some();
+        let has_local_proxy = behind_proxy && proxies.any(is_loopback);
         NodeCheckup {
             open_access: config.open_access().into_iter().map(str::to_owned).collect(),
             certificates: certificates.collect(),
             secrets: fingerprints(&config, salt).chain(trusted_cas(&config)).collect(),
             file_limit: gauge("process_max_fds"),
             max_connections: config.max_connections(),
-            udp_buffer_bytes: udp.ok().and_then(|bytes| bytes.trim().parse().ok()),
-            congestion_control: wanted
-                .and_then(|wanted| transport::congestion::effective(wanted).ok()),
+            udp_buffer_bytes: sysctl("core/rmem_max"),
+            // A proxy's connections get the host's default.
+            congestion_control: wanted.and_then(|wanted| {
+                transport::congestion::effective(wanted.filter(|_| !has_local_proxy)).ok()
+            }),
+            behind_proxy,
+            short_queues: has_local_proxy.then(has_short_queues),
             requests_bbr: wanted.map(|wanted| wanted.is_some()),
             disk_free_bytes: gauge("tidewater_disk_free_bytes"),
             control_backup_unix_s: time("tidewater_control_backup_timestamp_seconds"),
@@ -114,6 +126,26 @@ impl Process {
             ..NodeCheckup::default()
         }
     }
+}
+
+/// The last number of a kernel setting below `net`. Blocks.
+fn sysctl(name: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(format!("/proc/sys/net/{name}")).ok()?;
+    text.split_whitespace().last()?.parse().ok()
+}
+
+/// Blocks.
+fn has_short_queues() -> bool {
+    ["ipv4/tcp_notsent_lowat", "ipv4/tcp_rmem"]
+        .into_iter()
+        .all(|name| sysctl(name).is_some_and(|bytes| bytes <= SHORT_QUEUE_BYTES))
+}
+
+/// Whether `network` is of this host alone.
+fn is_loopback(network: &Network) -> bool {
+    let contains = |address: IpAddr| network.contains(address);
+    (contains(Ipv4Addr::LOCALHOST.into()) && !contains(Ipv4Addr::UNSPECIFIED.into()))
+        || (contains(Ipv6Addr::LOCALHOST.into()) && !contains(Ipv6Addr::UNSPECIFIED.into()))
 }
 
 /// Of the shared secrets that this node uses. Only those with a minimum length, which cannot be guessed from it.

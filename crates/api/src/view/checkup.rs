@@ -44,6 +44,12 @@ pub struct NodeCheckup {
     /// Whether `http.congestion_control` asks for BBR; absent unless the node is an edge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_bbr: Option<bool>,
+    /// Whether the node is an edge that lists a proxy or a balancer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub behind_proxy: bool,
+    /// Whether the host keeps TCP queues short; absent unless that proxy is on the edge's own host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_queues: Option<bool>,
     /// Free space on the disk of `node.data`, in bytes.
     pub disk_free_bytes: Option<u64>,
     /// Time of the last control plane backup that the node has served since it started, in Unix seconds.

@@ -131,7 +131,7 @@ fn limits(node: &NodeCheckup) -> Vec<Finding> {
             Check::Limits.warning(format!("net.core.rmem_max is only {bytes} bytes"), remedy),
         );
     }
-    findings.extend(congestion_control(node.congestion_control.as_deref(), node.requests_bbr));
+    findings.extend([congestion_control(node), proxy(node)].into_iter().flatten());
     if let Some(bytes) = node.disk_free_bytes.filter(|bytes| *bytes < MIN_FREE_BYTES) {
         let message = format!("the disk of node.data has {} MiB free", bytes >> 20);
         findings.push(Check::Limits.warning(message, "free or add space"));
@@ -140,14 +140,31 @@ fn limits(node: &NodeCheckup) -> Vec<Finding> {
 }
 
 /// Only a setting without effect is a warning: scripts that expect a clean result must pass after an upgrade.
-fn congestion_control(algorithm: Option<&str>, requests_bbr: Option<bool>) -> Option<Finding> {
-    let algorithm = algorithm.filter(|name| !name.starts_with("bbr"))?;
+fn congestion_control(node: &NodeCheckup) -> Option<Finding> {
+    let algorithm = node.congestion_control.as_deref().filter(|name| !name.starts_with("bbr"))?;
     let message = format!("viewers get TCP {algorithm}, which is slow on mobile links");
-    let load = "run modprobe tcp_bbr, and install tidewater-modules.conf in /etc/modules-load.d";
-    Some(match requests_bbr? {
-        true => Check::Limits.warning(message, load),
-        false => Check::Limits.ok(format!("{message}; set http.congestion_control = \"bbr\"")),
+    let has_local_proxy = node.short_queues.is_some();
+    let remedy = match (has_local_proxy, node.requests_bbr?) {
+        (true, _) => "set net.ipv4.tcp_congestion_control = bbr, for the proxy on this host",
+        (_, true) => {
+            "run modprobe tcp_bbr, and install tidewater-modules.conf in /etc/modules-load.d"
+        }
+        (_, false) => "set http.congestion_control = \"bbr\"",
+    };
+    Some(match node.requests_bbr? {
+        true => Check::Limits.warning(message, remedy),
+        false => Check::Limits.ok(format!("{message}; {remedy}")),
     })
+}
+
+/// No warning: an edge cannot read the settings of another host, and `?q=auto` may have no users.
+fn proxy(node: &NodeCheckup) -> Option<Finding> {
+    let message = match node.short_queues {
+        Some(false) => "the proxy on this host hides slow viewers from ?q=auto; install",
+        None if node.behind_proxy => "for viewers on mobile links, the proxy's host needs",
+        _ => return None,
+    };
+    Some(Check::Limits.ok(format!("{message} 90-tidewater-proxy.conf in /etc/sysctl.d")))
 }
 
 /// Secrets that differ between the nodes that use them.
@@ -202,7 +219,12 @@ mod tests {
     #[test]
     fn missing_bbr_names_its_remedy() {
         let status = |algorithm, requests| {
-            congestion_control(Some(algorithm), Some(requests)).map(|it| it.status)
+            let node = NodeCheckup {
+                congestion_control: Some(String::from(algorithm)),
+                requests_bbr: Some(requests),
+                ..NodeCheckup::default()
+            };
+            congestion_control(&node).map(|it| it.status)
         };
         assert_eq!([status("bbr", true), status("bbr", false)], [None; 2]);
         assert_eq!(
