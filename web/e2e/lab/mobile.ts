@@ -41,7 +41,7 @@ const PHONES = BROWSER === 'Firefox' || IS_FULL_HD ? 1 : 3;
 const REST_MS = 6_000;
 const LOAD_MS = 4_000;
 const ROW_MS = 60_000;
-/** Firefox gives up a silent HTTP/2 connection after 66 s, and a page cannot open another. */
+/** Firefox gives up a silent HTTP/2 connection after 66 s, and the player then returns from its detour. */
 const DEAD_MS = BROWSER === 'Firefox' ? 100_000 : ROW_MS;
 const BEFORE_MS = 12_000;
 const FAULT_MS = 20_000;
@@ -117,7 +117,7 @@ function token(user: string, more = {}): string {
 function figures(camera: Camera, samples: readonly Shown[], openedMs: number, repairedMs: number): number[] {
   const endMs = samples.at(-1)?.atMs ?? openedMs;
   const pictures = samples.filter(({ frame }) => frame !== null);
-  const moving = pictures.filter(({ frame }, index) => index > 0 && frame !== pictures[index - 1]?.frame);
+  const moving = newPictures(pictures).slice(1);
   const firstMs = moving[0]?.atMs ?? Infinity;
   const stillMs = moving.map(({ atMs }, index) => (moving[index + 1]?.atMs ?? endMs) - atMs);
   const frozenMs = stillMs.filter((ms) => ms > FROZEN_FROM_MS).reduce((sum, ms) => sum + ms, 0);
@@ -137,6 +137,16 @@ function figures(camera: Camera, samples: readonly Shown[], openedMs: number, re
     after(back.find(isTop)),
     after(samples.find(({ chat }) => Number(/at (\d+)\./.exec(chat)?.[1]) >= repairedMs)),
   ];
+}
+
+/** In a stall, Firefox gives a canvas either of the last two frames. */
+function newPictures(pictures: readonly Shown[]): Shown[] {
+  const fresh: Shown[] = [];
+  for (const picture of pictures) {
+    const stepBack = (fresh.at(-1)?.frame ?? NaN) - picture.frame!;
+    if (stepBack !== 0 && stepBack !== 1) fresh.push(picture);
+  }
+  return fresh;
 }
 
 function median(values: readonly number[]): number {
