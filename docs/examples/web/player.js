@@ -783,7 +783,10 @@ function canChangeRate() {
 function discardedFrames(video) {
 	return (video.mozParsedFrames ?? 0) - (video.mozDecodedFrames ?? 0);
 }
-var init_quirks = __esmMin((() => {}));
+var hasOnePool;
+var init_quirks = __esmMin((() => {
+	hasOnePool = (video) => video.mozParsedFrames !== void 0;
+}));
 // src/player/chaser.ts
 /** Whether to seek to the live edge rather than to chase it. */
 function shouldJump(latencyS, targetS) {
@@ -925,8 +928,69 @@ var init_chaser = __esmMin((() => {
 		}
 	};
 }));
-// src/base/claims.ts
+// src/player/pool.ts
+/** The pool to try if the current one does not respond for `url`; null if there is none. */
+function otherPool(url) {
+	if (!url.startsWith(`${globalThis.location?.origin}/`)) return null;
+	return current === "omit" ? "same-origin" : "omit";
+}
+function usePool(pool) {
+	current = pool;
+}
+var current, currentPool, request$1;
+var init_pool = __esmMin((() => {
+	current = "same-origin";
+	currentPool = () => current;
+	request$1 = (url, init, pool = current) => fetch(url, {
+		...init,
+		credentials: pool
+	});
+}));
+// src/player/protocol.ts
 init_chaser();
+init_pool();
+var DEFAULT_PROTOCOL = "llhls";
+/** The protocol to try first for a choice. */
+function preferred(choice, { stream, isApple }) {
+	if (choice !== "auto") return choice;
+	return stream === true && isApple !== true ? "stream" : DEFAULT_PROTOCOL;
+}
+/** Why `protocol` cannot be played here; null if it can. */
+function unavailable(protocol, abilities) {
+	if (protocol === "webrtc") return abilities.webrtc === true ? null : "This browser cannot play WebRTC";
+	if (protocol === "stream") return abilities.stream === true ? null : "This browser cannot play this protocol";
+	if (protocol === "flv" || protocol === "wsflv") return abilities.mpegtsJs ? null : "This browser cannot play FLV";
+	return abilities.hlsJs || abilities.nativeHls ? null : "This browser cannot play HLS";
+}
+/**
+* Which player takes a protocol. hls.js goes first wherever it runs: Chromium also claims HLS for
+* itself and then plays it seven seconds behind. Native HLS is for iPhones without ManagedMediaSource.
+*/
+function engineFor(protocol, abilities) {
+	if (unavailable(protocol, abilities) !== null) return null;
+	if (protocol === "webrtc" || protocol === "stream") return protocol;
+	if (protocol === "flv" || protocol === "wsflv") return "mpegts.js";
+	return abilities.hlsJs ? "hls.js" : "native";
+}
+// src/player/detour.ts
+/**
+* Playing over a WebSocket while HTTP requests get no response.
+*
+* A page cannot close an HTTP/2 connection that a NAT has forgotten. Where it has no second one (`pool.ts`), its requests
+* hang until the browser gives up: about 25 s in Chromium, and 66 s in Firefox. A WebSocket always has a connection of its
+* own. The player returns with the first response, since a CDN may be meant to carry the video.
+*/
+init_quirks();
+/** Time without a response to a look-up after which the detour begins. */
+var DETOUR_AFTER_MS = 4e3;
+/** The protocol that stands in for `protocol` at the edge of `url`; null if there is none, or no need for one. */
+function detourFor(protocol, url, abilities, video) {
+	if (protocol === "stream" || protocol === "wsflv") return protocol;
+	if (otherPool(url) !== null && !hasOnePool(video)) return null;
+	if (protocol === "flv") return "wsflv";
+	return preferred("auto", abilities) === "stream" ? "stream" : null;
+}
+// src/base/claims.ts
 /** The claims of a JWT, unverified; none if it is something else. */
 function claimsOf(token) {
 	try {
@@ -1040,24 +1104,6 @@ var init_fault = __esmMin((() => {
 		codec: "Your browser cannot play the video or audio format of this stream.",
 		unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
 	};
-}));
-// src/player/pool.ts
-/** The pool to try if the current one does not respond for `url`; null if there is none. */
-function otherPool(url) {
-	if (!url.startsWith(`${globalThis.location?.origin}/`)) return null;
-	return current === "omit" ? "same-origin" : "omit";
-}
-function usePool(pool) {
-	current = pool;
-}
-var current, currentPool, request$1;
-var init_pool = __esmMin((() => {
-	current = "same-origin";
-	currentPool = () => current;
-	request$1 = (url, init, pool = current) => fetch(url, {
-		...init,
-		credentials: pool
-	});
 }));
 // src/player/lookup.ts
 init_problem();
@@ -1395,30 +1441,6 @@ function rateBps(samples, roundTripMs) {
 	const bytes = samples.reduce((sum, { transferSize }) => sum + transferSize, 0);
 	const ms = Math.max(...samples.map(({ responseEnd }) => responseEnd)) - Math.min(...samples.map(({ requestStart }) => requestStart)) - roundTripMs;
 	return bytes * 8e3 / Math.max(1, ms);
-}
-// src/player/protocol.ts
-var DEFAULT_PROTOCOL = "llhls";
-/** The protocol to try first for a choice. */
-function preferred(choice, { stream, isApple }) {
-	if (choice !== "auto") return choice;
-	return stream === true && isApple !== true ? "stream" : DEFAULT_PROTOCOL;
-}
-/** Why `protocol` cannot be played here; null if it can. */
-function unavailable(protocol, abilities) {
-	if (protocol === "webrtc") return abilities.webrtc === true ? null : "This browser cannot play WebRTC";
-	if (protocol === "stream") return abilities.stream === true ? null : "This browser cannot play this protocol";
-	if (protocol === "flv" || protocol === "wsflv") return abilities.mpegtsJs ? null : "This browser cannot play FLV";
-	return abilities.hlsJs || abilities.nativeHls ? null : "This browser cannot play HLS";
-}
-/**
-* Which player takes a protocol. hls.js goes first wherever it runs: Chromium also claims HLS for
-* itself and then plays it seven seconds behind. Native HLS is for iPhones without ManagedMediaSource.
-*/
-function engineFor(protocol, abilities) {
-	if (unavailable(protocol, abilities) !== null) return null;
-	if (protocol === "webrtc" || protocol === "stream") return protocol;
-	if (protocol === "flv" || protocol === "wsflv") return "mpegts.js";
-	return abilities.hlsJs ? "hls.js" : "native";
 }
 // src/player/reserve.ts
 /** The least reserve on a link with this round trip. */
@@ -2434,10 +2456,7 @@ var Supervisor = class {
 				break;
 			case "loading":
 			case "reconnecting":
-				if (this.attached && this.visible && nowMs - this.attachedMs >= 12e3) this.reconnect(nowMs, {
-					kind: "network",
-					detail: "no video in time"
-				});
+				if (this.attached && this.visible) this.judgeLoading(nowMs, sample);
 				break;
 			case "waiting":
 				if (!this.lookingUp) this.lookUpAtMs ??= nowMs + WAITING_POLL_MS;
@@ -2509,6 +2528,21 @@ var Supervisor = class {
 			case "failed": this.verdictWithoutDecoder(nowMs, verdict);
 		}
 		return this.take();
+	}
+	/** The look-up has no answer yet, and the next engine needs none. */
+	unanswered(nowMs) {
+		if (!this.lookingUp) return [];
+		if (this.current.name === "playing" && this.watch.isStill) this.reconnect(nowMs, NOT_RESPONDING);
+		if (this.current.name !== "reconnecting" || this.attached) return this.take();
+		this.lookingUp = false;
+		this.attach(nowMs);
+		return this.take();
+	}
+	/** Replaces the engine, if there is one. A paused player gets the next when it resumes. */
+	replace(nowMs) {
+		if (this.attached && this.current.name !== "paused") return this.start(nowMs);
+		this.detach();
+		return this.hurry();
 	}
 	/** The viewer, or the browser, paused. */
 	pause(nowMs) {
@@ -2599,6 +2633,15 @@ var Supervisor = class {
 				detail: "nothing arrives"
 			},
 			attempt: this.attempt + 1
+		});
+	}
+	judgeLoading(nowMs, { isUnanswered }) {
+		const mayBeDead = this.everPlayed && this.current.name === "loading" && isUnanswered === true;
+		const loadingMs = nowMs - this.attachedMs;
+		if (mayBeDead && loadingMs >= 3e3) this.reconnect(nowMs, NOT_RESPONDING);
+		else if (loadingMs >= 12e3) this.reconnect(nowMs, {
+			kind: "network",
+			detail: "no video in time"
 		});
 	}
 	judgeStall(stillMs, nowMs) {
@@ -3076,16 +3119,26 @@ var init_prefetch = __esmMin((() => {
 	};
 	MAX_REQUESTS = 4;
 	Prefetcher = class {
+		authorized;
 		lifetime = new AbortController();
 		known = [];
 		/** Listed parts that wait for a free request. */
 		wanted = [];
-		requests = 0;
+		/** The downloads that are under way, by URL. */
+		downloads = /* @__PURE__ */ new Map();
 		/** The last two, so that one lost packet starts nothing. */
 		roundTripsMs = [0, 0];
+		/** `authorized` gives a URL the token with which hls.js will request it. */
+		constructor(authorized) {
+			this.authorized = authorized;
+		}
+		/** hls.js is about to request `url`. Settles when the cache has it, or at once if it is not being prefetched. */
+		async requested(url) {
+			this.wanted = this.wanted.filter((wanted) => wanted !== url);
+			await this.downloads.get(url);
+		}
 		/** hls.js has loaded `url`, and waited so long for its first byte. */
 		loaded(url, firstByteMs) {
-			this.wanted = this.wanted.filter((wanted) => wanted !== url);
 			if (!this.known.includes(url)) this.measured(firstByteMs);
 		}
 		/** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
@@ -3103,18 +3156,17 @@ var init_prefetch = __esmMin((() => {
 			this.lifetime.abort();
 		}
 		loadWanted() {
-			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) this.load(url);
+			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.downloads.size)) this.downloads.set(url, this.load(url));
 		}
 		async load(url) {
 			this.known = [...this.known, url].slice(-32);
-			this.requests += 1;
 			try {
 				const beganMs = performance.now();
-				const response = await request$1(url, { signal: this.lifetime.signal });
+				const response = await request$1(this.authorized(url), { signal: this.lifetime.signal });
 				this.measured(performance.now() - beganMs);
 				await response.arrayBuffer();
 			} catch {}
-			this.requests -= 1;
+			this.downloads.delete(url);
 			this.loadWanted();
 		}
 		measured(roundTripMs) {
@@ -3198,6 +3250,7 @@ var init_hls_engine = __esmMin((() => {
 	init_prefetch();
 	init_quirks();
 	init_renditions();
+	init_room();
 	BITRATE_WINDOW_S = 4;
 	BACK_BUFFER_S = 10;
 	CLASSIC_SKIP_FROM_S = .5;
@@ -3236,7 +3289,7 @@ var init_hls_engine = __esmMin((() => {
 		library = "hls.js";
 		hls;
 		chaser = new Chaser(() => discardedFrames(this.video));
-		prefetcher = new Prefetcher();
+		prefetcher = new Prefetcher((url) => withToken(url, this.access.token));
 		bitrate = new SpanMeter(BITRATE_WINDOW_S);
 		startSkip = new StartSkip();
 		access = new HlsAccess();
@@ -3254,7 +3307,9 @@ var init_hls_engine = __esmMin((() => {
 			this.url = url;
 			this.events = events;
 			const retry = requestRetry(() => this.hls.pathways.length > 1, () => this.wasCut = true);
-			const { xhrSetup, fetchSetup } = this.access;
+			const { access, prefetcher } = this;
+			const xhrSetup = (xhr, url) => prefetcher.requested(url).then(() => access.xhrSetup(xhr, url));
+			const fetchSetup = (context, init) => prefetcher.requested(context.url).then(() => access.fetchSetup(context, init));
 			const usesFetch = currentPool() === "omit" && FetchLoader !== void 0;
 			this.hls = new Hls({
 				...config(lowLatency, retry),
@@ -3310,6 +3365,9 @@ var init_hls_engine = __esmMin((() => {
 				if (!data.details.live && !this.started()) this.finish(true);
 			});
 			this.video.addEventListener("ended", this.onEnded);
+		}
+		get isUnanswered() {
+			return this.roundTripMs === Infinity;
 		}
 		attach() {
 			this.hls.attachMedia(this.video);
@@ -3500,6 +3558,8 @@ var Player = class {
 	isSoundOnly = false;
 	/** Why WebRTC or the pushed stream does not work with this broadcast. */
 	fallback = null;
+	/** What plays instead while HTTP requests get no response. */
+	detour = null;
 	/** What {@link decodable} was when the engine started. */
 	attachedQuality = null;
 	fps = new CounterMeter(FPS_WINDOW_MS);
@@ -3575,6 +3635,7 @@ var Player = class {
 	destroy() {
 		clearInterval(this.timer);
 		this.lifetime.abort();
+		this.detour = null;
 		this.detach();
 	}
 	/** Takes another token, and tries again if playback has failed. Only native HLS has to reload for it. */
@@ -3603,6 +3664,7 @@ var Player = class {
 		this.chosen = protocol;
 		this.fallback = null;
 		if (this.inUse === before) return;
+		this.detour = null;
 		this.startupMs = null;
 		this.run(this.supervisor.start(performance.now()));
 	}
@@ -3661,7 +3723,8 @@ var Player = class {
 			room: roomLabel(this.room),
 			protocol: this.protocol,
 			...this.fallback === null ? {} : { fallback: this.fallback },
-			engine: this.engine?.library ?? null,
+			...this.isOnDetour && { detour: true },
+			engine: this.isOnDetour && this.detour === "stream" ? null : this.engine?.library ?? null,
 			state: state.name,
 			fault: fault === null ? null : `${fault.kind}: ${fault.detail}`,
 			currentTime: video.currentTime,
@@ -3692,6 +3755,9 @@ var Player = class {
 	}
 	get inUse() {
 		return this.fallback === null ? preferred(this.chosen, this.abilities) : DEFAULT_PROTOCOL;
+	}
+	get isOnDetour() {
+		return this.detour !== null && this.detour !== this.inUse;
 	}
 	listen() {
 		const { signal } = this.lifetime;
@@ -3726,7 +3792,9 @@ var Player = class {
 	/** A decoder's failure is compared with the playlist first: another rendition may play. */
 	async onFault(fault) {
 		const { attachment } = this;
-		if ((this.inUse === "webrtc" || this.inUse === "stream") && (fault.kind === "unsupported" || fault.kind === "decode")) {
+		const isUnplayable = fault.kind === "unsupported" || fault.kind === "decode";
+		if (this.detour !== null && isUnplayable) return this.run(this.supervisor.fault(performance.now(), NOT_RESPONDING));
+		if ((this.inUse === "webrtc" || this.inUse === "stream") && isUnplayable) {
 			this.fallback = fault.detail;
 			if (this.state.name !== "paused") return this.run(this.supervisor.start(performance.now()));
 		}
@@ -3754,7 +3822,8 @@ var Player = class {
 			timeS: video.currentTime,
 			expected: !video.paused && !video.ended,
 			seeking: video.seeking,
-			cause: this.engine?.cause?.(now)
+			cause: this.engine?.cause?.(now),
+			isUnanswered: this.engine?.isUnanswered
 		}));
 		if (this.state.name === "playing") this.fps.read(now, this.playback().frames);
 		if (this.engine === null || document.hidden || video.paused) return;
@@ -3824,7 +3893,8 @@ var Player = class {
 		if (state === this.shown) return;
 		const wasCut = this.shown?.name === "reconnecting" && ["network", "frozen"].includes(this.shown.fault.kind);
 		this.shown = state;
-		if (state.name === "reconnecting" && state.fault === NOT_RESPONDING || wasCut && state.name === "playing" && this.engine?.library !== "stream") callHandler(() => this.events.reconnected?.());
+		if (wasCut && state.name === "playing" && this.inUse !== "stream") callHandler(() => this.events.reconnected?.());
+		if (isSilent(state)) callHandler(() => this.events.reconnected?.());
 		this.reportState?.();
 		if (state.name === "paused") this.adapter.interrupt();
 		if (state.name === "ended" || state.name === "offline") {
@@ -3922,12 +3992,13 @@ var Player = class {
 	}
 	/** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
 	async loadEngine() {
-		const library = engineFor(this.inUse, this.abilities);
+		const chosen = this.detour ?? this.inUse;
+		const library = engineFor(chosen, this.abilities);
 		if (library !== "stream") closeEarly();
 		const flv = library === "mpegts.js" ? await this.loadFlv() : null;
 		const hls = library === "hls.js" ? await Promise.resolve().then(() => (init_hls_engine(), hls_engine_exports)) : null;
 		return (events) => {
-			const { video, urls, inUse: chosen, wanted, adapter: { ceiling, isFresh } } = this;
+			const { video, urls, wanted, adapter: { ceiling, isFresh } } = this;
 			const quality = this.attachedQuality = this.decodable;
 			this.isSoundOnly = quality === AUDIO;
 			const downloadBps = isFresh ? recentDownloadBps(this.origin) : null;
@@ -3984,12 +4055,18 @@ var Player = class {
 	async askServer() {
 		const question = ++this.lookUps;
 		const { urls, token, lifetime: { signal } } = this;
+		const askedMs = performance.now();
+		const patienceMs = this.detour !== null && this.engine === null ? 0 : isSilent(this.state) ? 1400 : DETOUR_AFTER_MS;
+		const silence = setTimeout(() => question === this.lookUps && this.beginDetour(), patienceMs);
 		const { url, pool, verdict } = await lookUpAny([.../* @__PURE__ */ new Set([
 			urls.hls,
 			...this.steered,
 			this.entryUrl
 		])], lookUp, signal);
+		clearTimeout(silence);
 		if (signal.aborted || question !== this.lookUps) return;
+		const wasSilent = verdict.kind === "unreachable" && performance.now() - askedMs >= 4e3;
+		if (this.detour !== null && wasSilent) return this.askServer();
 		if (verdict.kind === "denied" && token !== this.token) return this.askServer();
 		const isOtherConnection = pool !== currentPool();
 		usePool(pool);
@@ -3999,9 +4076,21 @@ var Player = class {
 			hls: url
 		};
 		if (verdict.kind === "live" && verdict.multivariant !== void 0) this.learn(verdict.multivariant);
+		this.endDetour();
 		const { state, supervisor } = this;
 		const hasRendition = state.name === "failed" && state.fault.codec !== void 0 && verdict.kind === "live" && blockingCodec(this.offered) === void 0;
 		this.run(hasRendition ? supervisor.start(performance.now()) : supervisor.verdict(performance.now(), verdict));
+	}
+	beginDetour() {
+		const detour = this.fallback === null ? detourFor(this.inUse, this.urls.hls, this.abilities, this.video) : null;
+		const actions = detour === null ? [] : this.supervisor.unanswered(performance.now());
+		if (actions.length > 0) this.detour = detour;
+		this.run(actions);
+	}
+	endDetour() {
+		const { isOnDetour } = this;
+		this.detour = null;
+		if (isOnDetour) this.run(this.supervisor.replace(performance.now()));
 	}
 	/** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */
 	async play() {
@@ -4032,6 +4121,7 @@ var Player = class {
 		};
 	}
 };
+var isSilent = (state) => state.name === "reconnecting" && state.fault === NOT_RESPONDING;
 function aborted() {
 	const controller = new AbortController();
 	controller.abort();

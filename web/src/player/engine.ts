@@ -81,6 +81,8 @@ export interface EngineEvents {
 
 export interface Engine {
   readonly library: Library;
+  /** Whether its first request has had no response yet, if it can tell. */
+  readonly isUnanswered?: boolean;
   attach(): void;
   /** Every 100 ms while the page is visible and the viewer has not paused. `reserveS` adds to its target latency. */
   tick(nowMs: number, reserveS: number): void;

@@ -70,6 +70,10 @@ export class FlvEngine implements Engine {
     });
   }
 
+  get isUnanswered(): boolean {
+    return !this.source.hasDelivered;
+  }
+
   attach(): void {
     this.player.attachMediaElement(this.video);
     this.player.load();

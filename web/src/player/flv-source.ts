@@ -41,6 +41,10 @@ export class FlvSource {
     private readonly dial: Connect = connect,
   ) {}
 
+  get hasDelivered(): boolean {
+    return this.lastTag !== undefined;
+  }
+
   open(sink: Sink): void {
     this.sink = sink;
     this.current = this.connect();

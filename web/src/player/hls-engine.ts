@@ -20,6 +20,7 @@ import { Prefetcher } from './prefetch';
 import { discardedFrames } from './quirks';
 import { MAIN, multivariantUrl, renditionOf, type Quality, type Rendition } from './renditions';
 import { roundTripReserveS } from './reserve';
+import { withToken } from './room';
 
 /** Seconds of media that the bitrate is averaged over. */
 const BITRATE_WINDOW_S = 4;
@@ -79,7 +80,7 @@ export class HlsEngine implements Engine {
   readonly library = 'hls.js';
   private readonly hls: Hls;
   private readonly chaser = new Chaser(() => discardedFrames(this.video));
-  private readonly prefetcher = new Prefetcher();
+  private readonly prefetcher = new Prefetcher((url) => withToken(url, this.access.token));
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly startSkip = new StartSkip();
   private readonly access = new HlsAccess();
@@ -101,7 +102,9 @@ export class HlsEngine implements Engine {
     private readonly events: EngineEvents,
   ) {
     const retry = requestRetry(() => this.hls.pathways.length > 1, () => (this.wasCut = true));
-    const { xhrSetup, fetchSetup } = this.access;
+    const { access, prefetcher } = this;
+    const xhrSetup: HlsConfig['xhrSetup'] = (xhr, url) => prefetcher.requested(url).then(() => access.xhrSetup(xhr, url));
+    const fetchSetup: HlsConfig['fetchSetup'] = (context, init) => prefetcher.requested(context.url).then(() => access.fetchSetup(context, init));
     // XMLHttpRequest always sends the cookies of its own origin. The UMD build of hls.js does not export its other loader.
     const usesFetch = currentPool() === 'omit' && FetchLoader !== undefined;
     this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, ...(usesFetch && { loader: FetchLoader }) });
@@ -155,6 +158,10 @@ export class HlsEngine implements Engine {
       if (!data.details.live && !this.started()) this.finish(true);
     });
     this.video.addEventListener('ended', this.onEnded);
+  }
+
+  get isUnanswered(): boolean {
+    return this.roundTripMs === Infinity;
   }
 
   attach(): void {

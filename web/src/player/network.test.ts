@@ -179,7 +179,7 @@ describe('choosing renditions', () => {
 test('parts are prefetched on long round trips only, once, and few at a time', () => {
   const asked: string[] = [];
   vi.stubGlobal('fetch', (url: string) => new Promise(() => asked.push(url)));
-  const prefetcher = new Prefetcher();
+  const prefetcher = new Prefetcher(String);
   prefetcher.loaded('p1', 200);
   prefetcher.listed(['p2'], 200);
   prefetcher.loaded('p2', 200);
@@ -192,11 +192,26 @@ test('parts are prefetched on long round trips only, once, and few at a time', (
 test('the first parts are prefetched, the later ones as requests end', async () => {
   const asked: string[] = [];
   vi.stubGlobal('fetch', async (url: string) => new Response(String(asked.push(url))));
-  const [prefetcher, parts] = [new Prefetcher(), ['p1', 'p2', 'p3', 'p4', 'p5', 'p6']];
+  const [prefetcher, parts] = [new Prefetcher(String), ['p1', 'p2', 'p3', 'p4', 'p5', 'p6']];
   prefetcher.began(80);
   prefetcher.listed(parts, 200);
   expect(asked).toHaveLength(4);
   await vi.waitFor(() => expect(asked).toEqual(parts));
+});
+
+test('hls.js waits for a part that is being prefetched, with the newest token', async () => {
+  const [asked, settled] = [new Map<string, (response: Response) => void>(), vi.fn()];
+  vi.stubGlobal('fetch', (url: string) => new Promise((respond) => asked.set(url, respond)));
+  const prefetcher = new Prefetcher((url) => `${url}?token=two`);
+  prefetcher.began(80);
+  prefetcher.listed(['p1', 'p2', 'p3', 'p4', 'p5'], 200);
+  void prefetcher.requested('p1').then(settled);
+  await prefetcher.requested('p5');
+  await new Promise((resolve) => setTimeout(resolve));
+  expect(settled).not.toHaveBeenCalled();
+  asked.get('p1?token=two')?.(new Response('part'));
+  await vi.waitFor(() => expect(settled).toHaveBeenCalled());
+  expect(asked.size).toBe(4);
 });
 
 test("an edge's refusal on the other pool has its reason, and a proxy's is none", async () => {

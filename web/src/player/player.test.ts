@@ -24,8 +24,8 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-async function started(events: Partial<PlayerEvents> = {}): Promise<Player> {
-  const abilities = { hlsJs: false, nativeHls: true, mpegtsJs: false };
+async function started(events: Partial<PlayerEvents> = {}, stream = false): Promise<Player> {
+  const abilities = { hlsJs: false, nativeHls: true, mpegtsJs: false, stream };
   const player = new Player(video, { app: 'live', name: 'c' }, 'https://e', abilities, 'hls', { changed: vi.fn(), leaving: vi.fn(), ...events }, 'one');
   player.start({ qoe: false });
   await vi.advanceTimersByTimeAsync(0);
@@ -171,4 +171,55 @@ test('the page hears of a stream that froze while new requests worked', async ()
   expect(player.state).toMatchObject({ name: 'reconnecting', fault: { kind: 'frozen' } });
   await advancePlayhead();
   expect(reconnected).toHaveBeenCalledOnce();
+});
+
+/** HLS from another origin has stood still for 6 s, and no request has had a response. Returns the WebSockets. */
+async function silent(): Promise<{ player: Player; sockets: { url: string; isClosed: boolean; onclose?(event: object): void }[] }> {
+  const sockets: { url: string; isClosed: boolean }[] = [];
+  vi.stubGlobal('WebSocket', class {
+    isClosed = false;
+    constructor(readonly url: string) {
+      sockets.push(this);
+    }
+    close = () => (this.isClosed = true);
+  });
+  vi.stubGlobal('MediaSource', EventTarget);
+  vi.stubGlobal('fetch', (url: string, { signal }: { signal: AbortSignal }) => new Promise((respond, fail) => {
+    requests.push({ url, signal, respond });
+    signal.addEventListener('abort', fail);
+  }));
+  Object.assign(URL, { createObjectURL: () => 'blob:stream', revokeObjectURL: vi.fn() });
+  Object.defineProperty(video, 'paused', { value: false });
+  const player = await started({}, true);
+  await advancePlayhead();
+  await vi.advanceTimersByTimeAsync(6_000);
+  return { player, sockets };
+}
+
+test('a WebSocket stands in until HTTP responds again', async () => {
+  const { player, sockets } = await silent();
+  expect(sockets.map(({ url }) => url)).toEqual(['wss://e/live/c/stream?bps=0&token=one']);
+  expect(player.stats()).toMatchObject({ protocol: 'hls', engine: null, detour: true });
+  await respond(PLAYLISTS);
+  await respond(PLAYLISTS);
+  expect([video.src, sockets[0]?.isClosed, player.stats().detour]).toEqual(['https://e/live/c.m3u8?token=one', true, undefined]);
+});
+
+test('a detour that fails is tried again, and ends no playback', async () => {
+  const { player, sockets } = await silent();
+  sockets[0]?.onclose?.({ code: 1006, reason: '' });
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect([player.state.name, player.stats().fallback]).toEqual(['reconnecting', undefined]);
+  expect(sockets.length).toBeGreaterThan(3);
+  await respond(PLAYLISTS);
+  await respond(PLAYLISTS);
+  expect(video.src).toBe('https://e/live/c.m3u8?token=one');
+});
+
+test('the end of a detour does not resume a paused player', async () => {
+  const { player, sockets } = await silent();
+  player.pause();
+  await respond(PLAYLISTS);
+  await respond(PLAYLISTS);
+  expect([player.state.name, sockets[0]?.isClosed]).toEqual(['paused', true]);
 });

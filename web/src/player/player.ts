@@ -12,10 +12,11 @@ import { Adapter, firstCeiling, startBps } from './adapter';
 import { Captions } from './captions';
 import { CHASE_PERIOD_MS } from './chaser';
 import { blockingCodec, decodableQuality, missingCodec } from './codecs';
+import { DETOUR_AFTER_MS, detourFor } from './detour';
 import { NEAR_ROUND_TRIP_S, closeEarly, hasSessionLimit, playerId, sendsId } from './early-socket';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import type { Fault } from './fault';
-import { lookUp, lookUpAny, readPlaylist } from './lookup';
+import { HEAD_START_MS, lookUp, lookUpAny, readPlaylist } from './lookup';
 import { CounterMeter } from './meter';
 import { NativeEngine } from './native-engine';
 import { bufferedAheadS, bufferedEndS } from './playhead';
@@ -62,6 +63,8 @@ export class Player<Chosen extends Choice = Protocol> {
   private isSoundOnly = false;
   /** Why WebRTC or the pushed stream does not work with this broadcast. */
   private fallback: string | null = null;
+  /** What plays instead while HTTP requests get no response. */
+  private detour: Playing | null = null;
   /** What {@link decodable} was when the engine started. */
   private attachedQuality: Quality = null;
   private readonly fps = new CounterMeter(FPS_WINDOW_MS);
@@ -140,6 +143,7 @@ export class Player<Chosen extends Choice = Protocol> {
   destroy(): void {
     clearInterval(this.timer);
     this.lifetime.abort();
+    this.detour = null;
     this.detach();
   }
 
@@ -170,6 +174,7 @@ export class Player<Chosen extends Choice = Protocol> {
     this.chosen = protocol;
     this.fallback = null;
     if (this.inUse === before) return;
+    this.detour = null;
     this.startupMs = null;
     this.run(this.supervisor.start(performance.now()));
   }
@@ -238,7 +243,9 @@ export class Player<Chosen extends Choice = Protocol> {
       room: roomLabel(this.room),
       protocol: this.protocol,
       ...(this.fallback === null ? {} : { fallback: this.fallback }),
-      engine: (this.engine?.library ?? null) as Library<Chosen> | null,
+      ...(this.isOnDetour && { detour: true }),
+      // `Player<Protocol>` never reports the pushed stream.
+      engine: (this.isOnDetour && this.detour === 'stream' ? null : (this.engine?.library ?? null)) as Library<Chosen> | null,
       state: state.name,
       fault: fault === null ? null : `${fault.kind}: ${fault.detail}`,
       currentTime: video.currentTime,
@@ -271,6 +278,10 @@ export class Player<Chosen extends Choice = Protocol> {
 
   private get inUse(): Playing {
     return this.fallback === null ? preferred(this.chosen, this.abilities) : DEFAULT_PROTOCOL;
+  }
+
+  private get isOnDetour(): boolean {
+    return this.detour !== null && this.detour !== this.inUse;
   }
 
   private listen(): void {
@@ -308,8 +319,11 @@ export class Player<Chosen extends Choice = Protocol> {
   /** A decoder's failure is compared with the playlist first: another rendition may play. */
   private async onFault(fault: Fault): Promise<void> {
     const { attachment } = this;
+    const isUnplayable = fault.kind === 'unsupported' || fault.kind === 'decode';
+    // A detour that does not work says nothing about the room.
+    if (this.detour !== null && isUnplayable) return this.run(this.supervisor.fault(performance.now(), NOT_RESPONDING));
     const hasFallback = this.inUse === 'webrtc' || this.inUse === 'stream';
-    if (hasFallback && (fault.kind === 'unsupported' || fault.kind === 'decode')) {
+    if (hasFallback && isUnplayable) {
       this.fallback = fault.detail;
       if (this.state.name !== 'paused') return this.run(this.supervisor.start(performance.now()));
     }
@@ -342,6 +356,7 @@ export class Player<Chosen extends Choice = Protocol> {
       expected: !video.paused && !video.ended,
       seeking: video.seeking,
       cause: this.engine?.cause?.(now),
+      isUnanswered: this.engine?.isUnanswered,
     }));
     if (this.state.name === 'playing') this.fps.read(now, this.playback().frames);
     if (this.engine === null || document.hidden || video.paused) return;
@@ -414,10 +429,10 @@ export class Player<Chosen extends Choice = Protocol> {
     if (state === this.shown) return;
     const wasCut = this.shown?.name === 'reconnecting' && ['network', 'frozen'].includes(this.shown.fault.kind);
     this.shown = state;
-    // Firefox keeps a dead HTTP/2 connection for a minute, in which a new WebSocket works.
-    const isSilent = state.name === 'reconnecting' && state.fault === NOT_RESPONDING;
     // The pushed stream reports its new connections itself, and earlier.
-    if (isSilent || (wasCut && state.name === 'playing' && this.engine?.library !== 'stream')) callHandler(() => this.events.reconnected?.());
+    if (wasCut && state.name === 'playing' && this.inUse !== 'stream') callHandler(() => this.events.reconnected?.());
+    // A new WebSocket may work long before the browser gives up a dead HTTP/2 connection.
+    if (isSilent(state)) callHandler(() => this.events.reconnected?.());
     this.reportState?.();
     if (state.name === 'paused') this.adapter.interrupt();
     if (state.name === 'ended' || state.name === 'offline') {
@@ -519,12 +534,13 @@ export class Player<Chosen extends Choice = Protocol> {
 
   /** Throws if the code of an engine that is loaded on demand cannot be had. The result reads the settings when called. */
   private async loadEngine(): Promise<(events: EngineEvents) => Engine | null> {
-    const library = engineFor(this.inUse, this.abilities);
+    const chosen = this.detour ?? this.inUse;
+    const library = engineFor(chosen, this.abilities);
     if (library !== 'stream') closeEarly();
     const flv = library === 'mpegts.js' ? await this.loadFlv() : null;
     const hls = library === 'hls.js' ? await import('./hls-engine') : null;
     return (events) => {
-      const { video, urls, inUse: chosen, wanted, adapter: { ceiling, isFresh } } = this;
+      const { video, urls, wanted, adapter: { ceiling, isFresh } } = this;
       const quality = (this.attachedQuality = this.decodable);
       this.isSoundOnly = quality === AUDIO;
       const downloadBps = isFresh ? recentDownloadBps(this.origin) : null;
@@ -576,18 +592,39 @@ export class Player<Chosen extends Choice = Protocol> {
   private async askServer(): Promise<void> {
     const question = ++this.lookUps;
     const { urls, token, lifetime: { signal } } = this;
+    const askedMs = performance.now();
+    const patienceMs = this.detour !== null && this.engine === null ? 0 : isSilent(this.state) ? 2 * HEAD_START_MS : DETOUR_AFTER_MS;
+    const silence = setTimeout(() => question === this.lookUps && this.beginDetour(), patienceMs);
     const { url, pool, verdict } = await lookUpAny([...new Set([urls.hls, ...this.steered, this.entryUrl])], lookUp, signal);
+    clearTimeout(silence);
     if (signal.aborted || question !== this.lookUps) return;
+    const wasSilent = verdict.kind === 'unreachable' && performance.now() - askedMs >= DETOUR_AFTER_MS;
+    if (this.detour !== null && wasSilent) return this.askServer();
     if (verdict.kind === 'denied' && token !== this.token) return this.askServer();
     const isOtherConnection = pool !== currentPool();
     usePool(pool);
     if (isOtherConnection && verdict.kind === 'live') callHandler(() => this.events.reconnected?.());
     if (urls === this.urls) this.urls = { ...urls, hls: url };
     if (verdict.kind === 'live' && verdict.multivariant !== undefined) this.learn(verdict.multivariant);
+    this.endDetour();
     const { state, supervisor } = this;
     const lackedCodec = state.name === 'failed' && state.fault.codec !== undefined;
     const hasRendition = lackedCodec && verdict.kind === 'live' && blockingCodec(this.offered) === undefined;
     this.run(hasRendition ? supervisor.start(performance.now()) : supervisor.verdict(performance.now(), verdict));
+  }
+
+  private beginDetour(): void {
+    // After a fallback, WebSockets or their decoding may be what failed.
+    const detour = this.fallback === null ? detourFor(this.inUse, this.urls.hls, this.abilities, this.video) : null;
+    const actions = detour === null ? [] : this.supervisor.unanswered(performance.now());
+    if (actions.length > 0) this.detour = detour;
+    this.run(actions);
+  }
+
+  private endDetour(): void {
+    const { isOnDetour } = this;
+    this.detour = null;
+    if (isOnDetour) this.run(this.supervisor.replace(performance.now()));
   }
 
   /** Plays; muted if the browser wants that, not at all if it wants a tap for that too. */
@@ -619,6 +656,8 @@ export class Player<Chosen extends Choice = Protocol> {
     return { dropped: quality?.droppedVideoFrames ?? 0, frames: quality?.totalVideoFrames ?? 0 };
   }
 }
+
+const isSilent = (state: State): boolean => state.name === 'reconnecting' && state.fault === NOT_RESPONDING;
 
 function aborted(): AbortController {
   const controller = new AbortController();

@@ -4,6 +4,7 @@
  * With HTTP/2, all requests to a host share one connection. When a NAT forgets it, Chromium keeps sending on it for about
  * 25 s. It keeps requests without cookies on other connections, so changing the credentials mode opens a new one.
  * Requests to other origins have no cookies in either mode, and so no second pool. Firefox uses one connection for both.
+ * Those cases take a detour (`detour.ts`).
  */
 
 export type Pool = 'same-origin' | 'omit';

@@ -2,7 +2,8 @@
  * Loads parts side by side on links with a long round trip.
  *
  * hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
- * Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks.
+ * Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks. It must
+ * not ask earlier: Firefox downloads a part twice if the first download is still under way.
  */
 import { request } from './pool';
 
@@ -18,13 +19,22 @@ export class Prefetcher {
   private known: string[] = [];
   /** Listed parts that wait for a free request. */
   private wanted: string[] = [];
-  private requests = 0;
+  /** The downloads that are under way, by URL. */
+  private readonly downloads = new Map<string, Promise<void>>();
   /** The last two, so that one lost packet starts nothing. */
   private roundTripsMs: [number, number] = [0, 0];
 
+  /** `authorized` gives a URL the token with which hls.js will request it. */
+  constructor(private readonly authorized: (url: string) => string) {}
+
+  /** hls.js is about to request `url`. Settles when the cache has it, or at once if it is not being prefetched. */
+  async requested(url: string): Promise<void> {
+    this.wanted = this.wanted.filter((wanted) => wanted !== url);
+    await this.downloads.get(url);
+  }
+
   /** hls.js has loaded `url`, and waited so long for its first byte. */
   loaded(url: string, firstByteMs: number): void {
-    this.wanted = this.wanted.filter((wanted) => wanted !== url);
     if (!this.known.includes(url)) this.measured(firstByteMs);
   }
 
@@ -46,21 +56,20 @@ export class Prefetcher {
   }
 
   private loadWanted(): void {
-    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) void this.load(url);
+    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.downloads.size)) this.downloads.set(url, this.load(url));
   }
 
   private async load(url: string): Promise<void> {
     this.known = [...this.known, url].slice(-MAX_KNOWN);
-    this.requests += 1;
     try {
       const beganMs = performance.now();
-      const response = await request(url, { signal: this.lifetime.signal });
+      const response = await request(this.authorized(url), { signal: this.lifetime.signal });
       this.measured(performance.now() - beganMs);
       await response.arrayBuffer();
     } catch {
       // hls.js asks for the part itself, and handles the error.
     }
-    this.requests -= 1;
+    this.downloads.delete(url);
     this.loadWanted();
   }
 

@@ -25,6 +25,8 @@ export interface PlaybackSample {
   readonly seeking: boolean;
   /** Set by an engine that knows it, and recovers by itself. */
   readonly cause?: Cause | undefined;
+  /** The engine's first request has had no response. */
+  readonly isUnanswered?: boolean | undefined;
 }
 
 export interface Movement {

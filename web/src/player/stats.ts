@@ -11,7 +11,9 @@ export interface Stats<Chosen extends Choice = Protocol> {
   readonly protocol: Playing<Chosen>;
   /** Why LL-HLS plays although WebRTC or the pushed stream was chosen; absent otherwise. */
   readonly fallback?: string;
-  /** The library that plays, null while none does. */
+  /** Set while HTTP requests get no response, and a WebSocket stands in for `protocol`. */
+  readonly detour?: true;
+  /** The library that plays `protocol`, null while none does. */
   readonly engine: Library<Chosen> | null;
   readonly state: State['name'];
   /** The kind and detail of the fault behind the state, null if there is none. */

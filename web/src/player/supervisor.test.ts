@@ -104,6 +104,19 @@ describe('starting', () => {
     expect(bench.state).toBe('reconnecting');
   });
 
+  test('a later engine without a response is given up early, but only once', () => {
+    const unanswered = (bench: Bench, ms: number): Action[] => {
+      bench.now += ms;
+      return bench.supervisor.tick(bench.now, { timeS: bench.timeS, expected: true, seeking: false, isUnanswered: true });
+    };
+    expect(unanswered(new Bench(), FROZEN_AFTER_MS)).toEqual([]);
+    const bench = playing();
+    bench.supervisor.start(bench.now);
+    expect([unanswered(bench, FROZEN_AFTER_MS - 100), unanswered(bench, 100)]).toEqual([[], ['detach']]);
+    expect([bench.next(), bench.answer(live())]).toEqual([['look-up'], ['attach']]);
+    expect(unanswered(bench, FROZEN_AFTER_MS)).toEqual([]);
+  });
+
   test('starting over drops what was there', () => {
     const bench = playing();
     expect(bench.take(bench.supervisor.start(bench.now))).toEqual(['detach', 'attach']);

@@ -134,9 +134,7 @@ export class Supervisor {
         break;
       case 'loading':
       case 'reconnecting':
-        if (this.attached && this.visible && nowMs - this.attachedMs >= LOADING_LIMIT_MS) {
-          this.reconnect(nowMs, { kind: 'network', detail: 'no video in time' });
-        }
+        if (this.attached && this.visible) this.judgeLoading(nowMs, sample);
         break;
       case 'waiting':
         // The engine no longer knows why it waits.
@@ -217,6 +215,23 @@ export class Supervisor {
         break;
     }
     return this.take();
+  }
+
+  /** The look-up has no answer yet, and the next engine needs none. */
+  unanswered(nowMs: number): Action[] {
+    if (!this.lookingUp) return [];
+    if (this.current.name === 'playing' && this.watch.isStill) this.reconnect(nowMs, NOT_RESPONDING);
+    if (this.current.name !== 'reconnecting' || this.attached) return this.take();
+    this.lookingUp = false;
+    this.attach(nowMs);
+    return this.take();
+  }
+
+  /** Replaces the engine, if there is one. A paused player gets the next when it resumes. */
+  replace(nowMs: number): Action[] {
+    if (this.attached && this.current.name !== 'paused') return this.start(nowMs);
+    this.detach();
+    return this.hurry();
   }
 
   /** The viewer, or the browser, paused. */
@@ -311,6 +326,14 @@ export class Supervisor {
     if (stillMs < FROZEN_AFTER_MS || this.current.name === name || (this.current.name === 'loading' && cause === 'link')) return;
     const fault: Fault = { kind: 'network', detail: 'nothing arrives' };
     this.enter(nowMs, name === 'waiting' ? { name } : { name, fault, attempt: this.attempt + 1 });
+  }
+
+  private judgeLoading(nowMs: number, { isUnanswered }: PlaybackSample): void {
+    // A switch or the end of a pause uses a connection that may have died. A reconnect has just had an answer on it.
+    const mayBeDead = this.everPlayed && this.current.name === 'loading' && isUnanswered === true;
+    const loadingMs = nowMs - this.attachedMs;
+    if (mayBeDead && loadingMs >= FROZEN_AFTER_MS) this.reconnect(nowMs, NOT_RESPONDING);
+    else if (loadingMs >= LOADING_LIMIT_MS) this.reconnect(nowMs, { kind: 'network', detail: 'no video in time' });
   }
 
   private judgeStall(stillMs: number, nowMs: number): void {

@@ -40,7 +40,8 @@ export function overlayRows(stats: Stats<Choice>): readonly Row[] {
   );
   if (stats.rendition !== null) rows.push(['Rendition', stats.rendition]);
   if (stats.codecs !== null) rows.push(['Codecs', stats.codecs]);
-  if (stats.fallback !== undefined) rows.push(['No WebRTC', stats.fallback]);
+  if (stats.fallback !== undefined) rows.push(['Fallback', stats.fallback]);
+  if (stats.detour) rows.push(['Detour', 'WebSocket', 'HTTP gets no response']);
   if (stats.fault !== null) rows.push(['Fault', stats.fault]);
   return rows;
 }
