@@ -2,7 +2,7 @@
 //!
 //! At the limit, a session from another network is refused. One from the same network replaces an older one there:
 //! that is a player that reconnects, changes its protocol or renews its token. A player with an ID of its own does so
-//! from any network.
+//! from any network. While it has a connection, its requests from the same network, such as probes, belong to that.
 //!
 //! Two players may look the same, and would replace each other for ever. They show by replaced sessions that go on
 //! running; after a few of these, the session stays where it is until the other player has given up.
@@ -79,6 +79,14 @@ impl SessionLimits {
     }
 }
 
+impl Session {
+    /// Whether it is the connection of the named player that polls as `id`.
+    fn covers(&self, id: SessionId) -> bool {
+        let is_named = id.agent < SessionId::PLAYER_IDS;
+        is_named && self.id.connection != 0 && SessionId { connection: 0, ..self.id } == id
+    }
+}
+
 impl User {
     fn expire(&mut self, now_ms: u64) {
         self.sessions.retain(|session| now_ms < session.until_ms);
@@ -102,7 +110,7 @@ impl User {
         let is_near =
             |session: &Session| session.id.network == id.network || is_same_player(session);
         let has_neighbor = self.sessions.iter().any(is_near);
-        if !has_media && has_neighbor {
+        if !has_media && has_neighbor || self.sessions.iter().any(|it| it.covers(id)) {
             return true;
         }
         let find = |wanted: &dyn Fn(&Session) -> bool| self.sessions.iter().position(wanted);
@@ -242,6 +250,23 @@ mod tests {
     }
 
     #[test]
+    fn probe_of_a_named_player_does_not_replace_its_connection() {
+        let (flv, probe) = ((1, NAMED, 9), (1, NAMED, 0));
+        replay(
+            1,
+            &[
+                (0, flv, Begin, true),
+                (1, probe, Begin, true),
+                (2, flv, Continue, true),
+                (2, probe, Continue, true),
+                (3, flv, End, true),
+                (4, probe, Continue, true),
+                (5, (2, 0, 0), Begin, false),
+            ],
+        );
+    }
+
+    #[test]
     fn equal_players_stop_replacing_each_other() {
         let at = |connection: u64| (2_000 * connection, (1, 0, connection));
         let mut steps = vec![(0, at(1).1, Begin, true)];
@@ -289,7 +314,7 @@ mod tests {
                 let sessions = &limits.users[&7].sessions;
                 prop_assert!(sessions.len() <= usize::from(limit));
                 if matches!(claim.step, Begin | Continue) {
-                    prop_assert_eq!(is_granted, sessions.iter().any(|it| it.id == claim.session));
+                    prop_assert_eq!(is_granted, sessions.iter().any(|it| it.id == claim.session || it.covers(claim.session)));
                 }
             }
             limits.sweep(now_ms + POLLING_LEASE_MS);
