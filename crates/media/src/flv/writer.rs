@@ -340,6 +340,16 @@ pub fn write_filled(out: &mut BytesMut, tags: &[u8], codec: NalCodec, bytes: usi
     false
 }
 
+/// Appends the first of `tags` with another timestamp. Returns false, and appends nothing, unless that is video.
+pub fn write_retimed(out: &mut BytesMut, tags: &[u8], timestamp: u32) -> bool {
+    let [kind, a, b, c, ..] = *tags else { return false };
+    let body_len = u32::from_be_bytes([0, a, b, c]) as usize;
+    let rest = tags.get(TAG_HEADER_LEN..framed(body_len)).filter(|_| kind == TagKind::Video as u8);
+    rest.filter(|_| begin(out, TagKind::Video, timestamp, body_len).is_ok())
+        .map(|rest| out.put_slice(rest))
+        .is_some()
+}
+
 fn framed(body_len: usize) -> usize {
     TAG_HEADER_LEN + body_len + PREVIOUS_TAG_SIZE_LEN
 }

@@ -288,6 +288,19 @@ fn chunks_begin_at_key_frames() {
 }
 
 #[test]
+fn skip_to_another_rendition_is_bridged_by_its_first_picture() {
+    let mut room = Room::new(25, 100);
+    room.run(26);
+    let key = room.ring.get(25).unwrap();
+    let bridge = key.bridge(Framing::Plain, 201).unwrap();
+    let sent = [&key.head(Framing::Plain)[..], &bridge, key.bytes(Framing::Plain)].concat();
+    let [.., header, early, picture] = &tags(&sent)[..] else { panic!("too few tags") };
+    assert_eq!([header.timestamp_ms, early.timestamp_ms, picture.timestamp_ms], [241, 241, 1_000]);
+    assert_eq!(early.body, picture.body);
+    assert_eq!(key.bridge(Framing::Plain, 961), None, "a seamless switch");
+}
+
+#[test]
 fn a_full_chunk_goes_out_by_itself() {
     let (mut chunker, now, config) =
         (Chunker::new(TagForm::default()), Instant::now(), config(0x4d, false));

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use media::codec::nal::NalCodec;
-use media::flv::writer::write_filled;
+use media::flv::writer::{write_filled, write_retimed};
 use media::manifest::Config;
 use media::track::TrackId;
 use rtmp::playback::messages;
@@ -20,6 +20,11 @@ use transport::websocket::frame::{self, MAX_HEADER_BYTES, Opcode};
 
 /// Length, header and end of a NAL unit with filler data.
 const FILLER_OVERHEAD_BYTES: usize = 7;
+
+/// Time from a viewer's last picture to that of a [bridge](Chunk::bridge): a frame at 25 fps.
+const BRIDGE_AFTER_MS: u64 = 40;
+/// Shorter gaps need none.
+const MIN_BRIDGED_MS: u64 = 100;
 
 /// Framing of a chunk for a viewer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +107,20 @@ impl Chunk {
         let codec = NalCodec::of(self.preamble.config.track(TrackId::Video)?.codec)?;
         let mut buffer = FrameBuffer::with_capacity(self.len() + bytes + FILLER_OVERHEAD_BYTES);
         write_filled(buffer.tags(), &self.framed.plain, codec, bytes)
+            .then(|| buffer.finish().get(framing).clone())
+    }
+
+    /// [`Self::headers`] for an FLV viewer whose pictures end at `from_ms`, well before this key chunk: they are followed
+    /// by its first picture at that time. mpegts.js stops for good at a gap that coincides with new headers.
+    pub(crate) fn bridge(&self, framing: Framing, from_ms: u64) -> Option<Bytes> {
+        let time_ms = from_ms + BRIDGE_AFTER_MS;
+        if framing == Framing::Messages || !self.key || self.span.start < time_ms + MIN_BRIDGED_MS {
+            return None;
+        }
+        let headers = self.preamble.headers.change(time_ms);
+        let mut buffer = FrameBuffer::with_capacity(headers.len + self.len());
+        buffer.tags().put_slice(&headers.plain);
+        write_retimed(buffer.tags(), &self.framed.plain, time_ms as u32)
             .then(|| buffer.finish().get(framing).clone())
     }
 

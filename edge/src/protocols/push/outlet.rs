@@ -281,9 +281,12 @@ impl Outlet {
                         Before::Nothing => {}
                         Before::Head => self.pending.push_back(chunk.head(self.framing).clone()),
                         Before::Headers => {
-                            self.pending.push_back(chunk.headers(self.framing).clone());
+                            let bridge = self.bridge(chunk);
+                            let headers = || chunk.headers(self.framing).clone();
+                            self.pending.push_back(bridge.unwrap_or_else(headers));
                         }
                     }
+                    self.note_sent(chunk);
                     let filled =
                         self.adaptive.as_mut().and_then(|it| it.filled(chunk, ring, self.framing));
                     let media = filled.unwrap_or_else(|| chunk.bytes(self.framing).clone());
@@ -299,6 +302,17 @@ impl Outlet {
             }
         }
         None
+    }
+
+    fn bridge(&self, chunk: &Chunk) -> Option<Bytes> {
+        chunk.bridge(self.framing, self.adaptive.as_ref()?.position_ms?)
+    }
+
+    /// Notes the viewer's position, which the ring may no longer have when the chunk has been taken.
+    pub(super) fn note_sent(&mut self, chunk: &Chunk) {
+        if let Some(adaptive) = &mut self.adaptive {
+            adaptive.position_ms = Some(chunk.span.end);
+        }
     }
 
     fn count_skip(&self, skipped: bool) {

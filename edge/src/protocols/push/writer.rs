@@ -130,6 +130,7 @@ impl Viewer {
         if sent < bytes.len() {
             let rest = Some(bytes.slice(sent..));
             self.rest.outlet.resume(awaited.sequence, rest, now);
+            self.rest.outlet.note_sent(chunk);
             self.rest.blocked = true;
             self.awaits = None;
         }
