@@ -22,6 +22,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request};
 use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
+use transport::congestion;
 use transport::signal::Signal;
 use transport::socket::{ConnectionGuard, Corked, Transport};
 
@@ -152,6 +153,9 @@ impl Driver {
                     (Poll::Ready(result), _) => return Poll::Ready(Some(result)),
                     (_, Poll::Ready(Err(_))) => return Poll::Ready(None),
                     (_, flushed) => self.conn.set_full(flushed.is_pending()),
+                }
+                if self.conn.last_poll().take_speed_up() {
+                    congestion::restart(self.socket.tcp());
                 }
                 if let End::Now(why) = ready!(self.ends.poll(cx)) {
                     why.into_iter().for_each(|why| app.refuse(why));

@@ -5,9 +5,11 @@
 //! that the manual gives for them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use auth::limits::Operation;
 use base::Protocol;
+use media::playlist::query;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::events::ClientKind;
@@ -15,6 +17,7 @@ use wire::sessions::Step;
 
 use super::seats::ConnectionSession;
 use super::{ViewError, Viewer};
+use crate::query::Query;
 use crate::room::{Room, RoomAudience, Viewing};
 
 /// The viewer that last requested a playlist on a connection. Dropped with the connection, it ends the visit.
@@ -22,6 +25,8 @@ use crate::room::{Room, RoomAudience, Viewing};
 pub(crate) struct LastPoll {
     seat: ConnectionSession,
     counted: Mutex<Option<Counted>>,
+    /// Its player is about to probe for a higher rendition.
+    speeds_up: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -130,8 +135,14 @@ impl Viewer<'_> {
         }
     }
 
-    /// Counts a request for a media playlist of `room`.
+    /// Counts a request for a media playlist of `room`, unless it is a probe.
     pub(crate) fn count(&self, last: &LastPoll, room: &Room, protocol: Protocol) {
+        let query = Query::new(Some(self.request.credentials.query));
+        if protocol == Protocol::HLS
+            && let Some(probe) = query.get(query::PROBE)
+        {
+            return last.speeds_up.store(probe == "up", Ordering::Relaxed);
+        }
         let key = self.player_key;
         let viewer = match last.reuse(room, key) {
             Some(client) => self.audience_as(client),
@@ -151,6 +162,11 @@ impl Viewer<'_> {
 }
 
 impl LastPoll {
+    /// Whether a probe for a higher rendition has begun since the last call.
+    pub(crate) fn take_speed_up(&self) -> bool {
+        self.speeds_up.load(Ordering::Relaxed) && self.speeds_up.swap(false, Ordering::Relaxed)
+    }
+
     /// Notes a further request of the same viewer. Returns its kind of program, which is costly to determine.
     fn reuse(&self, room: &Room, key: u64) -> Option<ClientKind> {
         let mut counted = self.counted.lock();

@@ -34,6 +34,8 @@ async fn viewers_are_counted_behind_a_cdn() -> Result<()> {
         ] {
             poll(edge, from, agent).await.ok()?;
         }
+        // The page of the FLV viewer is no viewer.
+        http::get(ready.http[0], "/live/c/main.m3u8?tw_probe=1").await.ok()?;
         let seen = http::get(ready.admin, "/api/v1/rooms/live/c/viewers").await.ok()?;
         let seen: Value = serde_json::from_slice(&seen.body).ok()?;
         (seen["viewers"] == 4).then_some(seen)

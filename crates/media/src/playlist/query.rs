@@ -7,6 +7,9 @@
 /// The parameter with a random ID that a player has chosen for itself.
 pub const PLAYER: &str = "tw_player";
 
+/// The parameter of a playlist request that a page sends beside its player, and that is no viewer.
+pub const PROBE: &str = "tw_probe";
+
 /// Parameters that let a viewer in.
 const CREDENTIALS: [&str; 4] = ["token", "txSecret", "txTime", PLAYER];
 
@@ -38,7 +41,7 @@ pub fn credentials(query: &str) -> String {
 #[must_use]
 pub fn to_files(query: &str) -> String {
     let is_added =
-        |pair: &str| ["_HLS_", "CMCD=", "via="].iter().any(|name| pair.starts_with(name));
+        |pair: &str| ["_HLS_", "CMCD=", "via=", PROBE].iter().any(|name| pair.starts_with(name));
     joined(query.split('&').filter(|pair| !is_added(pair)))
 }
 

@@ -24,6 +24,12 @@ impl Corked {
         Self(Arc::new(stream))
     }
 
+    /// The socket, for its options.
+    #[must_use]
+    pub fn tcp(&self) -> &tokio::net::TcpStream {
+        self.0.tcp()
+    }
+
     /// Sends what has collected.
     pub fn poll_uncork(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.poll_flushed(cx)
