@@ -59,10 +59,11 @@ function flvUrl(url, quality) {
 	if (quality === null || quality === "main") return url;
 	return `${url}${url.includes("?") ? "&" : "?"}q=${quality}`;
 }
-var MAIN, AUDIO;
+var MAIN, AUDIO, asProbe;
 var init_renditions = __esmMin((() => {
 	MAIN = "main";
 	AUDIO = "audio";
+	asProbe = (url, isUp = false) => `${url}${url.includes("?") ? "&" : "?"}tw_probe=${isUp ? "up" : 1}`;
 }));
 // src/player/codecs.ts
 init_renditions();
@@ -389,7 +390,7 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, TRIAL, rateOf, bestFirst, startBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
@@ -422,6 +423,8 @@ var init_adapter = __esmMin((() => {
 	rateOf = ({ averageBps, bitrateBps }) => Math.max(averageBps ?? bitrateBps, bitrateBps * .75);
 	bestFirst = (a, b) => (b.height ?? 0) - (a.height ?? 0) || rateOf(b) - rateOf(a);
 	startBps = (bps) => Math.floor(bps * USABLE);
+	NEAR_RESPONSE_MS = 100;
+	assumedBps = (responseMs) => responseMs < NEAR_RESPONSE_MS ? Infinity : 0;
 	Adapter = class {
 		probe;
 		changed;
@@ -430,7 +433,8 @@ var init_adapter = __esmMin((() => {
 		readings = [];
 		newest = {
 			nowMs: 0,
-			endS: 0
+			endS: 0,
+			heardMs: -Infinity
 		};
 		probing = null;
 		probedMs = -Infinity;
@@ -467,7 +471,7 @@ var init_adapter = __esmMin((() => {
 			[this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
 		}
 		/** Takes a reading; settles when what follows from it is done. */
-		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0 }) {
+		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }) {
 			this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), {
 				nowMs,
 				endS,
@@ -475,7 +479,8 @@ var init_adapter = __esmMin((() => {
 			}];
 			this.newest = {
 				nowMs,
-				endS
+				endS,
+				heardMs
 			};
 			const rungs = [...ladder].sort(bestFirst);
 			const at = rungs.findIndex(({ name }) => name === playing);
@@ -509,7 +514,7 @@ var init_adapter = __esmMin((() => {
 			if (link === void 0 && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
 				const { newest: { endS }, probedMs } = this;
 				const speed = await this.measure(nowMs, this.probe(current.name));
-				if (speed === 0 && this.newest.endS === endS) return void (this.probedMs = probedMs);
+				if (speed === 0 && this.newest.endS === endS && this.newest.heardMs < nowMs) return void (this.probedMs = probedMs);
 				const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1e3, ARRIVAL_MS / 1e3];
 				if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
@@ -783,10 +788,7 @@ function canChangeRate() {
 function discardedFrames(video) {
 	return (video.mozParsedFrames ?? 0) - (video.mozDecodedFrames ?? 0);
 }
-var hasOnePool;
-var init_quirks = __esmMin((() => {
-	hasOnePool = (video) => video.mozParsedFrames !== void 0;
-}));
+var init_quirks = __esmMin((() => {}));
 // src/player/chaser.ts
 /** Whether to seek to the live edge rather than to chase it. */
 function shouldJump(latencyS, targetS) {
@@ -928,27 +930,8 @@ var init_chaser = __esmMin((() => {
 		}
 	};
 }));
-// src/player/pool.ts
-/** The pool to try if the current one does not respond for `url`; null if there is none. */
-function otherPool(url) {
-	if (!url.startsWith(`${globalThis.location?.origin}/`)) return null;
-	return current === "omit" ? "same-origin" : "omit";
-}
-function usePool(pool) {
-	current = pool;
-}
-var current, currentPool, request$1;
-var init_pool = __esmMin((() => {
-	current = "same-origin";
-	currentPool = () => current;
-	request$1 = (url, init, pool = current) => fetch(url, {
-		...init,
-		credentials: pool
-	});
-}));
 // src/player/protocol.ts
 init_chaser();
-init_pool();
 var DEFAULT_PROTOCOL = "llhls";
 /** The protocol to try first for a choice. */
 function preferred(choice, { stream, isApple }) {
@@ -976,17 +959,16 @@ function engineFor(protocol, abilities) {
 /**
 * Playing over a WebSocket while HTTP requests get no response.
 *
-* A page cannot close an HTTP/2 connection that a NAT has forgotten. Where it has no second one (`pool.ts`), its requests
-* hang until the browser gives up: about 25 s in Chromium, and 66 s in Firefox. A WebSocket always has a connection of its
-* own. The player returns with the first response, since a CDN may be meant to carry the video.
+* A page cannot close an HTTP/2 connection that a NAT has forgotten. Where it has no second one (`pool.ts`), or has
+* lost both, its requests hang until the browser gives up: about 25 s in Chromium, and 66 s in Firefox. A WebSocket
+* always has a connection of its own. The player returns with the first response, since a CDN may be meant to carry the
+* video.
 */
-init_quirks();
 /** Time without a response to a look-up after which the detour begins. */
 var DETOUR_AFTER_MS = 4e3;
-/** The protocol that stands in for `protocol` at the edge of `url`; null if there is none, or no need for one. */
-function detourFor(protocol, url, abilities, video) {
+/** The protocol that stands in for `protocol`; null if there is none. */
+function detourFor(protocol, abilities) {
 	if (protocol === "stream" || protocol === "wsflv") return protocol;
-	if (otherPool(url) !== null && !hasOnePool(video)) return null;
 	if (protocol === "flv") return "wsflv";
 	return preferred("auto", abilities) === "stream" ? "stream" : null;
 }
@@ -1105,10 +1087,29 @@ var init_fault = __esmMin((() => {
 		unsupported: "Your browser cannot play live streams on this page. Try the links below in VLC or another browser."
 	};
 }));
+// src/player/pool.ts
+/** The pool to try if the current one does not respond for `url`; null if there is none. */
+function otherPool(url) {
+	if (!url.startsWith(`${globalThis.location?.origin}/`)) return null;
+	return current === "omit" ? "same-origin" : "omit";
+}
+function usePool(pool) {
+	current = pool;
+}
+var current, currentPool, request$1;
+var init_pool = __esmMin((() => {
+	current = "same-origin";
+	currentPool = () => current;
+	request$1 = (url, init, pool = current) => fetch(url, {
+		...init,
+		credentials: pool
+	});
+}));
 // src/player/lookup.ts
 init_problem();
 init_fault();
 init_pool();
+init_renditions();
 /** The server may hold a request for a room that is just starting for 10 s. */
 var LOOKUP_TIMEOUT_MS = 15e3;
 /** Retry-After beyond this is not waited for. */
@@ -1132,7 +1133,7 @@ async function lookUp(multivariantUrl, fetcher = request$1, signal) {
 			kind: "unreachable",
 			detail: "no stream in the multivariant playlist"
 		};
-		const media = await fetcher(mediaUrl, init);
+		const media = await fetcher(asProbe(mediaUrl), init);
 		if (!media.ok) return await verdictOfStatus(media);
 		const verdict = readMediaPlaylist(await media.text());
 		return verdict.kind === "live" ? {
@@ -1209,7 +1210,10 @@ function lookUpAny(urls, ask = lookUp, signal) {
 /** The text of a playlist; null if it cannot be had. */
 async function readPlaylist(url, signal) {
 	try {
-		const response = await request$1(url, { signal });
+		const response = await request$1(url, {
+			signal,
+			cache: "no-store"
+		});
 		return response.ok ? await response.text() : null;
 	} catch {
 		return null;
@@ -1328,12 +1332,14 @@ function bufferedEndS(ranges) {
 function crossGap(video) {
 	const { buffered, currentTime } = video;
 	const at = Array.from({ length: buffered.length }, (_, at) => buffered.start(at)).findIndex((startS) => startS > currentTime);
-	const isStarved = video.readyState < video.HAVE_FUTURE_DATA && !video.seeking;
-	if (at === 0 || at > 0 && (isStarved || buffered.end(at - 1) - currentTime < .15)) video.currentTime = buffered.start(at) + .001;
+	const restS = at > 0 ? buffered.end(at - 1) - currentTime : 0;
+	const isStarved = video.readyState < video.HAVE_FUTURE_DATA && (!video.seeking || restS < SEEKABLE_S);
+	if (at >= 0 && (isStarved || restS < .15)) video.currentTime = buffered.start(at) + .001;
 }
-var GAP_S;
+var GAP_S, SEEKABLE_S;
 var init_playhead = __esmMin((() => {
 	GAP_S = .1;
+	SEEKABLE_S = 1;
 }));
 // src/player/probe.ts
 init_meter();
@@ -1358,12 +1364,12 @@ var DOUBTFUL = {
 	to: 3
 };
 /** Seconds of media that arrive in a second: 0 if the link is too full for a playlist, null if that cannot be told. */
-async function probe(playlistUrl, { roundTripS = 0, loadsMedia = true, signal } = {}) {
+async function probe(playlistUrl, { roundTripS = 0, signal } = {}) {
 	const askedMs = performance.now();
 	const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1e3, Infinity, signal);
 	if (playlist?.isLate) return 0;
 	const [, durationS, uri] = [...(playlist?.pieces.map((piece) => new TextDecoder().decode(piece)).join("") ?? "").matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
-	if (uri === void 0 || !loadsMedia) return null;
+	if (uri === void 0) return null;
 	const roundTripMs = Math.min(performance.now() - askedMs, roundTripS * 1e3 || Infinity);
 	let speed = null;
 	for (const wanted of STAGES_BYTES) {
@@ -2033,6 +2039,15 @@ var RESTART_FROM = {
 	seconds: .5,
 	roundTrips: 4
 };
+/**
+* A connection is replaced if its parts are this late, so much of that is its own doing, and it has had its chance. A proxy
+* hides the backlog from the edge, and its TCP may keep a low rate for long after the link has recovered.
+*/
+var BACKLOG = {
+	lateMs: 4e3,
+	ownMs: 1e3,
+	afterMs: 5e3
+};
 var BITRATE_WINDOW_S$1 = 4;
 var StreamEngine = class {
 	video;
@@ -2051,6 +2066,9 @@ var StreamEngine = class {
 	leads = [];
 	/** The least difference between a part's arrival and the edge's clock, on this connection. */
 	leastDelayMs = Infinity;
+	/** The same on any connection. */
+	bestDelayMs = Infinity;
+	openedMs = 0;
 	replacedFromS = null;
 	reserveS = 0;
 	probing = null;
@@ -2108,7 +2126,7 @@ var StreamEngine = class {
 	}
 	cause(nowMs) {
 		const { newest, socket, video } = this;
-		if (newest === null || bufferedAheadS(video.buffered, video.currentTime) > TARGET_S) return void 0;
+		if (newest === null || (bufferedEndS(video.buffered) ?? 0) - video.currentTime > TARGET_S) return void 0;
 		if (!socket.isAlive(nowMs) || this.link(nowMs).isBehind) return "link";
 		return nowMs - newest.arrivedMs >= INTERRUPTED_MS ? "publisher" : void 0;
 	}
@@ -2176,7 +2194,7 @@ var StreamEngine = class {
 		return Math.max(...this.leads.map(({ leadS }) => leadS)) + nowMs / 1e3 - this.video.currentTime;
 	}
 	onOpened(wasSilent) {
-		this.leastDelayMs = Infinity;
+		[this.leastDelayMs, this.openedMs] = [Infinity, performance.now()];
 		this.endProbe(null);
 		this.events.roundTrip?.(this.socket.roundTripMs / 1e3);
 		if (this.newest !== null && this.resumption === null) this.socket.send({
@@ -2231,6 +2249,11 @@ var StreamEngine = class {
 		})));
 		this.replacedFromS = splice.replacesFromS ?? this.replacedFromS;
 		this.buffer.add(splice.media);
+		this.leaveBacklog(nowMs, nowMs - part.sent);
+	}
+	leaveBacklog(nowMs, delayMs) {
+		this.bestDelayMs = Math.min(this.bestDelayMs, delayMs);
+		if (delayMs - this.bestDelayMs >= BACKLOG.lateMs && delayMs - this.leastDelayMs >= BACKLOG.ownMs && nowMs - this.openedMs >= BACKLOG.afterMs) this.socket.restart();
 	}
 	onAppended() {
 		const { replacedFromS, video } = this;
@@ -2635,8 +2658,8 @@ var Supervisor = class {
 			attempt: this.attempt + 1
 		});
 	}
-	judgeLoading(nowMs, { isUnanswered }) {
-		const mayBeDead = this.everPlayed && this.current.name === "loading" && isUnanswered === true;
+	judgeLoading(nowMs, { heardMs = Infinity }) {
+		const mayBeDead = this.everPlayed && this.current.name === "loading" && heardMs < this.attachedMs;
 		const loadingMs = nowMs - this.attachedMs;
 		if (mayBeDead && loadingMs >= 3e3) this.reconnect(nowMs, NOT_RESPONDING);
 		else if (loadingMs >= 12e3) this.reconnect(nowMs, {
@@ -3121,25 +3144,30 @@ var init_prefetch = __esmMin((() => {
 	Prefetcher = class {
 		authorized;
 		lifetime = new AbortController();
-		known = [];
+		/** Parts that have been requested, with their bytes until hls.js takes them. */
+		known = /* @__PURE__ */ new Map();
+		/** What hls.js loads by itself. */
+		direct = null;
 		/** Listed parts that wait for a free request. */
 		wanted = [];
-		/** The downloads that are under way, by URL. */
-		downloads = /* @__PURE__ */ new Map();
+		requests = 0;
 		/** The last two, so that one lost packet starts nothing. */
 		roundTripsMs = [0, 0];
-		/** `authorized` gives a URL the token with which hls.js will request it. */
+		/** `authorized` gives a URL the newest token. */
 		constructor(authorized) {
 			this.authorized = authorized;
 		}
-		/** hls.js is about to request `url`. Settles when the cache has it, or at once if it is not being prefetched. */
-		async requested(url) {
+		/** hls.js wants `url`: the download, or null if it is to load that itself. */
+		take(url) {
+			const download = this.known.get(url) ?? null;
+			this.direct = download === null ? url : null;
 			this.wanted = this.wanted.filter((wanted) => wanted !== url);
-			await this.downloads.get(url);
+			this.remember(url, null);
+			return download;
 		}
 		/** hls.js has loaded `url`, and waited so long for its first byte. */
 		loaded(url, firstByteMs) {
-			if (!this.known.includes(url)) this.measured(firstByteMs);
+			if (url === this.direct) this.measured(firstByteMs);
 		}
 		/** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
 		began(roundTripMs) {
@@ -3148,7 +3176,7 @@ var init_prefetch = __esmMin((() => {
 		/** A playlist lists these parts beyond the buffer. */
 		listed(urls, partMs) {
 			const isFar = Math.min(...this.roundTripsMs) >= partMs * (urls.length > 1 ? FAR.several : FAR.any);
-			this.wanted = isFar ? urls.filter((url) => !this.known.includes(url)) : [];
+			this.wanted = isFar ? urls.filter((url) => !this.known.has(url)) : [];
 			this.loadWanted();
 		}
 		destroy() {
@@ -3156,24 +3184,80 @@ var init_prefetch = __esmMin((() => {
 			this.lifetime.abort();
 		}
 		loadWanted() {
-			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.downloads.size)) this.downloads.set(url, this.load(url));
+			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) this.remember(url, this.load(url));
+		}
+		remember(url, download) {
+			this.known.set(url, download);
+			for (const oldest of [...this.known.keys()].slice(0, -32)) this.known.delete(oldest);
 		}
 		async load(url) {
-			this.known = [...this.known, url].slice(-32);
+			this.requests += 1;
 			try {
 				const beganMs = performance.now();
 				const response = await request$1(this.authorized(url), { signal: this.lifetime.signal });
 				this.measured(performance.now() - beganMs);
-				await response.arrayBuffer();
-			} catch {}
-			this.downloads.delete(url);
-			this.loadWanted();
+				return response.ok ? await response.arrayBuffer() : null;
+			} catch {
+				return null;
+			} finally {
+				this.requests -= 1;
+				this.loadWanted();
+			}
 		}
 		measured(roundTripMs) {
 			this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
 		}
 	};
 }));
+// src/player/prefetch-loader.ts
+/** `Base` loads everything else, and what the prefetcher has failed to. */
+function prefetchLoader(Base, prefetcher) {
+	return class extends Base {
+		/** Set while it waits for the prefetcher. */
+		reportAbort = null;
+		load(context, config, callbacks) {
+			const [{ url }, { stats }, start] = [
+				context,
+				this,
+				performance.now()
+			];
+			const download = prefetcher.take(url);
+			if (download === null) return super.load(context, config, callbacks);
+			this.reportAbort = () => callbacks.onAbort?.(Object.assign(stats, { aborted: true }), context, null);
+			download.then((data) => {
+				if (this.reportAbort === null) return;
+				this.reportAbort = null;
+				if (data === null) return super.load(context, config, callbacks);
+				const end = performance.now();
+				Object.assign(stats, {
+					loaded: data.byteLength,
+					total: data.byteLength,
+					loading: {
+						start,
+						first: end,
+						end
+					}
+				});
+				callbacks.onSuccess({
+					url,
+					data,
+					code: 200
+				}, stats, context, null);
+			});
+		}
+		abort() {
+			const { reportAbort } = this;
+			this.reportAbort = null;
+			if (reportAbort === null) super.abort();
+			else reportAbort();
+		}
+		destroy() {
+			this.reportAbort = null;
+			super.destroy();
+		}
+	};
+}
+var init_prefetch_loader = __esmMin((() => {}));
 // src/player/hls-engine.ts
 /**
 * LL-HLS and classic HLS by hls.js.
@@ -3248,6 +3332,7 @@ var init_hls_engine = __esmMin((() => {
 	init_playhead();
 	init_pool();
 	init_prefetch();
+	init_prefetch_loader();
 	init_quirks();
 	init_renditions();
 	init_room();
@@ -3257,7 +3342,7 @@ var init_hls_engine = __esmMin((() => {
 	AHEAD_BUFFER_S = 30;
 	MAX_ROUND_TRIP_PARTS = 1.25;
 	SEGMENTS_FROM_RESERVE_S = 2;
-	REQUEST_RESERVE = 1.5;
+	REQUEST_RESERVE = 2.5;
 	RESTART_BELOW_S = .5;
 	requestRetry = (hasOtherEdge, onCut) => ({
 		maxNumRetry: 4,
@@ -3287,6 +3372,7 @@ var init_hls_engine = __esmMin((() => {
 		url;
 		events;
 		library = "hls.js";
+		heardMs = -Infinity;
 		hls;
 		chaser = new Chaser(() => discardedFrames(this.video));
 		prefetcher = new Prefetcher((url) => withToken(url, this.access.token));
@@ -3302,22 +3388,26 @@ var init_hls_engine = __esmMin((() => {
 		/** A request has lost its connection since the last media arrived. */
 		wasCut = false;
 		over = false;
-		constructor(video, url, lowLatency, { quality, ceiling, startBps }, events) {
+		constructor(video, url, lowLatency, { quality, ceiling, isFresh, startBps }, events) {
 			this.video = video;
 			this.url = url;
 			this.events = events;
 			const retry = requestRetry(() => this.hls.pathways.length > 1, () => this.wasCut = true);
-			const { access, prefetcher } = this;
-			const xhrSetup = (xhr, url) => prefetcher.requested(url).then(() => access.xhrSetup(xhr, url));
-			const fetchSetup = (context, init) => prefetcher.requested(context.url).then(() => access.fetchSetup(context, init));
-			const usesFetch = currentPool() === "omit" && FetchLoader !== void 0;
+			const { xhrSetup, fetchSetup } = this.access;
+			const loader = currentPool() === "omit" && FetchLoader !== void 0 ? FetchLoader : Hls.DefaultConfig.loader;
 			this.hls = new Hls({
 				...config(lowLatency, retry),
 				xhrSetup,
 				fetchSetup,
-				...usesFetch && { loader: FetchLoader }
+				loader,
+				fLoader: prefetchLoader(loader, this.prefetcher)
 			});
 			this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
+			for (const event of [
+				Events.MANIFEST_LOADED,
+				Events.LEVEL_LOADED,
+				Events.FRAG_LOADED
+			]) this.hls.on(event, () => this.heardMs = performance.now());
 			let hasVideo = false;
 			this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => hasVideo = levels.some(({ height }) => height));
 			this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
@@ -3330,8 +3420,8 @@ var init_hls_engine = __esmMin((() => {
 					return;
 				}
 				this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
-				const choosesFirst = quality === null && ceiling === null && startBps !== null;
-				const first = choosesFirst ? firstCeiling(this.ladder, startBps) : ceiling;
+				const choosesFirst = quality === null && ceiling === null && isFresh;
+				const first = choosesFirst ? firstCeiling(this.ladder, startBps ?? assumedBps(this.roundTripMs)) : ceiling;
 				if (choosesFirst) events.began?.(first);
 				if (quality === null) this.setCeiling(first);
 				else this.setQuality(quality);
@@ -3365,9 +3455,6 @@ var init_hls_engine = __esmMin((() => {
 				if (!data.details.live && !this.started()) this.finish(true);
 			});
 			this.video.addEventListener("ended", this.onEnded);
-		}
-		get isUnanswered() {
-			return this.roundTripMs === Infinity;
 		}
 		attach() {
 			this.hls.attachMedia(this.video);
@@ -3823,7 +3910,7 @@ var Player = class {
 			expected: !video.paused && !video.ended,
 			seeking: video.seeking,
 			cause: this.engine?.cause?.(now),
-			isUnanswered: this.engine?.isUnanswered
+			heardMs: this.engine?.heardMs
 		}));
 		if (this.state.name === "playing") this.fps.read(now, this.playback().frames);
 		if (this.engine === null || document.hidden || video.paused) return;
@@ -3857,17 +3944,15 @@ var Player = class {
 			aheadS: endS - currentTime,
 			targetS,
 			link,
-			roundTripS
+			roundTripS,
+			heardMs: engine.heardMs
 		});
 	}
 	probe(rendition) {
-		const { engine, reserve: { roundTripS }, lifetime: { signal } } = this;
-		const isConnected = engine?.library === "mpegts.js" || engine?.library === "webrtc";
-		const loadsMedia = !(hasSessionLimit(this.token) && isConnected && rendition === engine.figures().rendition);
-		return probe(playlistUrl(this.urls.hls, rendition), {
-			roundTripS,
-			loadsMedia,
-			signal
+		const isUp = rendition !== this.engine?.figures().rendition;
+		return probe(asProbe(playlistUrl(this.urls.hls, rendition), isUp), {
+			roundTripS: this.reserve.roundTripS,
+			signal: this.lifetime.signal
 		});
 	}
 	applyCeiling(isUrgent) {
@@ -4019,6 +4104,7 @@ var Player = class {
 				const choice = {
 					quality: wanted,
 					ceiling,
+					isFresh,
 					startBps: downloadBps === null ? null : startBps(downloadBps)
 				};
 				return new hls.HlsEngine(video, quality === "audio" ? playlistUrl(urls.hls, quality) : urls.hls, chosen === "llhls", choice, events);
@@ -4032,11 +4118,13 @@ var Player = class {
 	}
 	/** FLV knows no renditions, so they are read while its code loads, and that download tells which to begin with. */
 	async loadFlv() {
-		const chooses = this.adapter.isFresh && this.wanted === null && recentDownloadBps(this.origin) !== null;
-		const [flv, multivariant] = await Promise.all([import("./flv-engine"), chooses ? readPlaylist(this.urls.hls, this.lifetime.signal) : null]);
+		const askedMs = performance.now();
+		const read = async () => [await readPlaylist(this.urls.hls, this.lifetime.signal), performance.now() - askedMs];
+		const chooses = this.adapter.isFresh && this.wanted === null && this.detour === null;
+		const [flv, [multivariant, responseMs]] = await Promise.all([import("./flv-engine"), chooses ? read() : [null, 0]]);
 		if (multivariant === null || !this.isRunning) return flv;
 		this.learn(multivariant);
-		this.adapter.began(firstCeiling(this.offered, startBps(recentDownloadBps(this.origin) ?? Infinity)));
+		this.adapter.began(firstCeiling(this.offered, startBps(recentDownloadBps(this.origin) ?? assumedBps(responseMs))));
 		return flv;
 	}
 	detach() {
@@ -4082,7 +4170,7 @@ var Player = class {
 		this.run(hasRendition ? supervisor.start(performance.now()) : supervisor.verdict(performance.now(), verdict));
 	}
 	beginDetour() {
-		const detour = this.fallback === null ? detourFor(this.inUse, this.urls.hls, this.abilities, this.video) : null;
+		const detour = this.fallback === null ? detourFor(this.inUse, this.abilities) : null;
 		const actions = detour === null ? [] : this.supervisor.unanswered(performance.now());
 		if (actions.length > 0) this.detour = detour;
 		this.run(actions);

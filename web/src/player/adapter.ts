@@ -65,8 +65,9 @@ export interface Reception {
   readonly aheadS: number;
   readonly targetS: number;
   readonly link?: Link | undefined;
-  /** For an engine without a link. */
+  /** For an engine without a link: the round trip, and when it last had a response. */
   readonly roundTripS?: number;
+  readonly heardMs?: number | undefined;
 }
 
 interface Reading {
@@ -96,6 +97,12 @@ function fitting(rungs: readonly Rendition[], bps: number): Rendition | undefine
 /** The rate that a first rendition may need, on a link that has delivered `bps`. */
 export const startBps = (bps: number): number => Math.floor(bps * USABLE);
 
+/** A first response that takes longer, its handshakes included, has come over a link of which nothing can be assumed. */
+const NEAR_RESPONSE_MS = 100;
+
+/** The same where only the time of a first response is known: the lowest rendition, unless the edge is near. */
+export const assumedBps = (responseMs: number): number => (responseMs < NEAR_RESPONSE_MS ? Infinity : 0);
+
 /** The ceiling below which playback begins with a need of at most `bps`, or else with the smallest picture. */
 export function firstCeiling(ladder: readonly Rendition[], bps: number): Quality {
   const pictures = ladder.filter(({ height, missingCodec }) => height !== null && missingCodec === undefined).sort(bestFirst);
@@ -107,7 +114,7 @@ export class Adapter {
   private limit: Quality = null;
   private hasBegun = false;
   private readings: Reading[] = [];
-  private newest = { nowMs: 0, endS: 0 };
+  private newest = { nowMs: 0, endS: 0, heardMs: -Infinity };
   private probing: object | null = null;
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
@@ -150,9 +157,9 @@ export class Adapter {
   }
 
   /** Takes a reading; settles when what follows from it is done. */
-  async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0 }: Reception): Promise<void> {
+  async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }: Reception): Promise<void> {
     this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
-    this.newest = { nowMs, endS };
+    this.newest = { nowMs, endS, heardMs };
     const rungs = [...ladder].sort(bestFirst);
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
@@ -190,8 +197,8 @@ export class Adapter {
     if (link === undefined && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
       const { newest: { endS }, probedMs } = this;
       const speed = await this.measure(nowMs, this.probe(current.name));
-      // A full link still delivers the stream. With neither, the link or the edge is down, and no rendition would play.
-      if (speed === 0 && this.newest.endS === endS) return void (this.probedMs = probedMs);
+      // A full link still delivers something. Otherwise the link or the edge is down, and no rendition would play.
+      if (speed === 0 && this.newest.endS === endS && this.newest.heardMs < nowMs) return void (this.probedMs = probedMs);
       // Lost packets slow both down for a moment, after which the stream catches up.
       const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1000, ARRIVAL_MS / 1000];
       if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;

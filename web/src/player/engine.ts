@@ -81,8 +81,8 @@ export interface EngineEvents {
 
 export interface Engine {
   readonly library: Library;
-  /** Whether its first request has had no response yet, if it can tell. */
-  readonly isUnanswered?: boolean;
+  /** When it last had a response, if it can tell. */
+  readonly heardMs?: number;
   attach(): void;
   /** Every 100 ms while the page is visible and the viewer has not paused. `reserveS` adds to its target latency. */
   tick(nowMs: number, reserveS: number): void;

@@ -70,8 +70,8 @@ export class FlvEngine implements Engine {
     });
   }
 
-  get isUnanswered(): boolean {
-    return !this.source.hasDelivered;
+  get heardMs(): number {
+    return this.source.heardMs;
   }
 
   attach(): void {

@@ -28,6 +28,8 @@ interface Connection {
 }
 
 export class FlvSource {
+  /** When bytes last arrived. */
+  heardMs = -Infinity;
   private sink: Sink | null = null;
   private current: Connection | null = null;
   private successor: Connection | null = null;
@@ -40,10 +42,6 @@ export class FlvSource {
     private readonly failed: (fault: Fault) => void,
     private readonly dial: Connect = connect,
   ) {}
-
-  get hasDelivered(): boolean {
-    return this.lastTag !== undefined;
-  }
 
   open(sink: Sink): void {
     this.sink = sink;
@@ -80,6 +78,7 @@ export class FlvSource {
   }
 
   private received(connection: Connection, tags: Uint8Array[]): void {
+    this.heardMs = performance.now();
     if (connection === this.current) this.deliver(tags);
     else connection.backlog = connection.backlog.concat(tags);
     const { successor, lastTag } = this;

@@ -8,7 +8,7 @@
  */
 import Hls, { ErrorDetails, ErrorTypes, Events, FetchLoader } from 'hls.js/light';
 import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
-import { firstCeiling } from './adapter';
+import { assumedBps, firstCeiling } from './adapter';
 import { Chaser, follow, shouldJump, StartSkip, widened } from './chaser';
 import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultOfStatus, type Fault } from './fault';
@@ -17,6 +17,7 @@ import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { currentPool } from './pool';
 import { Prefetcher } from './prefetch';
+import { prefetchLoader } from './prefetch-loader';
 import { discardedFrames } from './quirks';
 import { MAIN, multivariantUrl, renditionOf, type Quality, type Rendition } from './renditions';
 import { roundTripReserveS } from './reserve';
@@ -34,8 +35,11 @@ const AHEAD_BUFFER_S = 30;
 const MAX_ROUND_TRIP_PARTS = 1.25;
 /** Reserve from which whole segments serve better than parts: it has taken three stalls or more. */
 const SEGMENTS_FROM_RESERVE_S = 2;
-/** A part takes a playlist and a request of its own, so its round trips need this much of their reserve again. */
-const REQUEST_RESERVE = 1.5;
+/**
+ * A part takes a playlist and a request of its own, so its round trips need this much of their reserve again.
+ * It also covers the second or two in which BBR underrates a lossy link that it has used in bursts.
+ */
+const REQUEST_RESERVE = 2.5;
 /** With less buffered, an urgent switch begins anew rather than wait for the downloads that are under way. */
 const RESTART_BELOW_S = 0.5;
 
@@ -72,12 +76,15 @@ const PLAYLIST_ERRORS: ReadonlySet<string> = new Set([
 export interface HlsChoice {
   readonly quality: Quality;
   readonly ceiling: Quality;
-  /** Without either: the highest mean bit rate to begin with; null for the stream itself. */
+  /** Whether it is to choose the first rendition, without either. */
+  readonly isFresh: boolean;
+  /** The highest mean bit rate to begin with then; null if nothing is known of the link. */
   readonly startBps: number | null;
 }
 
 export class HlsEngine implements Engine {
   readonly library = 'hls.js';
+  heardMs = -Infinity;
   private readonly hls: Hls;
   private readonly chaser = new Chaser(() => discardedFrames(this.video));
   private readonly prefetcher = new Prefetcher((url) => withToken(url, this.access.token));
@@ -98,17 +105,16 @@ export class HlsEngine implements Engine {
     private readonly video: HTMLVideoElement,
     private readonly url: string,
     lowLatency: boolean,
-    { quality, ceiling, startBps }: HlsChoice,
+    { quality, ceiling, isFresh, startBps }: HlsChoice,
     private readonly events: EngineEvents,
   ) {
     const retry = requestRetry(() => this.hls.pathways.length > 1, () => (this.wasCut = true));
-    const { access, prefetcher } = this;
-    const xhrSetup: HlsConfig['xhrSetup'] = (xhr, url) => prefetcher.requested(url).then(() => access.xhrSetup(xhr, url));
-    const fetchSetup: HlsConfig['fetchSetup'] = (context, init) => prefetcher.requested(context.url).then(() => access.fetchSetup(context, init));
+    const { xhrSetup, fetchSetup } = this.access;
     // XMLHttpRequest always sends the cookies of its own origin. The UMD build of hls.js does not export its other loader.
-    const usesFetch = currentPool() === 'omit' && FetchLoader !== undefined;
-    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, ...(usesFetch && { loader: FetchLoader }) });
+    const loader = currentPool() === 'omit' && FetchLoader !== undefined ? FetchLoader : Hls.DefaultConfig.loader;
+    this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, loader, fLoader: prefetchLoader(loader, this.prefetcher) });
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
+    for (const event of [Events.MANIFEST_LOADED, Events.LEVEL_LOADED, Events.FRAG_LOADED]) this.hls.on(event, () => (this.heardMs = performance.now()));
     let hasVideo = false;
     this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => (hasVideo = levels.some(({ height }) => height)));
     this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
@@ -121,8 +127,8 @@ export class HlsEngine implements Engine {
       // Time 0 is the start of the first playlist loaded, and hls.js stalls on one that reaches further back. A young
       // rendition's playlist is shorter than that of the stream.
       this.hls.startLevel = Math.max(0, this.levelOf(MAIN));
-      const choosesFirst = quality === null && ceiling === null && startBps !== null;
-      const first = choosesFirst ? firstCeiling(this.ladder, startBps) : ceiling;
+      const choosesFirst = quality === null && ceiling === null && isFresh;
+      const first = choosesFirst ? firstCeiling(this.ladder, startBps ?? assumedBps(this.roundTripMs)) : ceiling;
       if (choosesFirst) events.began?.(first);
       if (quality === null) this.setCeiling(first);
       else this.setQuality(quality);
@@ -158,10 +164,6 @@ export class HlsEngine implements Engine {
       if (!data.details.live && !this.started()) this.finish(true);
     });
     this.video.addEventListener('ended', this.onEnded);
-  }
-
-  get isUnanswered(): boolean {
-    return this.roundTripMs === Infinity;
   }
 
   attach(): void {

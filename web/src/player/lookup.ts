@@ -8,6 +8,7 @@
 import { readDetail } from '../base/problem';
 import { faultKindOfStatus, faultOfStatus, type Fault } from './fault';
 import { currentPool, otherPool, request, type Pool } from './pool';
+import { asProbe } from './renditions';
 
 /** The server may hold a request for a room that is just starting for 10 s. */
 export const LOOKUP_TIMEOUT_MS = 15_000;
@@ -44,7 +45,7 @@ export async function lookUp(multivariantUrl: string, fetcher: Fetch = request, 
     const text = await multivariant.text();
     const mediaUrl = firstVariant(text, multivariantUrl);
     if (mediaUrl === null) return { kind: 'unreachable', detail: 'no stream in the multivariant playlist' };
-    const media = await fetcher(mediaUrl, init);
+    const media = await fetcher(asProbe(mediaUrl), init);
     if (!media.ok) return await verdictOfStatus(media);
     const verdict = readMediaPlaylist(await media.text());
     return verdict.kind === 'live' ? { ...verdict, multivariant: text } : verdict;
@@ -106,7 +107,8 @@ export function lookUpAny(urls: readonly string[], ask = lookUp, signal?: AbortS
 /** The text of a playlist; null if it cannot be had. */
 export async function readPlaylist(url: string, signal: AbortSignal): Promise<string | null> {
   try {
-    const response = await request(url, { signal });
+    // While a request hangs on a dead connection, Chromium's cache makes all others for its URL wait.
+    const response = await request(url, { signal, cache: 'no-store' });
     return response.ok ? await response.text() : null;
   } catch {
     return null;

@@ -7,6 +7,7 @@ import { explained, HlsAccess } from './hls-access';
 import { HEAD_START_MS, lookUpAny, type Verdict } from './lookup';
 import type { Pool } from './pool';
 import { Prefetcher } from './prefetch';
+import { prefetchLoader } from './prefetch-loader';
 import { probe } from './probe';
 
 afterEach(() => {
@@ -180,10 +181,13 @@ test('parts are prefetched on long round trips only, once, and few at a time', (
   const asked: string[] = [];
   vi.stubGlobal('fetch', (url: string) => new Promise(() => asked.push(url)));
   const prefetcher = new Prefetcher(String);
+  void prefetcher.take('p1');
   prefetcher.loaded('p1', 200);
   prefetcher.listed(['p2'], 200);
+  void prefetcher.take('p2');
   prefetcher.loaded('p2', 200);
   prefetcher.listed(['p3', 'p4'], 200);
+  void prefetcher.take('p3');
   prefetcher.loaded('p3', 1);
   prefetcher.listed(['p4', 'p5', 'p6', 'p7'], 200);
   expect(asked).toEqual(['p3', 'p4', 'p5', 'p6']);
@@ -199,19 +203,28 @@ test('the first parts are prefetched, the later ones as requests end', async () 
   await vi.waitFor(() => expect(asked).toEqual(parts));
 });
 
-test('hls.js waits for a part that is being prefetched, with the newest token', async () => {
-  const [asked, settled] = [new Map<string, (response: Response) => void>(), vi.fn()];
+test('hls.js gets prefetched parts without a request, and loads the others itself', async () => {
+  const [asked, direct] = [new Map<string, (response: Response) => void>(), [] as string[]];
   vi.stubGlobal('fetch', (url: string) => new Promise((respond) => asked.set(url, respond)));
   const prefetcher = new Prefetcher((url) => `${url}?token=two`);
+  class Base {
+    stats = {};
+    load({ url }: { url: string }): void {
+      direct.push(url);
+    }
+  }
+  const Loader = prefetchLoader(Base as never, prefetcher);
+  const [onSuccess, onAbort] = [vi.fn(), vi.fn()];
   prefetcher.began(80);
-  prefetcher.listed(['p1', 'p2', 'p3', 'p4', 'p5'], 200);
-  void prefetcher.requested('p1').then(settled);
-  await prefetcher.requested('p5');
-  await new Promise((resolve) => setTimeout(resolve));
-  expect(settled).not.toHaveBeenCalled();
-  asked.get('p1?token=two')?.(new Response('part'));
-  await vi.waitFor(() => expect(settled).toHaveBeenCalled());
-  expect(asked.size).toBe(4);
+  prefetcher.listed(['loads', 'fails', 'aborted', 'unused', 'queued'], 200);
+  for (const url of ['loads', 'fails', 'aborted', 'queued']) {
+    const loader = new Loader({} as never);
+    loader.load({ url } as never, {} as never, { onSuccess, onAbort } as never);
+    if (url === 'aborted') loader.abort();
+  }
+  for (const [url, respond] of asked) respond(new Response('part', { status: url.startsWith('fails') ? 404 : 200 }));
+  await vi.waitFor(() => expect([direct, onSuccess.mock.calls.map(([{ url, data }]) => [url, data.byteLength])]).toEqual([['queued', 'fails'], [['loads', 4]]]));
+  expect([onAbort.mock.calls.length, [...asked.keys()].at(-1)]).toEqual([1, 'unused?token=two']);
 });
 
 test("an edge's refusal on the other pool has its reason, and a proxy's is none", async () => {

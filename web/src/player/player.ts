@@ -8,12 +8,12 @@
 import { callHandler } from '../base/handler';
 import { reportQoe } from '../qoe/browser';
 import { qoeUrl } from '../qoe/reporter';
-import { Adapter, firstCeiling, startBps } from './adapter';
+import { Adapter, assumedBps, firstCeiling, startBps } from './adapter';
 import { Captions } from './captions';
 import { CHASE_PERIOD_MS } from './chaser';
 import { blockingCodec, decodableQuality, missingCodec } from './codecs';
 import { DETOUR_AFTER_MS, detourFor } from './detour';
-import { NEAR_ROUND_TRIP_S, closeEarly, hasSessionLimit, playerId, sendsId } from './early-socket';
+import { NEAR_ROUND_TRIP_S, closeEarly, playerId, sendsId } from './early-socket';
 import { NO_FIGURES, type Engine, type EngineEvents } from './engine';
 import type { Fault } from './fault';
 import { HEAD_START_MS, lookUp, lookUpAny, readPlaylist } from './lookup';
@@ -23,7 +23,7 @@ import { bufferedAheadS, bufferedEndS } from './playhead';
 import { currentPool, usePool } from './pool';
 import { probe, recentDownloadBps, recentRoundTripS } from './probe';
 import { DEFAULT_PROTOCOL, engineFor, preferred, type Abilities, type Accepted, type Choice, type Library, type Playing, type Protocol } from './protocol';
-import { AUDIO, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
+import { AUDIO, asProbe, flvUrl, playlistUrl, readRenditions, type Quality, type Rendition } from './renditions';
 import { Reserve } from './reserve';
 import { endpoints, roomLabel, withPlayer, withToken, type Endpoints, type Room } from './room';
 import type { Stats } from './stats';
@@ -356,7 +356,7 @@ export class Player<Chosen extends Choice = Protocol> {
       expected: !video.paused && !video.ended,
       seeking: video.seeking,
       cause: this.engine?.cause?.(now),
-      isUnanswered: this.engine?.isUnanswered,
+      heardMs: this.engine?.heardMs,
     }));
     if (this.state.name === 'playing') this.fps.read(now, this.playback().frames);
     if (this.engine === null || document.hidden || video.paused) return;
@@ -389,15 +389,12 @@ export class Player<Chosen extends Choice = Protocol> {
       .filter((rendition) => rendition.missingCodec === undefined)
       .filter(({ name }) => name !== AUDIO || !muted || this.isSoundOnly);
     const [link, { roundTripS }] = [engine.link?.(nowMs), this.reserve];
-    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link, roundTripS });
+    void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link, roundTripS, heardMs: engine.heardMs });
   }
 
   private probe(rendition: string): Promise<number | null> {
-    const { engine, reserve: { roundTripS }, lifetime: { signal } } = this;
-    // Under a session limit, a download ends the connection that plays. Only a better rendition is worth that.
-    const isConnected = engine?.library === 'mpegts.js' || engine?.library === 'webrtc';
-    const loadsMedia = !(hasSessionLimit(this.token) && isConnected && rendition === engine.figures().rendition);
-    return probe(playlistUrl(this.urls.hls, rendition), { roundTripS, loadsMedia, signal });
+    const isUp = rendition !== this.engine?.figures().rendition;
+    return probe(asProbe(playlistUrl(this.urls.hls, rendition), isUp), { roundTripS: this.reserve.roundTripS, signal: this.lifetime.signal });
   }
 
   private applyCeiling(isUrgent: boolean): void {
@@ -557,7 +554,7 @@ export class Player<Chosen extends Choice = Protocol> {
         return new NativeEngine(video, isAutomatic ? urls.hls : playlistUrl(urls.hls, quality), events);
       }
       if (hls !== null) {
-        const choice = { quality: wanted, ceiling, startBps: downloadBps === null ? null : startBps(downloadBps) };
+        const choice = { quality: wanted, ceiling, isFresh, startBps: downloadBps === null ? null : startBps(downloadBps) };
         return new hls.HlsEngine(video, quality === AUDIO ? playlistUrl(urls.hls, quality) : urls.hls, chosen === 'llhls', choice, events);
       }
       events.fault({ kind: 'unsupported', detail: `no player for ${chosen} in this browser` });
@@ -567,11 +564,13 @@ export class Player<Chosen extends Choice = Protocol> {
 
   /** FLV knows no renditions, so they are read while its code loads, and that download tells which to begin with. */
   private async loadFlv(): Promise<typeof import('./flv-engine')> {
-    const chooses = this.adapter.isFresh && this.wanted === null && recentDownloadBps(this.origin) !== null;
-    const [flv, multivariant] = await Promise.all([import('./flv-engine'), chooses ? readPlaylist(this.urls.hls, this.lifetime.signal) : null]);
+    const askedMs = performance.now();
+    const read = async (): Promise<[string | null, number]> => [await readPlaylist(this.urls.hls, this.lifetime.signal), performance.now() - askedMs];
+    const chooses = this.adapter.isFresh && this.wanted === null && this.detour === null;
+    const [flv, [multivariant, responseMs]] = await Promise.all([import('./flv-engine'), chooses ? read() : ([null, 0] as const)]);
     if (multivariant === null || !this.isRunning) return flv;
     this.learn(multivariant);
-    this.adapter.began(firstCeiling(this.offered, startBps(recentDownloadBps(this.origin) ?? Infinity)));
+    this.adapter.began(firstCeiling(this.offered, startBps(recentDownloadBps(this.origin) ?? assumedBps(responseMs))));
     return flv;
   }
 
@@ -615,7 +614,7 @@ export class Player<Chosen extends Choice = Protocol> {
 
   private beginDetour(): void {
     // After a fallback, WebSockets or their decoding may be what failed.
-    const detour = this.fallback === null ? detourFor(this.inUse, this.urls.hls, this.abilities, this.video) : null;
+    const detour = this.fallback === null ? detourFor(this.inUse, this.abilities) : null;
     const actions = detour === null ? [] : this.supervisor.unanswered(performance.now());
     if (actions.length > 0) this.detour = detour;
     this.run(actions);

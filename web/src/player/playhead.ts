@@ -7,6 +7,9 @@ const GAP_S = 0.1;
 /** With less buffered, the playhead has reached a gap. */
 export const DRY_S = 0.15;
 
+/** A seek into a shorter rest before a gap may never complete. */
+const SEEKABLE_S = 1;
+
 type Ranges = Pick<TimeRanges, 'length' | 'start' | 'end'>;
 
 /** Seconds buffered without a gap from `timeS` on. */
@@ -32,7 +35,8 @@ export function crossGap(video: Pick<HTMLMediaElement, 'buffered' | 'currentTime
   const { buffered, currentTime } = video;
   const starts = Array.from({ length: buffered.length }, (_, at) => buffered.start(at));
   const at = starts.findIndex((startS) => startS > currentTime);
+  const restS = at > 0 ? buffered.end(at - 1) - currentTime : 0;
   // A browser that has run dry waits for more than the rest before a gap.
-  const isStarved = video.readyState < video.HAVE_FUTURE_DATA && !video.seeking;
-  if (at === 0 || (at > 0 && (isStarved || buffered.end(at - 1) - currentTime < DRY_S))) video.currentTime = buffered.start(at) + 0.001;
+  const isStarved = video.readyState < video.HAVE_FUTURE_DATA && (!video.seeking || restS < SEEKABLE_S);
+  if (at >= 0 && (isStarved || restS < DRY_S)) video.currentTime = buffered.start(at) + 0.001;
 }

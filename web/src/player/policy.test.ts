@@ -123,6 +123,21 @@ test('neither an outage nor a slow publisher changes the rendition', async () =>
   expect((await watch(30, () => 10e6, { upstream: 0.5 })).switches).toEqual([]);
 });
 
+test.each([
+  ['responses arrive', (nowMs: number) => nowMs, '240p'],
+  ['nothing arrives', () => 0, null],
+])('a probe that times out beside unfinished downloads steps down only if %s', async (_, heardMs, ceiling) => {
+  let timeOut: ((speed: number) => void) | undefined;
+  const adapter = new Adapter(() => new Promise((resolve) => (timeOut ??= resolve)), () => undefined);
+  for (let nowMs = 0; nowMs <= 3_000; nowMs += TICK_MS) {
+    const endS = nowMs < 500 ? 10 : 10.2;
+    void adapter.observe(nowMs, { ladder, playing: 'main', endS, aheadS: 0, targetS: 1, heardMs: heardMs(nowMs) });
+  }
+  timeOut?.(0);
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(adapter.ceiling).toBe(ceiling);
+});
+
 test('playback begins with the best picture that fits', () => {
   expect([9e6, 2e6, 0].map((bps) => firstCeiling(ladder, bps))).toEqual([null, '480p', '240p']);
 });

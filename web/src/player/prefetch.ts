@@ -2,8 +2,8 @@
  * Loads parts side by side on links with a long round trip.
  *
  * hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
- * Parts are immutable: fetched here as soon as they are listed, they are in the browser's cache when it asks. It must
- * not ask earlier: Firefox downloads a part twice if the first download is still under way.
+ * So they are fetched here as soon as they are listed, and handed over when it asks. The browser's cache cannot do that:
+ * it may be off, and Firefox loads a part again while the first download is under way.
  */
 import { request } from './pool';
 
@@ -14,28 +14,36 @@ const MAX_REQUESTS = 4;
 /** URLs remembered; the oldest is forgotten. */
 const MAX_KNOWN = 32;
 
+/** Null if it fails. */
+type Download = Promise<ArrayBuffer | null>;
+
 export class Prefetcher {
   private readonly lifetime = new AbortController();
-  private known: string[] = [];
+  /** Parts that have been requested, with their bytes until hls.js takes them. */
+  private readonly known = new Map<string, Download | null>();
+  /** What hls.js loads by itself. */
+  private direct: string | null = null;
   /** Listed parts that wait for a free request. */
   private wanted: string[] = [];
-  /** The downloads that are under way, by URL. */
-  private readonly downloads = new Map<string, Promise<void>>();
+  private requests = 0;
   /** The last two, so that one lost packet starts nothing. */
   private roundTripsMs: [number, number] = [0, 0];
 
-  /** `authorized` gives a URL the token with which hls.js will request it. */
+  /** `authorized` gives a URL the newest token. */
   constructor(private readonly authorized: (url: string) => string) {}
 
-  /** hls.js is about to request `url`. Settles when the cache has it, or at once if it is not being prefetched. */
-  async requested(url: string): Promise<void> {
+  /** hls.js wants `url`: the download, or null if it is to load that itself. */
+  take(url: string): Download | null {
+    const download = this.known.get(url) ?? null;
+    this.direct = download === null ? url : null;
     this.wanted = this.wanted.filter((wanted) => wanted !== url);
-    await this.downloads.get(url);
+    this.remember(url, null);
+    return download;
   }
 
   /** hls.js has loaded `url`, and waited so long for its first byte. */
   loaded(url: string, firstByteMs: number): void {
-    if (!this.known.includes(url)) this.measured(firstByteMs);
+    if (url === this.direct) this.measured(firstByteMs);
   }
 
   /** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
@@ -46,7 +54,7 @@ export class Prefetcher {
   /** A playlist lists these parts beyond the buffer. */
   listed(urls: readonly string[], partMs: number): void {
     const isFar = Math.min(...this.roundTripsMs) >= partMs * (urls.length > 1 ? FAR.several : FAR.any);
-    this.wanted = isFar ? urls.filter((url) => !this.known.includes(url)) : [];
+    this.wanted = isFar ? urls.filter((url) => !this.known.has(url)) : [];
     this.loadWanted();
   }
 
@@ -56,21 +64,28 @@ export class Prefetcher {
   }
 
   private loadWanted(): void {
-    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.downloads.size)) this.downloads.set(url, this.load(url));
+    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) this.remember(url, this.load(url));
   }
 
-  private async load(url: string): Promise<void> {
-    this.known = [...this.known, url].slice(-MAX_KNOWN);
+  private remember(url: string, download: Download | null): void {
+    this.known.set(url, download);
+    for (const oldest of [...this.known.keys()].slice(0, -MAX_KNOWN)) this.known.delete(oldest);
+  }
+
+  private async load(url: string): Download {
+    this.requests += 1;
     try {
       const beganMs = performance.now();
       const response = await request(this.authorized(url), { signal: this.lifetime.signal });
       this.measured(performance.now() - beganMs);
-      await response.arrayBuffer();
+      return response.ok ? await response.arrayBuffer() : null;
     } catch {
       // hls.js asks for the part itself, and handles the error.
+      return null;
+    } finally {
+      this.requests -= 1;
+      this.loadWanted();
     }
-    this.downloads.delete(url);
-    this.loadWanted();
   }
 
   private measured(roundTripMs: number): void {

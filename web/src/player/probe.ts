@@ -14,19 +14,17 @@ const DOUBTFUL = { from: 0.5, to: 3 };
 
 interface ProbeOptions {
   readonly roundTripS?: number;
-  /** False loads the playlist only. */
-  readonly loadsMedia?: boolean;
   readonly signal?: AbortSignal;
 }
 
 /** Seconds of media that arrive in a second: 0 if the link is too full for a playlist, null if that cannot be told. */
-export async function probe(playlistUrl: string, { roundTripS = 0, loadsMedia = true, signal }: ProbeOptions = {}): Promise<number | null> {
+export async function probe(playlistUrl: string, { roundTripS = 0, signal }: ProbeOptions = {}): Promise<number | null> {
   const askedMs = performance.now();
   const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1000, Infinity, signal);
   if (playlist?.isLate) return 0;
   const text = playlist?.pieces.map((piece) => new TextDecoder().decode(piece)).join('') ?? '';
   const [, durationS, uri] = [...text.matchAll(/^#EXTINF:([\d.]+),\n(.+)$/gm)].at(-1) ?? [];
-  if (uri === undefined || !loadsMedia) return null;
+  if (uri === undefined) return null;
   const roundTripMs = Math.min(performance.now() - askedMs, roundTripS * 1000 || Infinity);
   let speed: number | null = null;
   for (const wanted of STAGES_BYTES) {

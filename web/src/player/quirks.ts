@@ -1,5 +1,5 @@
 /**
- * What the player has to know about single browsers. Reads the element and the navigator; changes nothing.
+ * What the chaser has to know about single browsers. Reads the element and the navigator; changes nothing.
  */
 
 type FirefoxVideo = HTMLVideoElement & { mozParsedFrames?: number; mozDecodedFrames?: number };
@@ -20,6 +20,3 @@ export function canChangeRate(): boolean {
 export function discardedFrames(video: FirefoxVideo): number {
   return (video.mozParsedFrames ?? 0) - (video.mozDecodedFrames ?? 0);
 }
-
-/** Firefox sends requests with and without cookies on the same HTTP/2 connection. */
-export const hasOnePool = (video: FirefoxVideo): boolean => video.mozParsedFrames !== undefined;

@@ -25,8 +25,8 @@ export interface PlaybackSample {
   readonly seeking: boolean;
   /** Set by an engine that knows it, and recovers by itself. */
   readonly cause?: Cause | undefined;
-  /** The engine's first request has had no response. */
-  readonly isUnanswered?: boolean | undefined;
+  /** When the engine last had a response, if it can tell. */
+  readonly heardMs?: number | undefined;
 }
 
 export interface Movement {

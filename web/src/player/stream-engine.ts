@@ -11,7 +11,7 @@ import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } f
 import type { Fault } from './fault';
 import { SpanMeter } from './meter';
 import { PaddingProbe } from './padding-probe';
-import { bufferedAheadS, bufferedEndS, crossGap, DRY_S } from './playhead';
+import { bufferedEndS, crossGap, DRY_S } from './playhead';
 import { discardedFrames } from './quirks';
 import { MAIN, type Quality, type Rendition } from './renditions';
 import type { Cause } from './stall';
@@ -29,6 +29,11 @@ const QUEUED_MS = 250;
 const INTERRUPTED_MS = 1_000;
 /** A stream that is later than this gets its lower rendition sooner on a new connection. */
 const RESTART_FROM = { seconds: 0.5, roundTrips: 4 };
+/**
+ * A connection is replaced if its parts are this late, so much of that is its own doing, and it has had its chance. A proxy
+ * hides the backlog from the edge, and its TCP may keep a low rate for long after the link has recovered.
+ */
+const BACKLOG = { lateMs: 4_000, ownMs: 1_000, afterMs: 5_000 };
 const BITRATE_WINDOW_S = 4;
 
 export interface StreamOptions {
@@ -57,6 +62,9 @@ export class StreamEngine implements Engine {
   private leads: { nowMs: number; leadS: number }[] = [];
   /** The least difference between a part's arrival and the edge's clock, on this connection. */
   private leastDelayMs = Infinity;
+  /** The same on any connection. */
+  private bestDelayMs = Infinity;
+  private openedMs = 0;
   private replacedFromS: number | null = null;
   private reserveS = 0;
   private probing: { readonly probe: PaddingProbe; readonly resolve: (bps: number | null) => void } | null = null;
@@ -110,7 +118,7 @@ export class StreamEngine implements Engine {
 
   cause(nowMs: number): Cause | undefined {
     const { newest, socket, video } = this;
-    if (newest === null || bufferedAheadS(video.buffered, video.currentTime) > TARGET_S) return undefined;
+    if (newest === null || (bufferedEndS(video.buffered) ?? 0) - video.currentTime > TARGET_S) return undefined;
     if (!socket.isAlive(nowMs) || this.link(nowMs).isBehind) return 'link';
     return nowMs - newest.arrivedMs >= INTERRUPTED_MS ? 'publisher' : undefined;
   }
@@ -187,7 +195,7 @@ export class StreamEngine implements Engine {
   }
 
   private onOpened(wasSilent: boolean): void {
-    this.leastDelayMs = Infinity;
+    [this.leastDelayMs, this.openedMs] = [Infinity, performance.now()];
     this.endProbe(null);
     this.events.roundTrip?.(this.socket.roundTripMs / 1000);
     // The wish may have changed during the handshake.
@@ -223,6 +231,13 @@ export class StreamEngine implements Engine {
     if (part.cc !== undefined) this.events.captions?.(part.cc.map(([ms, pairs]) => ({ pts: ms / 1000, bytes: captionData(pairs) })));
     this.replacedFromS = splice.replacesFromS ?? this.replacedFromS;
     this.buffer.add(splice.media);
+    this.leaveBacklog(nowMs, nowMs - part.sent);
+  }
+
+  private leaveBacklog(nowMs: number, delayMs: number): void {
+    this.bestDelayMs = Math.min(this.bestDelayMs, delayMs);
+    const isLate = delayMs - this.bestDelayMs >= BACKLOG.lateMs && delayMs - this.leastDelayMs >= BACKLOG.ownMs;
+    if (isLate && nowMs - this.openedMs >= BACKLOG.afterMs) this.socket.restart();
   }
 
   private onAppended(): void {

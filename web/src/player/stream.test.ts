@@ -194,8 +194,7 @@ describe('an urgent step down', () => {
     vi.unstubAllGlobals();
   });
 
-  /** The first connection, after a step that follows its last part by `lateMs`. */
-  function stepDown(lateMs: number): Scripted {
+  function playing(): StreamEngine {
     vi.useFakeTimers();
     vi.stubGlobal('WebSocket', Scripted);
     vi.stubGlobal('MediaSource', { isTypeSupported: () => true });
@@ -206,6 +205,12 @@ describe('an urgent step down', () => {
     engine.attach();
     newest().onopen?.();
     newest().say({ t: 'init', q: 'main', type: 'video/mp4', bytes: 1 }, 1, part(0), 1);
+    return engine;
+  }
+
+  /** The first connection, after a step that follows its last part by `lateMs`. */
+  function stepDown(lateMs: number): Scripted {
+    const engine = playing();
     vi.advanceTimersByTime(lateMs);
     engine.setCeiling('360p', true);
     vi.advanceTimersByTime(100);
@@ -216,6 +221,19 @@ describe('an urgent step down', () => {
   test('uses the connection while little is queued', () => {
     expect(stepDown(300).send).toHaveBeenCalledWith('{"t":"switch","q":"360p","now":true}');
     expect(Scripted.all).toHaveLength(1);
+  });
+
+  test.each([
+    [200, 1],
+    [1_000, 2],
+  ])('is not needed to leave a backlog: with a part every %i ms, there are %i connections', (everyMs, connections) => {
+    const engine = playing();
+    for (let start = 200; start <= 1_200; start += 200) {
+      vi.advanceTimersByTime(everyMs);
+      Scripted.all[0]?.say({ ...part(start), sent: start }, 1);
+    }
+    engine.destroy();
+    expect(Scripted.all).toHaveLength(connections);
   });
 
   test('leaves a long backlog for a new connection', () => {

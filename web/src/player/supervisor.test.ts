@@ -107,7 +107,7 @@ describe('starting', () => {
   test('a later engine without a response is given up early, but only once', () => {
     const unanswered = (bench: Bench, ms: number): Action[] => {
       bench.now += ms;
-      return bench.supervisor.tick(bench.now, { timeS: bench.timeS, expected: true, seeking: false, isUnanswered: true });
+      return bench.supervisor.tick(bench.now, { timeS: bench.timeS, expected: true, seeking: false, heardMs: -1 });
     };
     expect(unanswered(new Bench(), FROZEN_AFTER_MS)).toEqual([]);
     const bench = playing();

@@ -328,9 +328,9 @@ export class Supervisor {
     this.enter(nowMs, name === 'waiting' ? { name } : { name, fault, attempt: this.attempt + 1 });
   }
 
-  private judgeLoading(nowMs: number, { isUnanswered }: PlaybackSample): void {
+  private judgeLoading(nowMs: number, { heardMs = Infinity }: PlaybackSample): void {
     // A switch or the end of a pause uses a connection that may have died. A reconnect has just had an answer on it.
-    const mayBeDead = this.everPlayed && this.current.name === 'loading' && isUnanswered === true;
+    const mayBeDead = this.everPlayed && this.current.name === 'loading' && heardMs < this.attachedMs;
     const loadingMs = nowMs - this.attachedMs;
     if (mayBeDead && loadingMs >= FROZEN_AFTER_MS) this.reconnect(nowMs, NOT_RESPONDING);
     else if (loadingMs >= LOADING_LIMIT_MS) this.reconnect(nowMs, { kind: 'network', detail: 'no video in time' });

@@ -177,4 +177,13 @@ describe('playhead', () => {
     crossGap(video);
     expect(video.currentTime).toBeCloseTo(expected, 4);
   });
+
+  test.each([
+    ['leaves a rest that is too short to complete it', 9.8, 10.081],
+    ['stays where there is enough', 8, 8],
+  ])('in a seek, %s', (_, currentTime, expected) => {
+    const video = { buffered: ranges([5, 10], [10.08, 12]), currentTime, readyState: 1, seeking: true, HAVE_FUTURE_DATA: 3 } as const;
+    crossGap(video);
+    expect(video.currentTime).toBeCloseTo(expected, 4);
+  });
 });
