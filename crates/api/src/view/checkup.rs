@@ -45,7 +45,7 @@ pub struct NodeCheckup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_bbr: Option<bool>,
     /// Whether the node is an edge that lists a proxy or a balancer.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub behind_proxy: bool,
     /// Whether the host keeps TCP queues short; absent unless that proxy is on the edge's own host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
