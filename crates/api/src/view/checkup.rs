@@ -39,16 +39,13 @@ pub struct NodeCheckup {
     /// The kernel's limit for the receive buffer of a UDP socket, in bytes.
     pub udp_buffer_bytes: Option<u64>,
     /// TCP congestion control that an edge's viewers get, such as `bbr` or `cubic`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub congestion_control: Option<String>,
-    /// Whether `http.congestion_control` asks for BBR; absent unless the node is an edge.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Whether `http.congestion_control` asks for BBR; null unless the node is an edge.
     pub requests_bbr: Option<bool>,
     /// Whether the node is an edge that lists a proxy or a balancer.
     #[serde(default)]
     pub behind_proxy: bool,
-    /// Whether the host keeps TCP queues short; absent unless that proxy is on the edge's own host.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Whether the host keeps TCP queues short; null unless that proxy is on the edge's own host.
     pub short_queues: Option<bool>,
     /// Free space on the disk of `node.data`, in bytes.
     pub disk_free_bytes: Option<u64>,
@@ -59,7 +56,6 @@ pub struct NodeCheckup {
     /// Address of the RTMP listener.
     pub rtmp_listen: Option<String>,
     /// Address of the SRT listener.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub srt_listen: Option<String>,
     /// Whether the node has a WebRTC port.
     #[serde(default)]
