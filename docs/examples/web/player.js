@@ -510,7 +510,8 @@ var init_adapter = __esmMin((() => {
 		async stepDown(nowMs, current, lower, arrival, link) {
 			const pictures = lower.filter(({ name }) => name !== AUDIO);
 			let { bps } = arrival;
-			const hasArrived = arrival.speed > 0 || pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0;
+			const isReceiving = nowMs - this.newest.heardMs < 1e3 || (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0;
+			const hasArrived = arrival.speed > 0 || pictures.length > 0 && isReceiving;
 			if (link === void 0 && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
 				const { newest: { endS }, probedMs } = this;
 				const speed = await this.measure(nowMs, this.probe(current.name));
@@ -3132,8 +3133,40 @@ var init_hls_access = __esmMin((() => {
 		}
 	};
 }));
+// src/player/loaded-parts.ts
+/**
+* Marks the parts of a playlist that are not needed. `completed` is the last part of the newest segment that was loaded
+* to its end, of any rendition.
+*
+* Of parts that hls.js loads in a row, some do not count as loaded. It then waits at the end of their segment until the
+* playlist drops its parts, two segments later.
+*
+* After a change of rendition, it looks up the end of the buffer without tolerance. If audio ends a moment before its
+* segment, it loads that segment again, over the playhead.
+*/
+function markLoaded({ partList }, completed) {
+	let later;
+	for (const part of [...partList ?? []].reverse()) if (part.loaded) later = part;
+	else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
+	else if (completed !== null && part.fragment.sn <= completed.fragment.sn) part.elementaryStreams = completed.elementaryStreams;
+}
+var init_loaded_parts = __esmMin((() => {}));
 // src/player/prefetch.ts
-var FAR, MAX_REQUESTS, Prefetcher;
+async function readAll(body, onProgress) {
+	const [reader, pieces] = [body.getReader(), []];
+	for (let read = await reader.read(); !read.done; read = await reader.read()) {
+		pieces.push(read.value);
+		onProgress();
+	}
+	const all = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
+	let offset = 0;
+	for (const piece of pieces) {
+		all.set(piece, offset);
+		offset += piece.length;
+	}
+	return all.buffer;
+}
+var FAR, MAX_REQUESTS, MAX_SILENCE_MS, Prefetcher;
 var init_prefetch = __esmMin((() => {
 	init_pool();
 	FAR = {
@@ -3141,33 +3174,30 @@ var init_prefetch = __esmMin((() => {
 		several: .2
 	};
 	MAX_REQUESTS = 4;
+	MAX_SILENCE_MS = 1e4;
 	Prefetcher = class {
 		authorized;
-		lifetime = new AbortController();
+		onCut;
+		/** When bytes last arrived. */
+		heardMs = -Infinity;
 		/** Parts that have been requested, with their bytes until hls.js takes them. */
 		known = /* @__PURE__ */ new Map();
-		/** What hls.js loads by itself. */
-		direct = null;
 		/** Listed parts that wait for a free request. */
 		wanted = [];
-		requests = 0;
+		requests = /* @__PURE__ */ new Set();
 		/** The last two, so that one lost packet starts nothing. */
 		roundTripsMs = [0, 0];
-		/** `authorized` gives a URL the newest token. */
-		constructor(authorized) {
+		/** `authorized` gives a URL the newest token; `onCut` is told of a request that has lost its connection. */
+		constructor(authorized, onCut = () => void 0) {
 			this.authorized = authorized;
+			this.onCut = onCut;
 		}
-		/** hls.js wants `url`: the download, or null if it is to load that itself. */
+		/** hls.js wants `url`. */
 		take(url) {
-			const download = this.known.get(url) ?? null;
-			this.direct = download === null ? url : null;
+			const download = this.known.get(url) ?? this.begin(url);
 			this.wanted = this.wanted.filter((wanted) => wanted !== url);
 			this.remember(url, null);
 			return download;
-		}
-		/** hls.js has loaded `url`, and waited so long for its first byte. */
-		loaded(url, firstByteMs) {
-			if (url === this.direct) this.measured(firstByteMs);
 		}
 		/** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
 		began(roundTripMs) {
@@ -3181,50 +3211,63 @@ var init_prefetch = __esmMin((() => {
 		}
 		destroy() {
 			this.wanted = [];
-			this.lifetime.abort();
+			for (const abort of this.requests) abort.abort();
 		}
 		loadWanted() {
-			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) this.remember(url, this.load(url));
+			for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests.size)) this.remember(url, this.begin(url));
 		}
 		remember(url, download) {
 			this.known.set(url, download);
 			for (const oldest of [...this.known.keys()].slice(0, -32)) this.known.delete(oldest);
 		}
-		async load(url) {
-			this.requests += 1;
+		begin(url) {
+			const abort = new AbortController();
+			return {
+				data: this.load(url, abort),
+				cancel: () => abort.abort()
+			};
+		}
+		async load(url, abort) {
+			const limitSilence = () => setTimeout(() => abort.abort(), MAX_SILENCE_MS);
+			let silence = limitSilence();
+			this.requests.add(abort);
 			try {
 				const beganMs = performance.now();
-				const response = await request$1(this.authorized(url), { signal: this.lifetime.signal });
-				this.measured(performance.now() - beganMs);
-				return response.ok ? await response.arrayBuffer() : null;
+				const { ok, body } = await request$1(this.authorized(url), { signal: abort.signal });
+				this.roundTripsMs = [this.roundTripsMs[1], performance.now() - beganMs];
+				if (!ok || body === null) return null;
+				return await readAll(body, () => {
+					this.heardMs = performance.now();
+					clearTimeout(silence);
+					silence = limitSilence();
+				});
 			} catch {
+				if (!abort.signal.aborted) this.onCut();
 				return null;
 			} finally {
-				this.requests -= 1;
+				clearTimeout(silence);
+				this.requests.delete(abort);
 				this.loadWanted();
 			}
-		}
-		measured(roundTripMs) {
-			this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
 		}
 	};
 }));
 // src/player/prefetch-loader.ts
-/** `Base` loads everything else, and what the prefetcher has failed to. */
+/** `Base` loads what the prefetcher has failed to. */
 function prefetchLoader(Base, prefetcher) {
 	return class extends Base {
 		/** Set while it waits for the prefetcher. */
 		reportAbort = null;
+		download = null;
 		load(context, config, callbacks) {
 			const [{ url }, { stats }, start] = [
 				context,
 				this,
 				performance.now()
 			];
-			const download = prefetcher.take(url);
-			if (download === null) return super.load(context, config, callbacks);
+			this.download = prefetcher.take(url);
 			this.reportAbort = () => callbacks.onAbort?.(Object.assign(stats, { aborted: true }), context, null);
-			download.then((data) => {
+			this.download.data.then((data) => {
 				if (this.reportAbort === null) return;
 				this.reportAbort = null;
 				if (data === null) return super.load(context, config, callbacks);
@@ -3248,11 +3291,13 @@ function prefetchLoader(Base, prefetcher) {
 		abort() {
 			const { reportAbort } = this;
 			this.reportAbort = null;
+			this.download?.cancel();
 			if (reportAbort === null) super.abort();
 			else reportAbort();
 		}
 		destroy() {
 			this.reportAbort = null;
+			this.download?.cancel();
 			super.destroy();
 		}
 	};
@@ -3268,15 +3313,6 @@ var init_prefetch_loader = __esmMin((() => {}));
 * ManagedMediaSource (iOS 17.1 and later).
 */
 var hls_engine_exports = /* @__PURE__ */ __exportAll({ HlsEngine: () => HlsEngine });
-/**
-* Of parts that hls.js 1.7 loads in a row, some do not count as loaded. It then waits at the end of their segment until
-* the playlist drops its parts, two segments later. A part before a loaded one of the same segment is not needed.
-*/
-function markLoaded({ partList }) {
-	let later;
-	for (const part of [...partList ?? []].reverse()) if (part.loaded) later = part;
-	else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
-}
 function config(lowLatency, errorRetry) {
 	return {
 		lowLatencyMode: lowLatency,
@@ -3328,6 +3364,7 @@ var init_hls_engine = __esmMin((() => {
 	init_engine();
 	init_fault();
 	init_hls_access();
+	init_loaded_parts();
 	init_meter();
 	init_playhead();
 	init_pool();
@@ -3372,17 +3409,19 @@ var init_hls_engine = __esmMin((() => {
 		url;
 		events;
 		library = "hls.js";
-		heardMs = -Infinity;
 		hls;
 		chaser = new Chaser(() => discardedFrames(this.video));
-		prefetcher = new Prefetcher((url) => withToken(url, this.access.token));
+		prefetcher = new Prefetcher((url) => withToken(url, this.access.token), () => this.wasCut = true);
 		bitrate = new SpanMeter(BITRATE_WINDOW_S);
 		startSkip = new StartSkip();
 		access = new HlsAccess();
+		playlistMs = -Infinity;
 		roundTripMs = Infinity;
 		reserveS = 0;
 		/** The level to load from the next segment on. */
 		nextLevel = null;
+		/** The last part of the newest segment that was loaded to its end. */
+		completed = null;
 		/** Where hls.js has begun to load parts. */
 		firstPartS = null;
 		/** A request has lost its connection since the last media arrived. */
@@ -3403,11 +3442,7 @@ var init_hls_engine = __esmMin((() => {
 				fLoader: prefetchLoader(loader, this.prefetcher)
 			});
 			this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
-			for (const event of [
-				Events.MANIFEST_LOADED,
-				Events.LEVEL_LOADED,
-				Events.FRAG_LOADED
-			]) this.hls.on(event, () => this.heardMs = performance.now());
+			for (const event of [Events.MANIFEST_LOADED, Events.LEVEL_LOADED]) this.hls.on(event, () => this.playlistMs = performance.now());
 			let hasVideo = false;
 			this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => hasVideo = levels.some(({ height }) => height));
 			this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
@@ -3429,7 +3464,7 @@ var init_hls_engine = __esmMin((() => {
 			this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
 			this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
 			this.hls.on(Events.LEVEL_UPDATED, (_event, { details, level }) => {
-				markLoaded(details);
+				markLoaded(details, this.completed);
 				if (level === this.hls.loadLevel) this.prefetch(details);
 			});
 			this.hls.on(Events.FRAG_LOADING, (_event, { part }) => {
@@ -3439,10 +3474,12 @@ var init_hls_engine = __esmMin((() => {
 				if (this.hls.latestLevelDetails !== null) this.prefetch(this.hls.latestLevelDetails);
 			});
 			this.hls.on(Events.FRAG_LOADED, (_event, data) => {
-				const { url, duration, stats } = data.part ?? data.frag;
+				const { duration } = data.part ?? data.frag;
 				this.bitrate.add(data.payload.byteLength * 8, duration);
-				this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
-				if (this.nextLevel !== null && this.endsSegment(data.part)) this.loadLevel(this.nextLevel);
+				if (this.endsSegment(data.part)) {
+					this.completed = data.part;
+					if (this.nextLevel !== null) this.loadLevel(this.nextLevel);
+				}
 				if (this.wasCut) events.reconnected?.();
 				this.wasCut = false;
 			});
@@ -3455,6 +3492,9 @@ var init_hls_engine = __esmMin((() => {
 				if (!data.details.live && !this.started()) this.finish(true);
 			});
 			this.video.addEventListener("ended", this.onEnded);
+		}
+		get heardMs() {
+			return Math.max(this.playlistMs, this.prefetcher.heardMs);
 		}
 		attach() {
 			this.hls.attachMedia(this.video);
@@ -3572,8 +3612,7 @@ var init_hls_engine = __esmMin((() => {
 		}
 		prefetch({ partList, partTarget }) {
 			const endS = bufferedEndS(this.video.buffered) ?? this.firstPartS ?? Infinity;
-			if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
-			const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
+			const urls = (this.lowLatency && partList?.[0] && partList[0].start <= endS ? partList : []).filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
 			this.prefetcher.listed(urls, partTarget * 1e3);
 		}
 		onSteering(manifest) {

@@ -65,7 +65,7 @@ export interface Reception {
   readonly aheadS: number;
   readonly targetS: number;
   readonly link?: Link | undefined;
-  /** For an engine without a link: the round trip, and when it last had a response. */
+  /** For an engine without a link: the round trip, and when it last received anything. */
   readonly roundTripS?: number;
   readonly heardMs?: number | undefined;
 }
@@ -193,7 +193,8 @@ export class Adapter {
     const pictures = lower.filter(({ name }) => name !== AUDIO);
     let { bps } = arrival;
     // Downloads arrive whole, so a second without one is not an outage yet.
-    const hasArrived = arrival.speed > 0 || (pictures.length > 0 && (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0);
+    const isReceiving = nowMs - this.newest.heardMs < ARRIVAL_MS || (this.arrival(LAST_RESORT_MS)?.speed ?? 0) > 0;
+    const hasArrived = arrival.speed > 0 || (pictures.length > 0 && isReceiving);
     if (link === undefined && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
       const { newest: { endS }, probedMs } = this;
       const speed = await this.measure(nowMs, this.probe(current.name));

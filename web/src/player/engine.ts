@@ -81,7 +81,7 @@ export interface EngineEvents {
 
 export interface Engine {
   readonly library: Library;
-  /** When it last had a response, if it can tell. */
+  /** When it last received anything, if it can tell. */
   readonly heardMs?: number;
   attach(): void;
   /** Every 100 ms while the page is visible and the viewer has not paused. `reserveS` adds to its target latency. */

@@ -13,6 +13,7 @@ import { Chaser, follow, shouldJump, StartSkip, widened } from './chaser';
 import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultOfStatus, type Fault } from './fault';
 import { explained, HlsAccess } from './hls-access';
+import { markLoaded } from './loaded-parts';
 import { SpanMeter } from './meter';
 import { bufferedAheadS, bufferedEndS } from './playhead';
 import { currentPool } from './pool';
@@ -84,17 +85,19 @@ export interface HlsChoice {
 
 export class HlsEngine implements Engine {
   readonly library = 'hls.js';
-  heardMs = -Infinity;
   private readonly hls: Hls;
   private readonly chaser = new Chaser(() => discardedFrames(this.video));
-  private readonly prefetcher = new Prefetcher((url) => withToken(url, this.access.token));
+  private readonly prefetcher = new Prefetcher((url) => withToken(url, this.access.token), () => (this.wasCut = true));
   private readonly bitrate = new SpanMeter(BITRATE_WINDOW_S);
   private readonly startSkip = new StartSkip();
   private readonly access = new HlsAccess();
+  private playlistMs = -Infinity;
   private roundTripMs = Infinity;
   private reserveS = 0;
   /** The level to load from the next segment on. */
   private nextLevel: number | null = null;
+  /** The last part of the newest segment that was loaded to its end. */
+  private completed: Part | null = null;
   /** Where hls.js has begun to load parts. */
   private firstPartS: number | null = null;
   /** A request has lost its connection since the last media arrived. */
@@ -114,7 +117,7 @@ export class HlsEngine implements Engine {
     const loader = currentPool() === 'omit' && FetchLoader !== undefined ? FetchLoader : Hls.DefaultConfig.loader;
     this.hls = new Hls({ ...config(lowLatency, retry), xhrSetup, fetchSetup, loader, fLoader: prefetchLoader(loader, this.prefetcher) });
     this.hls.on(Events.ERROR, (_event, data) => this.onError(data));
-    for (const event of [Events.MANIFEST_LOADED, Events.LEVEL_LOADED, Events.FRAG_LOADED]) this.hls.on(event, () => (this.heardMs = performance.now()));
+    for (const event of [Events.MANIFEST_LOADED, Events.LEVEL_LOADED]) this.hls.on(event, () => (this.playlistMs = performance.now()));
     let hasVideo = false;
     this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => (hasVideo = levels.some(({ height }) => height)));
     this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
@@ -136,7 +139,7 @@ export class HlsEngine implements Engine {
     this.hls.on(Events.STEERING_MANIFEST_LOADED, (_event, data) => this.onSteering(data.steeringManifest));
     this.hls.on(Events.FRAG_PARSING_USERDATA, (_event, { samples }) => events.captions?.(samples));
     this.hls.on(Events.LEVEL_UPDATED, (_event, { details, level }) => {
-      markLoaded(details);
+      markLoaded(details, this.completed);
       if (level === this.hls.loadLevel) this.prefetch(details);
     });
     this.hls.on(Events.FRAG_LOADING, (_event, { part }) => {
@@ -146,10 +149,12 @@ export class HlsEngine implements Engine {
       if (this.hls.latestLevelDetails !== null) this.prefetch(this.hls.latestLevelDetails);
     });
     this.hls.on(Events.FRAG_LOADED, (_event, data) => {
-      const { url, duration, stats } = data.part ?? data.frag;
+      const { duration } = data.part ?? data.frag;
       this.bitrate.add(data.payload.byteLength * 8, duration);
-      this.prefetcher.loaded(url, stats.loading.first - stats.loading.start);
-      if (this.nextLevel !== null && this.endsSegment(data.part)) this.loadLevel(this.nextLevel);
+      if (this.endsSegment(data.part)) {
+        this.completed = data.part;
+        if (this.nextLevel !== null) this.loadLevel(this.nextLevel);
+      }
       if (this.wasCut) events.reconnected?.();
       this.wasCut = false;
     });
@@ -164,6 +169,10 @@ export class HlsEngine implements Engine {
       if (!data.details.live && !this.started()) this.finish(true);
     });
     this.video.addEventListener('ended', this.onEnded);
+  }
+
+  get heardMs(): number {
+    return Math.max(this.playlistMs, this.prefetcher.heardMs);
   }
 
   attach(): void {
@@ -288,8 +297,8 @@ export class HlsEngine implements Engine {
   private prefetch({ partList, partTarget }: LevelDetails): void {
     const endS = bufferedEndS(this.video.buffered) ?? this.firstPartS ?? Infinity;
     // Further behind, hls.js loads whole segments.
-    if (!this.lowLatency || !partList?.[0] || partList[0].start > endS) return;
-    const urls = partList.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
+    const usable = this.lowLatency && partList?.[0] && partList[0].start <= endS ? partList : [];
+    const urls = usable.filter((part) => !part.loaded && part.start > endS - partTarget / 2).map((part) => part.url);
     this.prefetcher.listed(urls, partTarget * 1000);
   }
 
@@ -323,18 +332,6 @@ export class HlsEngine implements Engine {
     if (this.over) return;
     this.over = true;
     this.events.ended(certain);
-  }
-}
-
-/**
- * Of parts that hls.js 1.7 loads in a row, some do not count as loaded. It then waits at the end of their segment until
- * the playlist drops its parts, two segments later. A part before a loaded one of the same segment is not needed.
- */
-function markLoaded({ partList }: LevelDetails): void {
-  let later: Part | undefined;
-  for (const part of [...(partList ?? [])].reverse()) {
-    if (part.loaded) later = part;
-    else if (part.fragment === later?.fragment) part.elementaryStreams = later.elementaryStreams;
   }
 }
 

@@ -4,9 +4,10 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Adapter, UP_AFTER_MS } from './adapter';
 import { Chaser, follow, widened } from './chaser';
 import { explained, HlsAccess } from './hls-access';
+import { markLoaded } from './loaded-parts';
 import { HEAD_START_MS, lookUpAny, type Verdict } from './lookup';
 import type { Pool } from './pool';
-import { Prefetcher } from './prefetch';
+import { MAX_SILENCE_MS, Prefetcher } from './prefetch';
 import { prefetchLoader } from './prefetch-loader';
 import { probe } from './probe';
 
@@ -177,20 +178,52 @@ describe('choosing renditions', () => {
   });
 });
 
-test('parts are prefetched on long round trips only, once, and few at a time', () => {
+test('parts are prefetched on long round trips only, once, and few at a time', async () => {
+  vi.useFakeTimers();
   const asked: string[] = [];
-  vi.stubGlobal('fetch', (url: string) => new Promise(() => asked.push(url)));
+  vi.stubGlobal('fetch', (url: string) => new Promise((respond) => asked.push(url) && setTimeout(respond, 200, new Response(''))));
   const prefetcher = new Prefetcher(String);
-  void prefetcher.take('p1');
-  prefetcher.loaded('p1', 200);
-  prefetcher.listed(['p2'], 200);
-  void prefetcher.take('p2');
-  prefetcher.loaded('p2', 200);
+  for (const url of ['p1', 'p2']) {
+    prefetcher.listed([url], 200);
+    expect(asked).not.toContain(url);
+    prefetcher.take(url);
+    await vi.advanceTimersByTimeAsync(200);
+  }
   prefetcher.listed(['p3', 'p4'], 200);
-  void prefetcher.take('p3');
-  prefetcher.loaded('p3', 1);
+  prefetcher.take('p3');
   prefetcher.listed(['p4', 'p5', 'p6', 'p7'], 200);
-  expect(asked).toEqual(['p3', 'p4', 'p5', 'p6']);
+  expect(asked).toEqual(['p1', 'p2', 'p3', 'p4', 'p5', 'p6']);
+});
+
+test('a slow download reports its progress, and fails only when it falls silent', async () => {
+  vi.useFakeTimers();
+  let body!: ReadableStreamDefaultController;
+  vi.stubGlobal('fetch', async (_: string, { signal }: RequestInit) => {
+    signal?.addEventListener('abort', () => body.error());
+    return new Response(new ReadableStream({ start: (controller) => void (body = controller) }));
+  });
+  const [prefetcher, ended] = [new Prefetcher(String), vi.fn()];
+  void prefetcher.take('key-frame').data.then(ended);
+  for (let piece = 0; piece < 3; piece += 1) {
+    body.enqueue(new Uint8Array(1));
+    await vi.advanceTimersByTimeAsync(MAX_SILENCE_MS - 1);
+    expect([performance.now() - prefetcher.heardMs, ended.mock.calls]).toEqual([MAX_SILENCE_MS - 1, []]);
+  }
+  await vi.advanceTimersByTimeAsync(1);
+  expect(ended).toHaveBeenCalledWith(null);
+});
+
+test('a segment that was loaded in one rendition is not loaded again in the next', () => {
+  const part = (fragment: { sn: number }, video: object | null = null) => ({
+    fragment,
+    elementaryStreams: { video },
+    get loaded() {
+      return this.elementaryStreams.video !== null;
+    },
+  });
+  const partList = [{ sn: 7 }, { sn: 8 }].flatMap((fragment) => [part(fragment), part(fragment)]);
+  markLoaded({ partList } as never, part({ sn: 7 }, {}) as never);
+  expect(partList.map(({ loaded }) => loaded)).toEqual([true, true, false, false]);
 });
 
 test('the first parts are prefetched, the later ones as requests end', async () => {
@@ -203,7 +236,7 @@ test('the first parts are prefetched, the later ones as requests end', async () 
   await vi.waitFor(() => expect(asked).toEqual(parts));
 });
 
-test('hls.js gets prefetched parts without a request, and loads the others itself', async () => {
+test('hls.js gets prefetched parts without a request, and loads those that fail itself', async () => {
   const [asked, direct] = [new Map<string, (response: Response) => void>(), [] as string[]];
   vi.stubGlobal('fetch', (url: string) => new Promise((respond) => asked.set(url, respond)));
   const prefetcher = new Prefetcher((url) => `${url}?token=two`);
@@ -223,8 +256,8 @@ test('hls.js gets prefetched parts without a request, and loads the others itsel
     if (url === 'aborted') loader.abort();
   }
   for (const [url, respond] of asked) respond(new Response('part', { status: url.startsWith('fails') ? 404 : 200 }));
-  await vi.waitFor(() => expect([direct, onSuccess.mock.calls.map(([{ url, data }]) => [url, data.byteLength])]).toEqual([['queued', 'fails'], [['loads', 4]]]));
-  expect([onAbort.mock.calls.length, [...asked.keys()].at(-1)]).toEqual([1, 'unused?token=two']);
+  await vi.waitFor(() => expect([direct, onSuccess.mock.calls.map(([{ url, data }]) => [url, data.byteLength])]).toEqual([['fails'], [['loads', 4], ['queued', 4]]]));
+  expect([onAbort.mock.calls.length, [...asked.keys()].slice(3)]).toEqual([1, ['unused?token=two', 'queued?token=two']]);
 });
 
 test("an edge's refusal on the other pool has its reason, and a proxy's is none", async () => {

@@ -138,6 +138,14 @@ test.each([
   expect(adapter.ceiling).toBe(ceiling);
 });
 
+test('a key frame that takes seconds to arrive leads to a step down', async () => {
+  const adapter = new Adapter(() => Promise.resolve(0.2), () => undefined);
+  for (let nowMs = 0; nowMs <= 3_000; nowMs += TICK_MS) {
+    await adapter.observe(nowMs, { ladder, playing: 'main', endS: 10, aheadS: 0, targetS: 1, heardMs: nowMs });
+  }
+  expect(adapter.ceiling).toBe('240p');
+});
+
 test('playback begins with the best picture that fits', () => {
   expect([9e6, 2e6, 0].map((bps) => firstCeiling(ladder, bps))).toEqual([null, '480p', '240p']);
 });

@@ -1,19 +1,19 @@
 /** Presents what a {@link Prefetcher} has to hls.js, as its loader of segments and parts. */
 import type { FragmentLoaderConstructor, FragmentLoaderContext, HlsConfig, LoaderCallbacks, LoaderConfiguration } from 'hls.js/light';
-import type { Prefetcher } from './prefetch';
+import type { Download, Prefetcher } from './prefetch';
 
-/** `Base` loads everything else, and what the prefetcher has failed to. */
+/** `Base` loads what the prefetcher has failed to. */
 export function prefetchLoader(Base: HlsConfig['loader'], prefetcher: Prefetcher): FragmentLoaderConstructor {
   return class extends (Base as FragmentLoaderConstructor) {
     /** Set while it waits for the prefetcher. */
     private reportAbort: (() => void) | null = null;
+    private download: Download | null = null;
 
     override load(context: FragmentLoaderContext, config: LoaderConfiguration, callbacks: LoaderCallbacks<FragmentLoaderContext>): void {
       const [{ url }, { stats }, start] = [context, this, performance.now()];
-      const download = prefetcher.take(url);
-      if (download === null) return super.load(context, config, callbacks);
+      this.download = prefetcher.take(url);
       this.reportAbort = () => callbacks.onAbort?.(Object.assign(stats, { aborted: true }), context, null);
-      void download.then((data) => {
+      void this.download.data.then((data) => {
         if (this.reportAbort === null) return;
         this.reportAbort = null;
         if (data === null) return super.load(context, config, callbacks);
@@ -26,12 +26,14 @@ export function prefetchLoader(Base: HlsConfig['loader'], prefetcher: Prefetcher
     override abort(): void {
       const { reportAbort } = this;
       this.reportAbort = null;
+      this.download?.cancel();
       if (reportAbort === null) super.abort();
       else reportAbort();
     }
 
     override destroy(): void {
       this.reportAbort = null;
+      this.download?.cancel();
       super.destroy();
     }
   };

@@ -1,9 +1,12 @@
 /**
- * Loads parts side by side on links with a long round trip.
+ * Downloads the media of hls.js: side by side on links with a long round trip, and with their progress known.
  *
  * hls.js asks for one part after the other, so it falls behind without end once a round trip takes as long as a part.
  * So they are fetched here as soon as they are listed, and handed over when it asks. The browser's cache cannot do that:
  * it may be off, and Firefox loads a part again while the first download is under way.
+ *
+ * On a narrow link, one key frame takes seconds and holds up every other response. Only its progress tells that from an
+ * outage.
  */
 import { request } from './pool';
 
@@ -13,37 +16,38 @@ const FAR = { any: 0.7, several: 0.2 };
 const MAX_REQUESTS = 4;
 /** URLs remembered; the oldest is forgotten. */
 const MAX_KNOWN = 32;
+/** Time without a byte after which a download has failed. */
+export const MAX_SILENCE_MS = 10_000;
 
-/** Null if it fails. */
-type Download = Promise<ArrayBuffer | null>;
+export interface Download {
+  /** Null if it fails. */
+  readonly data: Promise<ArrayBuffer | null>;
+  readonly cancel: () => void;
+}
 
 export class Prefetcher {
-  private readonly lifetime = new AbortController();
+  /** When bytes last arrived. */
+  heardMs = -Infinity;
   /** Parts that have been requested, with their bytes until hls.js takes them. */
   private readonly known = new Map<string, Download | null>();
-  /** What hls.js loads by itself. */
-  private direct: string | null = null;
   /** Listed parts that wait for a free request. */
   private wanted: string[] = [];
-  private requests = 0;
+  private readonly requests = new Set<AbortController>();
   /** The last two, so that one lost packet starts nothing. */
   private roundTripsMs: [number, number] = [0, 0];
 
-  /** `authorized` gives a URL the newest token. */
-  constructor(private readonly authorized: (url: string) => string) {}
+  /** `authorized` gives a URL the newest token; `onCut` is told of a request that has lost its connection. */
+  constructor(
+    private readonly authorized: (url: string) => string,
+    private readonly onCut: () => void = () => undefined,
+  ) {}
 
-  /** hls.js wants `url`: the download, or null if it is to load that itself. */
-  take(url: string): Download | null {
-    const download = this.known.get(url) ?? null;
-    this.direct = download === null ? url : null;
+  /** hls.js wants `url`. */
+  take(url: string): Download {
+    const download = this.known.get(url) ?? this.begin(url);
     this.wanted = this.wanted.filter((wanted) => wanted !== url);
     this.remember(url, null);
     return download;
-  }
-
-  /** hls.js has loaded `url`, and waited so long for its first byte. */
-  loaded(url: string, firstByteMs: number): void {
-    if (url === this.direct) this.measured(firstByteMs);
   }
 
   /** Takes the round trip of the first playlists, so that the first parts are prefetched too. */
@@ -60,11 +64,11 @@ export class Prefetcher {
 
   destroy(): void {
     this.wanted = [];
-    this.lifetime.abort();
+    for (const abort of this.requests) abort.abort();
   }
 
   private loadWanted(): void {
-    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests)) this.remember(url, this.load(url));
+    for (const url of this.wanted.splice(0, MAX_REQUESTS - this.requests.size)) this.remember(url, this.begin(url));
   }
 
   private remember(url: string, download: Download | null): void {
@@ -72,23 +76,48 @@ export class Prefetcher {
     for (const oldest of [...this.known.keys()].slice(0, -MAX_KNOWN)) this.known.delete(oldest);
   }
 
-  private async load(url: string): Download {
-    this.requests += 1;
+  private begin(url: string): Download {
+    const abort = new AbortController();
+    return { data: this.load(url, abort), cancel: () => abort.abort() };
+  }
+
+  private async load(url: string, abort: AbortController): Promise<ArrayBuffer | null> {
+    const limitSilence = (): ReturnType<typeof setTimeout> => setTimeout(() => abort.abort(), MAX_SILENCE_MS);
+    let silence = limitSilence();
+    this.requests.add(abort);
     try {
       const beganMs = performance.now();
-      const response = await request(this.authorized(url), { signal: this.lifetime.signal });
-      this.measured(performance.now() - beganMs);
-      return response.ok ? await response.arrayBuffer() : null;
+      const { ok, body } = await request(this.authorized(url), { signal: abort.signal });
+      this.roundTripsMs = [this.roundTripsMs[1], performance.now() - beganMs];
+      if (!ok || body === null) return null;
+      return await readAll(body, () => {
+        this.heardMs = performance.now();
+        clearTimeout(silence);
+        silence = limitSilence();
+      });
     } catch {
-      // hls.js asks for the part itself, and handles the error.
+      if (!abort.signal.aborted) this.onCut();
+      // hls.js asks for the file itself, and handles the error.
       return null;
     } finally {
-      this.requests -= 1;
+      clearTimeout(silence);
+      this.requests.delete(abort);
       this.loadWanted();
     }
   }
+}
 
-  private measured(roundTripMs: number): void {
-    this.roundTripsMs = [this.roundTripsMs[1], roundTripMs];
+async function readAll(body: ReadableStream<Uint8Array>, onProgress: () => void): Promise<ArrayBuffer> {
+  const [reader, pieces] = [body.getReader(), [] as Uint8Array[]];
+  for (let read = await reader.read(); !read.done; read = await reader.read()) {
+    pieces.push(read.value);
+    onProgress();
   }
+  const all = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
+  let offset = 0;
+  for (const piece of pieces) {
+    all.set(piece, offset);
+    offset += piece.length;
+  }
+  return all.buffer;
 }

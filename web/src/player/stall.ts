@@ -25,7 +25,7 @@ export interface PlaybackSample {
   readonly seeking: boolean;
   /** Set by an engine that knows it, and recovers by itself. */
   readonly cause?: Cause | undefined;
-  /** When the engine last had a response, if it can tell. */
+  /** When the engine last received anything, if it can tell. */
   readonly heardMs?: number | undefined;
 }
 
