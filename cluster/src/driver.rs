@@ -31,6 +31,7 @@ use crate::clocks::Clocks;
 use crate::command::{CLOCK_START_UNIX_S, Command, Stamped};
 use crate::injected_bugs::{Bug, is_injected};
 use crate::leases::Leases;
+use crate::ledger_writes::LedgerWrites;
 use crate::raft::ready::{Fault, on_ready};
 use crate::raft::{Node, TICK_MS};
 use crate::relays::{RelayScheduler, relays_of};
@@ -92,6 +93,9 @@ pub(crate) struct Driver<D: Disk> {
     replica: Replica,
     leases: Leases,
     clocks: Clocks,
+    ledger_writes: LedgerWrites,
+    /// Raft id of the last other leader, and the time of its last message.
+    followed: Option<(u64, Duration)>,
     facts: FactKeeper,
     time: TimeKeeper,
     scheduler: Scheduler,
@@ -199,6 +203,8 @@ impl<D: Disk> Driver<D> {
             },
             leases: Leases::default(),
             clocks: Clocks::default(),
+            ledger_writes: LedgerWrites::default(),
+            followed: None,
             facts: FactKeeper::default(),
             time: TimeKeeper::default(),
             scheduler: Scheduler::default(),

@@ -200,7 +200,7 @@ impl<D: Disk> Driver<D> {
     }
 
     /// The log entry of a request that changes the state.
-    fn written(&self, now: Now, request: Request) -> Result<Command, Refusal> {
+    fn written(&mut self, now: Now, request: Request) -> Result<Command, Refusal> {
         Ok(match request {
             Request::Release { room, epoch, next_msn } => {
                 Command::Release { room, epoch, next_msn }
@@ -224,6 +224,10 @@ impl<D: Disk> Driver<D> {
             Request::Place { room, to } => self.move_to(now, room, to)?,
             Request::Remove { room } => Command::Remove { room },
             Request::Drain { node, draining } => self.drain(&node, draining)?,
+            Request::Set { name, value: Some(value) } if name == crate::LEDGER_WRITES => {
+                let applied = self.replica.state.settings().get(&name);
+                Command::Set { value: Some(self.ledger_writes.raise(applied, &value)), name }
+            }
             Request::Set { name, value } => Command::Set { name, value },
             Request::SetRecord { room, kind, id, value, until_unix_s, most } => {
                 Command::SetRecord { room, kind, id, value, until_unix_s, most }

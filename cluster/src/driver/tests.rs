@@ -181,6 +181,27 @@ fn snapshots_bound_the_log() {
 }
 
 #[test]
+fn count_of_ledger_writes_is_never_lowered() {
+    let mut cluster = SingleNode::new();
+    let mut report = |values: &[&str]| {
+        let set = |(token, value): (u64, &&str)| {
+            let (name, value) = (crate::LEDGER_WRITES.to_owned(), Some((*value).to_owned()));
+            Input::Request {
+                id: None,
+                token,
+                peer: id("o1"),
+                request: Request::Set { name, value },
+            }
+        };
+        cluster.step((1..).zip(values).map(set).collect());
+        cluster.driver.state().settings()[crate::LEDGER_WRITES].clone()
+    };
+    assert_eq!(report(&["a 10", "a 9"]), "a 10");
+    assert_eq!(report(&["a 2"]), "a 10");
+    assert_eq!(report(&["b 1"]), "b 1", "another ledger");
+}
+
+#[test]
 fn rooms_of_a_dead_home_are_moved() {
     let mut cluster = SingleNode::new();
     for node in ["o1", "o2"] {

@@ -5,15 +5,13 @@
 
 use std::time::Duration;
 
-use cluster::Client;
+use cluster::{Client, LEDGER_WRITES as SETTING};
 use events::{Expected, Progress};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::record::Record;
 
-/// Name of the setting, with the version of its value: the ledger's id and the number.
-const SETTING: &str = "ledger-writes.1";
 /// Least interval between writes under sustained load.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Writes that may follow each other at once after a pause.
@@ -32,8 +30,8 @@ pub(crate) async fn read(cluster: &Client, id: &str) -> Result<u64, String> {
     }
 }
 
-/// The higher of the number and what this node has `seen`. The nodes of a shared database overwrite each other's
-/// numbers, so each puts its own back while the stored one is lower.
+/// The higher of the number and what this node has `seen`. Under a leader of an older release, the nodes of a
+/// shared database overwrite each other's numbers, so each puts its own back while the stored one is lower.
 pub(crate) async fn raise(
     cluster: &Client,
     record: &Record,
