@@ -327,7 +327,9 @@ impl<D: Disk> Driver<D> {
         match input {
             Input::Message(message) => {
                 if self.replica.state.accepts_from(message.from) {
+                    let from = message.from;
                     self.node.receive(*message);
+                    self.heard(from, now);
                 } else {
                     self.stats.refused_messages += 1;
                 }
@@ -359,12 +361,23 @@ impl<D: Disk> Driver<D> {
         }
     }
 
+    /// Notes when the leader, or the one before this node, was last heard.
+    fn heard(&mut self, from: u64, now: Now) {
+        if self.node.leader() == Some(from)
+            || self.followed.is_some_and(|(leader, _)| leader == from)
+        {
+            self.followed = Some((from, now.mono));
+            self.leases.restore_grace();
+        }
+    }
+
     /// A step that comes late means this process was stopped or its disk hung, and heartbeats sent meanwhile may
     /// have been lost: they do not make a node dead.
     fn notice_sleep(&mut self, now: Now) {
         let asleep = self.last_step.is_some_and(|last| now.mono > last + ASLEEP_AFTER);
         if asleep {
             self.leases.grant_all(now.mono);
+            self.followed = None;
         }
         self.last_step = Some(now.mono);
     }
@@ -401,6 +414,11 @@ impl<D: Disk> Driver<D> {
         self.replica.receipts.uncommitted.clear();
         if is_leader {
             self.leases.grant_all(now.mono);
+            if let Some((raft_id, heard)) = self.followed
+                && let Some(leader) = self.replica.state.member_route(raft_id)
+            {
+                self.leases.shorten_grace(leader.0, heard, now.mono);
+            }
             self.clock = (self.replica.state.clock_s(), now.mono);
         } else {
             let deferred = self.deferred.cancel_all();

@@ -17,6 +17,8 @@ pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(250);
 /// Time for which a heartbeat counts on a LAN. A node silent for longer, and for the allowance for its round trip, is
 /// called dead.
 pub const LEASE: Duration = Duration::from_millis(1500);
+/// Silence after which a former leader is called dead: a lease, and the time that it needs to find its successor.
+const FORMER_LEADER_SILENCE: Duration = LEASE.saturating_add(Duration::from_secs(1));
 /// Time for which a node's report of its conditions counts.
 pub(crate) const CONDITIONS_LEASE: Duration = Duration::from_secs(5);
 
@@ -31,6 +33,8 @@ pub(crate) struct Leases {
     conditions: BTreeMap<NodeId, (Conditions, Duration)>,
     /// Until then, and for its allowance, every node counts as alive.
     grace_until: Duration,
+    /// The former leader while it is silent, and the end of its shorter grace.
+    silent_leader: Option<(NodeId, Duration)>,
     allowances: Allowances,
     /// The highest head any node has reported, also one that is gone by now.
     head_msn: u64,
@@ -45,7 +49,20 @@ struct Lease {
 impl Leases {
     /// Grants every node a full lease from now.
     pub(crate) fn grant_all(&mut self, now: Duration) {
-        self.grace_until = now + LEASE;
+        (self.grace_until, self.silent_leader) = (now + LEASE, None);
+    }
+
+    /// Counts the time of an election against the former leader, which was last `heard` before it.
+    pub(crate) fn shorten_grace(&mut self, leader: NodeId, heard: Duration, now: Duration) {
+        let allowance = self.allowance(&leader);
+        let until =
+            (heard + FORMER_LEADER_SILENCE + allowance).max(now + HEARTBEAT_EVERY + allowance / 2);
+        self.silent_leader = Some((leader, until));
+    }
+
+    /// The former leader has been heard.
+    pub(crate) fn restore_grace(&mut self) {
+        self.silent_leader = None;
     }
 
     /// Takes new measurements. Leases that run keep their end.
@@ -81,7 +98,12 @@ impl Leases {
 
     /// Whether the node's lease runs.
     pub(crate) fn is_alive(&self, node: &NodeId, now: Duration) -> bool {
-        self.has_heartbeat(node, now) || now < self.grace_until + self.allowance(node)
+        let is_silent = self
+            .silent_leader
+            .as_ref()
+            .is_some_and(|(leader, until)| leader == node && now >= *until);
+        self.has_heartbeat(node, now)
+            || (now < self.grace_until + self.allowance(node) && !is_silent)
     }
 
     /// Whether a heartbeat of the node came within its lease: no amnesty counts.
@@ -172,5 +194,18 @@ mod tests {
         assert_eq!(leases.conditions(&e1, now), short);
         assert!(leases.conditions(&e1, now + CONDITIONS_LEASE).is_empty());
         assert_eq!(leases.exchange_conditions(&e1, Conditions::default(), now), []);
+    }
+
+    #[test]
+    fn long_election_counts_against_the_former_leader() {
+        let [former, other] = ["o1", "o2"].map(|id| NodeId::new(id).unwrap());
+        let (mut leases, ms) = (Leases::default(), Duration::from_millis);
+        leases.set_allowances([(former.clone(), ms(600)), (other.clone(), ms(600))].into());
+        leases.grant_all(ms(3_000));
+        leases.shorten_grace(former.clone(), ms(0), ms(3_000));
+        assert!(leases.is_alive(&former, ms(3_549)), "it has time to respond");
+        assert!(!leases.is_alive(&former, ms(3_550)) && leases.is_alive(&other, ms(5_000)));
+        leases.restore_grace();
+        assert!(leases.is_alive(&former, ms(5_000)));
     }
 }
