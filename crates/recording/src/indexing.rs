@@ -1,7 +1,8 @@
 //! Keeps the outline and the day indexes of a recording in line with its packs.
 //!
 //! Recorders and the sweeper may write them at the same time, and one write may undo another. A pack that does not
-//! continue the outline causes a listing, which restores what was lost; the [journal](crate::journal) covers the rest.
+//! continue the outline causes a listing, which restores what was lost. The sweeper lists after it has saved, and the
+//! [journal](crate::journal) covers the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +52,19 @@ pub(crate) async fn update(
         save(store, id, &outline).await?;
     }
     Ok(Some(outline))
+}
+
+/// The hours of stored packs that come after the end of `outline`, if there are any. A recorder stores a pack before it
+/// saves the outline, so a listing after a save shows what that save has undone.
+pub(crate) async fn later_packs(
+    store: &Store,
+    id: &RecordingId,
+    outline: &Outline,
+) -> Result<Option<Scope>> {
+    let Some(last) = outline.last_run() else { return Ok(None) };
+    let hours = [last.end_ms / HOUR_MS, last.end_ms / HOUR_MS + 1];
+    let listed = listing::packs_of_hours(store, id, hours.into()).await?;
+    Ok(listed.iter().any(|pack| pack.name.end_ms > last.end_ms).then(|| Scope::Hours(hours.into())))
 }
 
 /// The packs of a day; none if its index is missing or damaged.

@@ -20,6 +20,9 @@ const MAX_CHECK_MS: u64 = 600_000;
 /// Age from which a recording without an outline gets one without a webhook.
 const QUIET_MS: u64 = HOUR_MS;
 
+/// Times that a visit begins anew because a recorder has added packs meanwhile; the journal covers more.
+const MAX_REPEATS: usize = 2;
+
 /// What the sweeper knows before a visit.
 #[derive(Debug, Clone, Default)]
 pub struct Visit {
@@ -55,7 +58,29 @@ impl Room {
 ///
 /// # Errors
 /// If the store or the event store fails.
-pub async fn visit(library: &Library, id: &RecordingId, room: &Room, visit: Visit) -> Result<()> {
+pub async fn visit(
+    library: &Library,
+    id: &RecordingId,
+    room: &Room,
+    mut visit: Visit,
+) -> Result<()> {
+    for repeats_left in (0..=MAX_REPEATS).rev() {
+        visit.scope = visit_once(library, id, room, &visit, repeats_left > 0).await?;
+        if visit.scope.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the scope of another visit if it `may_repeat`, and has saved an outline over one with more packs.
+async fn visit_once(
+    library: &Library,
+    id: &RecordingId,
+    room: &Room,
+    visit: &Visit,
+    may_repeat: bool,
+) -> Result<Option<Scope>> {
     let (store, catalog, now_ms) = (library.store(), library.catalog(), visit.now_ms);
     let (mut scope, saved) = (visit.scope.clone(), indexing::read(store, id).await?);
     if let Some(erased_ms) = listing::erased_ms(store, id).await?
@@ -65,7 +90,7 @@ pub async fn visit(library: &Library, id: &RecordingId, room: &Room, visit: Visi
     {
         let remains = deletion::finish(store, id, now_ms).await?;
         if !remains.has_media {
-            return catalog.hide(id, remains.due_ms).await;
+            return catalog.hide(id, remains.due_ms).await.map(|()| None);
         }
         scope = Some(Scope::All);
     }
@@ -83,7 +108,7 @@ pub async fn visit(library: &Library, id: &RecordingId, room: &Room, visit: Visi
         if saved.is_some() {
             store.delete(&crate::names::Object::Outline.key(id)).await?;
         }
-        return catalog.hide(id, 0).await;
+        return catalog.hide(id, 0).await.map(|()| None);
     }
     outline.is_quiet |= saved.is_none()
         && !outline.is_empty()
@@ -93,7 +118,23 @@ pub async fn visit(library: &Library, id: &RecordingId, room: &Room, visit: Visi
     }
     if saved.as_ref() != Some(&outline) {
         indexing::save(store, id, &outline).await?;
+        if may_repeat && let Some(scope) = indexing::later_packs(store, id, &outline).await? {
+            return Ok(Some(scope));
+        }
     }
+    publish(library, id, room, visit, outline, is_closing).await
+}
+
+/// Archives the chat, writes the row and announces the result. Returns as [`visit_once`].
+async fn publish(
+    library: &Library,
+    id: &RecordingId,
+    room: &Room,
+    visit: &Visit,
+    outline: Outline,
+    is_closing: bool,
+) -> Result<Option<Scope>> {
+    let (store, catalog, now_ms) = (library.store(), library.catalog(), visit.now_ms);
     let labels = Labels::read(store, id, &room.0).await?;
     let recording = Recording::new(id, outline);
     let chat_due_ms =
@@ -114,9 +155,11 @@ pub async fn visit(library: &Library, id: &RecordingId, room: &Room, visit: Visi
         .await?;
     if outline.is_closed && !outline.is_quiet && outline.announced != Some(is_complete) {
         catalog.announce(id, if is_complete { "ready" } else { "incomplete" }, detail);
-        indexing::update(store, id, |outline| outline.announced = Some(is_complete)).await?;
+        let saved =
+            indexing::update(store, id, |outline| outline.announced = Some(is_complete)).await?;
+        return indexing::later_packs(store, id, &saved.unwrap_or(outline)).await;
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Compares a recording with what the homes have reported of its broadcast.

@@ -92,6 +92,25 @@ async fn lost_writes_of_outline_and_index_are_repaired() -> Result<()> {
 }
 
 #[tokio::test]
+async fn visit_that_saves_an_older_outline_keeps_the_last_pack() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let fixture = Fixture::open(dir.path())?;
+    fixture.record(0..10, 5).await?;
+    let outline = fixture.folder.join("outline.v1");
+    let read_by_the_sweeper = fs::read(&outline)?;
+    fixture.record(10..20, 5).await?;
+    fs::write(&outline, read_by_the_sweeper)?;
+    let library = fixture.library();
+    let room = recording::maintenance::Room::read(&library, &fixture.id.room).await?;
+    let unrecorded =
+        Some(recording::outline::Broadcast { start_ms: Some(START_MS - 1), ..Default::default() });
+    let visit = recording::maintenance::Visit { is_placed: true, unrecorded, ..Default::default() };
+    recording::maintenance::visit(&library, &fixture.id, &room, visit).await?;
+    assert_eq!(fixture.stored().await?.len(), 20);
+    Ok(())
+}
+
+#[tokio::test]
 async fn missing_start_middle_and_end_are_told_from_pauses() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let fixture = Fixture::open(dir.path())?;
