@@ -13,6 +13,7 @@
 //! The lock is held for short synchronous sections only; no reader holds it while rendering.
 
 mod cursor;
+mod listing;
 mod packing;
 mod part;
 mod starvation;
@@ -20,7 +21,7 @@ mod store;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::watch;
@@ -28,6 +29,7 @@ use tokio::sync::watch;
 pub use cursor::{Cursor, Read, Start, Timed};
 pub use part::Part;
 
+use self::listing::Listing;
 use crate::frame::Frame;
 use crate::manifest::{ApplyError, Entry, Epoch, Header, Manifest, Msn, PartNumber, Status};
 use crate::track::TrackId;
@@ -152,6 +154,8 @@ struct Shared {
     sendable: watch::Sender<()>,
     /// A copy of [`State::is_starved`] for the path of requests.
     is_starved: AtomicBool,
+    /// The same for whether [`State::listing`] is set.
+    has_listing: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -165,6 +169,7 @@ struct State {
     /// After a take-over by a home that knew less than is published here: whether the published manifest waits for
     /// the new one to reach as far.
     is_ahead: bool,
+    listing: Option<Listing>,
     log: VecDeque<Arc<[Entry]>>,
     /// Sequence number of the first batch in `log`.
     log_start: u64,
@@ -208,6 +213,7 @@ impl Feed {
             published: manifest.clone(),
             pending: VecDeque::new(),
             is_ahead: false,
+            listing: None,
             log: VecDeque::new(),
             log_start: 0,
             store: Store::new(limits.max_bytes),
@@ -224,6 +230,7 @@ impl Feed {
                 activity: watch::Sender::new(0),
                 sendable: watch::Sender::new(()),
                 is_starved: AtomicBool::new(false),
+                has_listing: AtomicBool::new(false),
             }),
         }
     }
@@ -343,6 +350,18 @@ impl Feed {
     #[must_use]
     pub fn manifest(&self) -> Arc<Manifest> {
         Arc::clone(&self.shared.published.borrow())
+    }
+
+    /// The manifest for playlists: the published one, unless that would change an entry that was listed.
+    #[must_use]
+    pub fn listed(&self) -> Arc<Manifest> {
+        // In this order, a manifest that needs a listing is never seen without it.
+        let published = self.manifest();
+        if !self.shared.has_listing.load(Ordering::Acquire) {
+            return published;
+        }
+        let state = self.shared.state.read();
+        state.listing.as_ref().map_or_else(|| self.manifest(), |it| Arc::clone(it.manifest()))
     }
 
     /// Wakes when the published manifest changes.
@@ -476,8 +495,19 @@ impl Feed {
 
     /// Publishes what can be; `completes` says that a part published before has its bytes now.
     fn publish(&self, mut state: RwLockWriteGuard<'_, State>, completes: bool, can_wait: bool) {
+        let was_ahead = state.is_ahead;
         let changed = state.advance() || completes;
         let manifest = changed.then(|| Arc::new(state.published.clone()));
+        if let Some(published) = &manifest
+            && (was_ahead || state.listing.is_some())
+        {
+            let listing = state.listing.take();
+            let listed =
+                listing.as_ref().map_or_else(|| self.manifest(), |it| Arc::clone(it.manifest()));
+            let replaced = was_ahead.then(|| Listing::after(&listed, published)).flatten();
+            state.listing = replaced.or(listing).and_then(|listing| listing.follow(published));
+            self.shared.has_listing.store(state.listing.is_some(), Ordering::Release);
+        }
         // Sent under the lock so that two producers' manifests cannot overtake each other.
         if let Some(manifest) = manifest {
             self.shared.published.send_replace(manifest);

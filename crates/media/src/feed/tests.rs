@@ -350,6 +350,44 @@ fn complete_segment_stays_listed_until_a_new_home_completes_its_own() {
 }
 
 #[test]
+fn listing_skips_the_numbers_that_a_new_home_has_used_again() {
+    let (ahead, on_time) = (feed(), feed());
+    (10..13).for_each(|msn| say_segment(&ahead, msn));
+    say_segment(&on_time, 10);
+    let listed = |feed: &Feed| {
+        Vec::from_iter(feed.listed().segments().iter().map(|it| (it.open.msn.0, it.open.epoch.0)))
+    };
+    let say_anew = |msn: u64| {
+        let (dts, first_part) = ((msn - 10) * 4 * FRAME, 1 + (msn - 10) * 2);
+        let Entry::Open(segment) = open(msn, first_part, dts) else { panic!("it is one") };
+        let segment = SegmentOpen { epoch: Epoch(9), discontinuity: msn == 11, ..segment };
+        for feed in [&ahead, &on_time] {
+            feed.apply(vec![Entry::Header(header(9)), Entry::Open(segment)]).unwrap();
+            (0..4).for_each(|i| drop(feed.push_next(Msn(msn), frame(dts + i * FRAME, i == 0))));
+            let parts = [
+                part(msn, first_part, 2, dts + 2 * FRAME),
+                part(msn, first_part + 1, 4, dts + 4 * FRAME),
+            ];
+            feed.apply([&parts[..], &[close(msn)]].concat()).unwrap();
+        }
+    };
+    for msn in [11, 12] {
+        say_anew(msn);
+        assert_eq!(listed(&ahead), [(10, 7), (11, 7), (12, 7)]);
+    }
+    assert_eq!(ahead.manifest(), on_time.manifest(), "other readers get the new home's media");
+    say_anew(13);
+    assert_eq!(listed(&ahead), [(13, 9)]);
+    assert_eq!(ahead.listed().window().discontinuity_sequence, 11);
+    assert_eq!(listed(&on_time), [(10, 7), (11, 9), (12, 9), (13, 9)]);
+    for feed in [&ahead, &on_time] {
+        feed.apply(vec![Entry::Window(WindowStart { first: Msn(13), discontinuity_sequence: 11 })])
+            .unwrap();
+    }
+    assert_eq!(ahead.listed(), on_time.listed());
+}
+
+#[test]
 fn cursor_follows_a_home_without_a_past() {
     // The earlier home was lost between two segments, or within one.
     for expected in [Read::Behind, Read::Stalled] {

@@ -106,7 +106,7 @@ impl Requested {
         match self {
             Self::Playlist(_) if feed.is_starved() => Err(Missing::Starved),
             Self::Playlist(request) => {
-                request.decide(&feed.manifest())?;
+                request.decide(&feed.listed())?;
                 Ok(Document::Playlist(room.playlists().of(feed), request.form, request.coding))
             }
             Self::File(name) => match lookup::file(feed, name) {

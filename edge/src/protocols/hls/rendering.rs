@@ -87,12 +87,12 @@ impl Playlists {
         let of = |newest: &Option<Arc<Rendering>>, manifest: &Arc<Manifest>| {
             newest.as_ref().filter(|it| Arc::ptr_eq(&it.manifest, manifest)).cloned()
         };
-        if let Some(rendering) = of(&self.newest.read(), &feed.manifest()) {
+        if let Some(rendering) = of(&self.newest.read(), &feed.listed()) {
             return rendering;
         }
         let mut newest = self.newest.write();
         // Read under the lock, so that an older manifest never takes a newer one's place.
-        let manifest = feed.manifest();
+        let manifest = feed.listed();
         if let Some(rendering) = of(&newest, &manifest) {
             return rendering;
         }
