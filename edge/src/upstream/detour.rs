@@ -15,6 +15,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use media::feed::Feed;
 use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use wire::NodeId;
@@ -62,6 +63,25 @@ pub(super) struct SlowDetours {
     all: Mutex<Option<BackOff>>,
     /// Held while the downlink is observed.
     observing: Arc<tokio::sync::Mutex<()>>,
+    turns: Turns,
+}
+
+/// Rooms that may begin a detour: one, and more while the downlink shows no harm. All at once would displace the rooms
+/// that play before there is a verdict.
+#[derive(Debug)]
+struct Turns(Semaphore);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Semaphore::new(1))
+    }
+}
+
+impl Turns {
+    fn set(&self, turns: usize) {
+        self.0.forget_permits(usize::MAX);
+        self.0.add_permits(turns);
+    }
 }
 
 impl SlowDetours {
@@ -94,13 +114,19 @@ fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
         let is_direct = |slot: &Slot| {
             matches!(*slot.phase.borrow(), Phase::Serving(_)) && !slot.is_on_detour.load(Ordering::Relaxed)
         };
-        if downlink::is_full(edge.links.endpoint(), &before).await && edge.rooms.iter().any(|slot| is_direct(&slot)) {
+        let turns = &edge.slow_detours.turns;
+        let is_full = downlink::is_full(edge.links.endpoint(), &before, |more| turns.set(more)).await;
+        if is_full && edge.rooms.iter().any(|slot| is_direct(&slot)) {
             warn!("the downlink of this edge is full; detours are paused; add capacity or another edge");
             edge.slow_detours.avoid_all(edge.client.node().clone());
             // The detours take a moment to end.
             sleep(RETRY_PAUSE).await;
+        } else {
+            turns.set(edge.rooms.len());
         }
         drop(guard);
+        // Rooms that have waited have got their turns.
+        turns.set(1);
     }));
 }
 
@@ -130,14 +156,20 @@ impl Search {
             let meter =
                 (self.cause == Cause::Slow).then(|| Meter::start(self.inner.links.endpoint()));
             if self.is_needed().await {
+                let turn = match self.cause {
+                    Cause::Slow => self.inner.slow_detours.turns.0.acquire().await.ok(),
+                    Cause::Cut => None,
+                };
                 let before = meter.as_ref().map(Meter::rates);
                 let is_wanted =
                     |session: &Session| !session.relay.iter().any(|node| self.avoids(node));
                 // Boxed: every name without a stream has a search that only sleeps.
                 if let Some(session) = Box::pin(self.race()).await.filter(is_wanted) {
+                    turn.into_iter().for_each(SemaphorePermit::forget);
                     before.into_iter().for_each(|before| observe_downlink(&self.inner, before));
                     return session;
                 }
+                drop(turn);
                 sleep(RETRY_PAUSE).await;
             }
         }

@@ -49,14 +49,17 @@ impl<'a> Meter<'a> {
     }
 }
 
-/// Observes a detour that has just begun.
-pub(super) async fn is_full(endpoint: &Endpoint, before: &Rates) -> bool {
+/// Observes a detour that has just begun. While detours are too few for a verdict, `allow` is told how many more may begin.
+pub(super) async fn is_full(endpoint: &Endpoint, before: &Rates, allow: impl Fn(usize)) -> bool {
     let (meter, mut observation) = (Meter::start(endpoint), Observation::default());
     loop {
         sleep(CHECK_INTERVAL).await;
         if let Some(is_full) = observation.add(verdict(before, &meter.rates())) {
             return is_full;
         }
+        // Their number doubles, after each has had two comparisons to show.
+        let is_due = observation.full_in_a_row == 0 && observation.checks % 2 == 0;
+        allow(if is_due { 1 << (observation.checks / 2 - 1) } else { 0 });
     }
 }
 

@@ -124,14 +124,10 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     relays(e2, 0.0).await?;
     warns(e1, "suspended for lack of link capacity").await?;
     ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
-    // The attempt may cost it media until the home has measured the link again. Frames that the viewer has buffered
-    // meanwhile say nothing about that, so it must reach media that is published later.
-    let settled_ms = started.elapsed().as_millis() as u32 + 6_000;
-    ensure!(!top.watch(|seen| seen.last_ms >= settled_ms).await?.ended);
-    let mut newcomer = flv::Viewer::when_live(e1.at(8080), "/live/a.flv").await?;
-    watch(&mut newcomer, 10).await?;
-    println!("the attempt cost {} ms", top.seen().largest_gap_ms);
-    ensure!(newcomer.seen().largest_gap_ms < 500, "{:?}", newcomer.seen());
+    // Frames that the viewer has buffered meanwhile say nothing, so it must reach media that is published later.
+    let settled_ms = started.elapsed().as_millis() as u32 + 10_000;
+    let seen = top.watch(|seen| seen.last_ms >= settled_ms).await?;
+    ensure!(!seen.ended && seen.largest_gap_ms < 500, "{seen:?}");
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
