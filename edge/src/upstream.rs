@@ -135,6 +135,8 @@ struct Slot {
     subscriber_counts: cluster::SubscriberCounts,
     /// The home's last heartbeat.
     beats: watch::Sender<replication::Beat>,
+    /// Set during a planned move, for the edges that it is passed on to.
+    moves: watch::Sender<Option<wire::replica::Move>>,
     /// Set when this feed will never go on: a later stream of the room has another feed.
     superseded: CancellationToken,
 }
@@ -317,6 +319,7 @@ impl Upstreams {
                     holders: watch::Sender::new(0),
                     guests: AtomicUsize::new(0),
                     is_cut_off: watch::Sender::new(false),
+                    moves: watch::Sender::new(None),
                     is_on_detour: AtomicBool::new(false),
                     viewers: watch::Sender::new(Vec::new()),
                     home: Mutex::new(None),

@@ -1,39 +1,42 @@
 //! Each push on its way to its room's home: on this node or on another, and on to the next.
 //!
-//! In, at the ingest: a push this node accepted. Out: its messages to the room's home, in process or on one ordered
-//! stream. When the home is lost or moves the publisher's connection stays: the [`Relay`] asks placement again and
-//! carries on at the next home with what that one lacks of the last seconds, which [`replay`] keeps.
-//!
-//! In, at the home: `Contribute` streams. Out: an ordinary push into the room ([`receive`]).
+//! In: a push that this node has accepted. Out: its messages to the room's home, in process or on one ordered stream
+//! ([`home`] is the other end). When the home is lost or moves, the publisher's connection stays: the [`Relay`] sends
+//! the next home what that one lacks of the last seconds, which [`replay`] keeps. In a move, both homes get the push
+//! until the new one takes over.
 //!
 //! Does not decide which push has the room: the home does.
 
 pub(crate) mod codec;
+pub(crate) mod home;
 pub(crate) mod replay;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Reason, Refusal};
+use bytes::Bytes;
 use cluster::{Grant, RoomWatch};
-use tokio::time::{Instant, sleep};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, info_span, warn};
 use wire::contribute::{
-    Admission, Contribute, MAX_CONTROL_BYTES, MAX_MEDIA_BYTES, PushPriority, Reply, StopReason,
+    Admission, Ahead, Contribute, MAX_CONTROL_BYTES, PushPriority, Reply, StopReason,
 };
-use wire::endpoint::Peer;
 use wire::links::Links;
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
 use wire::trace::Operation;
+use wire::version::V0_3;
 use wire::{Epoch, RoomId};
 
-use self::codec::{Decoder, Encoder};
+use self::codec::Encoder;
 use self::replay::Replay;
 use crate::error::Error;
-use crate::ingest::Undelivered;
-use crate::ingest::{End, IngestMessage, Intake, Publication};
-use crate::ingest::{PublisherInfo, Pushed};
+use crate::ingest::{IngestMessage, Intake, Publication, PublisherInfo, Pushed, Undelivered};
 use crate::registry::{Place, Registry};
 use crate::room::{Room, elapsed_ms};
 
@@ -53,6 +56,13 @@ const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before a home that could not be reached is looked up again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// Age of the first message that a new home is sent ahead of its reply: more than the previous home can lack of its last
+/// part.
+const AHEAD_FROM_MS: u64 = 400;
+
+/// Time for which the publisher is read on after its home is lost. Longer would push messages out of the [`Replay`].
+const READ_ON: Duration = Duration::from_secs(1);
+
 /// Carries one push to its home, wherever that goes.
 #[derive(Debug)]
 pub(crate) struct Relay {
@@ -62,7 +72,9 @@ pub(crate) struct Relay {
     watch: RoomWatch,
     /// The publisher, as reported to the home.
     publisher: PublisherInfo,
-    replay: Replay,
+    replay: Mutex<Replay>,
+    /// Notified of each message.
+    news: Notify,
     started: Instant,
 }
 
@@ -72,6 +84,8 @@ struct Link {
     epoch: Epoch,
     /// The first message it wants.
     from: Option<u64>,
+    /// The next message, if earlier ones were sent ahead of its reply.
+    next: Option<u64>,
 }
 
 enum Way {
@@ -106,51 +120,90 @@ impl Relay {
         let Pushed { intake, publisher } = pushed;
         let (watch, started) = (rooms.watch(&room), Instant::now());
         let span = info_span!("push", %room);
-        let relay =
-            Self { links, rooms, room, watch, publisher, replay: Replay::default(), started };
-        let link = relay.find_home(SETTLE_TIMEOUT, true).instrument(span.clone()).await?;
+        let (replay, news) = Default::default();
+        let relay = Self { links, rooms, room, watch, publisher, replay, news, started };
+        let link = relay.find_home(SETTLE_TIMEOUT, None).instrument(span.clone()).await?;
         let epoch = link.epoch;
         tokio::spawn(relay.run(intake, link).instrument(span));
         Ok(epoch)
     }
 
-    async fn run(mut self, mut intake: Intake, mut link: Link) {
-        loop {
-            match self.carry(&mut intake, &mut link).await {
-                Ended::Left => {
-                    match link.way {
-                        Way::Here(publication) => publication.end(intake.end()),
-                        Way::There(mut sender, ..) => sender.finish(),
-                    }
-                    return;
-                }
-                Ended::Stopped(refusal) => return intake.kick(refusal),
-                Ended::Lost => info!(epoch = %link.epoch, "home lost; push continues"),
-            }
-            drop(link.way);
-            let mut span = self.rooms.trace(Operation::PushResume, &self.room);
-            span.attribute("tidewater.previous_epoch", link.epoch);
-            match self.find_home(REPLACE_TIMEOUT, false).await {
-                Ok(next) => {
-                    info!(epoch = %next.epoch, from = next.from, "push continued at another home");
-                    span.set_epoch(next.epoch);
-                    span.finish(None);
-                    link = next;
-                }
-                Err(refusal) => {
-                    warn!(reason = refusal.reason.label(), "push lost its room");
-                    span.finish(Some(refusal.reason.label()));
-                    return intake.kick(refusal);
-                }
+    async fn run(self, mut intake: Intake, mut link: Link) {
+        while let Some(next) = self.follow(&mut intake, link).await {
+            match next {
+                Ok(next) => link = next,
+                Err(refusal) => return intake.kick(refusal),
             }
         }
     }
 
+    /// Carries the push over `link` until there is a link to another home. None if the publisher has left.
+    async fn follow(&self, intake: &mut Intake, mut link: Link) -> Option<Result<Link, Refusal>> {
+        let (epoch, lost) = (link.epoch, CancellationToken::new());
+        let mut next = pin!(async {
+            lost.run_until_cancelled(moved(&mut self.rooms.watch(&self.room), epoch)).await;
+            // Boxed: most pushes never need it.
+            Box::pin(self.resume(epoch)).await
+        });
+        let ended = tokio::select! {
+            biased;
+            next = &mut next => return Some(next),
+            ended = self.carry(intake, &mut link) => ended,
+        };
+        match ended {
+            Ended::Left if self.later_grant(epoch).is_none() => {
+                match link.way {
+                    Way::Here(publication) => publication.end(intake.end()),
+                    Way::There(mut sender, ..) => sender.finish(),
+                }
+                return None;
+            }
+            Ended::Stopped(refusal) => return Some(Err(refusal)),
+            Ended::Left | Ended::Lost => info!(%epoch, "home lost; push continues"),
+        }
+        drop(link);
+        lost.cancel();
+        let reading = async {
+            while let Some(message) = intake.recv().await {
+                self.keep(message);
+            }
+        };
+        tokio::select! {
+            biased;
+            next = &mut next => Some(next),
+            _ = timeout(READ_ON, reading) => Some(next.await),
+        }
+    }
+
+    /// Finds the home that follows the one of `epoch`.
+    async fn resume(&self, epoch: Epoch) -> Result<Link, Refusal> {
+        let mut span = self.rooms.trace(Operation::PushResume, &self.room);
+        span.attribute("tidewater.previous_epoch", epoch);
+        let found = self.find_home(REPLACE_TIMEOUT, Some(epoch)).await;
+        match &found {
+            Ok(next) => {
+                info!(epoch = %next.epoch, from = next.from, "push continued at another home");
+                span.set_epoch(next.epoch);
+            }
+            Err(refusal) => warn!(reason = refusal.reason.label(), "push lost its room"),
+        }
+        span.finish(found.as_ref().err().map(|refusal| refusal.reason.label()));
+        found
+    }
+
+    fn keep(&self, message: IngestMessage) {
+        self.replay.lock().push(elapsed_ms(self.started), message);
+        self.news.notify_waiters();
+    }
+
     /// Sends what the home lacks, then what comes, until one side ends it.
-    async fn carry(&mut self, intake: &mut Intake, link: &mut Link) -> Ended {
-        let epoch = link.epoch;
-        for message in self.replay.from(link.from) {
-            if let Some(ended) = send(&mut link.way, message, &mut self.watch, epoch).await {
+    async fn carry(&self, intake: &mut Intake, link: &mut Link) -> Ended {
+        let lacking = match link.next {
+            Some(next) => self.replay.lock().after(next),
+            None => self.replay.lock().from(link.from),
+        };
+        for message in lacking {
+            if let Some(ended) = send(&mut link.way, message).await {
                 return ended;
             }
         }
@@ -158,24 +211,33 @@ impl Relay {
             let message = tokio::select! {
                 biased;
                 ended = ended(&mut link.way) => return ended,
-                () = moved(&mut self.watch, epoch) => return Ended::Lost,
                 message = intake.recv() => message,
             };
             let Some(message) = message else { return Ended::Left };
-            self.replay.push(elapsed_ms(self.started), message.clone());
-            if let Some(ended) = send(&mut link.way, message, &mut self.watch, epoch).await {
+            self.keep(message.clone());
+            if let Some(ended) = send(&mut link.way, message).await {
                 return ended;
             }
         }
     }
 
     /// Finds the home that takes the push, asking placement again until there is one.
-    /// A new push is one that no home has accepted yet.
-    async fn find_home(&self, within: Duration, is_new: bool) -> Result<Link, Refusal> {
-        let give_up = Instant::now() + within;
+    /// `previous` is the epoch of the home that has had it, if one has.
+    async fn find_home(&self, within: Duration, previous: Option<Epoch>) -> Result<Link, Refusal> {
+        let (give_up, is_new) = (Instant::now() + within, previous.is_none());
+        // Saves the first attempt a request to the leader.
+        let mut known = previous.and_then(|epoch| self.elsewhere(epoch));
         loop {
-            let refusal = match self.rooms.activate(&self.room, Some(&self.publisher.ingest)).await
-            {
+            let place = match known.take() {
+                Some(place) => Ok(place),
+                None => self.rooms.activate(&self.room, Some(&self.publisher.ingest)).await,
+            };
+            // A room that has moved is served here until its next home takes over.
+            let place = place.map(|place| match &place {
+                Place::Here(room) => self.elsewhere(room.epoch()).unwrap_or(place),
+                Place::There(_) => place,
+            });
+            let refusal = match place {
                 // Cut off from the leader, this node may be the home no more: it keeps the publisher
                 // that it has and takes no other.
                 Ok(Place::Here(_)) if is_new && !self.rooms.sees_leader() => {
@@ -183,9 +245,11 @@ impl Relay {
                     Refusal::unavailable(why)
                 }
                 // Placement is known before the room here has been given up: entering it would end at once.
-                Ok(Place::Here(room)) if self.has_moved_on(room.epoch()) => Refusal::unavailable(
-                    "the room is moving to another node; try again in a moment",
-                ),
+                Ok(Place::Here(room)) if self.later_grant(room.epoch()).is_some() => {
+                    Refusal::unavailable(
+                        "the room is moving to another node; try again in a moment",
+                    )
+                }
                 Ok(Place::Here(room)) => match self.enter(&room).await {
                     // A room that closed in this very moment has a successor.
                     Err(refusal) if room.closed().is_cancelled() => refusal,
@@ -197,7 +261,7 @@ impl Relay {
                     let offered = tokio::select! {
                         biased;
                         () = moved(&mut watch, epoch) => Err(Error::NotHome),
-                        offered = self.offer(&grant) => offered,
+                        offered = self.offer(&grant, !is_new) => offered,
                     };
                     match offered {
                         Ok(Ok(link)) => {
@@ -225,10 +289,16 @@ impl Relay {
         }
     }
 
-    /// Whether the room is known to have a later epoch than `epoch`.
-    fn has_moved_on(&self, epoch: Epoch) -> bool {
-        let location = self.rooms.watch(&self.room).current();
-        location.and_then(|location| location.placement).is_some_and(|grant| grant.epoch > epoch)
+    /// The room's grant, if it is known to have a later epoch than `epoch`.
+    fn later_grant(&self, epoch: Epoch) -> Option<Grant> {
+        self.watch.current()?.placement.filter(|grant| grant.epoch > epoch)
+    }
+
+    /// The same, if it names another node.
+    fn elsewhere(&self, epoch: Epoch) -> Option<Place> {
+        self.later_grant(epoch)
+            .filter(|grant| grant.home != self.publisher.ingest)
+            .map(Place::There)
     }
 
     /// Contends for a room of this node.
@@ -236,11 +306,11 @@ impl Relay {
         let (publication, intake) = Publication::new();
         let pushed = Pushed { intake, publisher: self.publisher.clone() };
         let from = room.publish(pushed).await?;
-        Ok(Link { way: Way::Here(publication), epoch: room.epoch(), from })
+        Ok(Link { way: Way::Here(publication), epoch: room.epoch(), from, next: None })
     }
 
     /// Offers the push to a home elsewhere. The outer error is one of the way there.
-    async fn offer(&self, grant: &Grant) -> Result<Result<Link, Refusal>, Error> {
+    async fn offer(&self, grant: &Grant, has_past: bool) -> Result<Result<Link, Refusal>, Error> {
         let peer = self.links.get(&grant.home, grant.home_addr).await?;
         let (mut sender, mut receiver) = peer.open_bi(StreamKind::Contribute).await?;
         let ask = Contribute {
@@ -256,14 +326,61 @@ impl Relay {
         if peer.version() >= Admission::SINCE {
             sender.write_message(&self.publisher.admission).await?;
         }
-        match receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await? {
-            Reply::Accepted { from } => {
-                sender.carry_source();
-                let way = Way::There(sender, receiver, Encoder::new(peer.version()));
-                Ok(Ok(Link { way, epoch: grant.epoch, from }))
+        let mut ahead = Ahead::default();
+        if peer.version() >= V0_3 {
+            let since_ms = elapsed_ms(self.started).saturating_sub(AHEAD_FROM_MS);
+            ahead.first = has_past.then(|| self.replay.lock().first_since(since_ms));
+            sender.write_message(&ahead).await?;
+        }
+        sender.carry_source();
+        let (mut encoder, replied) = (Encoder::new(peer.version()), CancellationToken::new());
+        let reply = async {
+            let reply = receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await;
+            replied.cancel();
+            match reply {
+                Ok(Reply::Accepted { from }) => Ok(from),
+                other => Err(other),
             }
-            Reply::Stop { why, description } => Ok(Err(refusal(why, description))),
-            _ => Err(Error::NotHome),
+        };
+        let sent = async { Ok(self.send_ahead(ahead, &mut sender, &mut encoder, &replied).await) };
+        let (from, mut next) = match tokio::try_join!(reply, sent) {
+            Ok((from, next)) => (from, next?),
+            Err(Ok(Reply::Stop { why, description })) => return Ok(Err(refusal(why, description))),
+            Err(Ok(_)) => return Err(Error::NotHome),
+            Err(Err(error)) => return Err(error.into()),
+        };
+        if ahead.is_discarded(from) {
+            sender.write_frame(Bytes::new()).await?;
+            next = None;
+        }
+        Ok(Ok(Link { way: Way::There(sender, receiver, encoder), epoch: grant.epoch, from, next }))
+    }
+
+    /// Sends media until the home has replied, so that it has all when it takes over. Returns the next message's number.
+    async fn send_ahead(
+        &self,
+        ahead: Ahead,
+        sender: &mut Sender,
+        encoder: &mut Encoder,
+        replied: &CancellationToken,
+    ) -> Result<Option<u64>, wire::Error> {
+        let Some(first) = ahead.first else { return Ok(None) };
+        let mut next = None;
+        loop {
+            let news = self.news.notified();
+            let messages = {
+                let replay = self.replay.lock();
+                match next.replace(replay.next()) {
+                    Some(next) => replay.after(next),
+                    None => replay.from(Some(first)),
+                }
+            };
+            for message in messages {
+                sender.write_frame_parts(&encoder.encode(&message)).await?;
+            }
+            if replied.run_until_cancelled(news).await.is_none() {
+                return Ok(next);
+            }
         }
     }
 }
@@ -307,12 +424,7 @@ async fn said(receiver: &mut Receiver) -> Ended {
 }
 
 /// Sends one message, unless the home ends the push or is lost first.
-async fn send(
-    way: &mut Way,
-    message: IngestMessage,
-    watch: &mut RoomWatch,
-    epoch: Epoch,
-) -> Option<Ended> {
+async fn send(way: &mut Way, message: IngestMessage) -> Option<Ended> {
     match way {
         Way::Here(publication) => match publication.send(message, ROOM_TIMEOUT).await {
             Ok(()) => None,
@@ -332,76 +444,6 @@ async fn send(
                     Ended::Lost
                 }),
                 ended = said(receiver) => Some(ended),
-                () = moved(watch, epoch) => Some(Ended::Lost),
-            }
-        }
-    }
-}
-
-/// Takes a push from an ingest node into this home's room, until one side ends it.
-///
-/// # Errors
-/// When the stream breaks or carries what cannot be read.
-pub(crate) async fn receive(
-    rooms: &Arc<Registry>,
-    peer: &Peer,
-    mut sender: Sender,
-    mut receiver: Receiver,
-) -> Result<(), Error> {
-    let asked: Contribute = receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?;
-    let PushPriority { since_unix_s: priority } =
-        receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?;
-    let admission = match peer.version() >= Admission::SINCE {
-        true => receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
-        false => Admission::default(),
-    };
-    let room = match rooms.activate(&asked.room, Some(peer.node())).await {
-        Ok(Place::Here(room)) => room,
-        Ok(Place::There(grant)) => {
-            let not_home = Reply::NotHome { epoch: grant.epoch, hint: Some(grant.home) };
-            sender.write_message(&not_home).await?;
-            sender.finish();
-            return Ok(());
-        }
-        Err(refusal) => return stop(sender, refusal).await,
-    };
-    let (mut publication, intake) = Publication::new();
-    let publisher = PublisherInfo {
-        ingest: peer.node().clone(),
-        source: asked.source,
-        encoder: asked.encoder.chars().filter(|c| !c.is_control()).take(64).collect(),
-        since_unix_ms: asked.since_unix_ms,
-        publish: asked.publish,
-        priority,
-        admission,
-    };
-    let pushed = Pushed { intake, publisher };
-    let from = match room.publish(pushed).await {
-        Ok(from) => from,
-        Err(refusal) => return stop(sender, refusal).await,
-    };
-    sender.write_message(&Reply::Accepted { from }).await?;
-    info!(room = %asked.room, ingest = %peer.node(), from, "push received from another node");
-    let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
-    loop {
-        let frame = tokio::select! {
-            biased;
-            refusal = publication.kicked() => return stop(sender, refusal).await,
-            frame = receiver.read_frame(MAX_MEDIA_BYTES) => frame?,
-        };
-        let Some(frame) = frame else {
-            publication.end(End::Unpublished);
-            return Ok(());
-        };
-        decoder.decode(frame, &mut messages)?;
-        for message in messages.drain(..) {
-            match publication.send(message, ROOM_TIMEOUT).await {
-                Ok(()) => {}
-                Err(Undelivered::Kicked(refusal)) => return stop(sender, refusal).await,
-                Err(Undelivered::TimedOut) => {
-                    publication.end(End::RoomStalled);
-                    return stop(sender, stalled()).await;
-                }
             }
         }
     }
@@ -409,19 +451,6 @@ pub(crate) async fn receive(
 
 fn stalled() -> Refusal {
     Refusal::unavailable("the room is not accepting media; try again in a moment")
-}
-
-async fn stop(mut sender: Sender, refusal: Refusal) -> Result<(), Error> {
-    let why = match refusal.reason {
-        Reason::Busy => StopReason::Busy,
-        Reason::Replaced => StopReason::Replaced,
-        Reason::BadMedia => StopReason::BadMedia,
-        Reason::Kicked => StopReason::Kicked,
-        _ => StopReason::Unavailable,
-    };
-    sender.write_message(&Reply::Stop { why, description: refusal.description }).await?;
-    sender.finish();
-    Ok(())
 }
 
 /// The home's refusal, as the publisher is told.

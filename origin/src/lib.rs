@@ -248,6 +248,12 @@ impl Origin {
         self.rooms.holder()
     }
 
+    /// Ends the stream of a room whose next home asks for it.
+    #[must_use]
+    pub fn stopper(&self) -> replication::Stopper {
+        self.rooms.stopper()
+    }
+
     /// A handle to ask about rooms by, which outlives nothing and blocks nothing.
     #[must_use]
     pub fn rooms(&self) -> Rooms {

@@ -2,8 +2,8 @@
 //!
 //! In: demand for a room, from a push or from subscribers of the home before; and what placement says.
 //! Out: the running [`Room`], claimed from the control plane first, and with the stream of an earlier
-//! home where there was one ([`takeover`]). A room that placement gives to another home is given up at
-//! once, and its stream is handed over ([`handoff`]). Activation of a room is single-flight; no lock of
+//! home where there was one ([`takeover`]). A room that placement gives to another home is handed over
+//! ([`handoff`]). Activation of a room is single-flight; no lock of
 //! the table is held across an await.
 
 mod admission;
@@ -219,6 +219,9 @@ impl Registry {
     ) -> Result<Place, Refusal> {
         loop {
             let slot = self.slot(room)?;
+            if ingest.is_some() {
+                slot.donors.add_publisher();
+            }
             if let Some(done) = self.activate_in(&slot, room, ingest).await {
                 return done;
             }
@@ -363,8 +366,11 @@ impl Registry {
             () = moved => true,
         };
         if has_moved {
-            room.fence().await;
-            tokio::join!(self.handoff.hand_over(&room, watch), self.close(&slot, &room));
+            let closed = async {
+                room.closed().cancelled().await;
+                self.close(&slot, &room).await
+            };
+            tokio::join!(self.handoff.hand_over(&room, watch), closed);
         } else if !self.close(&slot, &room).await {
             let (id, epoch, next_msn) = (room.id().clone(), room.epoch(), next_msn(&room));
             // Frees the stream's memory: the next leader may take long to be elected.
@@ -405,6 +411,11 @@ impl Registry {
     /// Streams of rooms that were given up here, for new homes that ask.
     pub(crate) fn holder(&self) -> replication::Holder {
         self.handoff.holder()
+    }
+
+    /// Ends the stream of a room whose next home asks for it.
+    pub(crate) fn stopper(&self) -> replication::Stopper {
+        self.handoff.stopper()
     }
 
     /// Number of rooms that are kept for their next homes.

@@ -4,13 +4,15 @@
 //! served by [`replication::serve`]; a fetch is answered from the room's feed; a contribution is an ordinary push into
 //! the room. The [`crate::registry`] knows the rooms of this node; nothing here decides it.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tracing::{Instrument, debug, debug_span};
 use wire::egress::Traffic;
 use wire::endpoint::Peer;
-use wire::replica::{Fetch, FetchReply, FromHome, MAX_REQUEST_BYTES, OFFER, Subscribe};
+use wire::replica::{Fetch, FetchReply, FromHome, LIVE_OFFER, MAX_REQUEST_BYTES, OFFER, Subscribe};
 use wire::service::{Service, Serving, Stream, StreamKind};
 use wire::stream::{Receiver, Sender};
 
@@ -42,9 +44,21 @@ impl Replicate {
         mut receiver: Receiver,
     ) -> Result<(), Error> {
         let asked: Subscribe = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
-        let is_offer = asked.subscription == OFFER;
+        let is_offer = matches!(asked.subscription, OFFER | LIVE_OFFER);
         let offer = DonorOffer::new(Arc::clone(&peer), &asked);
-        let room = match self.rooms.adopt(&asked.feed.room, offer).await {
+        let id = asked.feed.room.clone();
+        let mut adopting = pin!(self.rooms.adopt(&id, offer.clone()));
+        let adopted = tokio::select! {
+            adopted = &mut adopting => adopted,
+            Some(true) = OptionFuture::from(offer.as_ref().map(DonorOffer::prepared)) => {
+                sender.write_message(&FromHome::Preparing).await?;
+                sender.finish();
+                // That home sends an ordinary offer when it has stopped.
+                drop(adopting.await);
+                return Ok(());
+            }
+        };
+        let room = match adopted {
             Ok(room) => room,
             Err(elsewhere) => {
                 debug!(room = %asked.feed.room, "not the home");
@@ -80,7 +94,8 @@ impl Replicate {
 
     async fn opus(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
         let room = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
-        let room = self.rooms.get(&room).ok_or(Error::NotHome)?;
+        // In a move, this waits for the takeover.
+        let room = self.rooms.adopt(&room, None).await.map_err(|_| Error::NotHome)?;
         tokio::select! {
             () = room.closed().cancelled() => Ok(()),
             // The edge sends nothing more, and ends its side when it has no viewers.
@@ -127,7 +142,7 @@ impl Service for Replicate {
                         self.subscribe(peer, sender, receiver).await
                     }
                     (StreamKind::Contribute, Ok((sender, receiver))) => {
-                        contribute::receive(&self.rooms, &peer, sender, receiver).await
+                        contribute::home::receive(&self.rooms, &peer, sender, receiver).await
                     }
                     (StreamKind::Opus, Ok((sender, receiver))) => self.opus(sender, receiver).await,
                     (_, Ok((sender, receiver))) => self.fetch(sender, receiver).await,

@@ -39,6 +39,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
 use wire::contribute::Admission;
+use wire::replica::Move;
 use wire::{Epoch, NodeId, Region, RoomId};
 
 pub(crate) use self::audience_stats::AudienceTracker;
@@ -149,6 +150,7 @@ pub(crate) struct Room {
     commands: mpsc::Sender<Command>,
     facts: watch::Receiver<Facts>,
     closed: CancellationToken,
+    moves: watch::Sender<Option<Move>>,
     audience_tracker: Arc<AudienceTracker>,
     subscribers: AtomicU64,
     metrics: Arc<Metrics>,
@@ -205,6 +207,7 @@ impl Room {
             commands,
             facts,
             closed: CancellationToken::new(),
+            moves: watch::Sender::new(None),
             audience_tracker: Arc::clone(&audience_tracker),
             subscribers: AtomicU64::new(0),
             metrics: Arc::clone(metrics),
@@ -228,6 +231,11 @@ impl Room {
     /// The epoch this home serves under.
     pub(crate) fn epoch(&self) -> Epoch {
         self.grant.epoch
+    }
+
+    /// Names the broadcast at all its homes.
+    pub(crate) fn generation(&self) -> u64 {
+        self.grant.generation
     }
 
     /// The feed for its subscribers.
@@ -336,6 +344,11 @@ impl Room {
         let _ = self.commands.send(Command::Stop(reason)).await;
     }
 
+    /// Tells subscribers the progress of a planned move.
+    pub(crate) fn announce(&self, progress: Move) {
+        self.moves.send_replace(Some(progress));
+    }
+
     /// Gives the room up to another home: seals its stream, which is not over, and closes.
     pub(crate) async fn fence(&self) {
         if self.commands.send(Command::Fence).await.is_ok() {
@@ -382,6 +395,10 @@ impl replication::Source for Room {
 
     fn beats(&self) -> Option<watch::Receiver<replication::Beat>> {
         None
+    }
+
+    fn moves(&self) -> watch::Receiver<Option<Move>> {
+        self.moves.subscribe()
     }
 
     fn sent(&self, bytes: usize) {

@@ -576,7 +576,7 @@ fn role_services(
 fn donations(origin: Option<&Origin>, edge: Option<&(Edge, Arc<Upstreams>)>) -> Arc<dyn Service> {
     let received = edge.map(|(_, upstreams)| upstreams.holder());
     let holders = origin.map(Origin::holder).into_iter().chain(received).collect();
-    Arc::new(replication::Donations::new(holders))
+    Arc::new(replication::Donations::new(holders, origin.map(Origin::stopper)))
 }
 
 /// The node's endpoint, where it finds other nodes, and its connections to them.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use media::feed::Feed;
 use media::manifest::{Entry, Manifest, Msn, encode};
 use tracing::debug;
@@ -27,16 +28,20 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A role that may have something of a room or rendition.
 pub type Holder = Box<dyn Fn(&FeedId) -> Option<Feed> + Send + Sync>;
 
+/// Ends the stream of a room that this node serves until its next home takes over, so that the manifests are final.
+pub type Stopper = Box<dyn Fn(&RoomId) -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// Answers homes.
 pub struct Donations {
     holders: Vec<Holder>,
+    stopper: Option<Stopper>,
 }
 
 impl Donations {
     /// Answers with what `holders` have. Register it with the node's endpoint.
     #[must_use]
-    pub fn new(holders: Vec<Holder>) -> Self {
-        Self { holders }
+    pub fn new(holders: Vec<Holder>, stopper: Option<Stopper>) -> Self {
+        Self { holders, stopper }
     }
 
     /// The feed that has most.
@@ -46,7 +51,13 @@ impl Donations {
     }
 
     async fn answer(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
-        match receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await? {
+        let request = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
+        if let (Donate::Manifest(room) | Donate::Renditions(room), Some(stop)) =
+            (&request, &self.stopper)
+        {
+            stop(room).await;
+        }
+        match request {
             Donate::Manifest(room) => {
                 let donated = match self.feed(&room.into()) {
                     Some(feed) => Donated::Manifest(encoded(&feed)?),

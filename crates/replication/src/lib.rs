@@ -22,9 +22,10 @@ use media::manifest::Msn;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use wire::audience::Audience;
+use wire::replica::Move;
 use wire::{Epoch, Region};
 
-pub use donate::{Donations, Holder, donated_manifest};
+pub use donate::{Donations, Holder, Stopper, donated_manifest};
 pub use receiver::{End, Event, Input, Receiver, SegmentReceiver, Upstream, receive};
 pub use resume::{first_frame, position};
 pub use segment::{frame, pump, record};
@@ -56,6 +57,9 @@ pub trait Source: Send + Sync + 'static {
     /// The home's heartbeats, if this node is not the home: subscribers are to hear whether the home lives, not whether
     /// this node does.
     fn beats(&self) -> Option<watch::Receiver<Beat>>;
+
+    /// Progress of a planned move; none while the room stays.
+    fn moves(&self) -> watch::Receiver<Option<Move>>;
 
     /// Counts bytes of media sent to a subscriber.
     fn sent(&self, bytes: usize);

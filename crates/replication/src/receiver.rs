@@ -12,9 +12,9 @@ mod tests;
 
 use bytes::Bytes;
 use media::feed::{Feed, Limits};
-use media::manifest::{Entry, Head, Header, Msn, RENDER_VERSION, Status, decode};
+use media::manifest::{Entry, Head, Header, Manifest, Msn, RENDER_VERSION, Status, decode};
 use wire::Epoch;
-use wire::replica::{BEAT_INTERVAL_MS, BEATS_MISSED, FromHome, Resume};
+use wire::replica::{BEAT_INTERVAL_MS, BEATS_MISSED, FromHome, MOVE_LIMIT_MS, Move, Resume};
 
 pub use segment::{SegmentReceiver, receive};
 
@@ -28,9 +28,9 @@ const HEARTBEAT_TIMEOUT_MS: u64 = BEAT_INTERVAL_MS * (BEATS_MISSED as u64 + 1);
 /// Silence after which it counts as lost although its node responds. A busy node gains nothing from a new subscription.
 const BUSY_TIMEOUT_MS: u64 = 10_000;
 
-/// Time for the last messages of a home that has lost the room: it may hear of that later than this node, and the
-/// next home should know what it has sent meanwhile.
-const LAST_MESSAGES_MS: u64 = 150;
+/// Time for a home that has lost the room to announce the move, or to send its last messages: it may hear of that
+/// later than this node, and the next home should know what it has sent meanwhile. Two round trips are added.
+const LAST_MESSAGES_MS: u64 = 400;
 
 /// Longest pause between bytes of a stream that is over.
 const LAST_BYTES_TIMEOUT_MS: u64 = 5_000;
@@ -67,7 +67,7 @@ pub enum Input {
 }
 
 /// Consequences of an input for the owner of a receiver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub enum Event {
     /// None: the subscription goes on.
@@ -86,6 +86,10 @@ pub enum Event {
     Suspended,
     /// It no longer is.
     Resumed,
+    /// The room moves, and the subscription continues meanwhile.
+    Moving(Move),
+    /// The stream now comes from the room's new home.
+    Arrived,
     /// The subscription is over.
     Ended(End),
 }
@@ -196,12 +200,13 @@ impl Receiver {
             }
         }
         self.placed = self.placed.max(epoch);
+        let leave_at_ms = self.subscription.as_ref().and_then(|before| before.leave_at_ms);
         self.subscription = Some(Subscription {
             upstream,
             message_ms: now_ms,
             heard_ms: now_ms,
             awaited: None,
-            leave_at_ms: self.subscription.as_ref().and_then(|before| before.leave_at_ms),
+            leave_at_ms: leave_at_ms.filter(|_| epoch < self.placed),
             finish_by_ms: None,
         });
         Ok(())
@@ -214,7 +219,8 @@ impl Receiver {
     /// up.
     pub fn handle(&mut self, now_ms: u64, input: Input) -> Result<Event, Error> {
         if let Input::Placed(epoch) = input {
-            return Ok(self.placed(now_ms, epoch));
+            self.placed(now_ms, epoch);
+            return Ok(Event::Continue);
         }
         let Some(subscription) = &mut self.subscription else { return Ok(Event::Continue) };
         if subscription.finish_by_ms.is_some() {
@@ -251,20 +257,15 @@ impl Receiver {
         self.subscription.as_ref().is_some_and(|followed| followed.finish_by_ms.is_some())
     }
 
-    fn placed(&mut self, now_ms: u64, epoch: Epoch) -> Event {
+    fn placed(&mut self, now_ms: u64, epoch: Epoch) {
         if epoch <= self.placed {
-            return Event::Continue;
+            return;
         }
         self.placed = epoch;
-        match &mut self.subscription {
-            // The relay follows the move by itself, but the next home learns from all edges what there was.
-            Some(Subscription { upstream: Upstream::RegionalRelay, .. }) => self.end(End::Moved),
-            Some(subscription) => {
-                subscription.leave_at_ms.get_or_insert(now_ms + LAST_MESSAGES_MS);
-                Event::Continue
-            }
-            None => Event::Continue,
-        }
+        let Some(subscription) = &mut self.subscription else { return };
+        let wait_ms = LAST_MESSAGES_MS + self.allowance_ms / 2;
+        let is_silent = now_ms > subscription.message_ms + BEAT_INTERVAL_MS + wait_ms;
+        subscription.leave_at_ms.get_or_insert(if is_silent { now_ms } else { now_ms + wait_ms });
     }
 
     fn message(&mut self, now_ms: u64, message: FromHome) -> Result<Event, Error> {
@@ -293,22 +294,43 @@ impl Receiver {
                 self.target().resume(Msn(msn));
                 Ok(Event::Resumed)
             }
+            FromHome::Moving(progress) => {
+                if let Some(subscription) = &mut self.subscription {
+                    subscription.leave_at_ms = Some(now_ms + MOVE_LIMIT_MS);
+                }
+                Ok(Event::Moving(progress))
+            }
             FromHome::NotHome { .. } => Ok(self.closed()),
             _ => Ok(Event::Continue),
         }
     }
 
     /// Applies a batch, whose entries become visible together.
-    fn apply(&mut self, now_ms: u64, entries: Vec<Entry>) -> Result<Event, Error> {
+    fn apply(&mut self, now_ms: u64, mut entries: Vec<Entry>) -> Result<Event, Error> {
+        drop_replaced(&mut entries, &self.target().announced());
         if entries.iter().any(|entry| matches!(entry, Entry::Part(_))) {
             self.last_part_ms = now_ms;
         }
+        let epoch_of = |feed: &Feed| Epoch(feed.announced().header().epoch.0);
+        let before = epoch_of(self.target());
         if let Err(error) = self.target().apply(entries) {
             self.subscription = None;
             return Err(error.into());
         }
-        let is_first = !std::mem::replace(&mut self.is_started, true);
-        Ok(if is_first { Event::Started } else { Event::Continue })
+        let epoch = epoch_of(self.target());
+        let was_started = std::mem::replace(&mut self.is_started, true);
+        if !was_started {
+            return Ok(Event::Started);
+        }
+        if epoch == before || epoch < self.placed {
+            return Ok(Event::Continue);
+        }
+        // A regional relay passes the new home's stream on in the same subscription.
+        self.placed = epoch;
+        if let Some(subscription) = &mut self.subscription {
+            subscription.leave_at_ms = None;
+        }
+        Ok(Event::Arrived)
     }
 
     /// Whether the node lists parts and has long not sent their bytes: it lives, and does not keep up.
@@ -376,6 +398,23 @@ impl Receiver {
         self.subscription = None;
         Event::Ended(end)
     }
+}
+
+/// Removes the segments that a later home has opened anew. A regional relay lists those of the earlier home until it hears
+/// of that, which this node may have done first.
+fn drop_replaced(entries: &mut Vec<Entry>, known: &Manifest) {
+    let mut is_replaced = false;
+    entries.retain(|entry| {
+        if let Entry::Open(open) = entry {
+            let later = known.segments().iter().rev().find(|it| it.open.msn <= open.msn);
+            is_replaced = later.is_some_and(|it| it.open.epoch > open.epoch);
+        }
+        let is_of_segment = matches!(
+            entry,
+            Entry::Open(_) | Entry::Part(_) | Entry::Close(_) | Entry::Seal(_) | Entry::Mark(_)
+        );
+        !(is_replaced && is_of_segment)
+    });
 }
 
 /// Reads the entries of one message.

@@ -20,7 +20,7 @@ use wire::egress::FlowState;
 use wire::endpoint::Peer;
 use wire::replica::{BEAT_INTERVAL_MS, FromEdge, FromHome, MAX_REQUEST_BYTES, Resume, Subscribe};
 use wire::stream::{Receiver, Sender};
-use wire::version::V0_2;
+use wire::version::{V0_2, V0_3};
 
 use self::segments::Segments;
 use crate::subscriber::{SubscriberSlot, uncounted};
@@ -51,7 +51,7 @@ pub async fn serve(
     info!(feed = %request.feed, edge = %peer.node(), "edge subscribed");
     sender.write_message(&FromHome::Accepted { epoch: source.epoch() }).await?;
     let subscription = Subscription {
-        knows_suspension: peer.version() >= V0_2,
+        version: peer.version(),
         segments: Segments::new(Arc::clone(&source), peer, request.subscription),
         source,
         sender,
@@ -68,8 +68,8 @@ struct Subscription {
     source: Arc<dyn Source>,
     sender: Sender,
     segments: Segments,
-    /// Subscribers of released builds are not notified; they skip a gap when later segments arrive.
-    knows_suspension: bool,
+    /// The subscriber's wire version.
+    version: u16,
     /// The state that was last acted on.
     state: FlowState,
     /// The newest segment that was announced.
@@ -93,6 +93,8 @@ impl Subscription {
         }
         let mut beats = Beats::of(&self.source);
         let closed = self.source.closed().clone();
+        let mut moves = self.source.moves();
+        moves.mark_changed();
         loop {
             tokio::select! {
                 biased;
@@ -108,6 +110,12 @@ impl Subscription {
                 Ok(()) = states.changed() => {
                     let state = *states.borrow_and_update();
                     self.change(state).await?;
+                }
+                Ok(()) = moves.changed() => {
+                    let progress = moves.borrow_and_update().clone();
+                    if let Some(progress) = progress {
+                        self.notify(FromHome::Moving(progress)).await?;
+                    }
                 }
                 changed = entries.changed() => {
                     if changed.is_err() { return Ok(()); }
@@ -166,8 +174,10 @@ impl Subscription {
         Ok(())
     }
 
+    /// Older subscribers do without: they skip a gap when later segments arrive, and learn of a move from placement.
     async fn notify(&mut self, message: FromHome) -> Result<(), Error> {
-        if self.knows_suspension {
+        let since = if matches!(message, FromHome::Moving(_)) { V0_3 } else { V0_2 };
+        if self.version >= since {
             self.sender.write_message(&message).await?;
         }
         Ok(())

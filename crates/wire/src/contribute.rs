@@ -11,6 +11,8 @@
 //! ([`MediaKind::Number`]), then the messages from it on. A home that has taken the room over says
 //! from which message on it wants them.
 //!
+//! From 0.3.0 on, [`Ahead`] follows [`Admission`]. In a move, the ingest sends media without waiting for the reply.
+//!
 //! Media is opaque here: packets from wire version 5 on, FLV tag bodies before.
 
 use std::net::SocketAddr;
@@ -58,6 +60,22 @@ pub struct PushPriority {
 impl PushPriority {
     /// The first wire version that has it.
     pub const SINCE: u16 = 2;
+}
+
+/// Tells whether media is sent ahead of the [`Reply`]. Since 0.3.0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Ahead {
+    /// Number of its first message; none without such media.
+    pub first: Option<u64>,
+}
+
+impl Ahead {
+    /// Whether that media is of no use to a home that wants the messages from number `from` on. It then ends with an
+    /// empty frame, after which the ingest begins anew.
+    #[must_use]
+    pub fn is_discarded(self, from: Option<u64>) -> bool {
+        self.first.is_some_and(|first| from.is_none_or(|from| from < first))
+    }
 }
 
 /// Publish key or user that let the push in, for the API. Follows [`PushPriority`] from wire version 3 on; empty

@@ -5,9 +5,11 @@
 //! stream. Bytes come on unidirectional streams (`StreamKind::Segment`), one per segment: a [`SegmentHeader`], then
 //! one [`FrameRecord`] a frame until the end of the stream. Bytes that a reset stream lost are asked for again with
 //! [`Fetch`]. A new home asks its subscribers with [`Donate`] for what they have of the home before it. That home
-//! itself comes as they do, when it has given the room up in good order ([`OFFER`]).
+//! itself comes as they do: while it still serves the room ([`LIVE_OFFER`]), or after it has given it up ([`OFFER`]).
 //!
 //! Media is opaque here: manifest entries and payloads are bytes with a length limit.
+
+use std::net::SocketAddr;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,10 @@ pub const MAX_SEGMENT_HEADER_BYTES: usize = 64;
 
 /// The subscription of a node that wants no stream, but offers what it has: it is accepted, and that is all.
 pub const OFFER: u64 = u64::MAX;
+
+/// The same from a home that serves the room until it is asked for a manifest. The response is [`FromHome::Preparing`],
+/// unless the room is open already. Since 0.3.0.
+pub const LIVE_OFFER: u64 = u64::MAX - 1;
 
 /// A subscriber asks for a room, or for a rendition of it that the room's manifest has named.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,7 +114,23 @@ pub enum FromHome {
         /// The segment at which it continues. Missing bytes of earlier ones are sent only on request.
         msn: u64,
     },
+    /// The room has a new home, and this subscription continues until that takes over. Since 0.3.0.
+    Moving(Move),
+    /// The new home waits for the subscribers and the publisher of the home that has sent a [`LIVE_OFFER`]. Since 0.3.0.
+    Preparing,
 }
+
+/// Progress of a planned move.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Move {
+    /// The subscriber has nothing to do yet. A regional relay says no more than this: it moves by itself.
+    Announced,
+    /// The new home waits for the subscriber.
+    Ready(NodeId, SocketAddr),
+}
+
+/// Time after [`FromHome::Moving`] within which a move is over, whatever fails.
+pub const MOVE_LIMIT_MS: u64 = 5_000;
 
 /// Milliseconds between two [`FromHome::Beat`]s.
 pub const BEAT_INTERVAL_MS: u64 = 250;

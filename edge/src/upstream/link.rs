@@ -58,6 +58,7 @@ pub(super) async fn run(inner: Arc<Inner>, slot: Arc<Slot>) {
             started: Instant::now(),
             backoff: Backoff::new(FIRST_PAUSE, MAX_PAUSE),
             slow_home: None,
+            tried: None,
         };
         let denylist = inner.client.denylist();
         tokio::select! {
@@ -104,6 +105,8 @@ struct Link<'a> {
     backoff: Backoff,
     /// Time for which a detour is kept after the home has suspended the room.
     slow_home: Option<BackOff>,
+    /// The latest epoch that was looked up.
+    tried: Option<wire::Epoch>,
 }
 
 impl Link<'_> {
@@ -124,13 +127,18 @@ impl Link<'_> {
                 }
             };
             self.slot.is_on_detour.store(false, std::sync::atomic::Ordering::Relaxed);
+            self.slot.moves.send_replace(None);
             match ended {
                 Ok((End::Finished, epoch)) => {
                     info!("stream ended");
                     self.after_the_end(epoch).await;
                     return;
                 }
-                Ok((End::Moved | End::RelayFailed, _)) => self.backoff.reset(),
+                Ok((End::Moved, _)) => self.backoff.reset(),
+                Ok((End::RelayFailed, _)) => {
+                    self.slot.is_cut_off.send_replace(true);
+                    self.backoff.reset();
+                }
                 Ok((End::NotHome, _)) => self.rest().await,
                 Err(Error::OtherStream) => {
                     info!("stream ended; another one has begun");
@@ -164,15 +172,8 @@ impl Link<'_> {
     /// Subscribes where placement says, as often as it takes. None if the room has no home and gets none.
     async fn seek(&mut self) -> Option<Result<Session, Error>> {
         loop {
-            let placement = match Box::pin(self.inner.client.locate(&self.slot.id.room)).await {
-                // The control node asked may be behind the one that is watched.
-                Ok(location) => {
-                    let watched = self.watch.current().and_then(|watched| watched.placement);
-                    let is_newer = |grant: &Grant| {
-                        location.placement.as_ref().is_some_and(|found| found.epoch < grant.epoch)
-                    };
-                    watched.filter(is_newer).or(location.placement.clone())
-                }
+            let placement = match Box::pin(self.locate()).await {
+                Ok(placement) => placement,
                 Err(error) => {
                     debug!(%error, "placement lookup failed");
                     self.rest().await;
@@ -197,6 +198,24 @@ impl Link<'_> {
                 }
             }
         }
+    }
+
+    /// The room's grant. One that has not been tried since a move needs no request.
+    async fn locate(&mut self) -> Result<Option<Grant>, cluster::Error> {
+        let watched = |watch: &RoomWatch| watch.current().and_then(|watched| watched.placement);
+        let is_untried = |grant: &Grant| self.tried.is_some_and(|tried| tried < grant.epoch);
+        let grant = match watched(&self.watch).filter(is_untried) {
+            Some(grant) => Some(grant),
+            None => {
+                let found = self.inner.client.locate(&self.slot.id.room).await?.placement;
+                // The control node asked may be behind the one that is watched.
+                let is_newer =
+                    |grant: &Grant| found.as_ref().is_some_and(|found| found.epoch < grant.epoch);
+                watched(&self.watch).filter(is_newer).or(found)
+            }
+        };
+        self.tried = self.tried.max(grant.as_ref().map(|grant| grant.epoch));
+        Ok(grant)
     }
 
     /// A search for a detour, which runs beside the attempts to use the home.

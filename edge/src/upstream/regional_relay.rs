@@ -122,6 +122,10 @@ impl replication::Source for RelayedRoom {
         Some(self.slot.beats.subscribe())
     }
 
+    fn moves(&self) -> watch::Receiver<Option<wire::replica::Move>> {
+        self.slot.moves.subscribe()
+    }
+
     fn sent(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
     }

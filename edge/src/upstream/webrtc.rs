@@ -8,8 +8,11 @@ use cluster::{Grant, NodeState, Roles};
 use rtc::signal::{self, DISABLED};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 use wire::control::NodeSpec;
+use wire::replica::MOVE_LIMIT_MS;
 use wire::version::V0_2;
 use wire::webrtc::{MAX_MESSAGE_BYTES, Opus, Response, Signal};
 use wire::{NodeId, RoomId, StreamKind};
@@ -81,16 +84,13 @@ async fn request(inner: &Inner, node: &NodeSpec, signal: &Signal) -> Response {
 pub(super) async fn opus(inner: Arc<Inner>, room: RoomId, out: mpsc::Sender<Opus>) {
     let mut watch = inner.client.watch_room(&room);
     let mut placement = watch.current().and_then(|location| location.placement);
+    // In a planned move, the previous home sends until the next one takes over.
+    let mut previous: Option<AbortOnDropHandle<()>> = None;
     loop {
-        let follow = async {
-            let Some(grant) = &placement else { return std::future::pending().await };
-            loop {
-                if let Err(error) = receive(&inner, grant, &out).await {
-                    debug!(%room, %error, "Opus not received");
-                }
-                sleep(RETRY_PAUSE).await;
-            }
-        };
+        let is_served = CancellationToken::new();
+        let follow = |grant| follow_opus(Arc::clone(&inner), grant, out.clone(), is_served.clone());
+        let current =
+            placement.clone().map(|grant| AbortOnDropHandle::new(tokio::spawn(follow(grant))));
         let moved = async {
             loop {
                 let next = watch.changed().await.placement;
@@ -99,10 +99,30 @@ pub(super) async fn opus(inner: Arc<Inner>, room: RoomId, out: mpsc::Sender<Opus
                 }
             }
         };
+        let leave_previous = async {
+            let _ = timeout(Duration::from_millis(MOVE_LIMIT_MS), is_served.cancelled()).await;
+            drop(previous.take());
+            std::future::pending().await
+        };
         placement = tokio::select! {
             next = moved => next,
-            never = follow => never,
+            never = leave_previous => never,
         };
+        previous = current;
+    }
+}
+
+async fn follow_opus(
+    inner: Arc<Inner>,
+    grant: Grant,
+    out: mpsc::Sender<Opus>,
+    is_served: CancellationToken,
+) {
+    loop {
+        if let Err(error) = receive(&inner, &grant, &out, &is_served).await {
+            debug!(room = %grant.room, %error, "Opus not received");
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -110,6 +130,7 @@ async fn receive(
     inner: &Inner,
     grant: &Grant,
     out: &mpsc::Sender<Opus>,
+    is_served: &CancellationToken,
 ) -> Result<(), wire::Error> {
     let home = inner.links.get(&grant.home, grant.home_addr).await?;
     if home.version() < V0_2 {
@@ -120,6 +141,7 @@ async fn receive(
     let (mut sender, mut receiver) = home.open_bi(StreamKind::Opus).await?;
     sender.write_message(&grant.room).await?;
     while let Some(message) = receiver.read_message(MAX_MESSAGE_BYTES).await? {
+        is_served.cancel();
         let _ = out.send(message).await;
     }
     Ok(())

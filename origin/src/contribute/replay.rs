@@ -79,6 +79,26 @@ impl Replay {
         out
     }
 
+    /// The number of the next message.
+    pub(crate) fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// The number of the first kept message that came at `since_ms` or later.
+    pub(crate) fn first_since(&self, since_ms: u64) -> u64 {
+        self.next - self.kept.iter().rev().take_while(|kept| kept.at_ms >= since_ms).count() as u64
+    }
+
+    /// Messages for a home that has those before number `next`.
+    pub(crate) fn after(&self, next: u64) -> Vec<IngestMessage> {
+        match (self.kept.len() as u64).checked_sub(self.next - next) {
+            Some(skip) => {
+                self.kept.range(skip as usize..).map(|kept| kept.message.clone()).collect()
+            }
+            None => self.from(Some(next)),
+        }
+    }
+
     /// The last frames of further tracks before the kept message `index`, back to a configuration at most.
     fn other_tracks_before(&self, index: usize) -> impl Iterator<Item = IngestMessage> {
         let end_ms = self.kept.range(..index).next_back().map_or(0, |kept| kept.at_ms);

@@ -1,26 +1,26 @@
-//! Handoff of a room that this home has given up in good order.
+//! Handoff of a room that placement has given to another home.
 //!
-//! In: rooms that placement has moved. Out: an offer to their next homes, which ask for what they lack while it is
-//! kept here. So a room keeps its past without viewers, or although all edges that receive it have just been
-//! restarted. A home that dies leaves nothing but its subscribers.
+//! In: such rooms. Out: an offer to their next homes. A live room is served on until its next home has the subscribers
+//! and the publisher, and asks for the manifest. Any room is then kept until that home has fetched what it lacks, so it
+//! keeps its past without viewers too. A home that dies leaves nothing but its subscribers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Grant, RoomWatch};
 use dashmap::DashMap;
-use media::feed::Feed;
 use media::manifest::Status;
 use replication::{Error, position};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info};
 use wire::links::Links;
-use wire::replica::{FromHome, MAX_CONTROL_BYTES, OFFER, Resume, Subscribe};
+use wire::replica::{FromHome, LIVE_OFFER, MAX_CONTROL_BYTES, Move, OFFER, Resume, Subscribe};
 use wire::service::StreamKind;
-use wire::{Epoch, NodeId, RoomId};
+use wire::version::V0_3;
+use wire::{NodeId, RoomId};
 
-use crate::room::Room;
-use crate::room::renditions::RenditionFeeds;
+use super::takeover::candidates::PREPARE_MS;
+use crate::room::{Room, State};
 
 /// Time for which a room that was given up is kept for its next home, in all. Their number is bounded by the rooms
 /// of the node.
@@ -31,6 +31,12 @@ const KEEP_ALLOWANCES: u32 = 8;
 
 /// Time for the next home to accept: it waits for other donors, too.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time for the next home to respond to the offer of a live room. Less than that home waits for its first donor.
+const LIVE_OFFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time for it to take over then. Two allowances are added.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(PREPARE_MS + 500);
 
 /// Pause before the offer is repeated to a next home that does not know of its grant yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -51,9 +57,7 @@ pub(crate) struct Handoff {
 
 #[derive(Debug)]
 struct KeptRoom {
-    epoch: Epoch,
-    feed: Feed,
-    renditions: Arc<RenditionFeeds>,
+    room: Arc<Room>,
     asked: Instant,
 }
 
@@ -74,18 +78,39 @@ impl Handoff {
             let this = this.upgrade()?;
             let mut kept = this.kept.get_mut(&id.room)?;
             kept.asked = Instant::now();
-            id.rendition.map_or_else(|| Some(kept.feed.clone()), |name| kept.renditions.get(name))
+            let room = &kept.room;
+            id.rendition
+                .map_or_else(|| Some(room.feed().clone()), |name| room.renditions().get(name))
         })
     }
 
-    /// Offers a room that has just been given up to the home that `watch` names, and keeps it until that
-    /// one has what it wants.
-    pub(crate) async fn hand_over(&self, room: &Room, watch: RoomWatch) {
-        let Some(resume) = resume(room) else { return };
-        let (epoch, feed, asked) = (room.epoch(), room.feed().clone(), Instant::now());
-        let renditions = Arc::clone(room.renditions());
-        self.kept.insert(room.id().clone(), KeptRoom { epoch, feed, renditions, asked });
+    /// Gives a room up when its next home asks for the manifest.
+    pub(crate) fn stopper(self: &Arc<Self>) -> replication::Stopper {
+        let this = Arc::downgrade(self);
+        Box::new(move |id| {
+            let room = this.upgrade().and_then(|this| Some(Arc::clone(&this.kept.get(id)?.room)));
+            Box::pin(async move {
+                if let Some(room) = room {
+                    room.fence().await;
+                }
+            })
+        })
+    }
+
+    /// Gives a room up to the home that `watch` names, and keeps it until that one has what it wants.
+    pub(crate) async fn hand_over(&self, room: &Arc<Room>, watch: RoomWatch) {
+        self.kept
+            .insert(room.id().clone(), KeptRoom { room: Arc::clone(room), asked: Instant::now() });
+        let successor = watch.current().and_then(|location| location.placement);
+        if let Some(successor) =
+            successor.filter(|it| it.home != self.node && room.facts().state == State::Live)
+        {
+            room.closed().run_until_cancelled(self.serve_until_takeover(room, &successor)).await;
+        }
+        room.fence().await;
+        let asked = Instant::now();
         let taken = async {
+            let Some(resume) = resume(room) else { return Ok(()) };
             let offer = timeout(KEEP_TIME, self.offer(room, resume, watch));
             let Some(successor) = offer.await? else { return Ok(()) };
             info!(room = %room.id(), %successor, "stream handed over");
@@ -98,7 +123,27 @@ impl Handoff {
         if taken.await.is_err() {
             debug!(room = %room.id(), "stream not handed over in time");
         }
-        self.kept.remove_if(room.id(), |_, kept| kept.epoch == epoch);
+        self.kept.remove_if(room.id(), |_, kept| Arc::ptr_eq(&kept.room, room));
+    }
+
+    /// Sends the subscribers to `successor`, and waits for it to take over. Returns when it will not.
+    async fn serve_until_takeover(&self, room: &Room, successor: &Grant) {
+        room.announce(Move::Announced);
+        let offered = async {
+            loop {
+                match self.ask(successor, LIVE_OFFER, resume(room)?).await.ok()? {
+                    FromHome::Preparing => return Some(()),
+                    FromHome::NotHome { .. } => sleep(RETRY_PAUSE).await,
+                    _ => return None,
+                }
+            }
+        };
+        let home = &successor.home;
+        if let Ok(Some(())) = self.links.within(home, LIVE_OFFER_TIMEOUT, offered).await {
+            room.announce(Move::Ready(home.clone(), successor.home_addr));
+            sleep(TAKEOVER_TIMEOUT + self.links.patience(home, Duration::ZERO) * 2).await;
+        }
+        info!(room = %room.id(), successor = %home, "room moves with a pause");
     }
 
     /// Offers until a home accepts. None if the room comes back here: what is left of it is not offered to
@@ -113,10 +158,10 @@ impl Handoff {
             if successor.home == self.node {
                 return None;
             }
-            let asked = self.ask(&successor, resume);
+            let asked = self.ask(&successor, OFFER, resume);
             match self.links.within(&successor.home, ACCEPT_TIMEOUT, asked).await {
-                Ok(Ok(true)) => return Some(successor.home),
-                Ok(Ok(false)) => {}
+                Ok(Ok(FromHome::Accepted { .. })) => return Some(successor.home),
+                Ok(Ok(_)) => {}
                 Ok(Err(error)) => debug!(successor = %successor.home, %error, "handoff failed"),
                 Err(_) => debug!(successor = %successor.home, "handoff timed out"),
             }
@@ -124,14 +169,21 @@ impl Handoff {
         }
     }
 
-    async fn ask(&self, successor: &Grant, resume: Resume) -> Result<bool, Error> {
+    async fn ask(
+        &self,
+        successor: &Grant,
+        subscription: u64,
+        resume: Resume,
+    ) -> Result<FromHome, Error> {
         let peer = self.links.get(&successor.home, successor.home_addr).await?;
+        if subscription == LIVE_OFFER && peer.version() < V0_3 {
+            return Err(Error::NotServed);
+        }
         let (mut sender, mut receiver) = peer.open_bi(StreamKind::Subscribe).await?;
         let feed = successor.room.clone().into();
-        let offer = Subscribe { feed, subscription: OFFER, resume: Some(resume) };
+        let offer = Subscribe { feed, subscription, resume: Some(resume) };
         sender.write_message(&offer).await?;
-        let answer = receiver.read_response(MAX_CONTROL_BYTES, ACCEPT_TIMEOUT).await?;
-        Ok(matches!(answer, FromHome::Accepted { .. }))
+        Ok(receiver.read_response(MAX_CONTROL_BYTES, ACCEPT_TIMEOUT).await?)
     }
 
     /// Ends when the next home has asked for nothing for `time`.

@@ -23,19 +23,21 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info, warn};
 use wire::endpoint::{Endpoint, Peer};
 use wire::links::allowance;
-use wire::replica::{Donate, Donated, MAX_CONTROL_BYTES, OFFER, Resume, Subscribe};
+use wire::replica::{Donate, Donated, LIVE_OFFER, MAX_CONTROL_BYTES, OFFER, Resume, Subscribe};
 use wire::service::StreamKind;
 use wire::version::V0_2;
 use wire::{FeedId, NodeId, Rendition, RoomId};
 
-use self::candidates::{Candidate, Candidates, Progress, RECOVERY_TIMEOUT_MS, choose, has_best};
+use self::candidates::{
+    Candidate, Candidates, Progress, RECOVERY_TIMEOUT_MS, Role, choose, has_best,
+};
 use crate::room::{Past, Room};
 
 /// Time limit for a donor's manifest.
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time for the other donors after the response of one that has offered most. They can supply missing bytes.
-const OTHERS_TIME: Duration = Duration::from_millis(100);
+/// Time for the manifests of renditions after that of the stream, before two round trips.
+const RENDITIONS_TIME: Duration = Duration::from_millis(100);
 
 /// Time limit for a donor's bytes of one segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +55,9 @@ const MAX_DONORS: usize = 4;
 #[derive(Debug, Clone)]
 pub(crate) struct DonorOffer {
     peer: Arc<Peer>,
-    is_home: bool,
+    role: Role,
+    /// Notified when the room waits for this donor.
+    registered: Arc<Notify>,
     /// The rendition that `resume` is about.
     rendition: Option<Rendition>,
     resume: Resume,
@@ -62,8 +66,21 @@ pub(crate) struct DonorOffer {
 impl DonorOffer {
     /// The offer of a subscriber, or of the earlier home.
     pub(crate) fn new(peer: Arc<Peer>, asked: &Subscribe) -> Option<Self> {
-        let (is_home, rendition) = (asked.subscription == OFFER, asked.feed.rendition);
-        Some(Self { peer, is_home, rendition, resume: asked.resume? })
+        let role = match asked.subscription {
+            OFFER => Role::Home,
+            LIVE_OFFER => Role::LiveHome,
+            _ => Role::Subscriber,
+        };
+        let (rendition, registered) = (asked.feed.rendition, Arc::default());
+        Some(Self { peer, role, registered, rendition, resume: asked.resume? })
+    }
+
+    /// Whether this is from a home that still serves the room; if so, once the room waits for it.
+    pub(crate) async fn prepared(&self) -> bool {
+        if self.role == Role::LiveHome {
+            self.registered.notified().await;
+        }
+        self.role == Role::LiveHome
     }
 }
 
@@ -96,7 +113,7 @@ impl Default for Donors {
 
 impl Donors {
     pub(crate) fn add(&self, offer: DonorOffer) {
-        if offer.is_home || offer.rendition.is_some() {
+        if offer.role != Role::Subscriber || offer.rendition.is_some() {
             let mut known = self.of_renditions.lock();
             let head = |it: &DonorOffer| (it.resume.epoch, it.resume.msn, it.resume.parts);
             let has_room = known.len() <= MAX_RENDITIONS;
@@ -104,10 +121,29 @@ impl Donors {
                 known.insert(offer.rendition, offer.clone());
             }
         }
-        let DonorOffer { peer, is_home, resume, rendition: None } = offer else { return };
-        let candidate = Candidate { donor: Donor(peer), is_home, resume, came_ms: self.now_ms() };
+        let DonorOffer { peer, role, registered, resume, rendition: None } = offer else { return };
+        let candidate = Candidate { donor: Donor(peer), role, resume, came_ms: self.now_ms() };
         self.candidates.lock().add(candidate);
         self.news.notify_one();
+        registered.notify_one();
+    }
+
+    /// Notes that a push waits for the room.
+    pub(crate) fn add_publisher(&self) {
+        self.candidates.lock().add_publisher();
+        self.news.notify_one();
+    }
+
+    /// The donors of `candidates`, and those that have offered renditions.
+    fn with_renditions(&self, candidates: &[Candidate<Donor>]) -> Vec<Donor> {
+        let mut donors: Vec<_> = candidates.iter().map(|it| it.donor.clone()).collect();
+        for (_, offer) in self.of_renditions.lock().drain() {
+            let donor = Donor(offer.peer);
+            if !donors.contains(&donor) {
+                donors.push(donor);
+            }
+        }
+        donors
     }
 
     fn now_ms(&self) -> u64 {
@@ -176,8 +212,19 @@ pub(crate) async fn recover(
         if arrived.is_empty() {
             break;
         }
-        for some in arrived.chunks(MAX_DONORS) {
-            let mut renditions = ask_for_renditions(room, some, donors);
+        // A home that still serves the room has all that the others have.
+        let (live, others) = arrived.split_at((arrived[0].role == Role::LiveHome).into());
+        if let [home] = live {
+            let mut renditions = ask_for_renditions(room, vec![home.donor.clone()]);
+            let mut recovered = ask(room, live, donors.now_ms()).await;
+            if recovered.past.is_some() {
+                recovered.add_renditions(&mut renditions, distance).await;
+                recovered.donors.extend(others.iter().take(MAX_DONORS).map(|it| it.donor.clone()));
+                return recovered;
+            }
+        }
+        for some in others.chunks(MAX_DONORS) {
+            let mut renditions = ask_for_renditions(room, donors.with_renditions(some));
             let mut recovered = ask(room, some, donors.now_ms()).await;
             recovered.add_renditions(&mut renditions, distance).await;
             if recovered.past.is_some() || is_late() {
@@ -218,10 +265,15 @@ async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> Rec
         progress[place] = if past.is_some() { Progress::Donated } else { Progress::Failed };
         answers.extend(past.map(|past| (past, candidates[place].donor.clone())));
         if has_best(candidates, &progress) {
-            until = until.min(Instant::now() + OTHERS_TIME);
+            break;
         }
     }
-    let (past, donors) = choose(answers);
+    let (past, mut donors) = choose(answers);
+    // Those that have not responded yet may supply missing bytes.
+    let unanswered = candidates.iter().zip(progress).filter(|(_, state)| *state == Progress::Asked);
+    donors.extend(
+        unanswered.map(|(candidate, _)| candidate.donor.clone()).filter(|_| past.is_some()),
+    );
     if let Some((past, donor)) = past.as_ref().zip(donors.first()) {
         let (donor, head) = (donor.0.node(), past.manifest.head());
         info!(%room, %donor, msn = %head.msn, parts = head.parts, "stream taken over");
@@ -232,18 +284,7 @@ async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> Rec
 /// A donor's manifests of renditions.
 type DonatedRenditions = (Donor, Result<Vec<(Rendition, Manifest)>, Error>);
 
-fn ask_for_renditions(
-    room: &RoomId,
-    candidates: &[Candidate<Donor>],
-    donors: &Donors,
-) -> JoinSet<DonatedRenditions> {
-    let mut asked: Vec<_> = candidates.iter().map(|candidate| candidate.donor.clone()).collect();
-    for (_, offer) in donors.of_renditions.lock().drain() {
-        let donor = Donor(offer.peer);
-        if !asked.contains(&donor) {
-            asked.push(donor);
-        }
-    }
+fn ask_for_renditions(room: &RoomId, asked: Vec<Donor>) -> JoinSet<DonatedRenditions> {
     let ask = |donor: Donor| {
         let room = room.clone();
         async move { (donor.clone(), renditions(room, &donor).await) }
@@ -281,7 +322,7 @@ impl RecoveredStream {
         self.donors.first().map(|donor| donor.0.node())
     }
 
-    /// Adds the renditions that donors name within [`OTHERS_TIME`] and two round trips.
+    /// Adds the renditions that donors name within [`RENDITIONS_TIME`] and two round trips.
     async fn add_renditions(
         &mut self,
         asked: &mut JoinSet<DonatedRenditions>,
@@ -290,7 +331,7 @@ impl RecoveredStream {
         let has_any = |past: &&mut Past| !past.manifest.renditions().video.is_empty();
         let Some(past) = self.past.as_mut().filter(has_any) else { return };
         let until =
-            Instant::now() + OTHERS_TIME + Duration::from_millis(distance.allowance_ms() / 2);
+            Instant::now() + RENDITIONS_TIME + Duration::from_millis(distance.allowance_ms() / 2);
         while let Ok(Some(Ok((donor, answer)))) = timeout_at(until, asked.join_next()).await {
             for (name, manifest) in answer.unwrap_or_default() {
                 if past.offer(name, manifest) {

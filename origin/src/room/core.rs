@@ -351,7 +351,10 @@ impl Core {
             track: ORIGINAL_OPUS_TRACK, codec: Codec::Opus, timing, data, ..
         } = packet
         {
-            self.opus.send_original(self.segmenter.audio_position(timing.dts_ms()), data);
+            // The previous home has sent those before the first wanted message.
+            if self.push.from.is_none_or(|from| at.message_number >= from) {
+                self.opus.send_original(self.segmenter.audio_position(timing.dts_ms()), data);
+            }
             return Ok(());
         }
         if let Some((_, id @ 1..)) = packet.track() {

@@ -117,6 +117,10 @@ impl replication::Source for RenditionSource {
         None
     }
 
+    fn moves(&self) -> watch::Receiver<Option<wire::replica::Move>> {
+        replication::Source::moves(&*self.room)
+    }
+
     fn sent(&self, bytes: usize) {
         replication::Source::sent(&*self.room, bytes);
     }

@@ -33,7 +33,7 @@ use self::nemesis::Fault;
 use super::core::{Core, Decision};
 use super::{Config, Metrics};
 use crate::ingest::normalize::tests::card_packets;
-use crate::registry::takeover::candidates::{Candidate, Candidates};
+use crate::registry::takeover::candidates::{Candidate, Candidates, Role};
 
 /// Origins there are, and edges.
 const NODES: usize = 3;

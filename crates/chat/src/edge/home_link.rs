@@ -6,12 +6,14 @@
 use std::time::Duration;
 
 use cluster::Client;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
-use wire::control::Roles;
+use wire::control::{NodeState, Roles};
 use wire::links::Links;
+use wire::replica::MOVE_LIMIT_MS;
 use wire::room::relay::{EnterRoom, FromHome, MAX_MESSAGE_BYTES, SILENCE_MS, ToHome};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
@@ -166,15 +168,15 @@ impl ClusterHomes {
         HomeLink { from, to, version }
     }
 
-    /// Resolves when placement names another home.
+    /// Resolves when placement names another home, and `home` is down or has had the time to end the link itself: in a
+    /// planned move, it orders the room until the new home takes over.
     async fn moved(&self, room: &RoomId, home: &NodeId) {
         let mut watch = self.client.watch_room(room);
-        loop {
-            let location = watch.changed().await;
-            if location.placement.is_some_and(|grant| grant.home != *home) {
-                return;
-            }
-        }
+        while watch.changed().await.placement.is_none_or(|grant| grant.home == *home) {}
+        let mut nodes = self.client.nodes();
+        let is_down =
+            nodes.wait_for(|nodes| nodes.get(home).is_none_or(|it| it.state == NodeState::Down));
+        let _ = timeout(Duration::from_millis(MOVE_LIMIT_MS), is_down.map(drop)).await;
     }
 }
 

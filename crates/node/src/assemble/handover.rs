@@ -16,6 +16,8 @@ use wire::control::Roles;
 
 /// Time for which a stop waits for its rooms to move. Twice what a move of sixteen rooms takes.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
+/// Time for their next homes to take over after that, over long links too.
+const TAKEOVER_TIME: Duration = Duration::from_secs(3);
 /// Interval of checks whether rooms are left.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -23,10 +25,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 pub(super) async fn hand_over(client: &Client, rooms: &Rooms, deadline: Instant) {
     let count = rooms.all().len();
     let begun = Instant::now();
-    let deadline = deadline.min(begun + HAND_OVER_TIME);
     if count > 0 && has_another_origin(client) {
-        move_away(client, rooms, count, deadline).await;
+        move_away(client, rooms, count, deadline.min(begun + HAND_OVER_TIME)).await;
     }
+    let deadline = deadline.min(begun + HAND_OVER_TIME + TAKEOVER_TIME);
     // Rooms that an operator has drained before are among them.
     while rooms.bequeathed() > 0 && Instant::now() < deadline {
         sleep(LOOK_EVERY).await;
@@ -42,7 +44,10 @@ async fn move_away(client: &Client, rooms: &Rooms, count: usize, deadline: Insta
     }
     while !rooms.all().is_empty() {
         if Instant::now() >= deadline {
-            let left = rooms.all().len();
+            let left = rooms.all().len().saturating_sub(rooms.bequeathed());
+            if left == 0 {
+                break;
+            }
             return tracing::warn!(%node, left, "rooms are left that have not moved in time");
         }
         sleep(LOOK_EVERY).await;

@@ -173,8 +173,46 @@ fn moved_home_is_heard_to_the_end() {
     for input in [Input::Closed, Input::Failed(Error::UnknownTrack(9))] {
         assert_eq!(leaving().handle(120, input).unwrap(), moved);
     }
-    let mut relayed = receiver(Upstream::RegionalRelay);
-    assert_eq!(relayed.handle(100, Input::Placed(Epoch(8))).unwrap(), moved);
+    let mut silent = receiver(Upstream::Home);
+    let _ = silent.handle(900, Input::Placed(Epoch(8))).unwrap();
+    assert_eq!(silent.handle(900, Input::Deadline).unwrap(), moved);
+}
+
+#[test]
+fn announced_move_is_followed_until_its_limit() {
+    let mut receiver = receiver(Upstream::Home);
+    let announced = receiver.handle(0, Input::Message(FromHome::Moving(Move::Announced))).unwrap();
+    assert_eq!(announced, Event::Moving(Move::Announced));
+    let _ = receiver.handle(10, Input::Placed(Epoch(8))).unwrap();
+    let _ = receiver.handle(MOVE_LIMIT_MS - 1, Input::Alive).unwrap();
+    assert_eq!(receiver.handle(MOVE_LIMIT_MS - 1, Input::Deadline).unwrap(), Event::Continue);
+    assert_eq!(receiver.handle(MOVE_LIMIT_MS, Input::Deadline).unwrap(), Event::Ended(End::Moved));
+}
+
+#[test]
+fn regional_relay_is_followed_through_a_move() {
+    for hears_placement_first in [true, false] {
+        let mut receiver = receiver(Upstream::RegionalRelay);
+        let _ = receiver.handle(0, Input::Message(FromHome::Moving(Move::Announced))).unwrap();
+        if hears_placement_first {
+            let _ = receiver.handle(10, Input::Placed(Epoch(8))).unwrap();
+        }
+        let known = receiver.feed().unwrap().announced().header().clone();
+        let header = Entry::Header(Header { epoch: media::manifest::Epoch(8), ..known });
+        assert_eq!(receiver.handle(20, message(&[header])).unwrap(), Event::Arrived);
+        let _ = receiver.handle(30, Input::Placed(Epoch(8))).unwrap();
+        let _ = receiver.handle(MOVE_LIMIT_MS, Input::Alive).unwrap();
+        assert_eq!(receiver.handle(MOVE_LIMIT_MS, Input::Deadline).unwrap(), Event::Continue);
+    }
+}
+
+#[test]
+fn segment_that_a_relay_still_has_of_the_earlier_home_is_ignored() {
+    let mut receiver = receiver(Upstream::RegionalRelay);
+    assert_eq!(receiver.handle(0, message(&[open(8, 11)])).unwrap(), Event::Continue);
+    assert_eq!(receiver.handle(0, message(&[open(7, 11), open(7, 12)])).unwrap(), Event::Continue);
+    let newest = receiver.feed().unwrap().announced().last().unwrap().open;
+    assert_eq!((newest.epoch.0, newest.msn), (8, Msn(11)));
 }
 
 #[test]

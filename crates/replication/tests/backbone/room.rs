@@ -148,6 +148,10 @@ impl replication::Source for Room {
         None
     }
 
+    fn moves(&self) -> watch::Receiver<Option<wire::replica::Move>> {
+        watch::channel(None).1
+    }
+
     fn sent(&self, _: usize) {}
 
     fn admit(&self, _: &Region) -> Box<dyn Send> {

@@ -1,18 +1,20 @@
 //! A room while it has a subscription: what arrives goes to the receiver, and a better source replaces the current
 //! one without a break.
 //!
-//! Better sources are the region's relay when placement names one, a detour while the home has suspended the room, and
-//! the home after a detour.
+//! Better sources are the region's relay when placement names one, a detour while the home has suspended the room, the
+//! home after a detour, and the new home in a planned move.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster::Grant;
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use replication::{End, Error, Event, Input};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::{debug, info};
 use wire::NodeId;
-use wire::replica::FromHome;
+use wire::replica::{FromHome, Move};
 
 use super::{Link, Opening, home_of};
 use crate::upstream::Phase;
@@ -27,12 +29,17 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
 /// The same on a detour around a slow path, which must end quickly if it displaces other rooms.
 const SLOW_DETOUR_REVIEW_INTERVAL: Duration = Duration::from_millis(150);
 
+/// Time for which the last bytes of the previous home are taken. The new home sends them too, but must fetch them first.
+const PREVIOUS_HOME_LINGER: Duration = Duration::from_secs(2);
+
 /// The subscription that is followed, and the one that may replace it.
 struct Following {
     session: Session,
     viewers: Viewers,
     /// With the relay to avoid if it fails.
     opening: Option<(Option<NodeId>, Opening)>,
+    /// The subscription at the new home, which accepts it when it takes over.
+    successor: Option<Opening>,
     review_at: Instant,
     /// Whether the last report had refused viewers.
     has_refused: bool,
@@ -42,8 +49,14 @@ impl Link<'_> {
     /// Follows `session`, and those that replace it, until one of them ends.
     pub(super) async fn follow(&mut self, session: Session) -> Result<End, Error> {
         let (viewers, review_at) = (Viewers::new(self.slot), next_review(session.route));
-        let mut current =
-            Following { session, viewers, opening: None, review_at, has_refused: false };
+        let mut current = Following {
+            session,
+            viewers,
+            opening: None,
+            successor: None,
+            review_at,
+            has_refused: false,
+        };
         loop {
             let allowance_ms = current.session.allowance().as_millis();
             self.receiver.set_allowance(u64::try_from(allowance_ms).unwrap_or_default());
@@ -51,14 +64,12 @@ impl Link<'_> {
             let is_detour = matches!(current.session.route, Route::Detour(_));
             self.slot.is_on_detour.store(is_detour, Ordering::Relaxed);
             let is_starved = self.receiver.target().is_starved();
-            let may_choose = current.opening.is_none() && !is_detour;
+            let may_choose =
+                current.opening.is_none() && !is_detour && self.slot.moves.borrow().is_none();
             let input = tokio::select! {
                 input = current.session.next(deadline) => input,
                 location = self.watch.changed() => match location.placement {
-                    Some(grant) => {
-                        self.slot.home.lock().get_or_insert_with(|| home_of(&grant));
-                        Input::Placed(grant.epoch)
-                    }
+                    Some(grant) => self.placed(&grant, &current),
                     // Placement that forgets the room, or a control plane without a leader, stops
                     // nothing: the home goes on until it says otherwise.
                     None => continue,
@@ -86,14 +97,47 @@ impl Link<'_> {
                     self.replace(&mut current, next, opened);
                     continue;
                 }
+                Some(opened) = OptionFuture::from(current.successor.as_mut()) => {
+                    self.join_successor(&mut current, opened);
+                    continue;
+                }
             };
-            if let Some(end) = self.take_in(input, &mut current)? {
+            if let Some(end) = self.take_in(input, &mut current)?
+                && !(end == End::Moved && self.await_successor(&mut current).await)
+            {
                 return Ok(end);
             }
             if self.receiver.is_finishing() {
                 return self.last_bytes().await;
             }
         }
+    }
+
+    fn placed(&self, grant: &Grant, current: &Following) -> Input {
+        let mut home = self.slot.home.lock();
+        if home.is_none()
+            || (current.session.route != Route::Home && grant.epoch > current.session.epoch)
+        {
+            *home = Some(home_of(grant));
+        }
+        Input::Placed(grant.epoch)
+    }
+
+    /// Returns whether the room continues at the new home of a planned move.
+    async fn await_successor(&mut self, current: &mut Following) -> bool {
+        let Some(opening) = current.successor.take() else { return false };
+        let opened = opening.await;
+        self.join_successor(current, opened)
+    }
+
+    fn join_successor(&mut self, current: &mut Following, opened: Result<Session, Error>) -> bool {
+        (current.successor, current.opening) = (None, None);
+        let Some(previous) = self.replace(current, None, opened) else { return false };
+        tokio::spawn(async move {
+            sleep(PREVIOUS_HOME_LINGER).await;
+            drop(previous);
+        });
+        true
     }
 
     fn open_home(&mut self) -> Option<(Option<NodeId>, Opening)> {
@@ -105,12 +149,13 @@ impl Link<'_> {
         Some((None, Box::pin(self.search(Cause::Slow).map(Ok))))
     }
 
+    /// Returns the session that was replaced, if one was.
     fn replace(
         &mut self,
         current: &mut Following,
         relay: Option<NodeId>,
         opened: Result<Session, Error>,
-    ) {
+    ) -> Option<Session> {
         match opened.and_then(|next| self.accept(next)) {
             Ok(next) => {
                 if let (Route::Detour(Cause::Slow), Some((home, _))) =
@@ -120,12 +165,13 @@ impl Link<'_> {
                     self.slow_home = Some(BackOff::again(last, home.clone(), Instant::now()));
                 }
                 (current.review_at, current.has_refused) = (next_review(next.route), false);
-                current.session = next;
                 current.viewers.report_again();
+                Some(std::mem::replace(&mut current.session, next))
             }
             Err(error) => {
                 debug!(?relay, %error, "subscription not replaced");
                 relay.into_iter().for_each(|relay| self.choice.back_off(relay));
+                None
             }
         }
     }
@@ -195,6 +241,14 @@ impl Link<'_> {
                 self.slot.is_cut_off.send_replace(false);
                 current.opening = None;
             }
+            Event::Moving(progress) => {
+                self.slot.moves.send_replace(Some(Move::Announced));
+                if let Move::Ready(home, address) = progress {
+                    *self.slot.home.lock() = Some((home.clone(), address));
+                    current.successor = Some(self.open(Route::Home, (home, address)));
+                }
+            }
+            Event::Arrived => drop(self.slot.moves.send_replace(None)),
             Event::Ended(end) => {
                 if let Some(relay) = relay.filter(|_| end == End::RelayFailed) {
                     info!(%relay, "regional relay failed; returning to the home");

@@ -19,15 +19,27 @@ const FIRST_TIMEOUT_MS: u64 = 1_500;
 /// Time for which a home looks for the past in all, when no donor tells it. Requests for the room wait longer.
 pub(crate) const RECOVERY_TIMEOUT_MS: u64 = 2_500;
 
+/// Time for the subscribers and the publisher of a home that still serves the room. Nobody sees this wait.
+pub(crate) const PREPARE_MS: u64 = 1_000;
+
 /// Arrivals remembered at a time: as many as a home serves.
 const MAX_CANDIDATES: usize = 2_048;
+
+/// What a donor is to the room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Subscriber,
+    /// The earlier home, which has given the room up.
+    Home,
+    /// The earlier home, which serves the room until it is asked for the manifest.
+    LiveHome,
+}
 
 /// A donor that has something of the earlier home.
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate<D> {
     pub(crate) donor: D,
-    /// It was the home, and not a subscriber.
-    pub(crate) is_home: bool,
+    pub(crate) role: Role,
     pub(crate) resume: Resume,
     pub(crate) came_ms: u64,
 }
@@ -35,13 +47,16 @@ pub(crate) struct Candidate<D> {
 impl<D> Candidate<D> {
     /// Age of the donor's last part.
     pub(crate) fn age_ms(&self, now_ms: u64) -> u64 {
-        self.resume.age_ms.saturating_add(now_ms.saturating_sub(self.came_ms))
+        let waited_ms =
+            if self.role == Role::LiveHome { 0 } else { now_ms.saturating_sub(self.came_ms) };
+        self.resume.age_ms.saturating_add(waited_ms)
     }
 
     /// A donor with something published ranks before one that has only heard of a later epoch.
-    fn rank(&self) -> (bool, wire::Epoch, u64, u32) {
+    /// A home that still serves its epoch has most of it.
+    fn rank(&self) -> (bool, wire::Epoch, bool, u64, u32) {
         let Resume { epoch, msn, parts, .. } = self.resume;
-        (parts > 0, epoch, msn, parts)
+        (parts > 0, epoch, self.role == Role::LiveHome, msn, parts)
     }
 }
 
@@ -51,11 +66,12 @@ pub(crate) struct Candidates<D> {
     arrived: Vec<Candidate<D>>,
     /// Arrival of the first donor with something to show.
     first_ms: Option<u64>,
+    has_publisher: bool,
 }
 
 impl<D> Default for Candidates<D> {
     fn default() -> Self {
-        Self { arrived: Vec::new(), first_ms: None }
+        Self { arrived: Vec::new(), first_ms: None, has_publisher: false }
     }
 }
 
@@ -71,6 +87,11 @@ impl<D: PartialEq> Candidates<D> {
         }
     }
 
+    /// Notes that a push waits for the room.
+    pub(crate) fn add_publisher(&mut self) {
+        self.has_publisher = true;
+    }
+
     /// Until when more are waited for by a home that began to at `begun_ms`; none when all have arrived. A donor
     /// with nothing to show counts, but not as the first: an edge that was started a moment ago has heard the
     /// manifest before the bytes, and before the number of other edges. A home that has given the room up is not
@@ -82,10 +103,18 @@ impl<D: PartialEq> Candidates<D> {
             return Some(begun_ms + FIRST_TIMEOUT_MS + allowance_ms);
         };
         // A home counts itself among those that come.
-        let subscribers =
-            |it: &Candidate<D>| it.resume.subscribers.saturating_sub(it.is_home.into());
+        let subscribers = |it: &Candidate<D>| {
+            it.resume.subscribers.saturating_sub((it.role != Role::Subscriber).into())
+        };
+        let arrived = self.arrived.iter().filter(|it| it.role == Role::Subscriber).count();
+        let best = self.arrived.iter().max_by_key(|candidate| candidate.rank());
+        if let Some(home) = best.filter(|best| best.role == Role::LiveHome) {
+            // Subscribers of renditions are not counted, and get two round trips.
+            let is_complete = self.has_publisher && arrived >= subscribers(home) as usize;
+            let wait_ms = if is_complete { allowance_ms / 2 } else { PREPARE_MS + allowance_ms };
+            return Some(home.came_ms + wait_ms);
+        }
         let expected = self.arrived.iter().map(subscribers).max().unwrap_or(0).max(1);
-        let arrived = self.arrived.iter().filter(|candidate| !candidate.is_home).count();
         let is_complete = arrived >= expected as usize;
         (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS + allowance_ms / 2)
     }
@@ -139,7 +168,7 @@ mod tests {
     ) -> Candidate<u8> {
         let bytes = BytePosition { epoch: Epoch(epoch), msn, frames: 0 };
         let resume = Resume { epoch: Epoch(epoch), msn, parts, age_ms: 40, bytes, subscribers };
-        Candidate { donor, is_home: false, resume, came_ms: 100 * u64::from(donor) }
+        Candidate { donor, role: Role::Subscriber, resume, came_ms: 100 * u64::from(donor) }
     }
 
     #[test]
@@ -195,7 +224,7 @@ mod tests {
     #[test]
     fn waits_for_subscribers_of_earlier_home() {
         let mut candidates = Candidates::default();
-        candidates.add(Candidate { is_home: true, ..candidate(1, (7, 300, 2), 1) });
+        candidates.add(Candidate { role: Role::Home, ..candidate(1, (7, 300, 2), 1) });
         assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
         candidates.add(candidate(2, (9, 310, 2), 1));
         assert_eq!(candidates.wait_until_ms(50, 0), None);
@@ -206,11 +235,29 @@ mod tests {
     fn earlier_home_does_not_stand_in_for_a_subscriber() {
         // The home counts itself, and knows nothing of the edge behind its only subscriber.
         let mut candidates = Candidates::default();
-        candidates.add(Candidate { is_home: true, ..candidate(1, (7, 300, 5), 2) });
+        candidates.add(Candidate { role: Role::Home, ..candidate(1, (7, 300, 5), 2) });
         candidates.add(candidate(2, (7, 300, 3), 2));
         assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
         candidates.add(candidate(3, (7, 300, 5), 2));
         assert_eq!(candidates.wait_until_ms(50, 0), None);
+    }
+
+    #[test]
+    fn live_home_is_asked_first_once_its_subscribers_and_publisher_are_here() {
+        let mut candidates = Candidates::default();
+        candidates.add(Candidate { role: Role::LiveHome, ..candidate(1, (7, 300, 2), 3) });
+        // They count the edges behind a regional relay, which stay there.
+        candidates.add(candidate(2, (7, 301, 1), 9));
+        candidates.add_publisher();
+        assert_eq!(candidates.wait_until_ms(0, 600), Some(700 + PREPARE_MS));
+        candidates.add(candidate(3, (7, 301, 1), 9));
+        assert_eq!(candidates.wait_until_ms(0, 600), Some(400));
+        assert_eq!(candidates.take()[0].donor, 1);
+
+        candidates.add(Candidate { role: Role::LiveHome, ..candidate(1, (7, 300, 2), 1) });
+        assert_eq!(candidates.wait_until_ms(0, 0), Some(100 + PREPARE_MS), "no publisher");
+        candidates.add(candidate(2, (9, 310, 1), 1));
+        assert_eq!(candidates.take()[0].donor, 2, "it was the home before the last one");
     }
 
     #[test]

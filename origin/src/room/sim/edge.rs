@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use replication::{Event, Input, Receiver, SegmentReceiver, Upstream, first_frame};
 use wire::replica::{BEAT_INTERVAL_MS, FromHome, SegmentHeader};
 
-use super::{Candidate, Donor, EDGES, Node, World, rendition};
+use super::{Candidate, Donor, EDGES, Node, Role, World, rendition};
 
 /// Time for which a link that was cut is not counted on.
 const STEADY_MS: u64 = 1_000;
@@ -185,7 +185,7 @@ impl World {
         let donor = Donor::Edge(index, edge.incarnation);
         let candidate = resume.filter(|_| index < EDGES).map(|resume| Candidate {
             donor,
-            is_home: false,
+            role: Role::Subscriber,
             resume,
             came_ms: now_ms,
         });
@@ -301,6 +301,8 @@ impl World {
                 | Event::Suspended
                 | Event::Resumed
                 | Event::Started
+                | Event::Moving(_)
+                | Event::Arrived
                 | Event::Beat { .. },
             ) => {}
             Ok(Event::Ended(_)) => edge.link = None,

@@ -5,7 +5,7 @@ use rand::Rng as _;
 use replication::position;
 use wire::replica::Resume;
 
-use super::{Candidate, Donor, EDGES, World, rendition};
+use super::{Candidate, Donor, EDGES, Role, World, rendition};
 
 /// Time for which it is kept.
 const KEEP_MS: u64 = 5_000;
@@ -65,7 +65,7 @@ impl World {
         left.offer_at_ms = now_ms + pause_ms;
         let (donor, resume) = (Donor::Home(node, left.epoch), left.resume);
         let resume = Resume { age_ms: resume.age_ms + now_ms - left.left_ms, ..resume };
-        let candidate = Candidate { donor, is_home: true, resume, came_ms: now_ms };
+        let candidate = Candidate { donor, role: Role::Home, resume, came_ms: now_ms };
         if self.request_room(to, Some(candidate)) == Ok(true)
             && let Some(left) = &mut self.nodes[node].left
         {
