@@ -42,6 +42,10 @@ impl HomeRoom for Room {
         self.epoch()
     }
 
+    fn generation(&self) -> u64 {
+        self.generation()
+    }
+
     fn has_moved(&self) -> bool {
         self.has_moved()
     }

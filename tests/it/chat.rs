@@ -5,6 +5,7 @@ mod event_source;
 mod events;
 mod frames;
 mod hostile_members;
+mod inheritance;
 pub(crate) mod members;
 mod moderation;
 mod paid;

@@ -2,8 +2,8 @@
 
 use futures_util::future::{try_join, try_join_all};
 use wire::events::{
-    BroadcastKey, Broadcasts, CounterChange, Cursor, Event, EventFilter, GiftTotal, LogRequest,
-    MAX_PAGE, REPEAT_WINDOW_MS, Refusal, Request, Response, Totals,
+    BroadcastKey, Broadcasts, CounterChange, Cursor, Event, EventFilter, EventKind, GiftTotal,
+    LogRequest, MAX_PAGE, REPEAT_WINDOW_MS, Refusal, Request, Response, Totals,
 };
 use wire::{NodeId, RoomId};
 
@@ -156,19 +156,22 @@ pub(crate) async fn store_events<'a, E: Engine>(
 }
 
 fn insertions(from: &NodeId, event: &Event) -> Vec<Query> {
-    let insert = Query::new(schema::INSERT_EVENT)
-        .unsigned(event.at_unix_ms)
-        .number(event.kind.0.into())
-        .text(event.room.as_ref().map_or("", RoomId::as_str))
-        .text(event.user.as_str())
-        .client_info(&event.client_info)
-        .text(event.detail.as_str())
-        .text(from.as_str());
+    let history = history::changes(event);
+    let is_message = matches!(event.kind, EventKind::CHAT | EventKind::APP) && !history.is_empty();
+    let insert =
+        Query::new(if is_message { schema::INSERT_MESSAGE_EVENT } else { schema::INSERT_EVENT })
+            .unsigned(event.at_unix_ms)
+            .number(event.kind.0.into())
+            .text(event.room.as_ref().map_or("", RoomId::as_str))
+            .text(event.user.as_str())
+            .client_info(&event.client_info)
+            .text(event.detail.as_str())
+            .text(from.as_str());
     let share = rows::broadcast_share(event).map(|(room, columns)| {
         let insert = Query::new(schema::INSERT_BROADCAST).text(room.as_str());
         columns.into_iter().fold(insert, Query::number)
     });
-    [insert].into_iter().chain(history::changes(event)).chain(share).collect()
+    [insert].into_iter().chain(history).chain(share).collect()
 }
 
 /// Changes the counters of a room. Needs a transaction that excludes other changes to them.

@@ -325,6 +325,13 @@ pub(crate) const INSERT_EVENT: &str = "
 INSERT INTO events (at_ms, kind, room, user_id, region, client, address, detail, node)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 
+/// The same for a message, unless it is there: a new home stores what it has inherited, as the earlier one may have.
+pub(crate) const INSERT_MESSAGE_EVENT: &str = "
+INSERT INTO events (at_ms, kind, room, user_id, region, client, address, detail, node)
+SELECT CAST($1 AS BIGINT), CAST($2 AS BIGINT), CAST($3 AS TEXT), CAST($4 AS TEXT), CAST($5 AS TEXT),
+    CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS TEXT), CAST($9 AS TEXT)
+WHERE NOT EXISTS (SELECT 1 FROM events WHERE at_ms = $1 AND kind = $2 AND room = $3 AND detail = $8)";
+
 /// Gifts of a span after a place.
 pub(crate) const EXPORT_GIFTS: &str = concat!(
     "SELECT ",

@@ -13,7 +13,7 @@ use testkit::{eventually, http, present};
 use crate::fixtures::places::lay_out;
 
 /// Output of `tidewater events export`, asked of the node whose admin listener is `admin`.
-async fn export(admin: &str, extra: &[&str]) -> Result<Vec<Value>> {
+pub(super) async fn export(admin: &str, extra: &[&str]) -> Result<Vec<Value>> {
     let mut args = vec!["events", "export", "--since", "1h", "--format", "jsonl", "--set", admin];
     args.extend(extra);
     let (code, out, err) = Tidewater::command(&args).await?;

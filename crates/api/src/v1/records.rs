@@ -120,6 +120,7 @@ async fn remove(
 fn is_readable(record: &Record) -> bool {
     match record.kind {
         RecordKind::CHAT => RecordStatus::of(record) == RecordStatus::Readable,
+        RecordKind::LIKES => chat::home::StoredLikes::from_record(record).is_some(),
         RecordKind::RECORDING => recording::settings::is_switch(&record.value),
         RecordKind::RECORDING_PAUSES => recording::pauses::decode(&record.value).is_some(),
         RecordKind::SOURCE => Source::from_records(std::slice::from_ref(record)).is_some(),
@@ -135,6 +136,7 @@ fn is_readable(record: &Record) -> bool {
 fn kind_name(kind: RecordKind) -> String {
     match kind {
         RecordKind::CHAT => "chat".to_owned(),
+        RecordKind::LIKES => "likes".to_owned(),
         RecordKind::RECORDING => "recording".to_owned(),
         RecordKind::RECORDING_PAUSES => "recording-pauses".to_owned(),
         RecordKind::SOURCE => "source".to_owned(),

@@ -59,7 +59,7 @@ pub(crate) enum ReplyTo {
 }
 
 /// A member's request to the room's home.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum RoomAction {
     /// To send something, or to read history.
     Send(MessageContent),

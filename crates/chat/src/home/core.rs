@@ -122,6 +122,8 @@ pub(crate) enum Output {
     Review(u64, AuthoredMessage),
     /// Keep an event: its user, their address and client, and its kind.
     Note(String, ClientInfo, EventKind),
+    /// Keep the event of an earlier home's item, unless that home has.
+    NoteInherited(Arc<Item>),
     /// Something was counted.
     Count(Count),
     /// Set or remove a record of the room's state, and say what came of it.
@@ -316,6 +318,16 @@ impl Core {
         self.counts.begin_above(now.unix_ms / 1000);
     }
 
+    /// The table of likes.
+    pub(crate) fn likes(&self) -> Vec<(u64, u64)> {
+        self.counts.reported().tally
+    }
+
+    /// Takes the table of likes that an earlier home has stored.
+    pub(crate) fn load_likes(&mut self, tally: &[(u64, u64)]) {
+        self.counts.unite(tally);
+    }
+
     /// Takes the newest page of the stored history.
     pub(crate) fn load_history(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
         let stored: Vec<_> = backlog::decode(items).collect();
@@ -378,6 +390,8 @@ impl Core {
             }
             return;
         }
+        // An edge that was cut off may know of more likes.
+        enter.past.iter().for_each(|past| self.counts.unite(&past.tally));
         self.admit(edge, enter.past.as_ref(), out);
     }
 

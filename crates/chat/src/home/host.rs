@@ -43,6 +43,9 @@ pub trait HomeRoom: Debug + Send + Sync + 'static {
     /// The epoch under which this node is its home.
     fn epoch(&self) -> Epoch;
 
+    /// Names the room's broadcast at all its homes.
+    fn generation(&self) -> u64;
+
     /// Whether the room has a past at another home.
     fn has_moved(&self) -> bool;
 

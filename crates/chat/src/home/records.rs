@@ -12,6 +12,7 @@ use wire::control::{NEVER_EXPIRES, Record, RecordKind, RecordValue};
 use wire::room::relay::{ModerationTarget, Penalty, Rank, Sanction};
 use wire::{Epoch, RoomId};
 
+use super::likes::StoredLikes;
 use crate::sanctions;
 
 /// Seconds for which a record outlives what it describes, so that an edge's old copy is not taken for news.
@@ -178,8 +179,11 @@ pub(super) async fn read(
     client: &Client,
     room: &RoomId,
     epoch: Epoch,
-) -> Result<Vec<Entry>, ReadError> {
-    entries(room, &client.records(room, RecordKind::CHAT, epoch.0).await?)
+) -> Result<(Vec<Entry>, Option<StoredLikes>), ReadError> {
+    let mut records = client.all_records(room, epoch.0).await?;
+    let likes = records.iter().find_map(StoredLikes::from_record);
+    records.retain(|record| record.kind == RecordKind::CHAT);
+    Ok((entries(room, &records)?, likes))
 }
 
 fn entries(room: &RoomId, records: &[Record]) -> Result<Vec<Entry>, ReadError> {

@@ -31,6 +31,7 @@ use super::core::{
 };
 use super::host::{HomeRoom, Placement};
 use super::ledger::{Committed, Event, EventKind, Gift, LedgerError};
+use super::likes::StoredLikes;
 use super::records::{Entry, Written};
 use super::{Sequencers, StreamState};
 use crate::second_count::SecondCount;
@@ -81,7 +82,7 @@ enum Answered {
     Unplaced(Vec<Committed>),
     /// The application's verdict on a message.
     Reviewed(u64, Review),
-    Records(Vec<Entry>),
+    Records(Vec<Entry>, Option<StoredLikes>),
     Written(Written),
     Counted(Result<CounterResults, LedgerError>),
     /// The newest page of history.
@@ -112,6 +113,8 @@ pub(super) struct Task {
     is_recovering_gifts: bool,
     /// Time of the last warning about a full room state.
     warned_full: Option<Instant>,
+    /// The number of likes in the room's record.
+    stored_likes: u64,
 }
 
 impl Task {
@@ -149,6 +152,7 @@ impl Task {
             logged_orders: SecondCount::default(),
             is_recovering_gifts: false,
             warned_full: None,
+            stored_likes: 0,
         }
     }
 
@@ -229,7 +233,11 @@ impl Task {
             }
             Answered::Found(gift, result) => self.core.found(now, &gift, result, out),
             Answered::Reviewed(number, word) => self.core.reviewed(now, number, word, out),
-            Answered::Records(entries) => {
+            Answered::Records(entries, likes) => {
+                if let Some(likes) = likes.filter(|it| it.generation == self.room.generation()) {
+                    self.core.load_likes(&likes.tally);
+                    self.stored_likes = likes.total();
+                }
                 let was_known = self.core.knows_state();
                 self.core.load(now, entries, out);
                 // They take the path of all gifts, which is closed until now.
@@ -317,6 +325,7 @@ impl Task {
         self.core.leave(edge);
         if self.edges.is_empty() && self.empty_since.is_none() {
             self.empty_since = Some(Instant::now());
+            self.store_likes();
         }
     }
 
@@ -361,6 +370,7 @@ impl Task {
                 }
                 Output::Review(number, message) => self.review(number, &message),
                 Output::Note(uid, client_info, kind) => self.note(uid, &client_info, kind),
+                Output::NoteInherited(item) => self.note_inherited(item),
                 Output::Count(count) => self.shared.metrics.count(count),
             }
         }

@@ -72,7 +72,7 @@ impl Cluster {
     }
 }
 
-fn all() -> EventFilter {
+pub(crate) fn all() -> EventFilter {
     EventFilter { since_unix_ms: 0, until_unix_ms: 1 << 60, room: None }
 }
 

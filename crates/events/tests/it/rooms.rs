@@ -126,6 +126,11 @@ async fn deletions_before_their_messages(store: &Store) {
     ask(store, Request::StoreEvents(vec![act("delete", "m1"), act("clear", "b")])).await;
     let messages = vec![said(1, "a"), said(2, "a"), said(3, "b"), said(5, "b")];
     ask(store, Request::StoreEvents(messages)).await;
+    // A new home stores what it has inherited.
+    ask(store, Request::StoreEvents(vec![said(2, "a"), said(5, "b")])).await;
+    let filter = wire::events::EventFilter { room: Some(room("late")), ..crate::cluster::all() };
+    let all = ask(store, Request::Export { filter, after: None, limit: 99 }).await;
+    assert!(matches!(&all, Response::Records(records) if records.len() == 6), "{all:?}");
     let page = ask(store, Request::History { room: room("late"), before: None, limit: 9 }).await;
     let Response::History(page) = page else { panic!("{page:?}") };
     let ids = page.items.iter().map(|item| Item::decode_shared(item).unwrap().id);

@@ -33,6 +33,8 @@ impl RecordKind {
     pub const RECORDING_PAUSES: Self = Self(17);
     /// A ban, mute, mode or key of the room's chat.
     pub const CHAT: Self = Self(8);
+    /// The likes of a room whose chat has no members.
+    pub const LIKES: Self = Self(9);
 }
 
 /// The value of a record, opaque to the control plane.

@@ -1,14 +1,15 @@
 //! Task of a room at an edge: keeps the link to the home, forwards members' messages, and makes the ticks.
 //!
 //! In: the home's messages, members' requests, the time. Out: ticks in the room's window, answers to members. The
-//! link is opened again for as long as the room has members; they stay connected meanwhile.
+//! link is opened again for as long as the room has members; they stay connected meanwhile, and their requests wait.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::Backoff;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use rand::Rng;
@@ -35,6 +36,8 @@ use crate::edge::tick::Tick;
 const MAX_PENDING: usize = 4096;
 /// Time for which a request waits for its answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without a home after which requests no longer wait for one: more than a move or a failover takes.
+const HOMELESS_TIMEOUT: Duration = Duration::from_secs(4);
 /// Milliseconds after which a message that could not be forwarded may be sent again.
 const RETRY_MS: u32 = 1_000;
 /// Interval at which likes are reported to the home.
@@ -50,7 +53,10 @@ const MAX_REFUSALS: u32 = 3;
 
 struct PendingRequest {
     reply_to: ReplyTo,
+    user: Bytes,
+    source: ClientSource,
     cid: String,
+    action: RoomAction,
     since: Instant,
 }
 
@@ -58,6 +64,8 @@ pub(crate) struct RoomTask {
     room: Arc<ChatRoom>,
     requests: mpsc::Receiver<RoomRequest>,
     link: Option<HomeLink>,
+    /// Time at which the last link ended.
+    lost_at: Option<Instant>,
     entering: Option<BoxFuture<'static, Result<HomeLink, HomeUnavailable>>>,
     /// Time of the next search for the home.
     retry_at: Option<Instant>,
@@ -65,7 +73,7 @@ pub(crate) struct RoomTask {
     refusals: u32,
     /// The home has accepted this edge; the counters that follow the history have not come yet.
     has_entered: bool,
-    pending: HashMap<u64, PendingRequest>,
+    pending: BTreeMap<u64, PendingRequest>,
     next_request: u64,
     /// The offset of a message that has its place and is not shown yet, and when it was said.
     delivery_probe: Option<(u64, Instant)>,
@@ -84,12 +92,13 @@ impl RoomTask {
             room,
             requests,
             link: None,
+            lost_at: None,
             entering: None,
             retry_at: Some(Instant::now()),
             backoff: BACKOFF,
             refusals: 0,
             has_entered: false,
-            pending: HashMap::new(),
+            pending: BTreeMap::new(),
             next_request: 0,
             delivery_probe: None,
             uplink: UplinkLimit::default(),
@@ -111,9 +120,9 @@ impl RoomTask {
                 () = abort.cancelled() => break,
                 message = from_home(&mut self.link) => match message {
                     Some(message) => self.handle(message).await,
-                    None => self.disconnected().await,
+                    None => self.disconnected(),
                 },
-                entered = entering(&mut self.entering) => self.entered(entered),
+                entered = entering(&mut self.entering) => self.entered(entered).await,
                 request = self.requests.recv() => match request {
                     Some(request) => self.handle_request(request).await,
                     None => break,
@@ -153,7 +162,7 @@ impl RoomTask {
         self.entering = Some(room.shared.homes.enter(enter));
     }
 
-    fn entered(&mut self, entered: Result<HomeLink, HomeUnavailable>) {
+    async fn entered(&mut self, entered: Result<HomeLink, HomeUnavailable>) {
         self.entering = None;
         match entered {
             Ok(link) => {
@@ -162,6 +171,10 @@ impl RoomTask {
                 self.present_ms = 0;
                 self.names_unsent = true;
                 self.likes_reported = 0;
+                // A home recognises those that an earlier one has carried out.
+                for request in Vec::from_iter(self.pending.keys().copied()) {
+                    self.forward(request).await;
+                }
             }
             Err(HomeUnavailable::NotOpen) => {
                 self.refusals += 1;
@@ -180,12 +193,15 @@ impl RoomTask {
         self.retry_at = Some(Instant::now() + rand::rng().random_range(pause / 2..=pause));
     }
 
-    async fn disconnected(&mut self) {
+    fn disconnected(&mut self) {
         debug!(room = %self.room.id, "link to home lost");
-        self.link = None;
+        (self.link, self.lost_at) = (None, Some(Instant::now()));
         self.retry(Some(BACKOFF.pause_after(0)));
-        // Their answers cannot come any more.
-        self.fail_pending(Duration::ZERO).await;
+    }
+
+    /// Whether requests would wait for a home in vain.
+    fn is_homeless(&self) -> bool {
+        self.link.is_none() && self.lost_at.is_none_or(|at| at.elapsed() > HOMELESS_TIMEOUT)
     }
 
     /// Answers requests `unavailable` that have waited so long.
@@ -218,7 +234,7 @@ impl RoomTask {
             }
             FromHome::Result { request, verdict } => self.answer(request, verdict).await,
             FromHome::NotHome { .. } | FromHome::NoRoom | FromHome::Busy => {
-                self.disconnected().await;
+                self.disconnected();
             }
             message => {
                 let is_whole = matches!(message, FromHome::Counters(_));
@@ -296,10 +312,6 @@ impl RoomTask {
                 self.retry_at = self.retry_at.map(|_| Instant::now());
             }
             RoomRequest::Forward { reply_to, user, source, cid, action } => {
-                let Some(action) = action.for_version(self.home_version()) else {
-                    return reply(reply_to, explained_refusal(cid, Code::Unavailable, OLDER_HOME))
-                        .await;
-                };
                 if !matches!(
                     action,
                     RoomAction::Send(MessageContent::Gift { .. }) | RoomAction::Moderate(..)
@@ -317,38 +329,53 @@ impl RoomTask {
                         return;
                     }
                 }
-                self.next_request += 1;
-                let request = self.next_request;
-                let user = user.encode_to_vec().into();
-                let message = match action {
-                    RoomAction::Send(content) => {
-                        let (address, client_info) =
-                            (source.address, self.room.shared.client_info(source));
-                        let say =
-                            MemberMessage { request, user, address, cid: cid.clone(), content };
-                        ToHome::MessageFrom(say, client_info)
-                    }
-                    RoomAction::Moderate(frame, action) if self.home_version() >= V0_2 => {
-                        ToHome::ModerateOnce {
-                            request,
-                            user,
-                            address: source.address,
-                            frame,
-                            action,
-                        }
-                    }
-                    RoomAction::Moderate(_, action) => ToHome::Moderate { request, user, action },
-                };
-                if self.pending.len() < MAX_PENDING && self.send(message) {
-                    self.room.shared.metrics.accepted.inc();
-                    let since = Instant::now();
-                    self.pending.insert(request, PendingRequest { reply_to, cid, since });
-                } else {
+                if self.pending.len() >= MAX_PENDING || self.is_homeless() {
                     self.room.shared.metrics.refuse(Code::Unavailable);
-                    reply(reply_to, refusal(cid, Code::Unavailable, Some(RETRY_MS))).await;
+                    return reply(reply_to, refusal(cid, Code::Unavailable, Some(RETRY_MS))).await;
+                }
+                self.room.shared.metrics.accepted.inc();
+                self.next_request += 1;
+                let (user, since) = (user.encode_to_vec().into(), Instant::now());
+                let pending = PendingRequest { reply_to, user, source, cid, action, since };
+                self.pending.insert(self.next_request, pending);
+                if self.link.is_some() {
+                    self.forward(self.next_request).await;
                 }
             }
         }
+    }
+
+    /// Sends a pending request to the home, or refuses it.
+    async fn forward(&mut self, request: u64) {
+        let Some(pending) = self.pending.get(&request) else { return };
+        let (user, cid, address) =
+            (pending.user.clone(), pending.cid.clone(), pending.source.address);
+        let message =
+            pending.action.clone().for_version(self.home_version()).map(|action| match action {
+                RoomAction::Send(content) => {
+                    let client_info = self.room.shared.client_info(pending.source);
+                    ToHome::MessageFrom(
+                        MemberMessage { request, user, address, cid, content },
+                        client_info,
+                    )
+                }
+                RoomAction::Moderate(frame, action) if self.home_version() >= V0_2 => {
+                    ToHome::ModerateOnce { request, user, address, frame, action }
+                }
+                RoomAction::Moderate(_, action) => ToHome::Moderate { request, user, action },
+            });
+        let is_sent = message.map(|message| self.send(message));
+        if is_sent == Some(true) {
+            return;
+        }
+        let Some(PendingRequest { reply_to, cid, .. }) = self.pending.remove(&request) else {
+            return;
+        };
+        if is_sent.is_none() {
+            return reply(reply_to, explained_refusal(cid, Code::Unavailable, OLDER_HOME)).await;
+        }
+        self.room.shared.metrics.refuse(Code::Unavailable);
+        reply(reply_to, refusal(cid, Code::Unavailable, Some(RETRY_MS))).await;
     }
 
     fn send(&self, message: ToHome) -> bool {
@@ -415,7 +442,7 @@ impl RoomTask {
         {
             self.likes_reported = total;
         }
-        self.fail_pending(ANSWER_TIMEOUT).await;
+        self.fail_pending(if self.is_homeless() { Duration::ZERO } else { ANSWER_TIMEOUT }).await;
         self.empty_since_ms = match self.room.is_empty() {
             true => Some(self.empty_since_ms.unwrap_or(now_ms)),
             false => None,

@@ -10,13 +10,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use wire::events::ClientInfo;
 use wire::room::relay::{EdgePast, MemberMessage};
-use wire::room::{Item, Ring};
+use wire::room::{Body, Item, Lane, Ring};
 
 use super::{Core, EdgeId, Now, Output};
 use crate::backlog;
 
 /// Time for which edges are waited for. A distant edge that was asked for its ring has its round trips in addition.
 pub(crate) const RECOVERY_MS: u64 = 500;
+/// Age up to which the earlier home may not have stored an item: it tries for 30 s.
+const UNSTORED_MS: u64 = 40_000;
 /// Things said that wait meanwhile; beyond, they are answered `unavailable`.
 const MAX_WAITING: usize = 1_000;
 
@@ -123,6 +125,8 @@ impl Core {
             self.announce_keys(now, &past.state, out);
         }
         self.erase_missed(now, out);
+        let is_recent = |item: &&Arc<Item>| item.ts + UNSTORED_MS > now.unix_ms && is_stored(item);
+        out.extend(self.ring.iter().filter(is_recent).cloned().map(Output::NoteInherited));
         for (edge, message, client_info) in waiting {
             self.handle_message(now, edge, message, client_info, out);
         }
@@ -141,5 +145,14 @@ impl Core {
             }
         }
         self.close_epoch(newest, self.ring.head());
+    }
+}
+
+/// Whether a home stores this item when it places it.
+fn is_stored(item: &Item) -> bool {
+    match &item.body {
+        Some(Body::Chat(_)) => true,
+        Some(Body::App(event)) => event.lane < Lane::Chat.number() && event.to.is_none(),
+        _ => false,
     }
 }

@@ -487,6 +487,11 @@ fn a_new_home_goes_on_where_the_edges_rings_end() {
     });
     assert_eq!(to_first, Some(5), "7 to 11, which only the other edge had");
     assert_eq!(new.counts.reported().like, 40);
+    let noted = out.iter().filter(|output| matches!(output, Output::NoteInherited(_)));
+    assert_eq!(noted.count(), 10, "the messages, which the old home may not have stored");
+    let late = EdgePast { tally: vec![(77, 30), (78, 5)], ..past_of(&old, 0) };
+    new.enter(at(RECOVERY_MS + 1), 3, enter(Some(late)), &mut out);
+    assert_eq!(new.likes(), [(77, 40), (78, 5)]);
 }
 
 #[test]

@@ -1,14 +1,17 @@
 //! Reads and writes of a room's task: records at the control plane, counters and history at the ledger.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, warn};
-use wire::events::{CounterChange, HistoryCursor, StoredMessages};
-use wire::room::Code;
+use wire::events::{ClientInfo, CounterChange, HistoryCursor, StoredMessages};
 use wire::room::relay::Verdict;
+use wire::room::{Code, Item};
 
 use super::{Answered, EdgeId, LedgerError, NO_LEDGER_RETRY, Task, now};
+use crate::home::ledger::EventKind;
+use crate::home::likes::StoredLikes;
 use crate::home::records::{self, Entry, Name};
 
 /// Time for which inputs wait for the bans and keys of a room; later ones are refused until these are read.
@@ -36,7 +39,7 @@ impl Task {
         let (since, mut wait) = (Instant::now(), RECORDS_WAIT);
         while let Ok(Some(answered)) = timeout_at(since + wait, self.commits.join_next()).await {
             let Ok(Some(answered)) = answered else { continue };
-            if matches!(answered, Answered::Records(_)) {
+            if matches!(answered, Answered::Records(..)) {
                 wait = LEDGER_WAIT;
             }
             self.answered(answered);
@@ -52,7 +55,7 @@ impl Task {
             let mut warned = None;
             loop {
                 match records::read(&client, &room, epoch).await {
-                    Ok(entries) => return Some(Answered::Records(entries)),
+                    Ok((entries, likes)) => return Some(Answered::Records(entries, likes)),
                     Err(error) if is_warning_due(&mut warned) => {
                         warn!(%room, %error, "cannot read the room's state");
                     }
@@ -97,6 +100,27 @@ impl Task {
         self.commits.spawn(async move {
             Some(Answered::Written(records::write(&client, &room, epoch, &name, entry).await))
         });
+    }
+
+    /// Stores the likes of a room that no edge carries any more.
+    pub(super) fn store_likes(&mut self) {
+        let likes = StoredLikes::new(self.room.generation(), self.core.likes());
+        if likes.total() <= self.stored_likes || !self.core.knows_state() {
+            return;
+        }
+        self.stored_likes = likes.total();
+        let (client, room) = (self.shared.cluster.clone(), self.id.clone());
+        // It outlives this task, which a move ends.
+        tokio::spawn(async move { likes.write(&client, &room).await });
+    }
+
+    /// Stores an item of an earlier home. A store of an older release would keep it twice.
+    pub(super) fn note_inherited(&self, item: Arc<Item>) {
+        let facts = self.shared.cluster.facts();
+        if facts.borrow().as_ref().is_some_and(|facts| facts.is_upgraded_to(base::Release::V0_3)) {
+            let author = item.author().unwrap_or_default().to_owned();
+            self.note(author, &ClientInfo::default(), EventKind::Message(item));
+        }
     }
 
     pub(super) fn change_counters(&mut self, change: CounterChange) {
