@@ -160,6 +160,10 @@ schemathesis: setup ## the API against its own OpenAPI document, a minute
 cuts: ## cut each pair of five nodes at three sites in turn, and time video, chat, new rooms and access (5 minutes)
 	$(CARGO) nextest run --locked --run-ignored only --no-capture -E 'test(cuts::audit_of_each_pair)'
 
+.PHONY: moves
+moves: ## move rooms 200 times between three sites, kill 12 homes, and time the pauses (10 minutes)
+	$(CARGO) nextest run --locked --run-ignored only --no-capture --no-fail-fast -E 'test(changes_of_home::audit_of_)'
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZ_SECONDS (60) each
 	@scripts/fuzz.sh $(FUZZ_SECONDS)

@@ -7,9 +7,9 @@ use futures_util::future::try_join_all;
 use netlab::{ANY, Conditions};
 use serde_json::Value;
 use testkit::publisher::Publisher;
-use testkit::{eventually, flv, hls, http, present};
+use testkit::{eventually, hls, http, present};
 
-use crate::fixtures::crowd::{Crowd, home, keep_pushing};
+use crate::fixtures::crowd::{home, keep_pushing};
 use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::wan;
 
@@ -161,47 +161,6 @@ async fn room_moves_to_a_distant_origin_with_its_segments() -> Result<()> {
     }
     pushing.abort();
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
-async fn moves_between_sites_replace_no_entry() -> Result<()> {
-    const ROOMS: [&str; 4] = ["a", "b", "c", "d"];
-    let dir = tempfile::tempdir()?;
-    let places = lay_out(dir.path(), ["o1", "far", "e1", "e2"]).await?;
-    let [o1, far, e1, e2] = &places;
-    make_origin(far)?;
-    let wan = wan::between(&places, |_, _| 0)?;
-    for (near, distant) in [(o1, far), (o1, e2), (e1, far), (e1, e2)] {
-        wan.network.set_both(near.id, distant.id, Conditions::round_trip_ms(150));
-    }
-    let _nodes = try_join_all(places.iter().map(Place::start)).await?;
-    // The edge beside the old home has listed more than the one beside the new home, which responds first.
-    try_join_all(ROOMS.map(async |name| {
-        let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?);
-        let room = format!("live/{name}");
-        for edge in [e1, e2] {
-            flv::Viewer::when_live(edge.at(8080), &format!("/{room}.flv")).await?;
-        }
-        let mut crowds = [
-            Crowd::gather(&[e1.at(8080)], &room).await?,
-            Crowd::gather(&[e2.at(8080)], &room).await?,
-        ];
-        for (turn, to) in (0..).zip([far, o1, far, o1, far, o1, far]) {
-            let watching = try_join_all(crowds.iter_mut().map(|crowd| crowd.watch(3)));
-            let moving = async {
-                // Entries differ only if a segment ends during the move, so each comes at another time in one.
-                let phase_ms = (140 * turn + 35 * u64::from(name.as_bytes()[0])) % 1000;
-                tokio::time::sleep(Duration::from_millis(phase_ms)).await;
-                o1.json(&["room", "place", &room, to.id]).await
-            };
-            tokio::try_join!(watching, moving)?;
-        }
-        pushing.abort();
-        crowds.iter().try_for_each(|crowd| crowd.saw_no_seam(0))
-    }))
-    .await
-    .map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
