@@ -53,6 +53,10 @@ struct Options {
     binary: PathBuf,
     /// A release that founds the cluster, and that nodes go back to.
     released: Option<PathBuf>,
+    /// Whether the nodes are at three distant sites, and have WebRTC viewers.
+    has_sites: bool,
+    /// Whether the watched room is pushed by SRT instead of RTMP.
+    is_srt: bool,
     /// Whether viewers poll often and record each frame, for [`single`].
     is_measurement: bool,
 }
@@ -67,6 +71,8 @@ impl Options {
             kinds,
             binary: process::binary(),
             released: None,
+            has_sites: false,
+            is_srt: false,
             is_measurement: false,
         }
     }
@@ -92,6 +98,12 @@ impl Options {
             };
             options.kinds = names.split(',').map(kind).collect::<Result<_>>()?;
         }
+        options.has_sites = number("CHAOS_SITES", 3)? > 1;
+        options.is_srt = match variable("CHAOS_INGEST").as_deref() {
+            None | Some("rtmp") => false,
+            Some("srt") => true,
+            Some(other) => bail!("CHAOS_INGEST is {other}; use rtmp or srt"),
+        };
         options.binary = variable("CHAOS_BINARY").map_or(options.binary, PathBuf::from);
         options.released = variable("TIDEWATER_RELEASED").map(PathBuf::from);
         Ok(options)
@@ -121,6 +133,8 @@ impl Options {
         let store = format!("{:?}", self.store).to_lowercase();
         let mut command =
             format!("make chaos CHAOS_SEED={seed} CHAOS_SECONDS={seconds} CHAOS_STORE={store}");
+        command += if self.has_sites { "" } else { " CHAOS_SITES=1" };
+        command += if self.is_srt { " CHAOS_INGEST=srt" } else { "" };
         if self.kinds != Kind::ALL {
             let names: Vec<_> = self.kinds.iter().map(|kind| kind.name()).collect();
             command += &format!(" CHAOS_FAULTS={}", names.join(","));
@@ -139,6 +153,7 @@ async fn run(options: &Options) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("chaos-").tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     println!("{}\nfiles and logs: {}", options.command(), dir.path().display());
     let recorder = Recorder::new();
+    recorder.history().has_webrtc = options.has_sites;
     if let Err(error) = drive(dir.path(), options, &recorder).await {
         recorder.record(Event::Unexpected(format!("the run ended early: {error:#}")));
     }

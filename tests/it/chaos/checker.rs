@@ -30,6 +30,9 @@ pub(super) enum Rule {
     GiftDuplicated,
     OrderPaidTwice,
     BanLost,
+    MessageLost,
+    LikesMiscounted,
+    AudioBehind,
     RevokedCredentialAccepted,
     UrlWithTwoContents,
     StoredDataDeleted,
@@ -78,6 +81,7 @@ pub(super) fn check(history: &History) -> Report {
     gift_responses(history, &mut report);
     credentials(history, &timeline, &mut report);
     commands(history, &mut report);
+    likes(history, &timeline, &mut report);
     availability(history, &timeline, &mut report);
     long_silences(history, &timeline, &mut report);
     let Some(stored) = &history.stored else {
@@ -86,6 +90,7 @@ pub(super) fn check(history: &History) -> Report {
     };
     ledger(history, stored, &mut report);
     stores(history, stored, &mut report);
+    messages(history, &timeline, stored, &mut report);
     recovery(history, &mut report);
     let seconds = (history.observed.end - history.observed.start).as_secs() as usize;
     for (what, per_minute) in EVIDENCE {
@@ -106,6 +111,9 @@ pub(super) fn check_responses(history: &History) -> Report {
         if let Event::Unexpected(what) = event {
             report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
         }
+        report.require(!matches!(event, Event::AudioBehind(..)), Rule::AudioBehind, || {
+            format!("at {at:.1?}: {event:?}")
+        });
     }
     report
 }
@@ -281,13 +289,49 @@ fn commands(history: &History, report: &mut Report) {
 fn contents(history: &History, report: &mut Report) {
     let mut known = BTreeMap::new();
     for (at, event) in &history.events {
-        report.count("playlist ends replaced", matches!(event, Event::TailReplaced).into());
         let Event::Fetched { url, node, digest } = event else { continue };
         if let Some((before, other, previous)) = known.insert(url, (at, node, digest)) {
             report.count("repeated fetches of a URL", 1);
             report.require(previous == digest, Rule::UrlWithTwoContents, || {
                 format!("{url} at {node} at {at:.1?} differs from that at {other} at {before:.1?}")
             });
+        }
+    }
+}
+
+/// An acknowledged message is stored, whichever one node fails. Retention goes by the clock of its home.
+fn messages(history: &History, timeline: &Timeline, stored: &Stored, report: &mut Report) {
+    for (at, event) in &history.events {
+        let Event::MessagePlaced { id, sent } = event else { continue };
+        if timeline.may_lose_memory(*sent..*at + RECOVERY)
+            || timeline.has_wrong_clock(None, *sent..*at + RECOVERY)
+        {
+            continue;
+        }
+        report.count("acknowledged messages", 1);
+        report.require(stored.messages.contains(id), Rule::MessageLost, || {
+            format!("{id}, acknowledged at {at:.1?}")
+        });
+    }
+}
+
+/// A room shows no more likes than it was sent, and no fewer than before, whichever one node fails.
+fn likes(history: &History, timeline: &Timeline, report: &mut Report) {
+    let (mut sent, mut shown) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
+    for (at, event) in &history.events {
+        match *event {
+            Event::LikeSent { room } => *sent.entry(room).or_default() += 1,
+            Event::LikesShown { room, total } => {
+                let (since, before) = shown.insert(room, (*at, total)).unwrap_or_default();
+                let is_excused = timeline.may_lose_memory(since.saturating_sub(RECOVERY)..*at);
+                let (least, most) =
+                    (if is_excused { 0 } else { before }, sent.get(room).copied().unwrap_or(0));
+                report.count("totals of likes", 1);
+                report.require((least..=most).contains(&total), Rule::LikesMiscounted, || {
+                    format!("at {at:.1?}: {room} has {total} of {most} likes, and had {before}")
+                });
+            }
+            _ => {}
         }
     }
 }
@@ -329,7 +373,7 @@ fn stores(history: &History, stored: &Stored, report: &mut Report) {
 
 /// No service is silent for longer than its limit while it is owed.
 fn availability(history: &History, timeline: &Timeline, report: &mut Report) {
-    for (service, node) in Service::everywhere() {
+    for (service, node) in history.services() {
         let limit = if service == Service::Api { API_SILENCE } else { RECOVERY };
         let progress = history.progress.get(&(service, node)).map_or(&[][..], Vec::as_slice);
         for owed in timeline.owed(service, node).into_iter().filter(|it| it.end - it.start > limit)
@@ -349,7 +393,7 @@ fn availability(history: &History, timeline: &Timeline, report: &mut Report) {
 
 /// Frequent faults do not hide a service that is dead: the owed parts of one silence add up.
 fn long_silences(history: &History, timeline: &Timeline, report: &mut Report) {
-    for (service, node) in Service::everywhere() {
+    for (service, node) in history.services() {
         let owed = timeline.owed(service, node);
         let progress = history.progress.get(&(service, node)).into_iter().flatten().copied();
         let mut last = history.observed.start;
@@ -371,7 +415,7 @@ fn recovery(history: &History, report: &mut Report) {
     let repaired =
         history.faults.iter().map(|span| span.until).max().unwrap_or(history.observed.start);
     let window = repaired.saturating_add(RECOVERY)..history.observed.end;
-    for (service, node) in Service::everywhere() {
+    for (service, node) in history.services() {
         let mut progress = history.progress.get(&(service, node)).into_iter().flatten();
         report.require(progress.any(|at| window.contains(at)), Rule::NotRecovered, || {
             format!("no {service:?} at {node} in {window:.1?}")

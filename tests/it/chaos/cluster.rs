@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::history::Recorder;
 use super::host::{Clock, Host};
-use super::schedule::{Impairment, NODES, Node};
+use super::schedule::{EDGES, Impairment, NODES, Node};
 use super::{Options, Store};
 use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::postgres::Postgres;
@@ -31,6 +31,8 @@ pub(super) const APP_RETENTION: &str = "app_retention = [\"live=30d\"]";
 const API_TIMEOUT: Duration = Duration::from_secs(7);
 /// A certificate is not valid before it was issued, so it must be older than a clock is ever set back.
 const CERTIFICATE_AGE_S: i64 = 200 * 86_400;
+
+const DISTANT: Conditions = Conditions::round_trip_ms(150).loss(0.01);
 
 pub(super) struct Cluster {
     hosts: Vec<Host>,
@@ -54,7 +56,13 @@ impl Cluster {
             Store::Sqlite => None,
         };
         places.iter().try_for_each(|place| configure(place, postgres.as_ref()))?;
+        if options.has_sites || options.is_srt {
+            places.iter().try_for_each(open_ports)?;
+        }
         let wan = wan::between(&places, |_, _| 0)?;
+        for (from, to) in NODES.into_iter().flat_map(|from| NODES.map(|to| (from, to))) {
+            wan.network.set(from, to, link(options, from, to));
+        }
         let founder = options.released.as_ref().unwrap_or(&options.binary);
         let hosts = places.into_iter().map(|place| Host::new(place, founder, has_clocks, recorder));
         let hosts = hosts.collect::<Result<_>>()?;
@@ -193,9 +201,29 @@ impl Cluster {
     }
 }
 
+/// The link between two nodes without a fault. Each edge is at the site of an origin.
+pub(super) fn link(options: &Options, from: Node, to: Node) -> Conditions {
+    let site = |node| match node {
+        "e1" => "o1",
+        "e2" => "o3",
+        origin => origin,
+    };
+    if options.has_sites && site(from) != site(to) { DISTANT } else { Conditions::CLEAN }
+}
+
+fn open_ports(place: &Place) -> Result<()> {
+    place.append("[webrtc]\nconvert_audio = true\n")?;
+    match EDGES.contains(&place.id) {
+        true => place.set("webrtc", &format!("listen = \"{}\"", place.at(8189))),
+        false => place.append(&format!("[srt]\nlisten = \"{}\"\n", place.at(9000))),
+    }
+}
+
 fn configure(place: &Place, postgres: Option<&Postgres>) -> Result<()> {
     let auth = format!("token_secret = \"{TOKEN_SECRET}\"\n");
     replace(&place.config, "publish = \"open\"\nallow_guests = true\n", &auth)?;
+    // One edge is the regional relay of the other.
+    place.set("cluster", "hub_edges = 2")?;
     // The name shows which node a transaction belongs to.
     let store = postgres.map_or("sqlite".to_owned(), |postgres| {
         format!("{}?application_name={}", postgres.url(), place.id)

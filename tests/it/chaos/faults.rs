@@ -10,7 +10,7 @@ use serde_json::Value;
 use testkit::process::Tidewater;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{APP_RETENTION, Cluster};
+use super::cluster::{APP_RETENTION, Cluster, link};
 use super::history::Event;
 use super::schedule::{Fault, Impairment, Kind, NODES, Node, ORIGINS, Parameter, Round, Target};
 use super::workloads::{FIRST_ORDER, WATCHED};
@@ -135,10 +135,9 @@ async fn cut(
     let peer = NODES.into_iter().cycle().skip_while(|it| *it != node).nth(places).unwrap_or(node);
     let links =
         [(node, peer), (peer, node)].into_iter().zip(directions).filter(|(_, is_cut)| *is_cut);
-    let set = |to| links.clone().for_each(|((a, b), _)| cluster.wan.network.set(a, b, to));
-    set(Conditions::CUT);
+    links.clone().for_each(|((a, b), _)| cluster.wan.network.set(a, b, Conditions::CUT));
     sleep(length).await;
-    set(Conditions::CLEAN);
+    links.for_each(|((a, b), _)| cluster.wan.network.set(a, b, link(&cluster.options, a, b)));
 }
 
 /// Holds back the last statement of gift transactions, freezes the node that waits there, and lets its statement run.

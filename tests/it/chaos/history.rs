@@ -23,6 +23,7 @@ pub(super) struct History {
     pub(super) progress: BTreeMap<(Service, Node), Vec<Duration>>,
     /// From when all workloads ran until they were told to stop.
     pub(super) observed: std::ops::Range<Duration>,
+    pub(super) has_webrtc: bool,
     /// Absent if the run ended before the stores were read.
     pub(super) stored: Option<Stored>,
 }
@@ -42,10 +43,24 @@ pub(super) enum Event {
         client: String,
         why: String,
     },
+    /// A chat message was acknowledged.
+    MessagePlaced {
+        id: String,
+        sent: Duration,
+    },
     /// A chat message was read back from the store.
     MessageRead {
         id: String,
     },
+    LikeSent {
+        room: &'static str,
+    },
+    LikesShown {
+        room: &'static str,
+        total: u64,
+    },
+    /// For two seconds, the audio of an FLV viewer has been so many milliseconds behind its video.
+    AudioBehind(Node, u32),
     CountSent,
     Counted,
     Placed {
@@ -76,8 +91,6 @@ pub(super) enum Event {
         node: Node,
         digest: u64,
     },
-    /// A new home replaced the end of an edge's playlist (docs/operate/recovery.md, "A node is lost").
-    TailReplaced,
     /// The encoder of the watched room connected to this node.
     Ingest(Node),
     /// The SQLite ledger is on this node from now on.
@@ -120,19 +133,26 @@ pub(super) enum Revocation {
 pub(super) enum Service {
     /// `/healthz` and an API request that needs no other node.
     Api,
+    /// `/readyz`.
+    Ready,
     Gifts,
     Chat,
+    /// The room's total rises.
+    Likes,
     Flv,
     Hls,
+    /// Video and audio.
+    WebRtc,
 }
 
-impl Service {
+impl History {
     /// Each service, with each node that offers it.
-    pub(super) fn everywhere() -> impl Iterator<Item = (Self, Node)> {
-        let of_all = [Self::Api, Self::Gifts].map(|service| NODES.map(|node| (service, node)));
-        let of_edges =
-            [Self::Chat, Self::Flv, Self::Hls].map(|service| EDGES.map(|node| (service, node)));
-        of_all.into_iter().flatten().chain(of_edges.into_iter().flatten())
+    pub(super) fn services(&self) -> Vec<(Service, Node)> {
+        use Service::{Api, Chat, Flv, Gifts, Hls, Likes, Ready, WebRtc};
+        let of_all =
+            [Api, Ready, Gifts].into_iter().flat_map(|service| NODES.map(|node| (service, node)));
+        let of_edges = [Chat, Likes, Flv, Hls].into_iter().chain(self.has_webrtc.then_some(WebRtc));
+        of_all.chain(of_edges.flat_map(|service| EDGES.map(|node| (service, node)))).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod media;
+mod realtime;
 mod rooms;
 mod stores;
 
@@ -61,9 +62,17 @@ impl Workloads {
         let (stop, paid) = (this.stop.clone(), rooms::Paid::default());
         let mut client = || Client { stop: stop.clone(), ..Client::new(cluster, seeds.random()) };
         for room in [WATCHED, PRIVATE] {
-            this.endless.spawn(media::push(client(), room, create_key(cluster, room).await?));
+            let key = create_key(cluster, room).await?;
+            match room == WATCHED && cluster.options.is_srt {
+                true => this.endless.spawn(realtime::push_srt(client(), key)),
+                false => this.endless.spawn(media::push(client(), room, key)),
+            };
         }
-        for edge in EDGES {
+        for (edge, liked) in EDGES.into_iter().zip([WATCHED, CHAT_ONLY]) {
+            if cluster.options.has_sites {
+                this.endless.spawn(realtime::watch_whep(client(), edge));
+            }
+            this.endless.spawn(rooms::like(client(), edge, liked));
             this.endless.spawn(media::watch_flv(client(), vec![edge]));
             this.endless.spawn(media::watch_hls(client(), vec![edge]));
             for room in ROOMS {
@@ -85,8 +94,12 @@ impl Workloads {
         this.endless.spawn(stores::count_and_read(client()));
         this.finishing.spawn(move_rooms(client()));
         let idle = || {
-            let progress = &cluster.recorder.history().progress;
-            Service::everywhere().filter(|it| !progress.contains_key(it)).collect::<Vec<_>>()
+            let history = cluster.recorder.history();
+            history
+                .services()
+                .into_iter()
+                .filter(|it| !history.progress.contains_key(it))
+                .collect::<Vec<_>>()
         };
         let working = eventually("all services work", async || idle().is_empty().then_some(()));
         working.await.with_context(|| format!("no progress of {:?}", idle()))?;
@@ -172,6 +185,10 @@ async fn monitor(client: Client, node: Node) -> Result<()> {
     loop {
         if client.cluster.host(node).responds().await {
             client.cluster.recorder.progress(Service::Api, node);
+        }
+        let ready = media::get(client.cluster.place(node).at(8081), "/readyz").await;
+        if ready.is_some_and(|response| response.status == 200) {
+            client.cluster.recorder.progress(Service::Ready, node);
         }
         sleep(Duration::from_millis(500)).await;
     }

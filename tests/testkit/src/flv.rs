@@ -29,6 +29,8 @@ pub struct Seen {
     pub last_ms: u32,
     /// The largest step forward between two video frames, in milliseconds.
     pub largest_gap_ms: u32,
+    /// Milliseconds by which the newest audio is before the newest video.
+    pub audio_lag_ms: u32,
     /// Whether the response has ended.
     pub ended: bool,
 }
@@ -150,7 +152,10 @@ impl Viewer {
                 self.seen.largest_gap_ms = self.seen.largest_gap_ms.max(now - before);
             }
         }
-        self.seen.first_ms.get_or_insert(now);
+        let first_ms = *self.seen.first_ms.get_or_insert(now);
+        let [video_ms, audio_ms] =
+            [self.last_video_ms, self.last_audio_ms].map(|ms| ms.unwrap_or(first_ms));
+        self.seen.audio_lag_ms = video_ms.saturating_sub(audio_ms);
         self.seen.last_ms = self.seen.last_ms.max(now);
         Ok(())
     }

@@ -27,6 +27,7 @@ pub struct Publisher {
     offset_ms: u32,
     /// Whether the picture is sent a second time, as another track.
     has_rendition: bool,
+    is_muted: bool,
 }
 
 /// Answers to a push other than acceptance.
@@ -52,7 +53,15 @@ impl Publisher {
             client => client?,
         };
         let (clip, started) = (Clip::card()?, Instant::now());
-        Ok(Self { client, clip, started, sent: 0, offset_ms: 0, has_rendition: false })
+        Ok(Self {
+            client,
+            clip,
+            started,
+            sent: 0,
+            offset_ms: 0,
+            has_rendition: false,
+            is_muted: false,
+        })
     }
 
     /// Sends a second video track, as OBS does: the same picture, as a rendition.
@@ -65,6 +74,11 @@ impl Publisher {
     #[must_use]
     pub fn with_clip(self, clip: Clip) -> Self {
         Self { clip, ..self }
+    }
+
+    /// Leaves out the audio from now on, or sends it again.
+    pub fn set_muted(&mut self, is_muted: bool) {
+        self.is_muted = is_muted;
     }
 
     /// Starts timestamps at `ms`.
@@ -93,7 +107,9 @@ impl Publisher {
                 return Ok(());
             }
             sleep_until(self.started + at).await;
-            self.send_tag(tag, at_ms).await?;
+            if !self.is_muted || tag.kind != TagKind::Audio {
+                self.send_tag(tag, at_ms).await?;
+            }
             self.sent += 1;
         }
     }

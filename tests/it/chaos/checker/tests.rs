@@ -50,7 +50,8 @@ fn correct() -> History {
         stored.gifts.push(StoredGift { id, client, order: Some(order) });
         stored.messages.insert(message);
     }
-    history.progress = Service::everywhere().map(|it| (it, (0..END_S).map(s).collect())).collect();
+    history.progress =
+        history.services().into_iter().map(|it| (it, (0..END_S).map(s).collect())).collect();
     history.stored = Some(stored);
     history
 }
@@ -107,6 +108,27 @@ fn correct_history_passes() {
 fn acknowledged_gift_must_be_in_the_ledger_under_its_id() {
     correct().storing(|stored| drop(stored.gifts.remove(7))).breaks(&[Rule::GiftLost]);
     correct().storing(|stored| stored.gifts[7].id = "other".into()).breaks(&[Rule::GiftLost]);
+}
+
+#[test]
+fn acknowledged_message_survives_one_outage() {
+    let lost = || correct().with(50, Event::MessagePlaced { id: "lost".into(), sent: s(50) });
+    lost().fault(Kind::Kill, "o2", 50..55).breaks(&[Rule::MessageLost]);
+    lost().fault(Kind::Kill, "o2", 50..55).fault(Kind::Kill, "e1", 51..52).breaks(&[]);
+}
+
+#[test]
+fn likes_neither_fall_nor_multiply() {
+    let room = "live/a";
+    let then = |total| {
+        let sent = correct().with(1, Event::LikeSent { room }).with(2, Event::LikeSent { room });
+        sent.with(3, Event::LikesShown { room, total: 1 })
+            .with(9, Event::LikesShown { room, total })
+    };
+    then(2).breaks(&[]);
+    then(3).breaks(&[Rule::LikesMiscounted]);
+    then(0).fault(Kind::Kill, "o2", 4..5).breaks(&[Rule::LikesMiscounted]);
+    correct().with(9, Event::AudioBehind("e1", 3_000)).breaks(&[Rule::AudioBehind]);
 }
 
 #[test]

@@ -45,7 +45,10 @@ impl Period {
             }
             // Members send gifts too, and wait for each response.
             Service::Gifts | Service::Chat => self.reaches_majority(node) && has_store,
-            Service::Flv | Service::Hls => self.reaches_majority(node) && has_stream,
+            Service::Ready | Service::Likes => self.reaches_majority(node),
+            Service::Flv | Service::Hls | Service::WebRtc => {
+                self.reaches_majority(node) && has_stream
+            }
         }
     }
 }
@@ -106,6 +109,14 @@ impl<'a> Timeline<'a> {
             }
         }
         None
+    }
+
+    /// Whether what is only in memory at `time` may be lost: a home and an edge have it, or a home and the store.
+    pub(super) fn may_lose_memory(&self, time: Range<Duration>) -> bool {
+        let is_affected =
+            |period: &&Period| period.time.start < time.end && time.start < period.time.end;
+        let outages = self.periods.iter().filter(is_affected).flat_map(|period| &period.outages);
+        BTreeSet::from_iter(outages.map(|span| span.node)).len() > 1
     }
 
     /// Whether the clock of `node`, or of any node, was wrong at some point of `time`.

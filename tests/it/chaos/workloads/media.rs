@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use media::playlist::check::{Checker, MediaPlaylist, Segment, Violation};
+use media::playlist::check::{Checker, MediaPlaylist};
 use rand::seq::IteratorRandom as _;
 use testkit::publisher::Publisher;
 use testkit::{flv, http};
@@ -20,8 +20,10 @@ const PLAYLIST_INTERVAL: Duration = Duration::from_millis(300);
 /// In measurements: the resolution of waits for a part, and the time that an encoder takes to reconnect.
 const MEASURED_INTERVAL: Duration = Duration::from_millis(40);
 const ENCODER_PAUSE: Duration = Duration::from_secs(1);
-/// Complete segments that one edge may have beyond all others: those of the time until a home is replaced.
-const MAX_REPLACED: usize = 4;
+/// The encoder sends audio for so long, and then none.
+const AUDIO_TIMES: [Duration; 2] = [Duration::from_secs(13), Duration::from_secs(3)];
+/// Audio may be so far behind its video, for so long.
+const MAX_AUDIO_LAG: (u32, Duration) = (1_000, Duration::from_secs(2));
 
 /// Pushes the test card, to the next origin whenever the connection ends.
 pub(super) async fn push(client: Client, room: &'static str, key: String) -> Result<()> {
@@ -34,7 +36,12 @@ pub(super) async fn push(client: Client, room: &'static str, key: String) -> Res
                 client.record(Event::Ingest(origin));
             }
             client.measure(Seen::EncoderConnected);
-            while publisher.send(Duration::from_secs(60)).await.is_ok() {}
+            for (is_muted, time) in [false, true].into_iter().zip(AUDIO_TIMES).cycle() {
+                publisher.set_muted(is_muted && !client.cluster.options.is_measurement);
+                if publisher.send(time).await.is_err() {
+                    break;
+                }
+            }
             client.measure(Seen::EncoderLeft);
         }
         sleep(if client.cluster.options.is_measurement { ENCODER_PAUSE } else { RETRY_PAUSE })
@@ -60,11 +67,20 @@ pub(super) async fn watch_flv(client: Client, mut edges: Vec<Node>) -> Result<()
         client.measure(Seen::FlvConnected);
         // A new connection starts with cached frames, also of a stream that has stalled.
         let live_from = recorder.now() + cached_for;
+        let mut lagging_since = None;
         while !viewer.seen().ended {
             let frames = viewer.seen().video;
             match timeout(CLIENT_TIMEOUT, viewer.watch(|seen| seen.video > frames)).await {
                 Ok(Ok(seen)) if seen.ended || recorder.now() < live_from => {}
-                Ok(Ok(_)) => {
+                Ok(Ok(seen)) => {
+                    let lags = seen.audio_lag_ms > MAX_AUDIO_LAG.0;
+                    lagging_since = lagging_since.or(Some(recorder.now())).filter(|_| lags);
+                    if lagging_since
+                        .take_if(|since| recorder.now() > *since + MAX_AUDIO_LAG.1)
+                        .is_some()
+                    {
+                        client.record(Event::AudioBehind(edge, seen.audio_lag_ms));
+                    }
                     recorder.progress(Service::Flv, edge);
                     client.measure(Seen::Frame);
                 }
@@ -97,12 +113,7 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
             }
         };
         let list = match observe(&mut checker, &response.text()) {
-            Ok((list, is_tail_replaced)) => {
-                if is_tail_replaced {
-                    client.record(Event::TailReplaced);
-                }
-                list
-            }
+            Ok(list) => list,
             Err(violations) => {
                 client.cluster.recorder.unexpected(format!("HLS at {edge}: {violations}"));
                 continue;
@@ -133,40 +144,18 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
 }
 
 /// Checks a playlist against the previous one, or alone if it belongs to a new broadcast or follows a long absence.
-/// Also returns whether a new home has replaced the end of the previous one.
-fn observe(checker: &mut Checker, text: &str) -> Result<(MediaPlaylist, bool), String> {
+fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, String> {
     let describe = |violations| format!("{violations:?}");
     let list = Checker::new().observe(text).map_err(describe)?.clone();
     let is_behind = |last: &MediaPlaylist| {
-        list.media_sequence > last.media_sequence + last.segments.len() as u64
+        list.media_sequence >= last.media_sequence + last.segments.len() as u64
     };
     if checker.last().is_some_and(|last| {
         is_behind(last) || last.ended && list.media_sequence > last.media_sequence
     }) {
         *checker = Checker::new();
     }
-    let is_taken_over = checker.last().is_some_and(|last| is_taken_over(last, &list));
-    let is_about_tail = |it: &Violation| ["immutable", "hint"].contains(&it.rule);
-    match checker.observe(text) {
-        Ok(_) => Ok((list, false)),
-        Err(violations) if is_taken_over && violations.iter().all(is_about_tail) => {
-            Ok((list, true))
-        }
-        Err(violations) => Err(describe(violations)),
-    }
-}
-
-/// Whether `list` has media of a later home than `last`, and has kept all but the last [`MAX_REPLACED`] segments.
-fn is_taken_over(last: &MediaPlaylist, list: &MediaPlaylist) -> bool {
-    let epoch = |list: &MediaPlaylist| {
-        let parts = list.segments.iter().flat_map(|segment| &segment.parts);
-        parts
-            .filter_map(|part| part.uri.split_once("/p")?.1.split_once('-')?.0.parse::<u64>().ok())
-            .max()
-    };
-    let is_kept =
-        |old: &Segment| list.segments.iter().all(|new| new.msn != old.msn || new.uri == old.uri);
-    epoch(list) > epoch(last) && last.complete().rev().skip(MAX_REPLACED).all(is_kept)
+    checker.observe(text).map(|_| list).map_err(describe)
 }
 
 fn uris(list: &MediaPlaylist) -> BTreeSet<String> {

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use testkit::member::Member;
 use tokio::time::{sleep, timeout};
 
+use super::stores::message_id;
 use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, ROOMS, expiry_unix_s, text, token};
 use crate::chaos::cluster::SHOP_KEY;
 use crate::chaos::history::{Event, Service};
@@ -45,7 +46,13 @@ pub(super) async fn member(client: Client, edge: Node, room: &'static str) -> Re
         let id = format!("{user}-{number}");
         // Chat is limited to five messages in ten seconds.
         if number % 4 == 0 {
-            session.send(&json!({"t": "chat", "c": id, "x": format!("message {number}")})).await;
+            let sent = client.cluster.recorder.now();
+            let response = session
+                .send(&json!({"t": "chat", "c": id, "x": format!("message {number}")}))
+                .await;
+            if response["o"].is_u64() {
+                client.record(Event::MessagePlaced { id: message_id(room, &response), sent });
+            }
         } else {
             let order = Order {
                 id: format!("order-{id}"),
@@ -72,6 +79,31 @@ pub(super) async fn member(client: Client, edge: Node, room: &'static str) -> Re
         session.switch_to(edge);
     }
     Ok(())
+}
+
+/// Sends likes, and notes the room's totals. No other client sends that room any.
+pub(super) async fn like(client: Client, edge: Node, room: &'static str) -> Result<()> {
+    let (address, token) =
+        (client.cluster.place(edge).at(8080), token(room, &format!("likes-{edge}"))?);
+    let mut last = 0;
+    loop {
+        sleep(RETRY_PAUSE).await;
+        let Ok(Ok(mut member)) =
+            timeout(CLIENT_TIMEOUT, Member::with_token(address, room, &token)).await
+        else {
+            continue;
+        };
+        while member.send(&json!({"t": "like", "n": 1})).await.is_ok() {
+            client.record(Event::LikeSent { room });
+            let counters = member.counters(|it| it["like"].as_u64().unwrap_or(0) != last);
+            let Ok(Ok(counters)) = timeout(CLIENT_TIMEOUT, counters).await else { break };
+            last = counters["like"].as_u64().unwrap_or(0);
+            client.record(Event::LikesShown { room, total: last });
+            client.cluster.recorder.progress(Service::Likes, edge);
+            member.take_items();
+            sleep(MEMBER_PAUSE).await;
+        }
+    }
 }
 
 struct Session<'a> {

@@ -151,7 +151,7 @@ async fn each_page(
     }
 }
 
-fn message_id(room: &str, message: &Value) -> String {
+pub(super) fn message_id(room: &str, message: &Value) -> String {
     format!("{room} {}", message["id"].as_str().unwrap_or_default())
 }
 
