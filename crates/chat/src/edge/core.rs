@@ -299,10 +299,10 @@ impl Core {
 
     fn apply_counters(&mut self, counters: Counters) {
         let Counters { on, like, lps, v, tally } = counters;
-        if v >= self.stats.v {
-            // Totals never decrease, whichever source reports them.
-            self.stats = Stats { on, like: like.max(self.stats.like), lps, v };
-        }
+        // Totals never decrease, whichever source reports them.
+        let stats = Stats { on, like: like.max(self.stats.like), lps, v: self.stats.v };
+        // Members keep the highest version, and a home takes its first from its clock: an earlier one may have been ahead.
+        self.stats = Stats { v: v.max(stats.v + u64::from(stats != self.stats)), ..stats };
         for (incarnation, total) in tally {
             match self.tally.iter_mut().find(|(known, _)| *known == incarnation) {
                 Some((_, known)) => *known = (*known).max(total),
@@ -854,5 +854,8 @@ mod tests {
         core.apply_counters(Counters { on: 4, like: 12, lps: 0, v: 10, tally: vec![(7, 12)] });
         assert_eq!((core.stats.on, core.stats.like, core.likes_confirmed(7)), (4, 40, 40));
         assert!(!core.has_content(1500) && core.has_content(2000));
+        // From a home whose clock is behind that of the last.
+        core.apply_counters(Counters { on: 4, like: 41, v: 2, ..Counters::default() });
+        assert_eq!((core.stats.like, core.stats.v), (41, 11));
     }
 }
