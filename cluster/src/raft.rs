@@ -38,6 +38,10 @@ const ELECTION_TICKS_MAX: usize = 40;
 /// Timeout of the first follower to stand. The others may have heard the leader a heartbeat later, and refuse their vote
 /// until [`ELECTION_TICKS_MIN`] after that.
 const FIRST_CANDIDATE_TICKS: usize = ELECTION_TICKS_MIN + HEARTBEAT_TICKS;
+/// Timeout of the last one.
+const LAST_CANDIDATE_TICKS: usize = ELECTION_TICKS_MAX - 3;
+/// Allowance from which voters are distant: a round trip of 50 ms.
+const DISTANT: Duration = Duration::from_millis(200);
 /// The shortest election timeout on a LAN.
 const ELECTION_MIN: Duration = Duration::from_millis(TICK_MS * ELECTION_TICKS_MIN as u64);
 /// Most bytes of entries in one message to a follower.
@@ -152,22 +156,21 @@ impl<D: Disk> Node<D> {
         if self.is_leader() { self.active_voters.len() } else { 0 }
     }
 
-    /// The followers of a leader stand one after the other. With random timeouts, one election in four between distant
-    /// voters splits the vote, and takes a second timeout.
+    /// Distant followers of a leader stand one after the other. With random timeouts, about one of their elections in
+    /// four splits the vote, and takes a second timeout.
     fn draw_timeout(&mut self) {
         let (own, leader) = (self.raft_id(), self.raw.raft.leader_id);
         let voters = self.raw.raft.prs().conf().voters().ids();
         let followers = || voters.iter().filter(|voter| *voter != leader);
         let (place, count) =
             (followers().filter(|voter| *voter < own).count(), followers().count());
-        self.timeout_ticks =
-            match count > 1 && voters.contains(own) && voters.contains(leader) && leader != own {
-                true => {
-                    FIRST_CANDIDATE_TICKS
-                        + place * (ELECTION_TICKS_MAX - 3 - FIRST_CANDIDATE_TICKS) / (count - 1)
-                }
-                false => self.rng.random_range(ELECTION_TICKS_MIN..ELECTION_TICKS_MAX),
-            };
+        let is_follower = voters.contains(leader) && followers().any(|voter| voter == own);
+        self.timeout_ticks = if is_follower && count > 1 && self.allowance >= DISTANT {
+            FIRST_CANDIDATE_TICKS
+                + place * (LAST_CANDIDATE_TICKS - FIRST_CANDIDATE_TICKS) / (count - 1)
+        } else {
+            self.rng.random_range(ELECTION_TICKS_MIN..ELECTION_TICKS_MAX)
+        };
     }
 
     /// Stands for election at once. Only sensible for the only voter.
