@@ -27,6 +27,10 @@ use crate::Error;
 const LEAD: Duration = Duration::from_millis(20);
 /// The least bytes that quinn is given in advance.
 const MIN_LEAD_BYTES: u64 = 16 << 10;
+/// Bytes of live media that a turn is good for, and for how long. A writer shows one frame at a time; with a turn for
+/// each, key frames of all other flows would pass between the small frames of its backlog.
+const TURN_BYTES: u64 = MIN_LEAD_BYTES;
+const TURN_TIME: Duration = Duration::from_millis(5);
 /// Interval of the scheduler's decisions while writes wait or flows are suspended.
 const TICK: Duration = Duration::from_millis(50);
 /// Round trips that [`Egress::patience`] adds: the exchange itself and three retransmissions.
@@ -152,6 +156,13 @@ struct Turn {
     promised: Arc<AtomicU64>,
 }
 
+/// What is left of a writer's last turn.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Credit {
+    bytes: u64,
+    until: Instant,
+}
+
 impl Drop for Turn {
     fn drop(&mut self) {
         self.promised.fetch_sub(self.bytes, Ordering::Relaxed);
@@ -204,12 +215,13 @@ impl Egress {
 
     /// Requests to write `bytes` of `traffic`; live media is `due` at that time, or now. Returns what to wait for, if
     /// anything.
-    pub(crate) fn request(
-        &self,
+    pub(crate) fn request<'a>(
+        &'a self,
         traffic: &Traffic,
         due: Option<Instant>,
         bytes: u64,
-    ) -> Result<Option<impl Future<Output = Result<(), Error>> + use<'_>>, Error> {
+        credit: &'a mut Option<Credit>,
+    ) -> Result<Option<impl Future<Output = Result<(), Error>> + use<'a>>, Error> {
         let now = now();
         let purpose = match traffic {
             Traffic::Control => {
@@ -223,19 +235,22 @@ impl Egress {
         let mut state = self.state();
         let class = state.scheduler.class(now, purpose).ok_or(Error::Suspended)?;
         let is_first = state.scheduler.peek().is_none_or(|next| class < next);
+        *credit = credit.filter(|_| class == Class::Live).and_then(|left| left.spend(now, bytes));
         // A write to a closed connection fails with the reason.
-        if state.is_closed || (is_first && state.has_room(class)) {
+        if state.is_closed || credit.is_some() || (is_first && state.has_room(class)) {
             state.charge(bytes);
             return Ok(None);
         }
         let (writer, waiting) = oneshot::channel();
-        state.scheduler.push(now, purpose, (bytes, writer));
+        let turn_bytes = if class == Class::Live { bytes.max(TURN_BYTES) } else { bytes };
+        state.scheduler.push(now, purpose, (turn_bytes, writer));
         if !std::mem::replace(&mut state.is_ticking, true) {
             self.busy.notify_one();
         }
         Ok(Some(async move {
             let _turn = waiting.await.map_err(|_| Error::Suspended)?;
             self.charge(bytes);
+            *credit = Some(Credit { bytes: turn_bytes - bytes, until: self::now() + TURN_TIME });
             Ok(())
         }))
     }
@@ -313,6 +328,14 @@ impl Egress {
     }
 }
 
+impl Credit {
+    /// What is left after `bytes`; none if it does not cover them.
+    fn spend(self, now: Instant, bytes: u64) -> Option<Self> {
+        let bytes = self.bytes.checked_sub(bytes).filter(|_| now < self.until)?;
+        Some(Self { bytes, ..self })
+    }
+}
+
 impl State {
     /// Counts `bytes` with the headers of their packets, which take 3 % at the smallest packet size.
     fn charge(&mut self, bytes: u64) {
@@ -351,4 +374,36 @@ pub(crate) fn allowance(rtt: Duration) -> Duration {
 /// The runtime's time, which simulations control.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_of_small_frames_goes_before_key_frames_of_a_lower_flow() {
+        let (egress, order) = (Egress::new(), Mutex::new(String::new()));
+        egress.state().path.window = MIN_LEAD_BYTES;
+        egress.charge(2 * MIN_LEAD_BYTES);
+        let write = async |name, viewers, frames, bytes| {
+            let (traffic, mut credit) = (Traffic::Live(egress.flow(Some(viewers))), None);
+            for _ in 0..frames {
+                if let Some(turn) = egress.request(&traffic, None, bytes, &mut credit).unwrap() {
+                    turn.await.unwrap();
+                }
+                order.lock().unwrap().push(name);
+            }
+        };
+        let link = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                egress.on_sent(1500);
+            }
+        };
+        tokio::select! {
+            _ = async { tokio::join!(write('t', 9, 80, 400), write('K', 1, 3, 20_000)) } => {}
+            () = link => {}
+        }
+        assert_eq!(order.into_inner().unwrap(), "t".repeat(80) + "KKK");
+    }
 }

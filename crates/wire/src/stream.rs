@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Error, StreamKind,
-    egress::{Egress, Traffic},
+    egress::{Credit, Egress, Traffic},
     error::ResetCode,
     frame::{FrameDecoder, decode_message, encode_message, length_prefix},
 };
@@ -34,6 +34,7 @@ pub struct Sender {
     egress: Arc<Egress>,
     traffic: Traffic,
     due: Option<Instant>,
+    credit: Option<Credit>,
     timeout: Duration,
     is_ended: bool,
 }
@@ -41,7 +42,8 @@ pub struct Sender {
 impl Sender {
     pub(crate) fn new(stream: SendStream, egress: &Arc<Egress>) -> Self {
         let (egress, traffic) = (Arc::clone(egress), Traffic::Control);
-        Self { stream, egress, traffic, due: None, timeout: WRITE_TIMEOUT, is_ended: false }
+        let (due, credit) = (None, None);
+        Self { stream, egress, traffic, due, credit, timeout: WRITE_TIMEOUT, is_ended: false }
     }
 
     /// Sets the kind of traffic that further writes are; [`Traffic::Control`] before. Other kinds wait for their turn.
@@ -134,7 +136,7 @@ impl Sender {
     async fn write_chunks(&mut self, mut chunks: &mut [Bytes]) -> Result<(), Error> {
         let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
         let due = self.due.map(Instant::into_std);
-        if let Some(turn) = self.egress.request(&self.traffic, due, bytes)? {
+        if let Some(turn) = self.egress.request(&self.traffic, due, bytes, &mut self.credit)? {
             let (what, after) = ("waiting for capacity on the link", self.timeout);
             timeout(after, turn).await.map_err(|_| Error::TimedOut { what, after })??;
         }
