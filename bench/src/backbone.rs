@@ -51,10 +51,10 @@ pub(crate) struct BackboneArgs {
     /// Override the bitrate of every room; bottlenecks scale with it
     #[arg(long, value_name = "KBITS", value_parser = value_parser!(u64).range(300..=50_000))]
     bitrate: Option<u64>,
-    /// Number of rooms that the servers' core can sustain; the overload rows use twice as many
+    /// Number of rooms that the servers' core can sustain; the overload rows use three times as many
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = value_parser!(u32).range(2..=2000))]
     carried_rooms: u32,
-    /// Number of LL-HLS viewers that the servers' core can sustain; overload-viewers uses twice as many
+    /// Number of LL-HLS viewers that the servers' core can sustain; overload-viewers uses three times as many
     #[arg(long, value_name = "N", default_value_t = 3000, value_parser = value_parser!(u32).range(2..=25_000))]
     carried_viewers: u32,
     /// CPU core or cores for both servers, such as 0-3

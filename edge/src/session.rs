@@ -132,7 +132,7 @@ impl Sessions {
         };
         let admitted = admitted.await;
         if let Err(error) = &admitted {
-            self.refuse(error, &room).await;
+            self.refuse(error).await;
             self.metrics.log_failure(peer, &format!("/{room}"), error.status(), &error.to_string());
         }
         admitted
@@ -235,10 +235,9 @@ impl Sessions {
 
     /// Counts the refusal of a viewer that is not redirected, and delays it where an early retry would add to the
     /// overload.
-    pub(crate) async fn refuse(&self, error: &ViewError, room: &RoomId) {
+    pub(crate) async fn refuse(&self, error: &ViewError) {
         error.count(&self.metrics);
         let &ViewError::Overloaded(why) = error else { return };
-        self.config.admission.report_unserved(room, why);
         if why.0 == Resource::Cpu {
             // Many players ignore `Retry-After`, and a new connection costs as much as several parts.
             let turn = self.quick_refusals.try_acquire();

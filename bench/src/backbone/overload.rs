@@ -1,4 +1,4 @@
-//! One run of an overload row: the load that the servers' core carries, then one and a half times, then twice that.
+//! One run of an overload row: the load that the servers' core carries, then one and a half times, then three times that.
 //!
 //! In: a [`Row`]. Out: its figures with their targets. Both servers are on one host, because the emulated link would
 //! reach its limit before they do.
@@ -71,7 +71,7 @@ pub(super) fn run(args: &BackboneArgs, row: Row, seed: u64) -> Result<Vec<Figure
         measure(viewers, Duration::from_secs(args.secs), &load, &servers)
     };
     let middle = carried * 3 / 2;
-    let steps = [step(0, carried)?, step(carried, middle)?, step(middle, carried * 2)?];
+    let steps = [step(0, carried)?, step(carried, middle)?, step(middle, carried * 3)?];
     load.print_errors();
     servers.ensure_running()?;
 
@@ -93,7 +93,7 @@ pub(super) fn run(args: &BackboneArgs, row: Row, seed: u64) -> Result<Vec<Figure
         Figure::percent(
             "the same with those shed earlier",
             stalled(0..last.span.end),
-            Target::None,
+            AtMost(2.0),
         ),
         delivered(first, "check: ", AtLeast(99.0)),
         delivered(middle, "", Target::None),

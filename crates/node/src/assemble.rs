@@ -293,7 +293,14 @@ impl Node {
         upkeep.extend(
             address::watch_own(&plan, address, &client).into_iter().chain(advertising.flatten()),
         );
-        let load = report_load(config, roles, transcoder, &endpoint, &client, admission);
+        crate::overload::add_workloads(
+            admission,
+            config,
+            (&rules.compat, &client),
+            &endpoint,
+            roles,
+        );
+        let load = report_load(roles, transcoder, &client, admission);
         let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
         membership::add_conditions(&plan, config, &endpoint, control.as_ref(), &client, facts);
@@ -607,16 +614,13 @@ fn bypass(links: Links, config: &Config, facts: &Facts) -> (Links, Option<Arc<dy
     (links, Some(intermediary))
 }
 
-/// Tells overload protection and the control plane how busy the roles are.
+/// Tells the control plane how busy the roles are.
 fn report_load(
-    config: &Config,
     (origin, edge): (Option<&Origin>, Option<&(Edge, Arc<Upstreams>)>),
     transcoder: Option<Arc<transcode::Worker>>,
-    endpoint: &Endpoint,
     client: &Client,
     admission: &Admission,
 ) -> AbortOnDropHandle<()> {
-    crate::overload::add_workloads(admission, config, endpoint, origin, edge);
     let sources = load::Sources {
         rooms: origin.map(Origin::rooms),
         edge: edge.map(|(edge, _)| edge.usage()),

@@ -6,10 +6,12 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use base::{Compat, Release};
+use cluster::Client;
 use edge::{Edge, upstream::Upstreams};
 use media::feed::Feed;
 use origin::Origin;
-use overload::{Admission, FeedSize, Monitor, Overloaded, Resource, RoomAudience, Workload};
+use overload::{Admission, FeedSize, Monitor, Overloaded, Resource, RoomAudience, Work, Workload};
 use wire::{Endpoint, RoomId, control::Conditions};
 
 use crate::{config::Config, facts::Facts, telemetry::Metrics};
@@ -66,14 +68,16 @@ pub(crate) fn conditions(admission: &Admission, upstreams: Option<&Upstreams>) -
 pub(crate) fn add_workloads(
     admission: &Admission,
     config: &Config,
+    (compat, client): (&Compat, &Client),
     endpoint: &Endpoint,
-    origin: Option<&Origin>,
-    edge: Option<&(Edge, Arc<Upstreams>)>,
+    (origin, edge): (Option<&Origin>, Option<&(Edge, Arc<Upstreams>)>),
 ) {
     let max_bytes = *config.room.cache as u64;
     if let Some(origin) = origin {
         admission.add_workload(Arc::new(Homes {
             rooms: origin.rooms(),
+            compat: compat.clone(),
+            client: client.clone(),
             endpoint: endpoint.clone(),
             max_bytes,
         }));
@@ -92,11 +96,22 @@ pub(crate) fn add_workloads(
 #[derive(Debug)]
 struct Homes {
     rooms: origin::Rooms,
+    compat: Compat,
+    client: Client,
     endpoint: Endpoint,
     max_bytes: u64,
 }
 
 impl Workload for Homes {
+    fn work(&self) -> Work {
+        Work::Push
+    }
+
+    fn expects_viewers(&self) -> bool {
+        // A new node does not know the cluster's release yet.
+        self.compat.get() >= Release::V0_3 || self.client.facts().borrow().is_none()
+    }
+
     fn feeds(&self) -> Vec<FeedSize> {
         sizes(self.rooms.streams(), self.max_bytes)
     }
@@ -129,6 +144,10 @@ struct Viewers {
 }
 
 impl Workload for Viewers {
+    fn work(&self) -> Work {
+        Work::Room
+    }
+
     fn feeds(&self) -> Vec<FeedSize> {
         let mut feeds = self.upstreams.rooms();
         feeds.retain(|(_, feed)| feed.manifest().status() != media::manifest::Status::Ended);

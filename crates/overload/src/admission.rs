@@ -3,12 +3,10 @@
 //! In: requests, and signs of overload that only the roles see. Out: a [`Ticket`] or the resource that is short. The
 //! rules are in [`crate::policy`].
 
-use std::collections::HashMap;
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::RoomId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -16,9 +14,6 @@ use crate::metrics::Metrics;
 use crate::monitor::Workload;
 use crate::policy::files::{Descriptor, FileLimits};
 use crate::policy::{MAX_WAIT, Policy, Resource, Work};
-
-/// Unserved rooms that are remembered between two samples; further ones are ignored.
-const MAX_UNSERVED: usize = 4096;
 
 /// Admission of new work, shared by all roles of a process. The default admits everything.
 #[derive(Debug, Clone, Default)]
@@ -36,7 +31,6 @@ pub(crate) struct Shared {
     pub(crate) sampled: watch::Sender<()>,
     /// The longest delay that a role has reported, and the time until which it counts.
     pub(crate) reported_delay: Mutex<(Duration, Instant)>,
-    pub(crate) unserved: Mutex<HashMap<RoomId, Resource>>,
     pub(crate) workloads: Mutex<Vec<Arc<dyn Workload>>>,
     pub(crate) metrics: Metrics,
 }
@@ -82,6 +76,16 @@ impl Admission {
         (verdict == Ok(true)).then(|| Ticket(Some((Arc::clone(shared), work))))
     }
 
+    /// Waits until a listener may accept its next connection: at once, unless the CPU is short.
+    pub async fn pace_connection(&self) {
+        let Some(shared) = self.enforced() else { return };
+        let mut sampled = shared.sampled.subscribe();
+        // The time limit matters only once the monitor has stopped.
+        while !shared.policy.lock().cpu.connections.take()
+            && tokio::time::timeout(MAX_WAIT, sampled.changed()).await.is_ok()
+        {}
+    }
+
     /// The permitted use of a file that was just opened or accepted.
     pub fn classify(&self, file: impl AsFd) -> Descriptor {
         let Some(shared) = &self.0 else { return Descriptor::Plentiful };
@@ -119,15 +123,6 @@ impl Admission {
         let (now, mut reported) = (Instant::now(), shared.reported_delay.lock());
         if delay >= reported.0 || now >= reported.1 {
             *reported = (delay, now + valid);
-        }
-    }
-
-    /// Reports that a viewer of `room` was refused here and that no other edge could be offered.
-    pub fn report_unserved(&self, room: &RoomId, overloaded: Overloaded) {
-        let Some(shared) = self.enforced() else { return };
-        let mut unserved = shared.unserved.lock();
-        if unserved.len() < MAX_UNSERVED {
-            unserved.insert(room.clone(), overloaded.0);
         }
     }
 

@@ -3,7 +3,6 @@
 //! In: the clock, [`System`], a probe task on the runtime, and the [`Workload`]s. Out: samples to the policy, orders to
 //! the workloads, metrics, and a log line when a shortage begins or ends.
 
-use std::collections::HashSet;
 use std::fmt::Debug;
 use std::future::poll_fn;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
@@ -21,19 +20,32 @@ use tokio::sync::watch;
 use crate::admission::{Admission, Overloaded, Shared};
 use crate::growth::{Ages, FeedSize};
 use crate::metrics::Metrics;
-use crate::policy::cpu::{CpuSample, RELAXED, TICK};
+use crate::policy::cpu::{Census, CpuSample, RELAXED, TICK, cost};
 use crate::policy::{Excess, Policy, Resource, Work};
 use crate::shedding::{self, Plan, RoomAudience};
 use crate::system::{self, System};
 
 /// Interval of the measurements that read files.
 const SURVEY_EVERY: Duration = Duration::from_secs(1);
+/// Time in which they are made with each sample: roles and settings arrive, and encoders that have waited for the node.
+const START: Duration = Duration::from_secs(3);
 /// Share of its CPUs from which the time that a process waits for them counts as usage: other processes have taken the
 /// rest. Below it, less work would hardly shorten the wait.
 const MIN_OWN_SHARE: f64 = 0.2;
 
+/// Age up to which the first viewers of a push are expected. Refused players return within 17 s.
+const VIEWERS_EXPECTED_FOR: Duration = Duration::from_secs(30);
+
 /// The work of one role. Called on the monitor's thread, within the runtime's context.
 pub trait Workload: Debug + Send + Sync + 'static {
+    /// The kind of work that each of its feeds is.
+    fn work(&self) -> Work;
+
+    /// Whether a process that is also an edge keeps capacity for the viewers of its new rooms.
+    fn expects_viewers(&self) -> bool {
+        false
+    }
+
     /// The streams that it keeps in memory.
     fn feeds(&self) -> Vec<FeedSize>;
 
@@ -79,7 +91,6 @@ impl Monitor {
             policy: Mutex::new(Policy::new(files)),
             sampled: watch::Sender::new(()),
             reported_delay: Mutex::new((Duration::ZERO, started)),
-            unserved: Mutex::default(),
             workloads: Mutex::default(),
             metrics: Metrics::register(registry).map_err(std::io::Error::other)?,
         });
@@ -156,7 +167,7 @@ impl Sampler {
         let usage = (used + waited).min(used.max(1.0));
         let (reported, until) = *self.shared.reported_delay.lock();
         let reported = if at < until { reported } else { Duration::ZERO };
-        let is_of_interest = usage >= RELAXED || self.shared.policy.lock().cpu.is_limiting();
+        let is_of_interest = usage >= RELAXED || self.shared.policy.lock().cpu.is_overloaded();
         let delay = self.queue_delay(is_of_interest).max(reported);
         let workloads = if is_of_interest { self.workloads() } else { Vec::new() };
         let backlog = workloads.iter().map(|workload| workload.backlog()).max().unwrap_or_default();
@@ -199,24 +210,33 @@ impl Sampler {
         delay
     }
 
-    /// Measures limits, memory and files.
+    /// Measures limits, work, memory and files.
     fn survey(&mut self, now: Duration) {
-        self.next_survey = now + SURVEY_EVERY;
+        self.next_survey = now + if now < START { TICK } else { SURVEY_EVERY };
         self.cores = self.system.cores();
-        let mut feeds = Vec::new();
-        for (number, workload) in self.workloads().iter().enumerate() {
-            feeds.extend(workload.feeds().into_iter().map(|feed| (number, feed)));
+        let (mut feeds, mut census) =
+            (Vec::new(), Census { cores: self.cores, ..Census::default() });
+        let workloads = self.workloads();
+        let has_edge = workloads.iter().any(|workload| workload.work() == Work::Room);
+        // Pushes may arrive before the roles are added.
+        census.unwatched = workloads.is_empty().then_some(0);
+        for (number, workload) in workloads.iter().enumerate() {
+            let own = workload.feeds();
+            census.amount += own.len() as f64 * cost(workload.work());
+            census.amount += workload.viewers() as f64 * cost(Work::Viewer);
+            feeds.extend(own.into_iter().map(|feed| (number, feed)));
+            if has_edge && workload.expects_viewers() {
+                let is_unwatched = |room: &&RoomAudience| {
+                    room.is_unused && self.ages.of(now, number, &room.room) < VIEWERS_EXPECTED_FOR
+                };
+                census.unwatched = Some(workload.rooms().iter().filter(is_unwatched).count());
+            }
         }
-        let is_limiting = self.shared.policy.lock().cpu.is_limiting();
-        let counted = if is_limiting { self.workloads() } else { Vec::new() };
-        let viewers = counted.iter().map(|workload| workload.viewers()).sum();
-        let rooms = feeds.len();
         let forecast = self.ages.forecast(now, feeds);
         let (memory, open_files) = (self.system.memory(), system::open_files(self.shared.files));
         let mut policy = self.shared.policy.lock();
         policy.memory.sample(memory, forecast);
-        policy.cpu.count(rooms, viewers);
-        policy.cpu.vacate(0);
+        policy.cpu.count(census);
         policy.files.sample(open_files);
         let ((cpu, delay), memory) = (policy.cpu.last_second(), policy.memory.forecast_share());
         drop(policy);
@@ -225,14 +245,6 @@ impl Sampler {
             self.shared.metrics.usage.with_label_values(&[resource.label()]).set(usage);
         }
         self.shared.metrics.delay.set(delay.as_secs_f64());
-        let unserved = std::mem::take(&mut *self.shared.unserved.lock());
-        let is_full = |resource: &Resource| self.shared.policy.lock().is_full(*resource);
-        if let Some(resource) = unserved.values().next().copied().filter(is_full) {
-            let unserved: HashSet<_> = unserved.into_keys().collect();
-            let pushes = shedding::exchange(self.rooms(now), &unserved);
-            self.shed_rooms(now, &pushes, resource);
-            self.shared.policy.lock().cpu.vacate(pushes.len());
-        }
     }
 
     fn report_changes(&mut self) {

@@ -3,6 +3,7 @@
 //! In: samples of each resource, and requests for new [`Work`]. Out: a [`Verdict`] for each request, the resources
 //! that are short, and the share of the work to shed.
 
+mod connections;
 pub(crate) mod cpu;
 pub(crate) mod files;
 pub(crate) mod memory;
@@ -133,7 +134,7 @@ impl Policy {
             self.refused[resource as usize] = Some(now);
             return Err(resource);
         }
-        // CPU comes last, because its verdict takes credit.
+        // CPU comes last, because its verdict counts the work.
         for resource in [Resource::Files, Resource::Memory, Resource::Cpu] {
             let verdict = match resource {
                 Resource::Files => self.files.verdict(),
@@ -173,15 +174,6 @@ impl Policy {
                 Resource::Memory => self.memory.is_short(),
                 Resource::Files => self.files.verdict() == Verdict::Refuse,
             }
-    }
-
-    /// Whether an edge's rooms are refused for `resource` until other work has left.
-    pub(crate) fn is_full(&self, resource: Resource) -> bool {
-        match resource {
-            Resource::Cpu => self.cpu.is_full(),
-            Resource::Memory => self.memory.verdict(Work::Room, true) == Verdict::Refuse,
-            Resource::Files => false,
-        }
     }
 
     /// The work to shed now.

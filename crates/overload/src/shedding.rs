@@ -3,7 +3,7 @@
 //! In: an [`Excess`] and the work of the process. Out: whole rooms, the least watched and then the newest first; or,
 //! where viewers are most of the cost, a number of the newest viewers.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use base::RoomId;
@@ -11,11 +11,9 @@ use base::RoomId;
 use crate::policy::{Excess, Resource, cpu};
 
 /// Age up to which work counts as recently admitted.
-pub(crate) const RECENT: Duration = Duration::from_secs(120);
+const RECENT: Duration = Duration::from_secs(120);
 /// Viewers that cost about as much memory as a room.
 const MEMORY_VIEWERS_PER_ROOM: usize = 500;
-/// Greatest share of the rooms that makes way for viewers in one step.
-const MAX_EXCHANGED: f64 = 0.05;
 
 /// A room that could be shed.
 #[derive(Debug, Clone)]
@@ -51,23 +49,6 @@ pub(crate) fn plan(excess: Excess, rooms: Vec<(RoomAudience, Duration)>, viewers
     let (count, others) = (share(rooms.len()), rooms.len().saturating_sub(1));
     let sheddable = rooms.into_iter().take(others).filter(|(_, age)| *age <= max_age);
     Plan::Rooms(sheddable.take(count).map(|(room, _)| room.room).collect())
-}
-
-/// The pushes that make way on a node that is both home and edge and has admitted more than it can also serve: of the
-/// recent rooms whose viewers were all refused (`unserved`), the newer half.
-pub(crate) fn exchange(
-    rooms: Vec<(RoomAudience, Duration)>,
-    unserved: &HashSet<RoomId>,
-) -> Vec<RoomId> {
-    let rooms = ranked(rooms);
-    let most = (rooms.len() as f64 * MAX_EXCHANGED).ceil() as usize;
-    let is_unwatchable = |(room, age): &(RoomAudience, Duration)| {
-        room.is_unused && *age <= RECENT && unserved.contains(&room.room)
-    };
-    let mut rooms: Vec<_> =
-        rooms.into_iter().filter(is_unwatchable).map(|(room, _)| room.room).collect();
-    rooms.truncate(most.min(rooms.len() / 2));
-    rooms
 }
 
 /// Each room once, the least valuable first.
@@ -127,15 +108,5 @@ mod tests {
         assert_eq!(plan(cpu(0.1), all.clone(), 400), Plan::Viewers(40, Duration::MAX));
         let memory = Excess { resource: Resource::Memory, ..cpu(0.1) };
         assert_eq!(plan(memory, all, 400), Plan::Rooms(vec![id("b")]));
-    }
-
-    #[test]
-    fn only_recent_unwatchable_pushes_make_way() {
-        let all =
-            rooms(&[("a", 0, 9), ("b", 0, 5), ("quiet", 0, 1), ("old", 0, 900), ("seen", 1, 1)]);
-        let exchange =
-            |names: &[&str]| exchange(all.clone(), &names.iter().map(|name| id(name)).collect());
-        assert_eq!(exchange(&["a", "b", "old", "seen", "unknown"]), [id("b")]);
-        assert_eq!(exchange(&["a", "old", "seen", "unknown"]), []);
     }
 }

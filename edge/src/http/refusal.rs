@@ -32,7 +32,7 @@ pub(crate) async fn refuse(
         error.count(&app.metrics);
         return redirect;
     }
-    app.sessions.refuse(error, room).await;
+    app.sessions.refuse(error).await;
     response(error)
 }
 

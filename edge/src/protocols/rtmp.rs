@@ -48,7 +48,7 @@ impl RtmpPlayers {
             Err(error) => error,
         };
         let (room, description) = (&request.address.room, error.to_string());
-        self.sessions.refuse(&error, room).await;
+        self.sessions.refuse(&error).await;
         // Metrics and logs list RTMP players with the other viewers of FLV.
         self.push.metrics.count_error(RequestKind::Flv, error.status());
         self.push.metrics.log_failure(

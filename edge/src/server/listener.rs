@@ -67,7 +67,10 @@ impl Listener {
         let drain = this.ending.drain.clone();
         let mut quiet_until = Instant::now();
         loop {
-            let permit = Arc::clone(&this.permits).acquire_owned();
+            let permit = async {
+                this.app.config.admission.pace_connection().await;
+                Arc::clone(&this.permits).acquire_owned().await
+            };
             let Some(Ok(permit)) = drain.run_until_cancelled(permit).await else { return };
             let Some(accepted) = drain.run_until_cancelled(listen::accept(&tcp)).await else {
                 return;

@@ -1,9 +1,12 @@
 //! Admission by CPU. Pure.
 //!
-//! Neither signal suffices alone: a process can use all the CPU that it gets and keep up, and its tasks can be late
-//! because the host has paused. It is *saturated* when both hold. New work then waits, which is cheap enough to begin
-//! within 300 ms, and is let in at a pace that grows while the process keeps up. Only saturation that lasts causes
-//! refusals, and only a long delay causes shedding. After that the work grows slowly, and not again to where it failed.
+//! The cost of new work shows up to a second after it was admitted. So the process has a *limit* for its amount of work:
+//! what it had a second ago, plus what the spare CPU holds at the same cost. Work beyond the limit waits for the next
+//! measurements, and is refused if they do not raise it. Close to full use, the limit grows slowly while tasks are on
+//! time, since a loaded process does more with each system call.
+//!
+//! A process can use all the CPU that it gets and keep up, and its tasks can be late because the host has paused. It is
+//! *late* when both signals hold. Only lateness that lasts causes shedding.
 //!
 //! A link to another node is one task among many, so it falls behind long before all tasks are late. Its backlog counts
 //! as delay, but only while no CPU is left: otherwise the network is the cause.
@@ -11,11 +14,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::connections::Connections;
 use super::{Excess, Resource, Verdict, Work};
 
 /// Interval of samples.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
-/// Share of its CPUs from which the process is busy.
+/// Share of its CPUs up to which the limit follows the measured cost.
+const TARGET: f64 = 0.8;
+/// Share from which the process is busy.
 const BUSY: f64 = 0.85;
 /// Share from which the backlog of links is attributed to the CPU.
 const EXHAUSTED: f64 = 0.94;
@@ -33,32 +39,32 @@ const ONSET_TICKS: usize = 3;
 const SECOND_TICKS: usize = 10;
 /// Samples that are kept.
 const HISTORY_TICKS: usize = 30;
-/// Late samples of the history from which new work is refused without waiting.
+/// Late samples of the history from which new work is refused without waiting, and work may be shed.
 const OVERLOADED_TICKS: usize = 20;
-/// Late samples of the history from which work that has waited its longest is refused.
+/// Late samples of the history from which work within the [`INITIAL_LIMIT`] is refused after it has waited.
 const STRAINED_TICKS: usize = 8;
-/// Samples without saturation or waiting work after which admission is unlimited again. Refused clients return in
-/// waves, which are up to 17 s apart.
+/// Samples without saturation or refusals after which work may wait again. Refused clients return in waves, which are
+/// up to 17 s apart.
 const CALM_TICKS: u32 = 200;
-/// Viewers that cost about as much CPU as a room at its home or at an edge.
-pub(crate) const VIEWERS_PER_ROOM: f64 = 24.0;
-/// Growth per second of the work of an overloaded process, for each share of its CPUs by which it is not busy. The cost
-/// of new work shows seconds later.
-const GROWTH: f64 = 0.3;
-/// The same while it is busy. It may still have room: under load it does more with each system call.
-const GROWTH_WHEN_BUSY: f64 = 0.02;
-/// The same above the ceiling, or from a quarter of [`LATE`] on; at half of it growth ends.
-const GROWTH_NEAR_LIMIT: f64 = 0.007;
-/// Rooms from which growth is counted at least.
-const MIN_AMOUNT: f64 = 20.0;
-/// Share of the amount that saturated a process up to which it grows again.
+/// Viewers that cost about as much CPU as a room at an edge.
+pub(crate) const VIEWERS_PER_ROOM: f64 = 32.0;
+/// The limit for each core before anything is measured, in pushes: 2,000 viewers at once do not wait.
+const INITIAL_LIMIT: f64 = 130.0;
+/// Weight of the cost that this implies against the measured one, in pushes for each core.
+const INITIAL_WEIGHT: f64 = 10.0;
+/// Samples in which the work may grow by one step beyond that. Refused clients return in waves, so steps are few.
+const STEP_TICKS: usize = 20;
+/// The step as a share of the work, before and while the process is busy.
+const STEP: f64 = 0.15;
+const BUSY_STEP: f64 = 0.05;
+/// The least step: two pushes with their first viewers.
+const MIN_STEP: f64 = 7.0;
+/// Share of the amount at the last shedding up to which it grows again in that way.
 const CEILING: f64 = 0.92;
 /// Interval between two steps of shedding: the backlog must drain before the effect shows.
 const SHED_EVERY: Duration = Duration::from_secs(1);
-/// Time without shedding after which more of it is a new failure.
-const RELAPSE_AFTER: Duration = Duration::from_secs(5);
 /// Least and greatest share that one step sheds; it grows with the delay.
-const SHED_SHARE: (f64, f64) = (0.025, 0.12);
+const SHED_SHARE: (f64, f64) = (0.02, 0.12);
 /// Share of the last step's delay below which the backlog is draining.
 const FALLING: f64 = 0.9;
 /// Share of established work that is kept whatever the delay, whose cause may be another.
@@ -77,201 +83,187 @@ pub(crate) struct CpuSample {
     pub(crate) backlog: Duration,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Mode {
-    /// Everything is admitted.
-    #[default]
-    Open,
-    /// Work beyond the pace waits.
-    Paced,
-    /// Work beyond the pace is refused.
-    Overloaded,
+/// The work of the process, counted once a second.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Census {
+    pub(crate) cores: f64,
+    /// The sum of the [`cost`] of all work.
+    pub(crate) amount: f64,
+    /// New pushes whose first viewers are expected at this process; none if it keeps no capacity for them.
+    pub(crate) unwatched: Option<usize>,
 }
 
-/// The last samples, and the credit for new work.
+/// The relative cost of a kind of work.
+pub(crate) fn cost(work: Work) -> f64 {
+    match work {
+        Work::Push => 1.0,
+        Work::Room => 2.0,
+        Work::Viewer => 2.0 / VIEWERS_PER_ROOM,
+    }
+}
+
+fn total_cost(counts: [usize; 3]) -> f64 {
+    Work::ALL.into_iter().map(|work| counts[work as usize] as f64 * cost(work)).sum()
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Tick {
+    sample: CpuSample,
+    is_late: bool,
+    amount: f64,
+    /// Work that began in it, by [`Work`].
+    begun: [usize; 3],
+}
+
+/// The last samples, the work and its limit.
 #[derive(Debug, Default)]
 pub(crate) struct Cpu {
-    /// Newest first, each with whether the process was busy and late.
-    history: VecDeque<(CpuSample, bool)>,
-    mode: Mode,
-    /// Rooms admitted per tick in [`Mode::Paced`].
-    pace: f64,
-    /// Admissions left, by [`Work`].
-    credit: [f64; 3],
-    /// Places that pushes have given up for rooms and their viewers: how many, and how many are left by [`Work`].
-    vacated: (usize, [usize; 3]),
-    /// Whether work found no credit in this tick.
+    /// Newest first.
+    history: VecDeque<Tick>,
+    pub(crate) connections: Connections,
+    census: Census,
+    /// Work that is admitted and has not begun, and work that began since the last sample, by [`Work`].
+    admitted: [usize; 3],
+    begun: [usize; 3],
+    /// The cost of the work that has begun.
+    amount: f64,
+    /// Pushes among it for whose viewers capacity is kept. Otherwise pushes would fill a node that is both origin and
+    /// edge before anyone watches them.
+    unwatched: usize,
+    limit: f64,
+    /// Whether work beyond the limit is refused without waiting.
+    is_overloaded: bool,
+    /// Whether work was beyond the limit in this tick.
     has_unmet_demand: bool,
     calm_ticks: u32,
-    /// The work of the process as counted last, in rooms.
-    amount: f64,
-    /// Whether work was admitted in [`Mode::Overloaded`] since the last saturation.
-    has_grown: bool,
-    /// The amount beyond which growth has saturated the process.
     ceiling: Option<f64>,
-    /// Whether that has also caused shedding; otherwise it may have been a passing disturbance.
-    is_ceiling_firm: bool,
     /// Time of the next step of shedding, and the delay at the last one.
     next_shed: (Duration, Duration),
-    /// Share of the work that was shed since admission was last unlimited.
+    /// Share of the work that was shed in this overload.
     shed: f64,
 }
 
 impl Cpu {
     pub(crate) fn sample(&mut self, sample: CpuSample) {
         self.history.truncate(HISTORY_TICKS - 1);
-        self.history.push_front((sample, false));
+        let begun = std::mem::take(&mut self.begun);
+        self.history.push_front(Tick { sample, is_late: false, amount: self.amount, begun });
         let usage = self.usage(ONSET_TICKS);
         let is_exhausted = usage >= BUSY && self.usage(SECOND_TICKS) >= EXHAUSTED;
         let backlog = if is_exhausted { sample.backlog } else { Duration::ZERO };
-        let delay = sample.delay.max(backlog / BACKLOG_PER_DELAY);
-        let is_late = usage >= BUSY && delay >= LATE;
-        self.history[0] = (CpuSample { delay, ..sample }, is_late);
-        let is_saturated = self.late_ticks(ONSET_TICKS) == ONSET_TICKS;
-        let has_unmet_demand = std::mem::take(&mut self.has_unmet_demand);
-        let is_calm = !is_saturated && !has_unmet_demand;
+        let tick = &mut self.history[0];
+        tick.sample.delay = sample.delay.max(backlog / BACKLOG_PER_DELAY);
+        tick.is_late = usage >= BUSY && tick.sample.delay >= LATE;
+        self.connections.sample(usage >= BUSY, sample.delay >= LATE / 2);
+        let is_calm = !std::mem::take(&mut self.has_unmet_demand) && !self.is_saturated();
         self.calm_ticks = if is_calm { self.calm_ticks.saturating_add(1) } else { 0 };
-        // An overloaded process whose CPU is taken by others uses little, but has none to spare.
+        // A process whose CPU is taken by others uses little, but has none to spare.
         let is_relaxed = self.usage(SECOND_TICKS) < RELAXED
-            && (!self.is_overloaded() || self.mean_delay(SECOND_TICKS) < LATE / 2);
-        self.mode = match self.mode {
-            _ if self.late_ticks(HISTORY_TICKS) >= OVERLOADED_TICKS => Mode::Overloaded,
-            Mode::Open if is_saturated => Mode::Paced,
-            _ if self.calm_ticks >= CALM_TICKS || is_calm && is_relaxed => Mode::Open,
-            Mode::Overloaded if is_relaxed => Mode::Paced,
-            mode => mode,
-        };
-        if self.mode == Mode::Open {
-            (self.shed, self.ceiling, self.is_ceiling_firm, self.has_grown) = Default::default();
+            && self.mean_delay(SECOND_TICKS) < LATE / 2
+            && self.total_with(Work::Push) < self.limit * RELAXED / TARGET;
+        if self.is_failing() {
+            self.is_overloaded = true;
+        } else if is_relaxed || self.calm_ticks >= CALM_TICKS {
+            (self.is_overloaded, self.shed, self.ceiling) = (false, 0.0, None);
         }
-        self.pace = match (is_late, has_unmet_demand) {
-            (true, _) => 0.0,
-            (false, true) => (self.pace * 2.0).clamp(1.0, f64::from(u16::MAX)),
-            (false, false) => self.pace.max(1.0),
-        };
-        if is_saturated && std::mem::take(&mut self.has_grown) {
-            self.ceiling = Some(self.amount * CEILING);
-        }
-        let rooms = self.allowance();
-        for work in Work::ALL {
-            let at = work as usize;
-            self.credit[at] =
-                match if work == Work::Viewer { rooms * VIEWERS_PER_ROOM } else { rooms } {
-                    0.0 => 0.0,
-                    allowance => (self.credit[at] + allowance).min(allowance.max(1.0)),
-                };
-        }
-    }
-
-    /// Rooms admitted in the next tick.
-    fn allowance(&self) -> f64 {
-        if self.mode != Mode::Overloaded || self.pace == 0.0 {
-            return self.pace;
-        }
-        self.amount.max(MIN_AMOUNT) * self.growth() * TICK.as_secs_f64()
-    }
-
-    /// Growth per second in [`Mode::Overloaded`].
-    fn growth(&self) -> f64 {
-        let (usage, delay) = self.last_second();
-        let has_backlog = self.samples(1).any(|sample| sample.backlog / BACKLOG_PER_DELAY >= LATE);
-        let is_at_ceiling = self.ceiling.is_some_and(|ceiling| self.amount >= ceiling);
-        let spare = BUSY - usage.max(self.usage(HISTORY_TICKS));
-        // Suspended rooms cost little, so usage says nothing while there is a backlog.
-        match spare <= 0.0 {
-            _ if has_backlog || delay >= LATE / 2 => 0.0,
-            true if self.lacks_reserve() => 0.0,
-            true if is_at_ceiling && (self.is_ceiling_firm || delay >= LATE / 4) => 0.0,
-            true if is_at_ceiling || delay >= LATE / 4 => GROWTH_NEAR_LIMIT,
-            true => GROWTH_WHEN_BUSY,
-            false => (GROWTH * spare).max(GROWTH_NEAR_LIMIT),
-        }
-    }
-
-    /// Decides on `work`, and takes its credit.
-    pub(super) fn take(&mut self, work: Work, may_wait: bool) -> Verdict {
-        if self.mode == Mode::Open {
-            return Verdict::Admit;
-        }
-        if self.credit[work as usize] >= 1.0 {
-            self.credit[work as usize] -= 1.0;
-            return Verdict::Admit;
-        }
-        if let Some(left) = self.vacated.1[work as usize].checked_sub(1) {
-            self.vacated.1[work as usize] = left;
-            return Verdict::Admit;
-        }
-        self.has_unmet_demand = true;
-        match self.mode {
-            Mode::Paced if may_wait => Verdict::Wait,
-            Mode::Paced if self.late_ticks(HISTORY_TICKS) < STRAINED_TICKS => Verdict::Admit,
-            _ => {
-                self.mode = Mode::Overloaded;
-                Verdict::Refuse
-            }
-        }
-    }
-
-    /// Admitted work has begun, or returns its credit, like a request for a room that does not exist.
-    pub(super) fn settle(&mut self, work: Work, has_begun: bool) {
-        if has_begun {
-            self.has_grown |= self.is_overloaded();
-        } else if work != Work::Push && self.vacated.1[work as usize] < self.vacated.0 {
-            self.vacated.1[work as usize] += 1;
-        } else if self.pace > 0.0 {
-            self.credit[work as usize] += 1.0;
-        }
-    }
-
-    /// Gives the places of so many `pushes` to rooms at the edge and their first viewers, until the next call. A
-    /// process without a reserve keeps them.
-    pub(crate) fn vacate(&mut self, pushes: usize) {
-        let pushes = if self.lacks_reserve() { 0 } else { pushes };
-        self.vacated = (pushes, Work::ALL.map(|work| if work == Work::Push { 0 } else { pushes }));
+        self.limit = self.next_limit();
     }
 
     /// Takes the work that the process has.
-    pub(crate) fn count(&mut self, rooms: usize, viewers: usize) {
-        self.amount = rooms as f64 + viewers as f64 / VIEWERS_PER_ROOM;
+    pub(crate) fn count(&mut self, census: Census) {
+        // It may miss the newest work: a push counts from its first frame on.
+        let recent = |work: Work| {
+            let earlier = self.ticks(SECOND_TICKS).map(|tick| tick.begun[work as usize]);
+            self.begun[work as usize] + earlier.sum::<usize>()
+        };
+        let (recent, unwatched) = (Work::ALL.map(recent), census.unwatched.unwrap_or(0));
+        self.amount = self.amount.clamp(census.amount, census.amount + total_cost(recent));
+        self.unwatched = self.unwatched.clamp(unwatched, unwatched + recent[Work::Push as usize]);
+        self.census = census;
     }
 
-    /// Whether it has had to shed work, and is still late at times.
-    fn lacks_reserve(&self) -> bool {
-        self.shed > 0.0 && self.late_ticks(HISTORY_TICKS) > 0
+    fn next_limit(&self) -> f64 {
+        let is_behind = |tick: &Tick| tick.sample.backlog / BACKLOG_PER_DELAY >= LATE;
+        // Suspended rooms cost little, so usage says nothing while there is a backlog.
+        let is_held = self.mean_delay(SECOND_TICKS) >= LATE / 2 || self.ticks(1).any(is_behind);
+        if self.is_saturated() || (self.is_overloaded && is_held) {
+            return 0.0;
+        }
+        let proven = self.least_amount(SECOND_TICKS);
+        let longer = if self.is_overloaded { HISTORY_TICKS } else { SECOND_TICKS };
+        let usage = self.usage(SECOND_TICKS / 2).max(self.usage(longer));
+        let weight = INITIAL_WEIGHT * self.census.cores;
+        let per_share = (proven + weight) / (usage + TARGET * INITIAL_WEIGHT / INITIAL_LIMIT);
+        let may_grow = self.late_ticks(HISTORY_TICKS) == 0
+            && self.mean_delay(HISTORY_TICKS) < LATE / 4
+            && self.ceiling.is_none_or(|ceiling| proven < ceiling);
+        let before = self.least_amount(STEP_TICKS);
+        let step = (before * if usage < BUSY { STEP } else { BUSY_STEP }).max(MIN_STEP);
+        let forecast = proven + (TARGET - usage).max(0.0) * per_share;
+        if may_grow { forecast.max(before + step) } else { forecast }
     }
 
-    /// Whether next to nothing is admitted until work has left.
-    pub(super) fn is_full(&self) -> bool {
-        self.is_overloaded() && self.growth() <= GROWTH_NEAR_LIMIT
+    /// The amount that the process has had throughout the last `count` samples.
+    fn least_amount(&self, count: usize) -> f64 {
+        let before = self.history.get(count).map_or(0.0, |tick| tick.amount);
+        self.ticks(count).map(|tick| tick.amount).fold(before, f64::min)
     }
 
-    /// Whether admission is limited, and so needs [`Self::count`].
-    pub(crate) fn is_limiting(&self) -> bool {
-        self.mode != Mode::Open
+    /// Decides on `work`, and counts it if it is admitted.
+    pub(super) fn take(&mut self, work: Work, may_wait: bool) -> Verdict {
+        let total = self.total_with(work);
+        // A small load is limited by lateness alone: its usage may be that of other work, or of other processes.
+        let is_small = !self.is_overloaded && total <= INITIAL_LIMIT * self.census.cores;
+        let is_tolerated =
+            !self.is_saturated() || !may_wait && self.late_ticks(HISTORY_TICKS) < STRAINED_TICKS;
+        if total <= self.limit || is_small && is_tolerated {
+            self.admitted[work as usize] += 1;
+            return Verdict::Admit;
+        }
+        self.has_unmet_demand = true;
+        self.is_overloaded |= !may_wait;
+        if self.is_overloaded { Verdict::Refuse } else { Verdict::Wait }
     }
 
-    pub(super) fn is_overloaded(&self) -> bool {
-        self.mode == Mode::Overloaded
+    /// Admitted work has begun, or has failed, like a request for a room that does not exist.
+    pub(super) fn settle(&mut self, work: Work, has_begun: bool) {
+        self.admitted[work as usize] -= 1;
+        if has_begun {
+            self.begun[work as usize] += 1;
+            self.amount += cost(work);
+            self.unwatched += usize::from(work == Work::Push);
+        }
+    }
+
+    /// The amount that counts against the limit if `work` is added. Reserved capacity is closed to pushes only.
+    fn total_with(&self, work: Work) -> f64 {
+        let is_reserving = work == Work::Push && self.census.unwatched.is_some();
+        let pushes = self.unwatched + self.admitted[Work::Push as usize] + 1;
+        let reserved = if is_reserving { pushes as f64 * cost(Work::Room) } else { 0.0 };
+        self.amount + total_cost(self.admitted) + reserved + cost(work)
+    }
+
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.is_overloaded
     }
 
     /// The share to shed, if the delay has been long for most of the last second and is not falling.
     pub(super) fn excess(&mut self, now: Duration) -> Option<Excess> {
-        if !self.is_overloaded() || now < self.next_shed.0 {
+        if !self.is_failing() || now < self.next_shed.0 {
             return None;
         }
-        let mut delays: Vec<_> = self.samples(SECOND_TICKS).map(|sample| sample.delay).collect();
+        let mut delays: Vec<_> = self.ticks(SECOND_TICKS).map(|tick| tick.sample.delay).collect();
         delays.sort_unstable();
         let delay = *delays.get(SECOND_TICKS / 4)?;
         if delay < FAILING || self.usage(SECOND_TICKS) < BUSY {
             self.next_shed.1 = Duration::ZERO;
             return None;
         }
-        let (due, before) = std::mem::replace(&mut self.next_shed, (now + SHED_EVERY, delay));
+        let (_, before) = std::mem::replace(&mut self.next_shed, (now + SHED_EVERY, delay));
         if delay < before.mul_f64(FALLING) {
             return None;
         }
-        self.is_ceiling_firm |=
-            self.shed > 0.0 && self.ceiling.is_some() && now >= due + RELAPSE_AFTER;
+        self.ceiling = Some(self.amount * CEILING);
         let share = (SHED_SHARE.0 * delay.div_duration_f64(FAILING)).min(SHED_SHARE.1);
         self.shed += (1.0 - self.shed) * share;
         Some(Excess { resource: Resource::Cpu, share, is_recent_only: 1.0 - self.shed < MIN_KEPT })
@@ -282,21 +274,30 @@ impl Cpu {
         (self.usage(SECOND_TICKS), self.mean_delay(SECOND_TICKS))
     }
 
-    fn samples(&self, ticks: usize) -> impl Iterator<Item = &CpuSample> {
-        self.history.iter().take(ticks).map(|(sample, _)| sample)
+    fn is_saturated(&self) -> bool {
+        self.late_ticks(ONSET_TICKS) == ONSET_TICKS
     }
 
-    fn usage(&self, ticks: usize) -> f64 {
-        let used: f64 = self.samples(ticks).map(|s| s.usage * s.elapsed.as_secs_f64()).sum();
-        let elapsed: Duration = self.samples(ticks).map(|sample| sample.elapsed).sum();
+    fn is_failing(&self) -> bool {
+        self.late_ticks(HISTORY_TICKS) >= OVERLOADED_TICKS
+    }
+
+    fn ticks(&self, count: usize) -> impl Iterator<Item = &Tick> {
+        self.history.iter().take(count)
+    }
+
+    fn usage(&self, count: usize) -> f64 {
+        let samples = || self.ticks(count).map(|tick| tick.sample);
+        let used: f64 = samples().map(|sample| sample.usage * sample.elapsed.as_secs_f64()).sum();
+        let elapsed: Duration = samples().map(|sample| sample.elapsed).sum();
         used / elapsed.max(TICK).as_secs_f64()
     }
 
-    fn mean_delay(&self, ticks: usize) -> Duration {
-        self.samples(ticks).map(|sample| sample.delay).sum::<Duration>() / ticks as u32
+    fn mean_delay(&self, count: usize) -> Duration {
+        self.ticks(count).map(|tick| tick.sample.delay).sum::<Duration>() / count as u32
     }
 
-    fn late_ticks(&self, ticks: usize) -> usize {
-        self.history.iter().take(ticks).filter(|(_, is_late)| *is_late).count()
+    fn late_ticks(&self, count: usize) -> usize {
+        self.ticks(count).filter(|tick| tick.is_late).count()
     }
 }

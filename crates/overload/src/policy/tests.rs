@@ -1,6 +1,6 @@
 //! The admission decision against scripted samples and a model of a node.
 
-use super::cpu::{CpuSample, TICK};
+use super::cpu::{Census, CpuSample, TICK, cost};
 use super::files::Descriptor;
 use super::memory::MemorySample;
 use super::*;
@@ -16,11 +16,9 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        Self {
-            policy: Policy::new(FileLimits { limit: 1024 }),
-            now: Duration::ZERO,
-            backlog: Duration::ZERO,
-        }
+        let mut policy = Policy::new(FileLimits { limit: 1024 });
+        policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0) });
+        Self { policy, now: Duration::ZERO, backlog: Duration::ZERO }
     }
 
     fn run(&mut self, ticks: u32, usage: f64, delay_ms: u64) {
@@ -65,11 +63,11 @@ fn measured(growth_mb: u64) -> Forecast {
 }
 
 #[test]
-fn one_signal_alone_limits_nothing() {
+fn one_signal_alone_does_not_limit_a_small_load() {
     for (case, usage, delay_ms) in [("keeps up", 1.0, 30), ("the host has paused", 0.6, 2000)] {
         let mut node = Node::new();
         node.run(600, usage, delay_ms);
-        assert_eq!(node.offer(Work::Viewer, 10_000), 10_000, "{case}");
+        assert_eq!(node.offer(Work::Viewer, 2000), 2000, "{case}");
         assert!(!node.is_short(Resource::Cpu) && node.excess().is_none(), "{case}");
     }
 }
@@ -121,24 +119,25 @@ fn lasting_saturation_refuses_until_it_is_over() {
 }
 
 #[test]
-fn failed_work_returns_its_credit() {
+fn failed_work_returns_its_place() {
     let mut node = Node::new();
-    node.run(20, 1.0, 60);
-    node.run(40, 0.9, 0);
-    for _ in 0..100 {
-        assert_eq!(node.admit(Work::Room), Ok(true));
-        node.policy.settle(Work::Room, false);
+    for _ in 0..1000 {
+        assert_eq!(node.admit(Work::Viewer), Ok(true));
+        node.policy.settle(Work::Viewer, false);
     }
-    assert_eq!(node.offer(Work::Room, 100), 1);
+    assert_eq!(node.offer(Work::Viewer, 10_000), Node::new().offer(Work::Viewer, 10_000));
 }
 
 #[test]
-fn vacated_places_go_to_rooms_at_the_edge() {
+fn pushes_that_wait_for_their_placement_count() {
     let mut node = Node::new();
-    node.run(20, 1.0, 60);
-    assert!(node.policy.is_full(Resource::Cpu));
-    node.policy.cpu.vacate(3);
-    assert_eq!(Work::ALL.map(|work| node.offer(work, 10)), [0, 3, 3]);
+    let mut admitted = 0;
+    for _ in 0..20 {
+        admitted += (0..100).filter(|_| node.admit(Work::Push) == Ok(true)).count();
+        node.policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0) });
+        node.run(1, 0.01, 0);
+    }
+    assert_eq!(admitted, 43);
 }
 
 #[test]
@@ -149,8 +148,6 @@ fn nothing_replaces_shed_work_while_the_node_is_late_at_times() {
     for _ in 0..20 {
         node.run(1, 0.95, 50);
         node.run(19, 0.95, 5);
-        node.policy.cpu.count(1000, 0);
-        node.policy.cpu.vacate(3);
         assert_eq!(Work::ALL.map(|work| node.offer(work, 10)), [0; 3]);
     }
 }
@@ -166,38 +163,89 @@ fn shedding_that_does_not_help_spares_established_work() {
     assert!((0.5..0.7).contains(&kept), "{kept}");
 }
 
-/// Twice the capacity arrives within 5 s, and refused viewers retry each second. Work beyond the capacity queues up.
-#[test]
-fn twice_the_capacity_settles_near_the_capacity() {
-    for capacity in [1000_usize, 5000, 20_000] {
-        let mut node = Node::new();
-        let (mut viewers, mut backlog_ms) = (0, 0.0_f64);
-        for tick in 1..=3000_usize {
-            let load = viewers as f64 / capacity as f64;
-            backlog_ms = (backlog_ms + (load - 1.0) * 100.0).clamp(0.0, 1000.0);
-            let usage = if backlog_ms > 0.0 { 1.0 } else { load };
-            node.run(1, usage, backlog_ms as u64);
-            if let Some(excess) = node.excess() {
-                assert!(tick < 600, "{capacity}: still shedding at tick {tick}");
-                viewers -= (viewers as f64 * excess.share) as usize;
-            }
-            node.policy.cpu.count(1, viewers);
-            let outside = (2 * capacity * tick.min(50) / 50).saturating_sub(viewers);
-            let asking = if node.is_short(Resource::Cpu) { outside / 10 } else { outside };
-            viewers += node.offer(Work::Viewer, asking);
-            if tick > 200 {
-                assert!(
-                    load >= 0.85 && backlog_ms < 400.0,
-                    "{capacity}, {tick}: {load}, {backlog_ms}"
-                );
-            }
+/// A core whose work costs CPU half a second after its admission. Work beyond the capacity queues up.
+struct Core {
+    node: Node,
+    /// By [`Work`].
+    admitted: [usize; 3],
+    loads: std::collections::VecDeque<f64>,
+    backlog_ms: f64,
+    shed: f64,
+}
+
+impl Core {
+    fn new() -> Self {
+        let (node, loads) = (Node::new(), [0.0; 5].into());
+        Self { node, admitted: [0; 3], loads, backlog_ms: 0.0, shed: 0.0 }
+    }
+
+    fn tick(&mut self, tick: usize, load: f64) {
+        self.loads.push_back(load);
+        let load = self.loads.pop_front().unwrap();
+        self.backlog_ms = (self.backlog_ms + (load - 1.0) * 100.0).clamp(0.0, 1000.0);
+        // Bursts queue up before the mean reaches the capacity.
+        let delay_ms = self.backlog_ms + 1.0 / (1.01 - load.min(1.0));
+        self.node.run(1, if self.backlog_ms > 0.0 { 1.0 } else { load }, delay_ms as u64);
+        self.shed += self.node.excess().map_or(0.0, |excess| excess.share);
+        if tick.is_multiple_of(10) {
+            let amount = Work::ALL.map(|work| self.admitted[work as usize] as f64 * cost(work));
+            let unwatched = Some(self.admitted[0].saturating_sub(self.admitted[1]));
+            self.node.policy.cpu.count(Census {
+                cores: 1.0,
+                amount: amount.iter().sum(),
+                unwatched,
+            });
         }
+    }
+
+    /// Raises the work to `wanted`, as far as it is admitted. The first requests have waited their longest at tick 30.
+    fn offer(&mut self, tick: usize, work: Work, wanted: usize) {
+        let (cpu, admitted) = (&mut self.node.policy.cpu, &mut self.admitted[work as usize]);
+        while *admitted < wanted && cpu.take(work, tick < 30) == Verdict::Admit {
+            cpu.settle(work, true);
+            *admitted += 1;
+        }
+    }
+}
+
+#[test]
+fn three_times_the_viewers_at_once_are_refused_instead_of_shed() {
+    for capacity in [2500, 10_000, 50_000] {
+        let mut core = Core::new();
+        for tick in 1..=900 {
+            core.offer(tick, Work::Viewer, 3 * capacity);
+            core.tick(tick, core.admitted[2] as f64 / capacity as f64);
+        }
+        let share = core.admitted[2] as f64 / capacity as f64;
+        assert!(share >= 0.85 && core.shed == 0.0, "{capacity}: {share}, {}", core.shed);
+    }
+}
+
+/// The edge's side of a room costs twice the home's.
+#[test]
+fn pushes_leave_capacity_for_viewers_that_come_later() {
+    for capacity in [60, 200, 1000] {
+        let mut core = Core::new();
+        for tick in 1..=900 {
+            core.offer(tick, Work::Push, 3 * capacity);
+            core.offer(tick, Work::Room, if tick > 100 { core.admitted[0] } else { 0 });
+            let [pushes, rooms, _] = core.admitted;
+            core.tick(tick, (pushes + 2 * rooms) as f64 / (3 * capacity) as f64);
+        }
+        let share = core.admitted[1] as f64 / capacity as f64;
+        assert!(
+            share >= 0.85 && core.shed == 0.0,
+            "{capacity}: {:?}, {}",
+            core.admitted,
+            core.shed
+        );
     }
 }
 
 #[test]
 fn rooms_are_admitted_by_the_memory_they_will_take() {
     let mut node = Node::new();
+    node.policy.cpu.count(Census { cores: 8.0, ..Census::default() });
     node.memory(100, Forecast::default());
     assert_eq!(node.offer(Work::Push, 100), 23, "30 MB each, up to 800");
     assert_eq!(node.admit(Work::Push), Ok(false), "an assumption refuses nothing yet");

@@ -70,7 +70,7 @@ pub(crate) async fn answer(
         }
         Err(error) => {
             let (status, reason) = (error.status(), error.to_string());
-            app.sessions.refuse(&error, room).await;
+            app.sessions.refuse(&error).await;
             app.metrics.count_error(RequestKind::Stream, status);
             app.metrics.log_failure(caller.peer, path, status, &reason);
             let bytes = [head, frame::close_with(CLOSE_BASE + status, &reason)].concat();
