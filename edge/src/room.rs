@@ -96,8 +96,8 @@ pub trait Source: Send + Sync + 'static {
         Box::pin(async { rtc::signal::disabled() })
     }
 
-    /// Receives a room's audio as Opus from its home, wherever that moves, until the future is dropped.
-    fn opus(&self, _room: RoomId, out: mpsc::Sender<Opus>) -> BoxFuture<'static, ()> {
+    /// Receives the audio of a feed's room as Opus, until the future is dropped.
+    fn opus(&self, _feed: FeedId, out: mpsc::Sender<Opus>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             drop(out.send(Opus::Unavailable("the room has no home".to_owned())).await);
         })

@@ -137,6 +137,7 @@ struct Slot {
     beats: watch::Sender<replication::Beat>,
     /// Set during a planned move, for the edges that it is passed on to.
     moves: watch::Sender<Option<wire::replica::Move>>,
+    opus: replication::OpusChannel,
     /// Set when this feed will never go on: a later stream of the room has another feed.
     superseded: CancellationToken,
 }
@@ -329,6 +330,7 @@ impl Upstreams {
                     behind: watch::Sender::default(),
                     subscriber_counts: self.inner.client.subscribers().clone(),
                     beats: watch::Sender::default(),
+                    opus: replication::OpusChannel::default(),
                     superseded: CancellationToken::new(),
                 });
                 free.insert(Arc::clone(&slot));
@@ -377,8 +379,12 @@ impl Source for Upstreams {
         Box::pin(webrtc::signal(&self.inner, node, signal))
     }
 
-    fn opus(&self, room: RoomId, out: mpsc::Sender<Opus>) -> BoxFuture<'static, ()> {
-        Box::pin(webrtc::opus(Arc::clone(&self.inner), room, out))
+    fn opus(&self, feed: FeedId, out: mpsc::Sender<Opus>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Ok((_, hold)) = self.hold(&feed, Holder::Local).await else { return };
+            let mut listener = hold.slot.opus.listen();
+            while out.send(listener.next().await).await.is_ok() {}
+        })
     }
 
     fn route(&self, room: &RoomId, region: Option<&Region>) -> Vec<Offer> {

@@ -92,15 +92,23 @@ impl Replicate {
         Ok(replication::serve(source, asked, peer, sender, receiver).await?)
     }
 
+    /// Serves an edge whose subscription cannot carry Opus, because it or its relay runs 0.2.0.
     async fn opus(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
         let room = receiver.read_response(MAX_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
         // In a move, this waits for the takeover.
         let room = self.rooms.adopt(&room, None).await.map_err(|_| Error::NotHome)?;
+        let mut listener = room.opus().channel.listen();
+        sender.carry_source();
+        let send = async {
+            loop {
+                sender.write_message(&listener.next().await).await?;
+            }
+        };
         tokio::select! {
             () = room.closed().cancelled() => Ok(()),
             // The edge sends nothing more, and ends its side when it has no viewers.
             _ = receiver.read_frame(0) => Ok(()),
-            served = room.opus().serve(&mut sender) => Ok(served?),
+            sent = send => sent,
         }
     }
 

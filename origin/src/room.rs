@@ -50,7 +50,7 @@ pub(crate) use self::core::Past;
 pub use self::health::describe_warnings;
 use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
-use self::opus::OpusFeed;
+use self::opus::OpusSource;
 use self::renditions::RenditionFeeds;
 use self::task::Task;
 use self::task_status::{Demand, Statuses};
@@ -146,7 +146,7 @@ pub(crate) struct Room {
     grant: Grant,
     feed: Feed,
     renditions: Arc<RenditionFeeds>,
-    opus: Arc<OpusFeed>,
+    opus: Arc<OpusSource>,
     commands: mpsc::Sender<Command>,
     facts: watch::Receiver<Facts>,
     closed: CancellationToken,
@@ -249,7 +249,7 @@ impl Room {
     }
 
     /// Its audio for WebRTC viewers.
-    pub(crate) fn opus(&self) -> &OpusFeed {
+    pub(crate) fn opus(&self) -> &OpusSource {
         &self.opus
     }
 
@@ -367,6 +367,10 @@ impl Room {
 impl replication::Source for Room {
     fn feed(&self) -> &Feed {
         &self.feed
+    }
+
+    fn opus(&self) -> &replication::OpusChannel {
+        &self.opus.channel
     }
 
     fn epoch(&self) -> Epoch {

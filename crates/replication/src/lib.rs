@@ -8,6 +8,7 @@
 
 mod donate;
 pub mod injected_bugs;
+mod opus;
 mod receiver;
 mod resume;
 mod segment;
@@ -26,6 +27,7 @@ use wire::replica::Move;
 use wire::{Epoch, Region};
 
 pub use donate::{Donations, Holder, Stopper, donated_manifest};
+pub use opus::{OpusChannel, OpusListener};
 pub use receiver::{End, Event, Input, Receiver, SegmentReceiver, Upstream, receive};
 pub use resume::{first_frame, position};
 pub use segment::{frame, pump, record};
@@ -35,6 +37,9 @@ pub use sender::serve;
 pub trait Source: Send + Sync + 'static {
     /// The stream.
     fn feed(&self) -> &Feed;
+
+    /// The room's audio as Opus.
+    fn opus(&self) -> &OpusChannel;
 
     /// The epoch it is served under.
     fn epoch(&self) -> Epoch;

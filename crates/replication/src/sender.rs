@@ -1,8 +1,8 @@
 //! One subscription: the manifest on its control stream, one stream of bytes per segment.
 //!
-//! In: a room's [`Source`]. Out: entries in the batches the home made, and frames as they come ([`segments`]). A
-//! subscriber that falls behind the log of entries is sent the whole manifest again. While the link's scheduler has
-//! suspended the subscription, only the manifest and heartbeats are sent.
+//! In: a room's [`Source`]. Out: entries in the batches the home made, frames as they come ([`segments`]), and
+//! Opus on request. A subscriber that falls behind the log of entries is sent the whole manifest again. While the link's
+//! scheduler has suspended the subscription, only the manifest and heartbeats are sent.
 
 mod segments;
 
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use media::feed::LogCursor;
 use media::manifest::{Entry, Msn, SegmentClose, SegmentOpen, encode};
 use tokio::sync::watch;
@@ -21,10 +22,11 @@ use wire::endpoint::Peer;
 use wire::replica::{BEAT_INTERVAL_MS, FromEdge, FromHome, MAX_REQUEST_BYTES, Resume, Subscribe};
 use wire::stream::{Receiver, Sender};
 use wire::version::{V0_2, V0_3};
+use wire::webrtc::Opus;
 
 use self::segments::Segments;
 use crate::subscriber::{SubscriberSlot, uncounted};
-use crate::{Beat, Error, Source};
+use crate::{Beat, Error, OpusListener, Source};
 
 /// Time for the last bytes of a room that is given up: with them the next home has more to go on with, and its
 /// subscribers less to wait for.
@@ -57,6 +59,7 @@ pub async fn serve(
         sender,
         state: FlowState::Live,
         newest: None,
+        opus: None,
         viewers: 0,
         refused: 0,
     };
@@ -74,6 +77,7 @@ struct Subscription {
     state: FlowState,
     /// The newest segment that was announced.
     newest: Option<Msn>,
+    opus: Option<OpusListener>,
     viewers: u64,
     refused: u64,
 }
@@ -128,6 +132,11 @@ impl Subscription {
                     Some(report) => self.take_report(&slot, report),
                     None => return Ok(()),
                 },
+                Some(opus) = OptionFuture::from(self.opus.as_mut().map(OpusListener::next)) => {
+                    if self.state == FlowState::Live || !matches!(opus, Opus::Packet { .. }) {
+                        self.sender.write_message(&FromHome::Opus(opus)).await?;
+                    }
+                }
                 beat = beats.next() => {
                     self.source.serving().await;
                     let Beat { number, subscribers } = beat;
@@ -144,6 +153,10 @@ impl Subscription {
             FromEdge::Audience(audience) => Some(audience),
             FromEdge::Refused(count) => {
                 self.refused = count;
+                None
+            }
+            FromEdge::WantsOpus(is_wanted) => {
+                self.opus = is_wanted.then(|| self.source.opus().listen());
                 None
             }
             _ => None,

@@ -118,6 +118,8 @@ pub enum FromHome {
     Moving(Move),
     /// The new home waits for the subscribers and the publisher of the home that has sent a [`LIVE_OFFER`]. Since 0.3.0.
     Preparing,
+    /// The room's audio, after [`FromEdge::WantsOpus`]. Packets that the subscriber misses are not repeated.
+    Opus(crate::webrtc::Opus),
 }
 
 /// Progress of a planned move.
@@ -148,6 +150,8 @@ pub enum FromEdge {
     Audience(Audience),
     /// Number of viewers that were refused lately because the subscription is suspended. They count for its rank.
     Refused(u64),
+    /// Whether the subscriber has WebRTC viewers that need [`FromHome::Opus`]. Since 0.3.0.
+    WantsOpus(bool),
 }
 
 /// Asks for the bytes of one segment again, on its own bidirectional stream (`StreamKind::Fetch`).
@@ -376,6 +380,8 @@ mod tests {
         assert_eq!(hex(&FromHome::Finished), "05");
         assert_eq!(hex(&FromHome::Suspended), "06");
         assert_eq!(hex(&FromHome::Resumed { msn: 300 }), "07ac02");
+        assert_eq!(hex(&FromHome::Opus(crate::webrtc::Opus::Available)), "0a00");
+        assert_eq!(hex(&FromEdge::WantsOpus(true)), "0301");
         assert_eq!(hex(&FromEdge::Refused(7)), "0207");
         assert_eq!(hex(&FromEdge::Viewers(7)), "0007");
         let (protocol, client) = (Protocol::FLV, ClientKind::MINI_PROGRAM);

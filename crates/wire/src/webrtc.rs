@@ -3,8 +3,8 @@
 //! An edge that receives a WHIP or WHEP request for another node's media port opens `StreamKind::Signal`, sends one
 //! [`Signal`] and reads one [`Response`].
 //!
-//! An edge with WebRTC viewers of a room without Opus opens `StreamKind::Opus` to its home, sends the room's id, and
-//! reads [`Opus`] messages. They have no history: what an edge misses is not repeated.
+//! [`Opus`] messages travel with a subscription ([`crate::replica`]). Where one side runs 0.2.0, the edge opens
+//! `StreamKind::Opus` to the home instead, and sends the room's id.
 
 use std::net::SocketAddr;
 

@@ -89,6 +89,10 @@ impl replication::Source for RelayedRoom {
         &self.feed
     }
 
+    fn opus(&self) -> &replication::OpusChannel {
+        &self.slot.opus
+    }
+
     fn epoch(&self) -> Epoch {
         Epoch(self.feed.announced().header().epoch.0)
     }

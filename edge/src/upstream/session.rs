@@ -10,18 +10,18 @@ use futures_util::future::BoxFuture;
 use media::feed::Feed;
 use replication::{Error, Input, Upstream};
 use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 use wire::audience::{Audience, Count, MAX_COUNTS};
 use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Subscribe};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
-use wire::version::V0_2;
+use wire::version::{V0_2, V0_3};
 use wire::{Epoch, NodeId, Peer, Region};
 
 use super::choice::{RoleGuard, Target};
 use super::detour::Cause;
-use super::regional_relay;
 use super::sink::SinkGuard;
-use super::{Inner, Slot};
+use super::{Inner, Slot, regional_relay, webrtc};
 
 /// Time limit for a home to accept: it may be one that takes the room over, and waits for its subscribers' part of
 /// the stream.
@@ -61,6 +61,9 @@ pub(super) struct Session {
     region: Region,
     sender: Sender,
     receiver: Receiver,
+    /// Whether Opus has been requested.
+    pub(super) has_opus: bool,
+    older_opus: Option<AbortOnDropHandle<()>>,
     _sink: SinkGuard,
     _role: Option<RoleGuard>,
 }
@@ -91,6 +94,11 @@ pub(super) async fn open(
     let sink = inner.sinks.register(subscription, node.clone(), feed);
     let id = slot.id.clone();
     sender.write_message(&Subscribe { feed: id, subscription, resume }).await?;
+    // Before the response, so that a change of the source costs no packets.
+    let has_opus = peer.version() >= V0_3 && *slot.opus.listeners().borrow() > 0;
+    if has_opus {
+        sender.write_message(&FromEdge::WantsOpus(true)).await?;
+    }
     let epoch = match receiver.read_response(MAX_CONTROL_BYTES, answer_timeout).await? {
         FromHome::Accepted { epoch } => epoch,
         FromHome::Busy => return Err(Error::Busy),
@@ -106,6 +114,8 @@ pub(super) async fn open(
         region: inner.client.region().clone(),
         sender,
         receiver,
+        has_opus,
+        older_opus: None,
         _sink: sink,
         _role: role,
     })
@@ -154,6 +164,23 @@ impl Session {
             self.heard = Instant::now();
         }
         input
+    }
+
+    /// Requests Opus, or ends it if it has been requested.
+    ///
+    /// # Errors
+    /// When the stream breaks.
+    pub(super) async fn toggle_opus(&mut self, slot: &Arc<Slot>) -> Result<(), Error> {
+        self.has_opus = !self.has_opus;
+        if !self.has_opus {
+            slot.opus.set_status(None);
+        }
+        if self.peer.version() >= V0_3 {
+            return Ok(self.sender.write_message(&FromEdge::WantsOpus(self.has_opus)).await?);
+        }
+        let follow = || tokio::spawn(webrtc::follow_older_opus(Arc::clone(slot)));
+        self.older_opus = self.has_opus.then(follow).map(AbortOnDropHandle::new);
+        Ok(())
     }
 
     /// Reports the viewers that were refused while the room was suspended.

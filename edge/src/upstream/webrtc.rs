@@ -1,23 +1,19 @@
-//! What WebRTC needs of other nodes: the requests for their media ports, and a room's audio as Opus from its home.
+//! What WebRTC needs of other nodes: the requests for their media ports, and Opus from a home of 0.2.0.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Grant, NodeState, Roles};
+use cluster::{NodeState, Roles};
 use rtc::signal::{self, DISABLED};
-use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 use wire::control::NodeSpec;
-use wire::replica::MOVE_LIMIT_MS;
 use wire::version::V0_2;
 use wire::webrtc::{MAX_MESSAGE_BYTES, Opus, Response, Signal};
-use wire::{NodeId, RoomId, StreamKind};
+use wire::{NodeId, StreamKind};
 
-use super::Inner;
+use super::{Inner, Slot};
 
 /// Time limit for a connection to a node, before the allowance for its distance.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -81,68 +77,27 @@ async fn request(inner: &Inner, node: &NodeSpec, signal: &Signal) -> Response {
     })
 }
 
-pub(super) async fn opus(inner: Arc<Inner>, room: RoomId, out: mpsc::Sender<Opus>) {
-    let mut watch = inner.client.watch_room(&room);
-    let mut placement = watch.current().and_then(|location| location.placement);
-    // In a planned move, the previous home sends until the next one takes over.
-    let mut previous: Option<AbortOnDropHandle<()>> = None;
+/// Fills the slot's Opus from the home, for a subscription at a node of an older release. Never returns.
+pub(super) async fn follow_older_opus(slot: Arc<Slot>) {
     loop {
-        let is_served = CancellationToken::new();
-        let follow = |grant| follow_opus(Arc::clone(&inner), grant, out.clone(), is_served.clone());
-        let current =
-            placement.clone().map(|grant| AbortOnDropHandle::new(tokio::spawn(follow(grant))));
-        let moved = async {
-            loop {
-                let next = watch.changed().await.placement;
-                if next != placement {
-                    return next;
-                }
-            }
-        };
-        let leave_previous = async {
-            let _ = timeout(Duration::from_millis(MOVE_LIMIT_MS), is_served.cancelled()).await;
-            drop(previous.take());
-            std::future::pending().await
-        };
-        placement = tokio::select! {
-            next = moved => next,
-            never = leave_previous => never,
-        };
-        previous = current;
-    }
-}
-
-async fn follow_opus(
-    inner: Arc<Inner>,
-    grant: Grant,
-    out: mpsc::Sender<Opus>,
-    is_served: CancellationToken,
-) {
-    loop {
-        if let Err(error) = receive(&inner, &grant, &out, &is_served).await {
-            debug!(room = %grant.room, %error, "Opus not received");
+        if let Err(error) = receive_opus(&slot).await {
+            debug!(room = %slot.id, %error, "Opus not received");
         }
         sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn receive(
-    inner: &Inner,
-    grant: &Grant,
-    out: &mpsc::Sender<Opus>,
-    is_served: &CancellationToken,
-) -> Result<(), wire::Error> {
-    let home = inner.links.get(&grant.home, grant.home_addr).await?;
+async fn receive_opus(slot: &Slot) -> Result<(), wire::Error> {
+    let Some((node, address)) = slot.home.lock().clone() else { return Ok(()) };
+    let home = slot.links.get(&node, address).await?;
     if home.version() < V0_2 {
-        let _ =
-            out.send(Opus::Unavailable("the room's home runs an older release".to_owned())).await;
+        slot.opus.publish(Opus::Unavailable("the room's home runs an older release".to_owned()));
         return Ok(());
     }
     let (mut sender, mut receiver) = home.open_bi(StreamKind::Opus).await?;
-    sender.write_message(&grant.room).await?;
+    sender.write_message(&slot.id.room).await?;
     while let Some(message) = receiver.read_message(MAX_MESSAGE_BYTES).await? {
-        is_served.cancel();
-        let _ = out.send(message).await;
+        slot.opus.publish(message);
     }
     Ok(())
 }

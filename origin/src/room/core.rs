@@ -21,7 +21,7 @@ use wire::{Rendition, RoomId};
 
 use super::health::Monitor;
 use super::life::{Life, Phase, PublishId, Verdict};
-use super::opus::OpusFeed;
+use super::opus::OpusSource;
 use super::pace::Pace;
 use super::renditions::RenditionFeeds;
 use super::{Config, Metrics, State};
@@ -80,7 +80,7 @@ pub(super) struct Core {
     other_tracks: OtherTracks,
     renditions: RenditionSet,
     rendition_feeds: Arc<RenditionFeeds>,
-    opus: Arc<OpusFeed>,
+    opus: Arc<OpusSource>,
     limits: Limits,
     metrics: Arc<Metrics>,
     next_id: PublishId,
@@ -232,7 +232,7 @@ impl Core {
         &self.rendition_feeds
     }
 
-    pub(super) fn opus(&self) -> &Arc<OpusFeed> {
+    pub(super) fn opus(&self) -> &Arc<OpusSource> {
         &self.opus
     }
 

@@ -117,6 +117,10 @@ impl replication::Source for RenditionSource {
         None
     }
 
+    fn opus(&self) -> &replication::OpusChannel {
+        &self.room.opus().channel
+    }
+
     fn moves(&self) -> watch::Receiver<Option<wire::replica::Move>> {
         replication::Source::moves(&*self.room)
     }

@@ -1,6 +1,6 @@
 //! Converts a room's audio to Opus, once for all edges, while any has WebRTC viewers.
 //!
-//! In: the room's feed. Out: packets and a status for its [`OpusFeed`](crate::room::opus::OpusFeed).
+//! In: the room's feed. Out: packets and a status for its [`replication::OpusChannel`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,23 +27,26 @@ const MIN_JOB_TIME: Duration = Duration::from_millis(500);
 
 /// Runs as long as the room.
 pub(super) async fn follow(converters: &Converters, room: &Room) {
-    let (opus, mut demand) = (room.opus(), room.opus().demand());
+    let (channel, mut original) = (&room.opus().channel, room.opus().has_original());
+    let mut listeners = channel.listeners();
     loop {
-        let now = *demand.borrow_and_update();
-        let mode = (now.edges > 0, now.has_original);
-        let changed =
-            async { demand.wait_for(|it| (it.edges > 0, it.has_original) != mode).await.is_ok() };
-        opus.set_status(now.has_original.then_some(Opus::Available));
-        let is_open = match mode {
-            (true, false) => tokio::select! {
-                is_open = changed => is_open,
-                // Boxed: most rooms never need it.
-                () = Box::pin(keep_converting(converters, room)) => false,
-            },
-            _ => changed.await,
+        let (is_wanted, has_original) = (*listeners.borrow() > 0, *original.borrow());
+        channel.set_status(has_original.then_some(Opus::Available));
+        // The senders live as long as the room.
+        let changed = async {
+            tokio::select! {
+                _ = listeners.wait_for(|count| (*count > 0) != is_wanted) => {}
+                _ = original.wait_for(|now| *now != has_original) => {}
+            }
         };
-        if !is_open {
-            return;
+        if !is_wanted || has_original {
+            changed.await;
+            continue;
+        }
+        tokio::select! {
+            () = changed => {}
+            // Boxed: most rooms never need it.
+            () = Box::pin(keep_converting(converters, room)) => return,
         }
     }
 }
@@ -56,7 +59,7 @@ async fn keep_converting(converters: &Converters, room: &Room) {
                 "converting it to Opus needs a transcoder, or webrtc.convert_audio and ffmpeg";
             // Nobody misses the silence that stands in for absent audio.
             let is_silent = room.facts().warnings.contains(&Warning::NoSound);
-            room.opus().set_status(Some(if is_silent {
+            room.opus().channel.set_status(Some(if is_silent {
                 Opus::Available
             } else {
                 Opus::Unavailable(why.to_owned())
@@ -71,7 +74,7 @@ async fn keep_converting(converters: &Converters, room: &Room) {
         };
         converters.failures.inc();
         warn!(room = %room.id(), reason = %failure, "conversion to Opus failed");
-        room.opus().set_status(Some(Opus::Unavailable(format!(
+        room.opus().channel.set_status(Some(Opus::Unavailable(format!(
             "its conversion to Opus failed: {failure}"
         ))));
         pause = match started.elapsed() < MAX_PAUSE {
@@ -98,7 +101,7 @@ async fn convert(
     let open = |peer: Arc<_>| async move { OpusJob::open(&peer, room.id(), track.clone()).await };
     let (node, mut job) = converters.offer(room.id(), true, last.as_ref(), open).await?;
     info!(room = %room.id(), transcoder = %node, "conversion to Opus started");
-    room.opus().set_status(Some(Opus::Available));
+    room.opus().channel.set_status(Some(Opus::Available));
     let node = last.insert(node);
     let failed = |error| Failure::Job(node.clone(), error);
     let (mut audio, mut left) =
@@ -108,7 +111,7 @@ async fn convert(
             biased;
             packet = job.next() => {
                 let (time, data) = packet.map_err(failed)?;
-                room.opus().send(time, data);
+                room.opus().channel.publish(Opus::Packet { time, data });
             }
             (track, frame) = audio.next() => match job.is_continued_by(&track, &frame) {
                 true => job.send(&frame).await.map_err(failed)?,

@@ -1,12 +1,14 @@
-//! Publishers and viewers at other nodes outlive the room's home, in the sessions that they have.
+//! Publishers and viewers at other nodes outlive the room's home or the path to it, in the sessions that they have.
 
 use anyhow::{Result, ensure};
-use testkit::http;
+use netlab::Conditions;
+use testkit::{eventually, http};
 use tokio::process::Child;
 
 use super::{H264, Viewer, plays_with_audio, push_srt, push_whip};
-use crate::fixtures::crowd;
+use crate::cluster::regional_relays::metric;
 use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::{crowd, wan};
 
 /// Only `o2` takes publishers, and `o1` is the home. `push` gets `o2` and an edge.
 async fn outlives_the_home(push: impl Fn(&Place, &Place) -> Result<Child>) -> Result<()> {
@@ -48,4 +50,25 @@ async fn srt_publisher_and_whep_viewer_outlive_the_home() -> Result<()> {
 #[ignore = "needs ffmpeg"]
 async fn whip_publisher_and_whep_viewer_outlive_the_home() -> Result<()> {
     outlives_the_home(|_, edge| push_whip(edge.at(8080), "live/c", "")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn opus_follows_the_stream_on_a_detour() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
+    let [o1, e1, e2] = &places;
+    o1.append(&format!("[srt]\nlisten = \"{}\"\n[webrtc]\nconvert_audio = true\n", o1.at(9000)))?;
+    e1.append(&format!("[webrtc]\nlisten = \"{}\"\n", e1.at(8189)))?;
+    e1.set("cluster", "bypass = false")?;
+    let wan = wan::between(&places, |_, _| 0)?;
+    let _nodes = tokio::try_join!(o1.start(), e1.start(), e2.start())?;
+    let _pushing = push_srt(o1.at(9000), "streamid=live/c", H264)?;
+    let mut viewer = Viewer::join(e1.at(8080), "/whep/live/c").await?;
+    viewer.watch(50).await?;
+
+    wan.network.set_both("o1", "e1", Conditions::CUT);
+    let is_relayed = async || (metric(e2, "tidewater_edge_relays").await? > 0.0).then_some(());
+    tokio::try_join!(eventually("a detour", is_relayed), viewer.watch(150))?;
+    Viewer::join(e1.at(8080), "/whep/live/c").await?.watch(50).await
 }

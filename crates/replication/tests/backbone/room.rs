@@ -29,6 +29,7 @@ const KEY_WEIGHT: u64 = 8;
 
 pub(crate) struct Room {
     feed: Feed,
+    opus: replication::OpusChannel,
     began: Instant,
     subscribers: AtomicU64,
     closed: CancellationToken,
@@ -55,7 +56,8 @@ impl Room {
         let feed = Feed::new(header, Limits::default());
         feed.apply(vec![Entry::Config(Config { id: 1, tracks: vec![video] })]).unwrap();
         let (began, closed) = (Instant::now(), CancellationToken::new());
-        let room = Arc::new(Self { feed, began, subscribers: AtomicU64::new(0), closed });
+        let (opus, subscribers) = Default::default();
+        let room = Arc::new(Self { feed, opus, began, subscribers, closed });
         tokio::spawn(Arc::clone(&room).publish(kbit));
         room
     }
@@ -120,6 +122,10 @@ fn entries_before(number: u64) -> Vec<Entry> {
 impl replication::Source for Room {
     fn feed(&self) -> &Feed {
         &self.feed
+    }
+
+    fn opus(&self) -> &replication::OpusChannel {
+        &self.opus
     }
 
     fn epoch(&self) -> wire::Epoch {

@@ -6,13 +6,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use base::RoomId;
 use media::feed::{Cursor, Feed, Read, Start};
 use media::track::Tracks;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use wire::FeedId;
 use wire::webrtc::Opus;
 
 use super::packetizer::{Packetizer, State, Track, Unit};
@@ -59,11 +59,11 @@ impl Hub {
                 state: watch::Sender::default(),
                 wants_audio: watch::Sender::default(),
             });
-            let run = Arc::clone(&shared).run(
-                room.feed().clone(),
-                room.id().room.clone(),
-                Arc::clone(source),
-            );
+            let id = match room.tracks() {
+                Tracks::Audio => room.id().room.clone().into(),
+                _ => room.id().clone(),
+            };
+            let run = Arc::clone(&shared).run(room.feed().clone(), id, Arc::clone(source));
             let hub = Arc::new(Self { shared, _task: AbortOnDropHandle::new(tokio::spawn(run)) });
             *slot = Arc::downgrade(&hub);
             hub
@@ -120,10 +120,10 @@ fn judge(state: &State, wanted: Wanted) -> Option<Result<(), ViewError>> {
 }
 
 impl Shared {
-    async fn run(self: Arc<Self>, feed: Feed, room: RoomId, source: Arc<dyn Source>) {
+    async fn run(self: Arc<Self>, feed: Feed, id: FeedId, source: Arc<dyn Source>) {
         tokio::select! {
             () = self.read_feed(&feed) => {}
-            () = self.read_opus(room, &*source) => {}
+            () = self.read_opus(id, &*source) => {}
         }
         self.state.send_modify(|state| state.has_ended = true);
     }
@@ -161,8 +161,8 @@ impl Shared {
         }
     }
 
-    /// Subscribes at the home once a viewer wants audio that the feed does not have as Opus. Never returns.
-    async fn read_opus(&self, room: RoomId, source: &dyn Source) {
+    /// Asks for Opus once a viewer wants audio that the feed does not have as Opus. Never returns.
+    async fn read_opus(&self, id: FeedId, source: &dyn Source) {
         let _ = self.wants_audio.subscribe().wait_for(|wants| *wants).await;
         let _ = self.state.subscribe().wait_for(|state| state.audio == Track::AtHome).await;
         let (sender, mut messages) = mpsc::channel::<Opus>(QUEUE_UNITS);
@@ -171,7 +171,7 @@ impl Shared {
                 self.update(|packetizer, now| packetizer.opus(message, now));
             }
         };
-        tokio::join!(source.opus(room, sender), forward);
+        tokio::join!(source.opus(id, sender), forward);
         std::future::pending::<()>().await;
     }
 

@@ -17,11 +17,11 @@ use wire::NodeId;
 use wire::replica::{FromHome, Move};
 
 use super::{Link, Opening, home_of};
-use crate::upstream::Phase;
 use crate::upstream::choice::{BackOff, jittered};
 use crate::upstream::detour::Cause;
 use crate::upstream::session::{Route, Session};
 use crate::upstream::viewers::Viewers;
+use crate::upstream::{Phase, Slot};
 
 /// Interval of reports of refused viewers, and of attempts to return from a detour. Longer than players wait between
 /// retries, so that each report has them all.
@@ -45,18 +45,18 @@ struct Following {
     has_refused: bool,
 }
 
+impl Following {
+    fn new(session: Session, slot: &Slot) -> Self {
+        let (viewers, review_at) = (Viewers::new(slot), next_review(session.route));
+        Self { session, viewers, opening: None, successor: None, review_at, has_refused: false }
+    }
+}
+
 impl Link<'_> {
     /// Follows `session`, and those that replace it, until one of them ends.
     pub(super) async fn follow(&mut self, session: Session) -> Result<End, Error> {
-        let (viewers, review_at) = (Viewers::new(self.slot), next_review(session.route));
-        let mut current = Following {
-            session,
-            viewers,
-            opening: None,
-            successor: None,
-            review_at,
-            has_refused: false,
-        };
+        let mut current = Following::new(session, self.slot);
+        let mut listeners = self.slot.opus.listeners();
         loop {
             let allowance_ms = current.session.allowance().as_millis();
             self.receiver.set_allowance(u64::try_from(allowance_ms).unwrap_or_default());
@@ -66,6 +66,8 @@ impl Link<'_> {
             let is_starved = self.receiver.target().is_starved();
             let may_choose =
                 current.opening.is_none() && !is_detour && self.slot.moves.borrow().is_none();
+            let has_opus = current.session.has_opus;
+            let is_outdated = |count: &usize| (*count > 0) != has_opus;
             let input = tokio::select! {
                 input = current.session.next(deadline) => input,
                 location = self.watch.changed() => match location.placement {
@@ -76,6 +78,12 @@ impl Link<'_> {
                 },
                 () = current.viewers.due() => {
                     match current.session.report_viewers(current.viewers.take()).await {
+                        Ok(()) => continue,
+                        Err(error) => Input::Failed(error),
+                    }
+                }
+                () = listeners.wait_for(is_outdated).map(drop) => {
+                    match current.session.toggle_opus(self.slot).await {
                         Ok(()) => continue,
                         Err(error) => Input::Failed(error),
                     }
@@ -213,6 +221,7 @@ impl Link<'_> {
                 *subscribers =
                     subscribers.saturating_add(u32::try_from(behind).unwrap_or(u32::MAX));
             }
+            Input::Message(FromHome::Opus(opus)) => self.slot.opus.publish(opus.clone()),
             Input::Failed(error) => debug!(?relay, %error, "subscription broke"),
             _ => {}
         }
