@@ -9,6 +9,7 @@
 
 mod api_tokens;
 mod clock;
+mod compat;
 mod conditions;
 mod denylist;
 mod facts;
@@ -18,6 +19,7 @@ mod lag;
 pub(crate) mod link;
 mod membership;
 mod records;
+mod rooms;
 mod route;
 mod sources;
 mod subscribers;
@@ -39,6 +41,7 @@ use wire::{Epoch, Links, NodeId, Region, RoomId};
 pub use conditions::ConditionTable;
 pub use heartbeat::Registration;
 pub use keys::NewKey;
+pub use rooms::{RecordWatch, RoomWatch};
 pub use route::Router;
 #[cfg(feature = "sim")]
 pub(crate) use route::{MAX_LOADS_AGE, choose};
@@ -46,7 +49,7 @@ pub use sources::SourceList;
 #[cfg(feature = "sim")]
 pub(crate) use subscribers::{REPORT_INTERVAL, SubscriberReporter};
 pub use subscribers::{SubscriberCounts, SubscriberGuard};
-pub use watch::{NodeTable, RoomWatch};
+pub use watch::NodeTable;
 
 use crate::Error;
 use crate::metrics::Metrics;
@@ -88,10 +91,14 @@ pub(crate) struct Shared {
     own_conditions: tokio::sync::watch::Sender<Conditions>,
     conditions: parking_lot::Mutex<ConditionTable>,
     facts: facts::Replica,
-    rooms: watch::Registry,
+    rooms: rooms::Registry,
     nodes: tokio::sync::watch::Sender<Arc<NodeTable>>,
-    /// The log index up to which the leader had applied at the last heartbeat.
+    sources: tokio::sync::watch::Sender<SourceList>,
+    /// The log index up to which the leader had applied at the last heartbeat; without one, any control node.
     leader_revision: AtomicU64,
+    /// See [`Client::joined_at`].
+    joined_at: std::sync::OnceLock<u64>,
+    currency: parking_lot::Mutex<lag::Currency>,
     registration: tokio::sync::watch::Sender<Registration>,
     denylist: Arc<auth::Denylist>,
     record_support: records::SupportCache,
@@ -105,6 +112,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    fn state_age(&self) -> Duration {
+        self.currency.lock().current_at.elapsed()
+    }
+
     fn note_contact(&self) {
         *self.last_contact.lock() = Instant::now();
     }
@@ -176,9 +187,12 @@ impl Client {
             own_conditions: tokio::sync::watch::Sender::default(),
             conditions: parking_lot::Mutex::default(),
             facts: facts::Replica::default(),
-            rooms: watch::Registry::default(),
+            rooms: rooms::Registry::default(),
             nodes: tokio::sync::watch::Sender::default(),
+            sources: tokio::sync::watch::Sender::default(),
             leader_revision: AtomicU64::new(0),
+            joined_at: std::sync::OnceLock::new(),
+            currency: parking_lot::Mutex::new(lag::Currency::new(Instant::now())),
             registration: tokio::sync::watch::Sender::default(),
             denylist: Arc::new(auth::Denylist::unknown()),
             record_support: records::SupportCache::default(),
@@ -253,12 +267,6 @@ impl Client {
         }
     }
 
-    /// Watches where the room is. The room need not exist: its appearance is a change, too.
-    #[must_use]
-    pub fn watch_room(&self, room: &RoomId) -> RoomWatch {
-        watch::watch_room(self, room)
-    }
-
     /// Reports that a node has stopped responding in another role. If it is the control node in use, requests and the
     /// watch leave it without waiting for their own time limits, so that this node learns of a failover with the others.
     pub fn suspect(&self, node: &NodeId, address: SocketAddr) {
@@ -293,6 +301,12 @@ impl Client {
         self.shared.registration.subscribe()
     }
 
+    /// The leader's revision at the first heartbeat of this process. No earlier process of the node knew a later grant.
+    #[must_use]
+    pub fn joined_at(&self) -> Option<u64> {
+        self.shared.joined_at.get().copied()
+    }
+
     /// The cluster that this node is in, once a leader has answered.
     #[must_use]
     pub fn cluster(&self) -> Option<wire::ClusterId> {
@@ -306,6 +320,12 @@ impl Client {
             Some(_) => Duration::ZERO,
             None => self.shared.last_contact.lock().elapsed(),
         }
+    }
+
+    /// Time since the watched state was last known to have everything that the leader had. Normally under a second.
+    #[must_use]
+    pub fn state_age(&self) -> Duration {
+        self.shared.state_age()
     }
 
     /// A time limit for a call of this client: `base` plus an allowance for the round trips to the control nodes.

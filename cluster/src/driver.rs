@@ -615,6 +615,9 @@ impl<D: Disk> Driver<D> {
         changes.rooms.iter().for_each(|room| self.scheduler.relays.changed(room));
         let mut published =
             Published { revision: state.revision(), all: changes.all, ..Published::default() };
+        if changes.all || changes.settings || !changes.nodes.is_empty() {
+            published.facts = Some((state.cluster(), crate::facts::sheet(state)));
+        }
         let relays = |room: &RoomId| {
             let relays = relays_of(state, room);
             (!relays.is_empty()).then(|| (room.clone(), relays))

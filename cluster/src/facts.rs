@@ -155,6 +155,21 @@ impl Facts {
     }
 }
 
+/// The facts in `state`.
+pub(crate) fn sheet(state: &crate::state::State) -> FactSheet {
+    let wanted = state.members().iter().filter(|(_, member)| member.wanted);
+    let values = state.settings().iter().filter(|(name, _)| is_fact(name));
+    FactSheet {
+        lineage: state.lineage(),
+        voters: wanted.filter_map(|(raft_id, _)| state.member_route(*raft_id)).collect(),
+        values: values.map(|(name, value)| (name.clone(), value.clone())).collect(),
+    }
+}
+
+pub(crate) fn sheet_digest(sheet: &FactSheet) -> u64 {
+    digest(&postcard::to_stdvec(sheet).expect("plain data"))
+}
+
 /// The lowest version that the cluster with these settings admits. An unreadable record is of a later upgrade.
 pub(crate) fn level(settings: &BTreeMap<String, String>) -> u16 {
     read(settings, UPGRADE)

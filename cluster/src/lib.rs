@@ -49,8 +49,8 @@ pub use archive::{EPOCH_JUMP, RestoredCluster, recover, replace, restore};
 pub use base::clock::unix_ms;
 pub use client::link::{request_timeout, with_request_timeout};
 pub use client::{
-    Client, ClientConfig, ConditionTable, LoadCell, NewKey, NodeTable, Registration, RoomWatch,
-    Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
+    Client, ClientConfig, ConditionTable, LoadCell, NewKey, NodeTable, RecordWatch, Registration,
+    RoomWatch, Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
 pub use clocks::MAX_CLOCK_OFFSET_MS;
 pub use control::{Backup, Backups, Control, ControlConfig};

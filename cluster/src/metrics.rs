@@ -35,6 +35,7 @@ pub struct Metrics {
     pub(crate) requests_refused: IntCounterVec,
     pub(crate) attempts_failed: IntCounter,
     pub(crate) leader_seen: IntGauge,
+    pub(crate) state_age: Gauge,
     /// Seconds by which this node's clock is ahead of the median.
     pub(crate) clock_offset: Gauge,
 }
@@ -108,6 +109,10 @@ impl Metrics {
                 "tidewater_control_leader_reachable",
                 "1 while the control plane leader responds to this node's heartbeats, otherwise 0.",
             )?,
+            state_age: registry.add(Gauge::new(
+                "tidewater_control_state_age_seconds",
+                "Time since this node's copy of the cluster's state was last known to be current.",
+            )?)?,
             clock_offset: registry.add(Gauge::new(
                 "tidewater_node_clock_offset_seconds",
                 "Offset of this node's clock from the other nodes' clocks; positive if ahead.",

@@ -13,7 +13,7 @@ use wire::control::{
     WatchEvent, WatchRequest,
 };
 use wire::service::Serving;
-use wire::version::V0_1;
+use wire::version::{V0_1, V0_3};
 use wire::{Endpoint, NodeId, Peer, Service, Stream, StreamKind};
 
 use crate::driver::RequestId;
@@ -105,7 +105,7 @@ impl Service for ControlService {
         Box::pin(async move {
             let served = match stream.kind {
                 StreamKind::Control => self.serve_requests(&peer, stream).await,
-                StreamKind::Watch => self.serve_watch(stream).await,
+                StreamKind::Watch => self.serve_watch(&peer, stream).await,
                 StreamKind::Raft => {
                     // A voter that cannot keep room records would lose them for all, once it leads.
                     let may_vote = || peer.version() >= V0_1 || !self.core.view.has_records();
@@ -140,29 +140,26 @@ impl ControlService {
         Ok(())
     }
 
-    async fn serve_watch(&self, stream: Stream) -> Result<(), wire::Error> {
+    async fn serve_watch(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {
         let (mut sender, mut receiver) = stream.both()?;
         if !self.core.view.is_ready() {
             // Nothing to watch here; the end of the stream sends the watcher elsewhere.
             sender.finish();
             return Ok(());
         }
-        let watcher = self.core.view.watch();
+        let mut watcher = self.core.view.watch();
         loop {
-            tokio::select! {
+            let events = tokio::select! {
                 request = receiver.read_message::<WatchRequest>(MAX_REQUEST_BYTES) => match request? {
                     None => return Ok(()),
-                    Some(WatchRequest::Unsubscribe { room }) => watcher.unsubscribe(&room),
-                    Some(WatchRequest::Subscribe { room }) => {
-                        if !watcher.subscribe(room.clone()) {
-                            sender.write_message(&WatchEvent::Refused { room }).await?;
-                        }
-                    }
+                    Some(request) => Vec::from_iter(watcher.request(request)),
                 },
-                events = watcher.next() => {
-                    for event in events {
-                        sender.write_message(&event).await?;
-                    }
+                events = watcher.next() => events,
+            };
+            for event in events {
+                let is_new = matches!(event, WatchEvent::Sources { .. } | WatchEvent::Facts { .. });
+                if !is_new || peer.version() >= V0_3 {
+                    sender.write_message(&event).await?;
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! The rooms that are pulled from other servers, as a control node lists them.
 //!
-//! Origins and edges poll the list; its digest spares them an answer while nothing changes.
+//! Nodes of older releases poll the list; its digest spares them a response while nothing changes.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -33,7 +33,14 @@ impl SourceIndex {
         if digest == self.digest {
             return Response::Done;
         }
-        let rooms = self.rooms.iter().take(MAX_SOURCES).map(|(room, mode)| (room.clone(), *mode));
-        Response::Sources { digest: self.digest, rooms: rooms.collect() }
+        Response::Sources { digest: self.digest, rooms: self.list() }
+    }
+
+    pub(crate) fn list(&self) -> Vec<(RoomId, PullMode)> {
+        self.rooms.iter().take(MAX_SOURCES).map(|(room, mode)| (room.clone(), *mode)).collect()
+    }
+
+    pub(crate) const fn digest(&self) -> u64 {
+        self.digest
     }
 }

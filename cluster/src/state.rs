@@ -160,6 +160,8 @@ pub struct Changes {
     pub nodes: BTreeSet<NodeId>,
     /// Denials that were set or lifted.
     pub denylist: BTreeSet<DenialTarget>,
+    /// A setting was written.
+    pub settings: bool,
     /// Everything may have changed: a snapshot took the place of entries.
     pub all: bool,
 }
@@ -313,7 +315,10 @@ impl State {
             Command::Set { name, value } if name == redating::SETTING => {
                 self.set_redating(value, changes)
             }
-            Command::Set { name, value } => self.set(name, value),
+            Command::Set { name, value } => {
+                changes.settings = true;
+                self.set(name, value)
+            }
             Command::CreateKey { id, room, hash } => self.create_key(id, room, hash, time.now_s),
             Command::RevokeKey { id } => self.revoke_key(id),
             Command::Admit { node, addr, lost } => self.admit(node, addr, lost),

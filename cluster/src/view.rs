@@ -12,18 +12,18 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use wire::control::{
-    Denial, DenialTarget, Grant, Location, NodeInfo, Record, RecordUsage, Response,
-    WATCH_PROGRESS_MS, WatchEvent,
+    Denial, DenialTarget, FactSheet, Grant, Location, NodeInfo, Record, RecordUsage, Response,
+    WATCH_PROGRESS_MS, WatchEvent, WatchRequest,
 };
-use wire::{NodeId, Region, RoomId};
+use wire::{ClusterId, NodeId, Region, RoomId};
 
 use crate::driver::Published;
 use crate::injected_bugs::{Bug, is_injected};
 use crate::record_space::{self, RecordSpace};
 use crate::sources::SourceIndex;
-use crate::watches::{Change, WatcherId, Watches};
+use crate::watches::{Change, Value, WatcherId, Watches};
 
 /// See [`WATCH_PROGRESS_MS`].
 const PROGRESS: Duration = Duration::from_millis(WATCH_PROGRESS_MS);
@@ -48,6 +48,7 @@ struct Inner {
     sources: SourceIndex,
     nodes: BTreeMap<NodeId, NodeInfo>,
     denylist: BTreeMap<DenialTarget, Denial>,
+    facts: Option<(ClusterId, FactSheet)>,
     watches: Watches,
     wakers: BTreeMap<WatcherId, Arc<Notify>>,
 }
@@ -58,6 +59,10 @@ impl View {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         inner.revision = published.revision;
+        if published.facts.is_some() && published.facts != inner.facts {
+            inner.facts = published.facts;
+            inner.value_changed(Value::Facts);
+        }
         if published.all {
             let rooms = published.rooms.into_iter();
             inner.rooms = rooms.filter_map(|(room, grant)| Some((room, grant?))).collect();
@@ -189,13 +194,22 @@ impl View {
         let waker = Arc::new(Notify::new());
         waker.notify_one();
         inner.wakers.insert(id, Arc::clone(&waker));
-        Watcher { view: Arc::clone(self), id, waker }
+        Watcher { view: Arc::clone(self), id, waker, report_at: None }
     }
 }
 
 impl Inner {
+    fn value_changed(&mut self, value: Value) {
+        self.watches.value_changed(value);
+        self.wakers.values().for_each(|waker| waker.notify_one());
+    }
+
     fn set_records(&mut self, room: RoomId, records: Vec<Record>) {
+        let sources = self.sources.digest();
         self.sources.update(&room, &records);
+        if self.sources.digest() != sources {
+            self.value_changed(Value::Sources);
+        }
         let before = self.records.remove(&room).unwrap_or_default();
         self.record_space.update(&room, &before, &records);
         if !records.is_empty() {
@@ -207,9 +221,9 @@ impl Inner {
         Location { revision: self.revision, placement: self.rooms.get(room).cloned() }
     }
 
-    fn event(&self, change: Change) -> WatchEvent {
+    fn event(&self, change: Change) -> Option<WatchEvent> {
         let revision = self.revision;
-        match change {
+        Some(match change {
             Change::Resync => WatchEvent::Resync { revision },
             Change::Node(id) => match self.nodes.get(&id) {
                 Some(node) => WatchEvent::Node { revision, node: node.clone() },
@@ -226,8 +240,19 @@ impl Inner {
                 let denial = self.denylist.get(&on).cloned();
                 WatchEvent::Denial { revision, on, denial }
             }
+            Change::Records(room) => {
+                let records = self.records.get(&room).cloned().unwrap_or_default();
+                WatchEvent::Records { revision, room, records }
+            }
+            Change::Value(Value::Sources) => {
+                WatchEvent::Sources { revision, rooms: self.sources.list() }
+            }
+            Change::Value(Value::Facts) => {
+                let (cluster, sheet) = self.facts.clone()?;
+                WatchEvent::Facts { revision: (cluster, revision), sheet }
+            }
             Change::Synced => WatchEvent::Synced { revision },
-        }
+        })
     }
 }
 
@@ -237,38 +262,48 @@ pub(crate) struct Watcher {
     view: Arc<View>,
     id: WatcherId,
     waker: Arc<Notify>,
+    report_at: Option<Instant>,
 }
 
 impl Watcher {
-    /// Subscribes, whereupon the room's location is among the next events. False at the limit.
-    pub(crate) fn subscribe(&self, room: RoomId) -> bool {
-        let subscribed = self.view.inner.lock().watches.subscribe(self.id, room);
+    /// Changes a subscription; a subscribed room is among the next events. Returns the refusal at the limit.
+    pub(crate) fn request(&self, request: WatchRequest) -> Option<WatchEvent> {
+        let watches = &mut self.view.inner.lock().watches;
+        let (room, has_records) = match request {
+            WatchRequest::Subscribe { room } => (room, false),
+            WatchRequest::SubscribeWithRecords { room } => (room, true),
+            WatchRequest::Unsubscribe { room } => {
+                watches.unsubscribe(self.id, &room);
+                return None;
+            }
+        };
         self.waker.notify_one();
-        subscribed
-    }
-
-    pub(crate) fn unsubscribe(&self, room: &RoomId) {
-        self.view.inner.lock().watches.unsubscribe(self.id, room);
+        (!watches.subscribe(self.id, room.clone(), has_records))
+            .then_some(WatchEvent::Refused { room })
     }
 
     /// The events there are, up to a limit.
     pub(crate) fn take(&self) -> Vec<WatchEvent> {
         let mut inner = self.view.inner.lock();
         let change = inner.watches.take(self.id, MAX_EVENTS);
-        change.into_iter().map(|change| inner.event(change)).collect()
+        change.into_iter().filter_map(|change| inner.event(change)).collect()
     }
 
-    /// Waits for events; never empty. Without changes for a while, returns the current revision.
-    /// Cancel-safe: what is not returned stays owed.
-    pub(crate) async fn next(&self) -> Vec<WatchEvent> {
+    /// Waits for events; never empty. Reports the current revision twice a second, when nothing else is pending.
+    /// Cancel-safe: what is not returned stays pending.
+    pub(crate) async fn next(&mut self) -> Vec<WatchEvent> {
         loop {
-            let events = self.take();
+            // Read first: a later change must not count as sent.
+            let (progress, events) = (self.progress(), self.take());
             if !events.is_empty() {
                 return events;
             }
-            if timeout(PROGRESS, self.waker.notified()).await.is_err() {
-                return vec![self.progress()];
+            let report_at = *self.report_at.get_or_insert_with(|| Instant::now() + PROGRESS);
+            if Instant::now() >= report_at {
+                self.report_at = None;
+                return vec![progress];
             }
+            let _ = timeout_at(report_at, self.waker.notified()).await;
         }
     }
 

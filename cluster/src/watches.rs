@@ -27,14 +27,27 @@ pub(crate) struct Watches {
 
 #[derive(Debug, Default)]
 struct Watcher {
-    rooms: BTreeSet<RoomId>,
+    /// Each with whether its records are watched too.
+    rooms: BTreeMap<RoomId, bool>,
     changed_rooms: BTreeSet<RoomId>,
     changed_nodes: BTreeSet<NodeId>,
     changed_denials: BTreeSet<DenialTarget>,
+    changed_values: BTreeSet<Value>,
     /// [`Change::Resync`] is pending.
     resync: bool,
     /// [`Change::Synced`] is pending.
     synced: bool,
+}
+
+/// Parts of the state that are sent whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Value {
+    Sources,
+    Facts,
+}
+
+impl Value {
+    const ALL: [Self; 2] = [Self::Sources, Self::Facts];
 }
 
 /// A change to send to a watcher.
@@ -48,12 +61,15 @@ pub(crate) enum Change {
     Denial(DenialTarget),
     /// Place of this room.
     Room(RoomId),
+    /// Records of this room.
+    Records(RoomId),
+    Value(Value),
     /// Everything has followed.
     Synced,
 }
 
 impl Watches {
-    /// Adds a watcher. The whole node table and all denials are pending for it.
+    /// Adds a watcher. Everything but rooms is pending for it.
     pub(crate) fn add(
         &mut self,
         nodes: impl Iterator<Item = NodeId>,
@@ -63,6 +79,7 @@ impl Watches {
         let watcher = Watcher {
             changed_nodes: nodes.collect(),
             changed_denials: denylist.collect(),
+            changed_values: Value::ALL.into(),
             resync: true,
             synced: true,
             ..Watcher::default()
@@ -72,18 +89,20 @@ impl Watches {
     }
 
     pub(crate) fn remove(&mut self, id: WatcherId) {
-        for room in self.watchers.remove(&id).map(|watcher| watcher.rooms).unwrap_or_default() {
+        for room in
+            self.watchers.remove(&id).into_iter().flat_map(|watcher| watcher.rooms.into_keys())
+        {
             self.unlist(&room, id);
         }
     }
 
     /// Subscribes; the room is pending then. False if the watcher has too many.
-    pub(crate) fn subscribe(&mut self, id: WatcherId, room: RoomId) -> bool {
+    pub(crate) fn subscribe(&mut self, id: WatcherId, room: RoomId, has_records: bool) -> bool {
         let Some(watcher) = self.watchers.get_mut(&id) else { return false };
-        if watcher.rooms.len() >= MAX_ROOMS_PER_WATCHER && !watcher.rooms.contains(&room) {
+        if watcher.rooms.len() >= MAX_ROOMS_PER_WATCHER && !watcher.rooms.contains_key(&room) {
             return false;
         }
-        watcher.rooms.insert(room.clone());
+        watcher.rooms.insert(room.clone(), has_records);
         watcher.changed_rooms.insert(room.clone());
         self.by_room.entry(room).or_default().insert(id);
         true
@@ -125,6 +144,13 @@ impl Watches {
         }
     }
 
+    /// A value changed: it is pending for all watchers.
+    pub(crate) fn value_changed(&mut self, value: Value) {
+        for watcher in self.watchers.values_mut() {
+            watcher.changed_values.insert(value);
+        }
+    }
+
     /// Everything may have changed: everything is pending for all watchers.
     pub(crate) fn all_changed(
         &mut self,
@@ -134,14 +160,15 @@ impl Watches {
         let (nodes, denylist): (BTreeSet<NodeId>, BTreeSet<DenialTarget>) =
             (nodes.collect(), denylist.collect());
         for watcher in self.watchers.values_mut() {
-            watcher.changed_rooms = watcher.rooms.clone();
+            watcher.changed_rooms = watcher.rooms.keys().cloned().collect();
+            watcher.changed_values = Value::ALL.into();
             watcher.changed_nodes = nodes.clone();
             watcher.changed_denials = denylist.clone();
             (watcher.resync, watcher.synced) = (true, true);
         }
     }
 
-    /// Takes up to `most` pending changes of a watcher, in the order in which they are sent.
+    /// Takes about `most` pending changes of a watcher, in the order in which they are sent.
     pub(crate) fn take(&mut self, id: WatcherId, most: usize) -> Vec<Change> {
         let mut taken = Vec::new();
         let Some(watcher) = self.watchers.get_mut(&id) else { return taken };
@@ -153,8 +180,12 @@ impl Watches {
                 taken.push(Change::Node(node));
             } else if let Some(on) = watcher.changed_denials.pop_first() {
                 taken.push(Change::Denial(on));
+            } else if let Some(value) = watcher.changed_values.pop_first() {
+                taken.push(Change::Value(value));
             } else if let Some(room) = watcher.changed_rooms.pop_first() {
+                let records = (watcher.rooms.get(&room) == Some(&true)).then(|| room.clone());
                 taken.push(Change::Room(room));
+                taken.extend(records.map(Change::Records));
             } else if std::mem::take(&mut watcher.synced) {
                 taken.push(Change::Synced);
             } else {
@@ -195,7 +226,7 @@ mod tests {
         let mut watches = Watches::default();
         let on = DenialTarget::Token("j".to_owned());
         let id = watches.add([node("o1")].into_iter(), [on.clone()].into_iter());
-        assert!(watches.subscribe(id, room(1)));
+        assert!(watches.subscribe(id, room(1), false));
         let first = watches.take(id, 10);
         assert_eq!(
             first,
@@ -203,6 +234,8 @@ mod tests {
                 Change::Resync,
                 Change::Node(node("o1")),
                 Change::Denial(on.clone()),
+                Change::Value(Value::Sources),
+                Change::Value(Value::Facts),
                 Change::Room(room(1)),
                 Change::Synced
             ]
@@ -222,7 +255,7 @@ mod tests {
     fn remaining_changes_follow_in_the_next_batch() {
         let mut watches = Watches::default();
         let id = watches.add(std::iter::empty(), std::iter::empty());
-        (0..100).for_each(|i| assert!(watches.subscribe(id, room(i))));
+        (0..100).for_each(|i| assert!(watches.subscribe(id, room(i), false)));
         let mut rooms = 0;
         loop {
             let taken = watches.take(id, 7);
@@ -238,12 +271,20 @@ mod tests {
     fn snapshot_causes_a_resync() {
         let mut watches = Watches::default();
         let id = watches.add(std::iter::empty(), std::iter::empty());
-        watches.subscribe(id, room(1));
+        watches.subscribe(id, room(1), true);
         watches.take(id, 10);
         watches.all_changed([node("o2")].into_iter(), std::iter::empty());
         assert_eq!(
             watches.take(id, 10),
-            [Change::Resync, Change::Node(node("o2")), Change::Room(room(1)), Change::Synced]
+            [
+                Change::Resync,
+                Change::Node(node("o2")),
+                Change::Value(Value::Sources),
+                Change::Value(Value::Facts),
+                Change::Room(room(1)),
+                Change::Records(room(1)),
+                Change::Synced
+            ]
         );
     }
 
@@ -251,13 +292,13 @@ mod tests {
     fn removed_watcher_leaves_no_state() {
         let mut watches = Watches::default();
         let id = watches.add(std::iter::empty(), std::iter::empty());
-        watches.subscribe(id, room(1));
-        watches.subscribe(id, room(2));
+        watches.subscribe(id, room(1), false);
+        watches.subscribe(id, room(2), false);
         watches.unsubscribe(id, &room(1));
         assert_eq!(watches.by_room.len(), 1);
         watches.remove(id);
         assert!(watches.by_room.is_empty() && watches.watchers.is_empty());
-        assert!(!watches.subscribe(id, room(1)));
+        assert!(!watches.subscribe(id, room(1), false));
         assert_eq!(watches.take(id, 10), []);
     }
 
@@ -265,8 +306,8 @@ mod tests {
     fn subscriptions_of_a_watcher_are_bounded() {
         let mut watches = Watches::default();
         let id = watches.add(std::iter::empty(), std::iter::empty());
-        (0..MAX_ROOMS_PER_WATCHER).for_each(|i| assert!(watches.subscribe(id, room(i))));
-        assert!(!watches.subscribe(id, room(MAX_ROOMS_PER_WATCHER)));
-        assert!(watches.subscribe(id, room(0)), "what it has, it keeps");
+        (0..MAX_ROOMS_PER_WATCHER).for_each(|i| assert!(watches.subscribe(id, room(i), false)));
+        assert!(!watches.subscribe(id, room(MAX_ROOMS_PER_WATCHER), false));
+        assert!(watches.subscribe(id, room(0), false), "what it has, it keeps");
     }
 }

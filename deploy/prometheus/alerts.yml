@@ -175,6 +175,15 @@ groups:
           summary: "{{ $labels.instance }} cannot reach the control plane leader."
           action: "If other nodes can reach the leader, check this node's network and its connection errors."
 
+      - alert: TidewaterStateStale
+        expr: tidewater_control_state_age_seconds > 15 and tidewater_control_leader_reachable == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterstatestale
+          summary: "{{ $labels.instance }} reaches the leader, but receives no revocations or new rooms."
+          action: "Check its log for lost watches, and `tidewater cluster status` for a control node that lags."
+
       - alert: TidewaterControlFault
         expr: increase(tidewater_raft_restarts_total[10m]) > 0
         labels: { severity: ticket }

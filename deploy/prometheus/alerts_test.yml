@@ -202,6 +202,20 @@ tests:
           - labels: ALERTS{alertname="TidewaterLeaderUnreachable",alertstate="firing",instance="e1",severity="page"}
             value: 1
 
+  - name: a node whose watch is stuck
+    interval: 5s
+    input_series:
+      - { series: 'tidewater_control_leader_reachable{instance="e1"}', values: "1x24" }
+      - { series: 'tidewater_control_state_age_seconds{instance="e1"}', values: "0+5x24" }
+      - { series: 'tidewater_control_leader_reachable{instance="e2"}', values: "0x24" }
+      - { series: 'tidewater_control_state_age_seconds{instance="e2"}', values: "0+5x24" }
+    promql_expr_test:
+      - expr: ALERTS{alertname="TidewaterStateStale",alertstate="firing"}
+        eval_time: 120s
+        exp_samples:
+          - labels: ALERTS{alertname="TidewaterStateStale",alertstate="firing",instance="e1",severity="page"}
+            value: 1
+
   - name: election after election
     interval: 1m
     input_series:

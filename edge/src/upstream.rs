@@ -162,7 +162,7 @@ impl Upstreams {
     /// Never: names are constants that the metrics library accepts.
     #[must_use]
     pub fn new(client: cluster::Client, links: Links, limits: Limits, tracer: Tracer) -> Self {
-        let upstreams = Self {
+        Self {
             inner: Arc::new(Inner {
                 demands: demand::Demands::default(),
                 slow_detours: detour::SlowDetours::default(),
@@ -185,9 +185,7 @@ impl Upstreams {
                 tasks: TaskTracker::new(),
                 router: OnceLock::new(),
             }),
-        };
-        upstreams.follow_sources();
-        upstreams
+        }
     }
 
     /// Lets this edge, which stands in `region`, tell viewers where to go. Once.

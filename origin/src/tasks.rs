@@ -8,12 +8,9 @@ pub(crate) mod restream;
 pub mod transcode;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster::Client;
 use tokio::sync::watch;
-use tokio::time::sleep;
-use tracing::debug;
 use transport::outbound::Outbound;
 use wire::control::{Record, RecordKind};
 
@@ -23,9 +20,6 @@ use crate::LiveSettings;
 use crate::ingest::conversion::Converters;
 use crate::protocols::pull::Puller;
 use crate::room::Room;
-
-/// Pause before records that could not be read are asked for again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the tasks of the rooms at home here.
 #[derive(Debug)]
@@ -84,22 +78,12 @@ impl RoomTasks {
     }
 
     async fn read_records(&self, room: &Room, out: &watch::Sender<Vec<Record>>) {
-        let mut watch = self.client.watch_room(room.id());
-        let mut revision = watch.heard().await;
+        let mut watch = self.client.watch_records(room.id(), room.epoch().0);
         loop {
-            match self.client.all_records(room.id(), revision).await {
-                Ok(records) => {
-                    let (chat, records): (Vec<_>, _) =
-                        records.into_iter().partition(|record| record.kind == RecordKind::CHAT);
-                    room.title().update(&chat, base::clock::unix_ms());
-                    out.send_replace(records);
-                    revision = watch.heard().await;
-                }
-                Err(error) => {
-                    debug!(room = %room.id(), %error, "room records not known yet");
-                    sleep(RETRY_PAUSE).await;
-                }
-            }
+            let (chat, records): (Vec<_>, _) =
+                watch.next().await.into_iter().partition(|record| record.kind == RecordKind::CHAT);
+            room.title().update(&chat, base::clock::unix_ms());
+            out.send_replace(records);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! This node's copy of the cluster's facts, and its report to the leader.
 //!
-//! In: the node's settings and faults. Out: the facts, about a second old, also in the node's [`Memory`]. A leader of an
-//! older release takes no reports; its settings are read instead.
+//! In: the node's settings and faults, and changes of the facts from the watch. Out: the facts, also in the node's
+//! [`Memory`]. Facts decide on deletions, so the first copy is the leader's, and its response to each report confirms
+//! or replaces the current one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +17,14 @@ use wire::control::{
 };
 
 use super::link::{Recipient, Target};
-use super::{Client, Shared};
+use super::{Client, Shared, compat};
 use crate::facts::{self, Facts, Source, agreement::STOPPED};
-use crate::state::LINEAGE;
 use crate::{Error, Memory};
 
 /// Interval of exchanges; a changed report is sent at once.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(1);
-/// Interval until the first exchange has succeeded, and for [`QUICK_ROUNDS`] after a report: it may change a setting.
+/// Interval until the first exchange has succeeded.
 const QUICK_INTERVAL: Duration = Duration::from_millis(100);
-const QUICK_ROUNDS: u32 = 4;
 /// Interval under a leader of an older release, whose response is large.
 const READ_EVERY: Duration = Duration::from_secs(5);
 /// Age up to which facts may decide on deletions.
@@ -62,7 +61,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn follow(shared: &Shared) {
     let mut report = shared.facts.report.subscribe();
     let mut registration = shared.registration.subscribe();
-    let (mut is_delivered, mut quick_rounds) = (false, 0_u32);
+    let (mut facts, mut is_delivered) = (shared.facts.facts.subscribe(), false);
     // The sender lives in `shared`.
     while registration.wait_for(|registration| registration.sees_leader).await.is_ok() {
         let leader = shared.link.target(Recipient::Leader);
@@ -71,23 +70,24 @@ async fn follow(shared: &Shared) {
                 let has_changed = report.has_changed().unwrap_or(false);
                 let own =
                     (has_changed || !is_delivered).then(|| report.borrow_and_update().clone());
-                let is_report = own.is_some();
                 is_delivered = exchange(shared, &leader, own).await == Some(true);
-                if is_report && is_delivered {
-                    quick_rounds = QUICK_ROUNDS;
-                }
-                quick_rounds = quick_rounds.saturating_sub(1);
                 let is_first = shared.facts.progress.lock().confirmed.is_none();
-                if is_first || quick_rounds > 0 { QUICK_INTERVAL } else { EXCHANGE_EVERY }
+                if is_first { QUICK_INTERVAL } else { EXCHANGE_EVERY }
             }
             Ok(false) => {
-                read_settings(shared, &leader).await.map_or(EXCHANGE_EVERY, |()| READ_EVERY)
+                compat::read_facts(shared, &leader).await.map_or(EXCHANGE_EVERY, |facts| {
+                    *shared.facts.progress.lock() = Progress::default();
+                    publish(shared, facts);
+                    READ_EVERY
+                })
             }
             Err(_) => EXCHANGE_EVERY,
         };
         tokio::select! {
             () = sleep(pause) => {}
             _ = report.changed() => is_delivered = false,
+            // The differences may have changed with them.
+            _ = facts.changed() => {}
         }
     }
 }
@@ -119,26 +119,13 @@ async fn exchange(shared: &Shared, leader: &Target, report: Option<NodeReport>) 
     Some(update.differences.map(|differences| progress.differences = differences).is_some())
 }
 
-async fn read_settings(shared: &Shared, leader: &Target) -> Option<()> {
-    let ask = async |request| shared.link.attempt(leader, request).await.ok()?.ok();
-    let (Response::Settings(values), Response::Status(status)) =
-        (ask(Request::Settings).await?, ask(Request::Status).await?)
-    else {
-        return None;
-    };
-    let restored = values.iter().find(|(name, _)| name == LINEAGE);
-    let lineage = restored.and_then(|(_, id)| id.parse().ok()).unwrap_or(status.cluster);
-    // An older leader names no lineage in its hello.
-    if shared.link.links().endpoint().membership().lineage().is_some_and(|own| own != lineage) {
-        return None;
+/// Takes facts from the watch, if they continue those of the leader.
+pub(super) fn note_watched(shared: &Shared, revision: (ClusterId, u64), sheet: FactSheet) {
+    let mut progress = shared.facts.progress.lock();
+    if progress.revision.is_some_and(|known| known.0 == revision.0 && known.1 < revision.1) {
+        (progress.revision, progress.digest) = (Some(revision), facts::sheet_digest(&sheet));
+        publish(shared, Facts::new(sheet, revision.1, Source::Leader));
     }
-    let voters = status.members.into_iter().map(|member| (member.node, member.addr)).collect();
-    *shared.facts.progress.lock() = Progress::default();
-    publish(
-        shared,
-        Facts::new(FactSheet { lineage, voters, values }, status.revision, Source::OlderLeader),
-    );
-    Some(())
 }
 
 fn publish(shared: &Shared, facts: Facts) {

@@ -78,6 +78,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             now = every.tick() => {
                 let allowance = shared.link.patience(Duration::ZERO);
                 let silence = last_response.elapsed();
+                shared.link.metrics.state_age.set(shared.state_age().as_secs_f64());
                 let to_all = silence > SEARCH_AFTER || (allowance >= DISTANT && now >= next_connect);
                 if to_all {
                     next_connect = now + CONNECT_EVERY;
@@ -216,6 +217,8 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
         match link.attempt(&target, request.clone()).await {
             Ok(Ok(Response::Heartbeat { revision, .. })) => {
                 shared.leader_revision.store(revision, Ordering::Relaxed);
+                shared.joined_at.get_or_init(|| revision);
+                shared.currency.lock().note_leader(revision, Instant::now());
                 link.note_leader(target);
                 return HeartbeatResult::Known;
             }
@@ -228,6 +231,7 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
                 return HeartbeatResult::Removed;
             }
             Ok(Err(Refusal::NotLeader { hint })) => {
+                compare_revision(shared, &target).await;
                 // The hint of any other node may be older than a response of the leader.
                 if target != link.target(Recipient::Leader) || !link.note_hint(&target, hint) {
                     return HeartbeatResult::Received;
@@ -249,6 +253,19 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
         }
     }
     HeartbeatResult::Failed
+}
+
+/// Without a leader, notes how far another control node has come, so that the watch leaves one that is behind it.
+async fn compare_revision(shared: &Shared, target: &Target) {
+    let Registration { is_registered, sees_leader, .. } = *shared.registration.borrow();
+    // Any control node has answered this since the first release.
+    let request = Request::Rooms { after: None, limit: 0 };
+    if is_registered
+        && !sees_leader
+        && let Ok(Ok(Response::Rooms { revision, .. })) = shared.link.attempt(target, request).await
+    {
+        shared.leader_revision.fetch_max(revision, Ordering::Relaxed);
+    }
 }
 
 /// Returns the time of the registration, if it succeeded.

@@ -1,4 +1,4 @@
-//! Whether the control node of a watch keeps up with the leader.
+//! Whether the control node of a watch keeps up with the leader, and how old this node's state is.
 //!
 //! A control node that the leader does not reach still reports to its watchers, who then learn of no failover.
 
@@ -45,9 +45,60 @@ impl Lag {
     }
 }
 
+/// The last time at which the watch had everything that the leader had.
+#[derive(Debug)]
+pub(super) struct Currency {
+    pub(super) current_at: Instant,
+    /// The oldest and the newest revision of the leader that the watch has not reported, with their times.
+    pending: Option<[(u64, Instant); 2]>,
+}
+
+impl Currency {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { current_at: now, pending: None }
+    }
+
+    pub(super) fn note_leader(&mut self, revision: u64, now: Instant) {
+        // A restored cluster may be behind the one before it.
+        let oldest = self.pending.map(|[oldest, _]| oldest).filter(|oldest| oldest.0 <= revision);
+        self.pending = Some([oldest.unwrap_or((revision, now)), (revision, now)]);
+    }
+
+    pub(super) fn note_watch(&mut self, revision: u64) {
+        match self.pending {
+            Some([_, newest]) if newest.0 <= revision => {
+                (self.current_at, self.pending) = (newest.1, None)
+            }
+            Some([oldest, newest]) if oldest.0 <= revision => {
+                (self.current_at, self.pending) = (oldest.1, Some([newest; 2]));
+            }
+            _ => {}
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn state_is_as_old_as_the_last_heartbeat_that_the_watch_has_reached() {
+        let start = Instant::now();
+        let at = |second| start + Duration::from_secs(second);
+        let mut currency = Currency::new(start);
+        for (second, leader, watch, current_at) in [
+            (1, 7, 7, 1),
+            (2, 9, 7, 1),
+            (3, 12, 7, 1),
+            (4, 15, 9, 2),
+            (5, 20, 15, 4),
+            (6, 20, 21, 6),
+        ] {
+            currency.note_leader(leader, at(second));
+            currency.note_watch(watch);
+            assert_eq!(currency.current_at, at(current_at), "second {second}");
+        }
+    }
 
     /// Whether a watch lags and is stalled after reports of (revision, leader), twice a second.
     fn after(reports: &[(u64, u64)], allowance_ms: u64) -> (bool, bool) {

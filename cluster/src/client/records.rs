@@ -85,8 +85,7 @@ impl Client {
         self.request_done(request, "set record").await
     }
 
-    /// The records of a room that are of this kind, by id, as of `revision` or later: that of a change heard of by a
-    /// [`RoomWatch`](super::RoomWatch), else 0.
+    /// The records of a room that are of this kind, by id, as of `revision` or later.
     ///
     /// # Errors
     /// [`Error::TimedOut`] if no control node answers; [`Error::Refused`] with `Unavailable` if it stays behind
@@ -102,7 +101,7 @@ impl Client {
         Ok(records)
     }
 
-    /// Whether the room is known to have no source. The polled list of sources lags behind a removal, and a room that
+    /// Whether the room is known to have no source. The watched list of sources may lag behind a removal, and a room that
     /// is opened again in that time replaces its ended stream before viewers have seen the end.
     pub async fn lacks_source(&self, room: &RoomId) -> bool {
         self.records(room, RecordKind::SOURCE, 0).await.is_ok_and(|records| records.is_empty())

@@ -1,18 +1,14 @@
 //! The client's side of pulled rooms: their list, and the name by which a cluster knows its own requests.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use tokio::sync::watch;
 use wire::RoomId;
 use wire::control::{PullMode, Request, Response};
 
-use super::Client;
 use super::link::Recipient;
+use super::{Client, Shared};
 use crate::Error;
-
-/// Interval at which the list is compared with that of a control node.
-const POLL: Duration = Duration::from_secs(1);
 
 /// Digits of the cluster's id in [`Client::user_agent`].
 const ID_DIGITS: usize = 16;
@@ -20,41 +16,42 @@ const ID_DIGITS: usize = 16;
 /// The rooms that have a source.
 #[derive(Debug, Clone, Default)]
 pub struct SourceList {
-    digest: u64,
+    pub(super) revision: u64,
     /// When each is pulled.
     pub rooms: BTreeMap<RoomId, PullMode>,
 }
 
+impl Shared {
+    pub(super) fn note_sources(&self, revision: u64, rooms: Vec<(RoomId, PullMode)>) {
+        self.sources.send_if_modified(|known| {
+            let is_current = revision >= known.revision;
+            if is_current {
+                *known = SourceList { revision, rooms: rooms.into_iter().collect() };
+            }
+            is_current
+        });
+    }
+}
+
 impl Client {
+    /// The rooms that have a source, kept up to date. Without a control plane the last list stands.
+    #[must_use]
+    pub fn watch_sources(&self) -> watch::Receiver<SourceList> {
+        self.shared.sources.subscribe()
+    }
+
     /// The rooms that have a source now.
     ///
     /// # Errors
     /// [`Error::TimedOut`] if no control node answers.
-    pub async fn sources(&self) -> Result<SourceList, Error> {
-        Ok(self.changed_sources(0).await?.unwrap_or_default())
-    }
-
-    /// Keeps `list` up to date until it is dropped. Without a control plane the last one stands.
-    pub async fn follow_sources(&self, list: &watch::Sender<SourceList>) {
-        loop {
-            let digest = list.borrow().digest;
-            if let Ok(Some(changed)) = self.changed_sources(digest).await {
-                list.send_replace(changed);
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
-    async fn changed_sources(&self, digest: u64) -> Result<Option<SourceList>, Error> {
+    pub async fn sources(&self) -> Result<BTreeMap<RoomId, PullMode>, Error> {
         let knows_nodes = !self.shared.nodes.borrow().nodes.is_empty();
         if !knows_nodes || self.node_without_records().await?.is_some() {
-            return Ok(Some(SourceList::default()));
+            return Ok(BTreeMap::new());
         }
-        match self.shared.link.request(Request::Sources { digest }, Recipient::Any).await? {
-            Response::Done => Ok(None),
-            Response::Sources { digest, rooms } => {
-                Ok(Some(SourceList { digest, rooms: rooms.into_iter().collect() }))
-            }
+        match self.shared.link.request(Request::Sources { digest: 0 }, Recipient::Any).await? {
+            Response::Done => Ok(BTreeMap::new()),
+            Response::Sources { rooms, .. } => Ok(rooms.into_iter().collect()),
             _ => Err(Error::Unexpected { request: "sources" }),
         }
     }

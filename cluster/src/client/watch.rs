@@ -1,27 +1,24 @@
-//! Watch of this node: the node table and the rooms its roles care about.
+//! The watch by which this node learns the cluster's state: nodes, denials, sources, facts and its watched rooms.
 //!
-//! In: events of one control node, in its process or over a watch stream. Out: the node table and, for each watched
-//! room, the latest location. A lost stream is opened at another control node and begins with everything anew, so
-//! nothing is missed; a location older than one already seen is left out, so nothing goes back.
+//! In: events of one control node, in its process or over a watch stream. Out: the latest value of each, by revision, so
+//! that nothing goes back. A stream that is lost, or [lags](super::lag) behind another control node, is opened at the
+//! next one and begins with everything anew, so nothing is missed.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::Backoff;
-use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
-use wire::control::{
-    Denial, DenialTarget, Location, MAX_RESPONSE_BYTES, NodeInfo, NodeState, WatchEvent,
-    WatchRequest,
-};
-use wire::{NodeId, Receiver, Region, RoomId, Sender, StreamKind};
+use wire::control::{Denial, DenialTarget, MAX_RESPONSE_BYTES, NodeInfo, NodeState, WatchEvent};
+use wire::version::V0_3;
+use wire::{NodeId, RoomId, StreamKind};
 
 use super::lag::Lag;
 use super::link::{Recipient, Target, jittered};
-use super::{Client, Shared};
+use super::rooms::Relays;
+use super::{Shared, compat, facts};
 use crate::view::Watcher;
 
 /// Pauses after a lost watch, before jitter.
@@ -53,172 +50,6 @@ impl NodeTable {
     }
 }
 
-/// The relay of a room in each region that has one.
-type Relays = Vec<(Region, NodeId)>;
-
-/// The rooms watched on this node. Each is subscribed to once, however many watch it.
-#[derive(Default)]
-pub(super) struct Registry {
-    rooms: Mutex<HashMap<RoomId, Entry>>,
-    /// Rooms whose subscription may have to change.
-    touched: Mutex<HashSet<RoomId>>,
-    wake: Notify,
-}
-
-struct Entry {
-    location: watch::Sender<Option<Location>>,
-    relays: watch::Sender<Relays>,
-    /// Revision of the last event about the room: its records may have changed.
-    heard: watch::Sender<u64>,
-    watchers: usize,
-}
-
-impl Registry {
-    fn touch(&self, room: &RoomId) {
-        self.touched.lock().insert(room.clone());
-        self.wake.notify_one();
-    }
-
-    /// Takes note of a location, unless it is older than the one known.
-    fn note(&self, room: &RoomId, location: Location, relays: Relays) {
-        let rooms = self.rooms.lock();
-        let Some(entry) = rooms.get(room) else { return };
-        entry.heard.send_modify(|heard| *heard = (*heard).max(location.revision));
-        let known = entry.location.borrow().as_ref().map_or(0, |known| known.revision);
-        if location.revision >= known {
-            entry.relays.send_if_modified(|known| {
-                let is_changed = *known != relays;
-                *known = relays;
-                is_changed
-            });
-        }
-        entry.location.send_if_modified(|known| {
-            let is_changed = known.as_ref().is_none_or(|known| {
-                location.revision >= known.revision && location.placement != known.placement
-            });
-            match known {
-                Some(known) if !is_changed => {
-                    known.revision = known.revision.max(location.revision);
-                }
-                _ => *known = Some(location),
-            }
-            is_changed
-        });
-    }
-}
-
-/// A watch on one room. Dropping it ends it.
-pub struct RoomWatch {
-    client: Client,
-    room: RoomId,
-    location: watch::Receiver<Option<Location>>,
-    relays: watch::Receiver<Relays>,
-    heard: watch::Receiver<u64>,
-}
-
-impl RoomWatch {
-    /// Waits for the room's location: at first the one it has, or has not, when a control node
-    /// answers; then each time it comes, moves or goes. Of several changes in a row, the last one
-    /// is returned. Cancel-safe.
-    pub async fn changed(&mut self) -> Location {
-        loop {
-            // The sender lives in the registry for as long as this watch does.
-            if self.location.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-            if let Some(location) = self.location.borrow_and_update().clone() {
-                return location;
-            }
-        }
-    }
-
-    /// The location as last heard; none before a control node has answered.
-    #[must_use]
-    pub fn current(&self) -> Option<Location> {
-        self.location.borrow().clone()
-    }
-
-    /// The edge of `region` that passes the room's stream on to the other edges there, if one is named.
-    #[must_use]
-    pub fn relay(&self, region: &Region) -> Option<NodeId> {
-        let relays = self.relays.borrow();
-        relays.iter().find(|(at, _)| at == region).map(|(_, relay)| relay.clone())
-    }
-
-    /// Waits until the room's relays have changed. Cancel-safe.
-    pub async fn relays_changed(&mut self) {
-        // The sender lives in the registry for as long as this watch does.
-        if self.relays.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    }
-
-    /// Waits until something about the room may have changed, its [records](Client::records) included; at first until
-    /// it is known. Returns the revision of the change. Cancel-safe.
-    pub async fn heard(&mut self) -> u64 {
-        // The sender lives in the registry for as long as this watch does.
-        if self.heard.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-        *self.heard.borrow_and_update()
-    }
-
-    /// The room.
-    #[must_use]
-    pub const fn room(&self) -> &RoomId {
-        &self.room
-    }
-}
-
-impl Drop for RoomWatch {
-    fn drop(&mut self) {
-        let registry = &self.client.shared.rooms;
-        let mut rooms = registry.rooms.lock();
-        if let Some(entry) = rooms.get_mut(&self.room) {
-            entry.watchers -= 1;
-            if entry.watchers == 0 {
-                rooms.remove(&self.room);
-                drop(rooms);
-                registry.touch(&self.room);
-            }
-        }
-    }
-}
-
-impl std::fmt::Debug for RoomWatch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RoomWatch").field("room", &self.room).finish_non_exhaustive()
-    }
-}
-
-pub(super) fn watch_room(client: &Client, room: &RoomId) -> RoomWatch {
-    let registry = &client.shared.rooms;
-    let mut rooms = registry.rooms.lock();
-    let mut is_new = false;
-    let entry = rooms.entry(room.clone()).or_insert_with(|| {
-        is_new = true;
-        Entry {
-            location: watch::Sender::new(None),
-            relays: watch::Sender::default(),
-            heard: watch::Sender::default(),
-            watchers: 0,
-        }
-    });
-    entry.watchers += 1;
-    let (mut location, mut heard) = (entry.location.subscribe(), entry.heard.subscribe());
-    if location.borrow().is_some() {
-        // A location that is known already is news to a new watch.
-        location.mark_changed();
-        heard.mark_changed();
-    }
-    let relays = entry.relays.subscribe();
-    drop(rooms);
-    if is_new {
-        registry.touch(room);
-    }
-    RoomWatch { client: client.clone(), room: room.clone(), location, relays, heard }
-}
-
 /// Keeps a watch for as long as the client lives.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut backoff = BACKOFF;
@@ -246,6 +77,8 @@ struct Session<'a> {
     /// The node table and the denials while a resync is under way.
     incoming: Option<(NodeTable, Vec<(DenialTarget, Denial)>)>,
     has_synced: bool,
+    /// Whether the control node is of an older release.
+    is_older: bool,
     lag: Lag,
 }
 
@@ -262,65 +95,57 @@ enum WatchError {
 
 impl<'a> Session<'a> {
     fn new(shared: &'a Shared) -> Self {
-        // A new session subscribes to everything that is watched.
-        let watched: Vec<RoomId> = shared.rooms.rooms.lock().keys().cloned().collect();
-        shared.rooms.touched.lock().extend(watched);
-        shared.rooms.wake.notify_one();
+        shared.rooms.touch_all();
         Self {
             shared,
             subscribed: HashSet::new(),
             incoming: None,
             has_synced: false,
+            is_older: false,
             lag: Lag::default(),
         }
     }
 
-    async fn follow_local(&mut self, watcher: Watcher) -> WatchError {
+    async fn follow_local(&mut self, mut watcher: Watcher) -> WatchError {
         while !self.is_lagging() {
-            tokio::select! {
+            let events = tokio::select! {
                 () = self.shared.rooms.wake.notified() => {
-                    for request in self.changes() {
-                        match request {
-                            WatchRequest::Subscribe { room } => {
-                                if !watcher.subscribe(room.clone()) {
-                                    self.take(WatchEvent::Refused { room });
-                                }
-                            }
-                            WatchRequest::Unsubscribe { room } => watcher.unsubscribe(&room),
-                        }
-                    }
+                    let requests = self.shared.rooms.changes(&mut self.subscribed);
+                    requests.into_iter().filter_map(|request| watcher.request(request)).collect()
                 }
-                events = watcher.next() => {
-                    for event in events {
-                        self.take(event);
-                    }
-                }
-            }
+                events = watcher.next() => events,
+            };
+            events.into_iter().for_each(|event| self.take(event));
         }
         WatchError::Lagging
     }
 
     async fn follow_remote(&mut self, target: &Target) -> WatchError {
+        let shared = self.shared;
         let opened = async {
-            let peer = self.shared.link.links().get(&target.0, target.1).await?;
-            peer.open_bi(StreamKind::Watch).await
+            let peer = shared.link.links().get(&target.0, target.1).await?;
+            Ok::<_, wire::Error>((peer.version(), peer.open_bi(StreamKind::Watch).await?))
         };
-        let (mut sender, mut receiver): (Sender, Receiver) = match opened.await {
-            Ok(stream) => stream,
+        let (version, (mut sender, mut receiver)) = match opened.await {
+            Ok(opened) => opened,
             Err(error) => return error.into(),
         };
+        self.is_older = version < V0_3;
+        let mut polling = std::pin::pin!(compat::poll_sources(shared, target, version));
         let mut suspected = self.shared.suspected.subscribe();
         let (mut heard, mut limit) = (Instant::now(), SILENCE);
         while !self.is_lagging() && !self.lag.is_stalled(self.allowance()) {
             let left = limit.saturating_sub(heard.elapsed());
             tokio::select! {
+                never = &mut polling => match never {},
                 Ok(()) = suspected.changed() => {
                     if suspected.borrow().as_ref() == Some(&target.0) {
                         limit = SUSPECT_SILENCE;
                     }
                 }
                 () = self.shared.rooms.wake.notified() => {
-                    for request in self.changes() {
+                    for request in shared.rooms.changes(&mut self.subscribed) {
+                        let request = if self.is_older { compat::without_records(request) } else { request };
                         if let Err(error) = sender.write_message(&request).await {
                             return error.into();
                         }
@@ -355,23 +180,7 @@ impl<'a> Session<'a> {
     fn note_progress(&mut self, revision: u64) {
         let leader = self.shared.leader_revision.load(Ordering::Relaxed);
         self.lag.note(revision, leader, Instant::now());
-    }
-
-    /// Requests that make the subscriptions those watched.
-    fn changes(&mut self) -> Vec<WatchRequest> {
-        let touched = std::mem::take(&mut *self.shared.rooms.touched.lock());
-        let mut requests = Vec::new();
-        for room in touched {
-            let is_watched = self.shared.rooms.rooms.lock().contains_key(&room);
-            if is_watched {
-                // Also if it is subscribed already: a watch that ended and began anew knows nothing.
-                self.subscribed.insert(room.clone());
-                requests.push(WatchRequest::Subscribe { room });
-            } else if self.subscribed.remove(&room) {
-                requests.push(WatchRequest::Unsubscribe { room });
-            }
-        }
-        requests
+        self.shared.currency.lock().note_watch(revision);
     }
 
     fn take(&mut self, event: WatchEvent) {
@@ -387,10 +196,20 @@ impl<'a> Session<'a> {
                 nodes.remove(&id);
             }),
             WatchEvent::Room { room, location } => {
-                self.shared.rooms.note(&room, location, Relays::new());
+                self.take(WatchEvent::Relays { room, location, relays: Relays::new() });
             }
             WatchEvent::Relays { room, location, relays } => {
+                if self.is_older {
+                    self.shared.rooms.note_records(&room, location.revision, None);
+                }
                 self.shared.rooms.note(&room, location, relays);
+            }
+            WatchEvent::Records { revision, room, records } => {
+                self.shared.rooms.note_records(&room, revision, Some(records));
+            }
+            WatchEvent::Sources { revision, rooms } => self.shared.note_sources(revision, rooms),
+            WatchEvent::Facts { revision, sheet } => {
+                facts::note_watched(self.shared, revision, sheet)
             }
             WatchEvent::Synced { revision } => {
                 self.has_synced = true;

@@ -6,9 +6,7 @@
 use std::time::Duration;
 
 use wire::NodeId;
-use wire::control::{
-    FactSheet, FactsUpdate, NodeReport, NodeSpec, NodeState, Refusal, Request, Response,
-};
+use wire::control::{FactsUpdate, NodeReport, NodeSpec, NodeState, Refusal, Request, Response};
 
 use super::pending::Proposer;
 use super::{Driver, Now, Outputs, RequestId, Token};
@@ -111,14 +109,8 @@ impl<D: Disk> Driver<D> {
             self.facts.reports.insert(peer.clone(), incarnation, report);
             self.facts.next_reconcile = Duration::ZERO;
         }
-        let wanted = state.members().iter().filter(|(_, member)| member.wanted);
-        let values = state.settings().iter().filter(|(name, _)| facts::is_fact(name));
-        let sheet = FactSheet {
-            lineage: state.lineage(),
-            voters: wanted.filter_map(|(raft_id, _)| state.member_route(*raft_id)).collect(),
-            values: values.map(|(name, value)| (name.clone(), value.clone())).collect(),
-        };
-        let digest = facts::digest(&postcard::to_stdvec(&sheet).expect("plain data"));
+        let sheet = facts::sheet(state);
+        let digest = facts::sheet_digest(&sheet);
         Ok(Response::Facts(FactsUpdate {
             revision: (state.cluster(), state.revision()),
             digest,

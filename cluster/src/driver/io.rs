@@ -134,6 +134,8 @@ pub(crate) struct Published {
     pub nodes: Vec<(NodeId, Option<NodeInfo>)>,
     /// Denials that changed; none for one that is lifted.
     pub denylist: Vec<(DenialTarget, Option<Denial>)>,
+    /// The facts and their cluster, if they may have changed.
+    pub facts: Option<(wire::ClusterId, wire::control::FactSheet)>,
 }
 
 /// Results of a step, in the order in which they may be carried out.

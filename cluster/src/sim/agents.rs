@@ -226,7 +226,10 @@ impl Agent {
             WatchEvent::Synced { .. } | WatchEvent::Refused { .. } | WatchEvent::Denial { .. } => {
                 None
             }
-            WatchEvent::Relays { .. } => None,
+            WatchEvent::Relays { .. }
+            | WatchEvent::Records { .. }
+            | WatchEvent::Sources { .. }
+            | WatchEvent::Facts { .. } => None,
         }
     }
 }

@@ -39,12 +39,15 @@ impl Switch {
         room: &RoomId,
         revision: u64,
     ) -> Result<Self, cluster::Error> {
-        let records = client.all_records(room, revision).await?;
+        Ok(Self::of(&client.all_records(room, revision).await?))
+    }
+
+    pub(crate) fn of(records: &[wire::control::Record]) -> Self {
         let value = |kind| records.iter().find(|record| record.kind == kind).map(|it| &it.value);
-        Ok(Self {
+        Self {
             enabled: value(RecordKind::RECORDING).map(|value| value.0[..] == [1]),
             pauses: value(RecordKind::RECORDING_PAUSES).and_then(decode).unwrap_or_default(),
-        })
+        }
     }
 
     /// The pauses after a change of the switch; none if they stay as they are.

@@ -1,15 +1,12 @@
 //! Pulls on demand: asks the home of a room without a stream to pull it from its source.
 //!
-//! The list of such rooms is kept here, so requests for other names cost the cluster nothing. Viewers of a room share
+//! The list of such rooms is on every node, so requests for other names cost the cluster nothing. Viewers of a room share
 //! one request, and a failed one is not repeated at once.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::SourceList;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use wire::node_api::{NodeRequest, NodeResponse};
@@ -26,10 +23,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Interval of checks whether the stream has arrived.
 const POLL: Duration = Duration::from_millis(20);
 
-/// The rooms that have a source, and the requests for them; each token is cancelled with its answer.
+/// The requests for rooms that have a source; each token is cancelled with its answer.
 #[derive(Debug, Default)]
 pub(super) struct Demands {
-    pub(super) sources: watch::Sender<SourceList>,
     requests: Mutex<BTreeMap<RoomId, CancellationToken>>,
 }
 
@@ -37,7 +33,7 @@ impl Upstreams {
     /// Has `room` pulled if it has a source, and waits until its stream is here or the attempt has failed.
     pub(super) async fn demand(&self, room: &RoomId) {
         let demands = &self.inner.demands;
-        if !demands.sources.borrow().rooms.contains_key(room) {
+        if !self.inner.client.watch_sources().borrow().rooms.contains_key(room) {
             return;
         }
         let start = || {
@@ -54,17 +50,6 @@ impl Upstreams {
         };
         let answered = demands.requests.lock().entry(room.clone()).or_insert_with(start).clone();
         answered.cancelled().await;
-    }
-
-    /// Follows the list of rooms with a source until the shutdown.
-    pub(super) fn follow_sources(&self) {
-        let inner = Arc::clone(&self.inner);
-        self.inner.tasks.spawn(async move {
-            inner
-                .shutdown
-                .run_until_cancelled(inner.client.follow_sources(&inner.demands.sources))
-                .await
-        });
     }
 
     async fn pull(&self, room: &RoomId) -> Option<()> {

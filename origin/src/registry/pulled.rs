@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::placement::{self, Candidate};
-use cluster::{Client, RoomWatch, SourceList};
+use cluster::{Client, RoomWatch};
 use futures_util::{StreamExt as _, stream};
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use wire::RoomId;
 use wire::control::{PullMode, RecordKind};
@@ -52,33 +51,30 @@ pub(crate) async fn for_viewer(rooms: &Arc<Registry>, id: &RoomId) -> bool {
 /// Keeps this node's share of the permanently pulled rooms open, until it is dropped.
 pub(crate) async fn keep_open(rooms: Arc<Registry>) {
     let client = rooms.client();
-    let list = watch::Sender::<SourceList>::default();
-    let open = async {
-        let (mut list, mut watches) = (list.subscribe(), BTreeMap::new());
-        loop {
-            if timeout(POLL, list.changed()).await.is_ok() {
-                let list = list.borrow_and_update();
-                watches.retain(|id, _| list.rooms.get(id) == Some(&PullMode::Always));
-                for (id, _) in list.rooms.iter().filter(|(_, mode)| **mode == PullMode::Always) {
-                    watches.entry(id.clone()).or_insert_with(|| client.watch_room(id));
-                }
+    let (mut list, mut watches) = (client.watch_sources(), BTreeMap::new());
+    list.mark_changed();
+    loop {
+        if timeout(POLL, list.changed()).await.is_ok() {
+            let list = list.borrow_and_update();
+            watches.retain(|id, _| list.rooms.get(id) == Some(&PullMode::Always));
+            for (id, _) in list.rooms.iter().filter(|(_, mode)| **mode == PullMode::Always) {
+                watches.entry(id.clone()).or_insert_with(|| client.watch_room(id));
             }
-            let is_due = |id: &RoomId| {
-                rooms.get(id).is_none_or(|room| room.is_over()) && !is_forbidden(client, id)
-            };
-            let due = watches.iter().filter(|(id, watch)| is_ours(client, watch) && is_due(id));
-            let due: Vec<RoomId> = due.map(|(id, _)| id.clone()).collect();
-            let (rooms, node) = (&rooms, client.node());
-            // A refusal is logged by the registry, and tried again in the next round.
-            let open = |id: RoomId| async move {
-                if !client.lacks_source(&id).await {
-                    let _ = rooms.activate(&id, Some(node)).await;
-                }
-            };
-            stream::iter(due).for_each_concurrent(MAX_OPENING, open).await;
         }
-    };
-    tokio::join!(client.follow_sources(&list), open);
+        let is_due = |id: &RoomId| {
+            rooms.get(id).is_none_or(|room| room.is_over()) && !is_forbidden(client, id)
+        };
+        let due = watches.iter().filter(|(id, watch)| is_ours(client, watch) && is_due(id));
+        let due: Vec<RoomId> = due.map(|(id, _)| id.clone()).collect();
+        let (rooms, node) = (&rooms, client.node());
+        // A refusal is logged by the registry, and tried again in the next round.
+        let open = |id: RoomId| async move {
+            if !client.lacks_source(&id).await {
+                let _ = rooms.activate(&id, Some(node)).await;
+            }
+        };
+        stream::iter(due).for_each_concurrent(MAX_OPENING, open).await;
+    }
 }
 
 /// Whether this node is the room's home or, while it has none, the first origin in the room's order.

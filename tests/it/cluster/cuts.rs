@@ -172,3 +172,47 @@ async fn audit_of_each_pair() -> Result<()> {
     ensure!(longest <= Duration::from_secs(5), "a service took {longest:?}");
     Ok(())
 }
+
+/// Without bypasses, a voter that is cut from the leader has only the third voter to learn from.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn cut_voter_follows_the_most_current_one_and_reports_stale_state() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3"]).await?;
+    let [leader, cut, _] = &places;
+    for place in &places {
+        place.set("cluster", "bypass = false")?;
+    }
+    let config = std::fs::read_to_string(&cut.config)?;
+    std::fs::write(&cut.config, config.replace(r#""origin"]"#, r#""origin", "edge"]"#))?;
+    let wan = wan::between(&places, |_, _| 0)?;
+    let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let lead = async || leader.json(&["cluster", "transfer-leader", leader.id]).await.ok();
+    eventually("the first node leads", lead).await?;
+    // After a restart, a voter watches its own store.
+    nodes.remove(1).kill().await?;
+    let _restarted = cut.start().await?;
+    let pushing = keep_pushing(Publisher::connect(leader.at(1935), "live", "show").await?);
+    flv::Viewer::when_live(cut.at(8080), "/live/show.flv").await?;
+    let reports_stale = async |expected| {
+        let is_listed = async || {
+            let ready = http::get(cut.at(8081), "/readyz").await.ok()?;
+            (ready.status == 200 && ready.text().contains("stale state") == expected).then_some(())
+        };
+        eventually("the age of the state is reported", is_listed).await
+    };
+
+    wan.network.set_both(leader.id, cut.id, Conditions::CUT);
+    reports_stale(true).await?;
+    ensure!(metric(cut, "tidewater_control_state_age_seconds").await > Some(4.0));
+    leader.json(&["room", "visibility", ROOM, "private"]).await?;
+    eventually("guests are refused", async || {
+        let playlist = http::get(cut.at(8080), "/live/show/main.m3u8").await.ok()?;
+        matches!(playlist.status, 401 | 403).then_some(())
+    })
+    .await?;
+    wan.network.set_both(leader.id, cut.id, Conditions::CLEAN);
+    reports_stale(false).await?;
+    pushing.abort();
+    Ok(())
+}

@@ -109,7 +109,7 @@ impl World {
             Packet::Watch { session } => {
                 let watcher = self.controls[to].view.watch();
                 for i in 0..ROOMS {
-                    watcher.subscribe(room(i));
+                    watcher.request(wire::control::WatchRequest::Subscribe { room: room(i) });
                 }
                 self.controls[to].watchers.insert(session, watcher);
                 self.push_events(to);

@@ -50,7 +50,7 @@ async fn set(
     let url = SourceUrl::parse(&new.url)
         .map_err(|why| Problem::unprocessable(format!("url: {why}")))?
         .shown();
-    let sources = control(state.client.sources()).await?.rooms;
+    let sources = control(state.client.sources()).await?;
     if sources.len() >= MAX_SOURCES && !sources.contains_key(&room) {
         return Err(Problem::unprocessable(format!(
             "the limit of {MAX_SOURCES} rooms with a source has been reached; remove one"

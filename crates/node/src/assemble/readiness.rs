@@ -3,7 +3,7 @@
 //! In: handles of the control plane and of the roles. Out: conditions and warnings in [`Facts`], asked by each
 //! `/readyz` of the admin listener.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use chat::home::ListStatus;
 use cluster::{Client, Control, NodeTable};
@@ -15,6 +15,9 @@ use wire::{NodeId, control::NodeState};
 
 use super::Plan;
 use crate::{config::Role, facts::Facts};
+
+/// Age from which a node reports its copy of the cluster's state as stale: longer than an election.
+const STALE_AFTER: Duration = Duration::from_secs(5);
 
 /// Adds what its origin and its edge need before the node is called ready.
 pub(super) fn add_role_conditions(
@@ -81,6 +84,7 @@ pub(super) fn add_conditions(
             is_alone.then(|| warning.clone())
         }));
     }
+    add_staleness_warning(client.clone(), facts);
     let (registration, denylist, link) = (client.registration(), client.denylist(), client.clone());
     facts.add_condition(Box::new(move || {
         let registration = *registration.borrow();
@@ -125,6 +129,21 @@ pub(super) fn add_conditions(
             fault.or_else(|| health.is_empty.then(empty))
         }));
     }
+}
+
+/// A node with stale state stays ready: if the cause is the control plane, all nodes have it.
+fn add_staleness_warning(client: Client, facts: &Facts) {
+    facts.add_warning(Box::new(move || {
+        let age = client.state_age();
+        let is_stale =
+            client.registration().borrow().is_registered && age > client.patience(STALE_AFTER);
+        is_stale.then(|| {
+            let (id, seconds) = (client.node(), age.as_secs());
+            format!(
+                "{id} has stale state: it may lack revocations and rooms of the last {seconds} s"
+            )
+        })
+    }));
 }
 
 /// Abilities of a node's roles without a leader.

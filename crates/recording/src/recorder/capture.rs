@@ -74,40 +74,29 @@ async fn take_cover(shared: &Shared, id: &RecordingId, enabled: watch::Receiver<
 
 /// Publishes the time from which media may be recorded; none while the room is switched off.
 async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<Option<u64>>) {
-    let mut watch = shared.client.watch_room(&id.room);
-    // A control node that has not seen the broadcast begin may lack a switch that was set before it.
-    let mut revision = watch.heard().await.max(id.broadcast);
-    let mut off = None::<Pause>;
+    let mut watch = shared.client.watch_records(&id.room, id.broadcast);
+    let (mut records, mut off) = (watch.next().await, None::<Pause>);
     loop {
-        let policy_changed = shared.library.policy_changed();
-        match Switch::read(&shared.client, &id.room, revision).await {
-            Ok(read) => {
-                let is_on = read.enabled.unwrap_or(shared.library.policy().selects(&id.room));
-                let since_ms = is_on.then(|| read.resumed_ms().unwrap_or(0));
-                // A change of the rules pauses a room without a record.
-                let now_ms = base::clock::unix_ms();
-                let mut pauses = read.pauses;
-                if is_on {
-                    pauses.retain(|pause| pause.until_ms != OPEN);
-                    pauses.extend(off.take().map(|pause| Pause { until_ms: now_ms, ..pause }));
-                } else {
-                    let from_ms = if switch.borrow().is_some() { now_ms } else { 0 };
-                    pauses.push(*off.get_or_insert(Pause {
-                        from_ms,
-                        until_ms: OPEN,
-                        is_explicit: false,
-                    }));
-                }
-                if is_on || switch.borrow().is_some() {
-                    shared.uploader.note(id, &Broadcast { pauses, ..Broadcast::default() });
-                }
-                switch.send_replace(since_ms);
-                tokio::select! {
-                    heard = watch.heard() => revision = heard,
-                    () = policy_changed => {}
-                }
-            }
-            Err(_) => sleep(POLL).await,
+        let (policy_changed, read) = (shared.library.policy_changed(), Switch::of(&records));
+        let is_on = read.enabled.unwrap_or(shared.library.policy().selects(&id.room));
+        let since_ms = is_on.then(|| read.resumed_ms().unwrap_or(0));
+        // A change of the rules pauses a room without a record.
+        let now_ms = base::clock::unix_ms();
+        let mut pauses = read.pauses;
+        if is_on {
+            pauses.retain(|pause| pause.until_ms != OPEN);
+            pauses.extend(off.take().map(|pause| Pause { until_ms: now_ms, ..pause }));
+        } else {
+            let from_ms = if switch.borrow().is_some() { now_ms } else { 0 };
+            pauses.push(*off.get_or_insert(Pause { from_ms, until_ms: OPEN, is_explicit: false }));
+        }
+        if is_on || switch.borrow().is_some() {
+            shared.uploader.note(id, &Broadcast { pauses, ..Broadcast::default() });
+        }
+        switch.send_replace(since_ms);
+        tokio::select! {
+            next = watch.next() => records = next,
+            () = policy_changed => {}
         }
     }
 }

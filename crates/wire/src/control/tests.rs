@@ -349,6 +349,11 @@ fn watch_message_encoding_is_stable() {
         &WatchEvent::Relays { room: room(), location, relays },
         &format!("07{ROOM}0100 01 026575{NODE}").replace(' ', ""),
     );
+    pinned(&WatchRequest::SubscribeWithRecords { room: room() }, &format!("02{ROOM}"));
+    let records = WatchEvent::Records { revision: 1, room: room(), records: Vec::new() };
+    pinned(&records, &format!("0801{ROOM}00"));
+    let sources = WatchEvent::Sources { revision: 1, rooms: vec![(room(), PullMode::Always)] };
+    pinned(&sources, &format!("090101{ROOM}01"));
     let count = RegionSubscribers { room: room(), region: Region::new("eu").unwrap(), edges: 300 };
     let (after, upto) = (None, Some(room()));
     pinned(

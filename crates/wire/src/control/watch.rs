@@ -1,9 +1,9 @@
-//! Content of a watch stream: homes of rooms, nodes, denials.
+//! Content of a watch stream: homes and records of rooms, nodes, denials, sources and facts.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Denial, DenialTarget, Location, NodeInfo};
-use crate::{NodeId, Region, RoomId};
+use super::{Denial, DenialTarget, FactSheet, Location, NodeInfo, PullMode, Record};
+use crate::{ClusterId, NodeId, Region, RoomId};
 
 /// From the watcher, on a watch stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +15,11 @@ pub enum WatchRequest {
     },
     /// No longer.
     Unsubscribe {
+        /// The room.
+        room: RoomId,
+    },
+    /// As [`WatchRequest::Subscribe`], with the room's records. Since 0.3.0.
+    SubscribeWithRecords {
         /// The room.
         room: RoomId,
     },
@@ -79,5 +84,28 @@ pub enum WatchEvent {
         location: Location,
         /// The relay of each region that has one.
         relays: Vec<(Region, NodeId)>,
+    },
+    /// All records of a room, after each event about it.
+    Records {
+        /// The log index up to which the sender knew.
+        revision: u64,
+        /// The room.
+        room: RoomId,
+        /// The records, by kind and id. Those that have ended may be among them.
+        records: Vec<Record>,
+    },
+    /// All rooms that have a source. Since 0.3.0.
+    Sources {
+        /// The log index up to which the sender knew.
+        revision: u64,
+        /// At most [`super::MAX_SOURCES`].
+        rooms: Vec<(RoomId, PullMode)>,
+    },
+    /// All facts. Since 0.3.0.
+    Facts {
+        /// The cluster, and the log index up to which the sender knew.
+        revision: (ClusterId, u64),
+        /// The facts.
+        sheet: FactSheet,
     },
 }
