@@ -14,7 +14,7 @@ mod stranded;
 pub(crate) mod takeover;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cluster::{Client, Grant, RoomWatch};
 use dashmap::DashMap;
@@ -49,6 +49,8 @@ pub(crate) struct Registry {
     handoff: Arc<Handoff>,
     distance: Distance,
     slots: DashMap<RoomId, Arc<Slot>>,
+    /// The highest spent epoch of the slots that have left the table.
+    forgotten: AtomicU64,
 }
 
 /// A room's place in the table: the room, and the gate that makes its activation single-flight.
@@ -101,6 +103,7 @@ impl Registry {
             handoff,
             distance,
             slots,
+            forgotten: AtomicU64::new(0),
         })
     }
 
@@ -207,6 +210,11 @@ impl Registry {
         Ok(Arc::clone(&*self.slots.entry(room.clone()).or_default()))
     }
 
+    fn forget(&self, room: &RoomId, slot: &Arc<Slot>) {
+        self.forgotten.fetch_max(slot.spent.lock().0, Ordering::AcqRel);
+        self.slots.remove_if(room, |_, known| Arc::ptr_eq(known, slot));
+    }
+
     /// Finds or makes the room's home for a push that arrived at `ingest`; without one, only takes a
     /// room that placement has given to this node.
     ///
@@ -285,7 +293,7 @@ impl Registry {
             other => {
                 // A spent epoch must be remembered as long as it may come back.
                 if other.is_ok() || spent == Epoch(0) {
-                    self.slots.remove_if(room, |_, known| Arc::ptr_eq(known, slot));
+                    self.forget(room, slot);
                 }
                 match &other {
                     // The home traces its placement.
@@ -390,7 +398,7 @@ impl Registry {
         if !self.leaving.is_cancelled() && !self.give_back(room).await {
             return false;
         }
-        self.slots.remove_if(room.id(), |_, known| Arc::ptr_eq(known, slot));
+        self.forget(room.id(), slot);
         true
     }
 

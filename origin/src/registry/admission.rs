@@ -52,7 +52,7 @@ impl Registry {
             tracing::debug!(room = %grant.room, %error, "refused room not released");
         }
         if *slot.spent.lock() == Epoch(0) {
-            self.slots.remove_if(&grant.room, |_, known| Arc::ptr_eq(known, slot));
+            self.forget(&grant.room, slot);
         }
     }
 

@@ -3,6 +3,7 @@
 //! In: a room that is requested here. Out: the grant that holds, this node's or another's. Never one under which
 //! the room was open here before: no URL may name two contents.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::Grant;
@@ -82,11 +83,16 @@ impl Registry {
         ingest: Option<&NodeId>,
         spent: Epoch,
     ) -> Result<Grant, cluster::Error> {
+        let watched = self.watch(room).current().and_then(|location| location.placement);
+        if let Some(grant) = watched.filter(|grant| self.is_new_takeover(grant, spent)) {
+            return Ok(grant);
+        }
         let Some(ingest) = ingest else {
             let unknown = || wire::control::Refusal::UnknownRoom(room.clone());
             let placed = self.own_grant(room, true).await.ok();
             let grant = placed.filter(|grant| grant.epoch > spent).ok_or_else(unknown)?;
-            let is_held = self.client.confirm(room, grant.epoch).await?;
+            let is_held = self.is_new_takeover(&grant, spent)
+                || self.client.confirm(room, grant.epoch).await?;
             return if is_held { Ok(grant) } else { Err(unknown().into()) };
         };
         let grant = self.client.claim(room, ingest).await?;
@@ -96,6 +102,16 @@ impl Registry {
         info!(%room, epoch = %grant.epoch, "releasing stale grant");
         self.client.release(room, grant.epoch).await?;
         self.client.claim(room, ingest).await
+    }
+
+    /// Whether `grant` moves a room here under an epoch that this node cannot have used. It then needs no confirmation,
+    /// for which viewers would wait two round trips; if it is outdated, a later epoch replaces it as usual.
+    fn is_new_takeover(&self, grant: &Grant, spent: Epoch) -> bool {
+        let used = spent.0.max(self.forgotten.load(Ordering::Acquire)).max(grant.generation);
+        let is_unused = |joined_at| grant.epoch.0 > used.max(joined_at);
+        grant.home == self.node
+            && self.sees_leader()
+            && self.client.joined_at().is_some_and(is_unused)
     }
 }
 
