@@ -118,6 +118,10 @@ impl Show {
     /// A message of the next member is acknowledged, and reaches another edge.
     async fn chat(members: &mut [Member], said: &mut usize) -> Result<()> {
         *said += 1;
+        // Members that are not read do not answer pings, and would be closed as silent.
+        for member in &mut *members {
+            member.send(&serde_json::json!({"t": "pong"})).await?;
+        }
         let (text, count) = (format!("message {said}"), members.len());
         let response = members[*said % count].say(&format!("c{said}"), &text).await?;
         ensure!(response["t"] == "ok", "{response}");
@@ -233,7 +237,7 @@ async fn planned_moves_lose_no_frame_entry_or_message() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make moves"]
 async fn audit_of_planned_moves() -> Result<()> {
-    let [mut moved, mut quiet] = move_rooms(60, 15).await?;
+    let [mut moved, mut quiet] = move_rooms(63, 15).await?;
     for (what, pauses) in [("moves", &mut moved), ("times without a move", &mut quiet)] {
         let [median, p99, most] = [50, 99, 100].map(|percent| percentile(pauses, percent));
         println!("{} {what}: median {median:.2?}, p99 {p99:.2?}, most {most:.2?}", pauses.len());
