@@ -204,6 +204,7 @@ impl Client {
         let mut tasks = JoinSet::new();
         tasks.spawn(heartbeat::run(Arc::clone(&shared)));
         tasks.spawn(watch::run(Arc::clone(&shared)));
+        tasks.spawn(watch::export_age(Arc::clone(&shared)));
         tasks.spawn(subscribers::run(Arc::clone(&shared)));
         tasks.spawn(records::report_space(Arc::clone(&shared)));
         tasks.spawn(clock::run(Arc::clone(&shared)));

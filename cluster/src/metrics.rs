@@ -47,6 +47,7 @@ impl Metrics {
     /// If the registry has some of the same name.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let gauge = |name, help| registry.gauge(name, help);
+        let seconds = |name: &str, help: &str| registry.add(Gauge::new(name, help)?);
         Ok(Self {
             is_leader: gauge("tidewater_raft_is_leader", "1 while this node leads, otherwise 0.")?,
             term: gauge("tidewater_raft_term", "Current Raft term.")?,
@@ -109,14 +110,11 @@ impl Metrics {
                 "tidewater_control_leader_reachable",
                 "1 while the control plane leader responds to this node's heartbeats, otherwise 0.",
             )?,
-            state_age: registry.add(Gauge::new(
-                "tidewater_control_state_age_seconds",
-                "Time since this node's copy of the cluster's state was last known to be current.",
-            )?)?,
-            clock_offset: registry.add(Gauge::new(
+            state_age: seconds("tidewater_control_state_age_seconds", "Age of its known state.")?,
+            clock_offset: seconds(
                 "tidewater_node_clock_offset_seconds",
                 "Offset of this node's clock from the other nodes' clocks; positive if ahead.",
-            )?)?,
+            )?,
         })
     }
 

@@ -78,7 +78,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
             now = every.tick() => {
                 let allowance = shared.link.patience(Duration::ZERO);
                 let silence = last_response.elapsed();
-                shared.link.metrics.state_age.set(shared.state_age().as_secs_f64());
                 let to_all = silence > SEARCH_AFTER || (allowance >= DISTANT && now >= next_connect);
                 if to_all {
                     next_connect = now + CONNECT_EVERY;

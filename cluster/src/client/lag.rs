@@ -67,7 +67,7 @@ impl Currency {
     pub(super) fn note_watch(&mut self, revision: u64) {
         match self.pending {
             Some([_, newest]) if newest.0 <= revision => {
-                (self.current_at, self.pending) = (newest.1, None)
+                (self.current_at, self.pending) = (newest.1, None);
             }
             Some([oldest, newest]) if oldest.0 <= revision => {
                 (self.current_at, self.pending) = (oldest.1, Some([newest; 2]));

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use base::Backoff;
 use tokio::time::{Instant, sleep};
-use wire::control::{Denial, DenialTarget, MAX_RESPONSE_BYTES, NodeInfo, NodeState, WatchEvent};
+use wire::control::{
+    Denial, DenialTarget, MAX_RESPONSE_BYTES, NodeInfo, NodeState, WATCH_PROGRESS_MS, WatchEvent,
+};
 use wire::version::V0_3;
 use wire::{NodeId, RoomId, StreamKind};
 
@@ -67,6 +69,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
         shared.link.note_table(&shared.nodes.borrow());
         shared.link.note_failure(&target, String::new());
         sleep(jittered(backoff.next_pause())).await;
+    }
+}
+
+/// Keeps the metric of the state's age up to date for as long as the client lives.
+pub(super) async fn export_age(shared: Arc<Shared>) {
+    loop {
+        shared.link.metrics.state_age.set(shared.state_age().as_secs_f64());
+        sleep(Duration::from_millis(WATCH_PROGRESS_MS)).await;
     }
 }
 
@@ -209,7 +219,7 @@ impl<'a> Session<'a> {
             }
             WatchEvent::Sources { revision, rooms } => self.shared.note_sources(revision, rooms),
             WatchEvent::Facts { revision, sheet } => {
-                facts::note_watched(self.shared, revision, sheet)
+                facts::note_watched(self.shared, revision, sheet);
             }
             WatchEvent::Synced { revision } => {
                 self.has_synced = true;
