@@ -90,11 +90,7 @@ pub(super) fn run(args: &BackboneArgs, row: Row, seed: u64) -> Result<Vec<Figure
     Ok(vec![
         Figure::percent("last throughput, of the best", last.bits_per_second / best, AtLeast(85.0)),
         Figure::percent("admitted viewers that stall", stalled(last.span.clone()), AtMost(0.0)),
-        Figure::percent(
-            "the same with those shed earlier",
-            stalled(0..last.span.end),
-            AtMost(2.0),
-        ),
+        Figure::percent("the same with those shed earlier", stalled(0..last.span.end), AtMost(2.0)),
         delivered(first, "check: ", AtLeast(99.0)),
         delivered(middle, "", Target::None),
         delivered(last, "check: ", AtMost(95.0)),
