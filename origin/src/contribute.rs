@@ -259,11 +259,13 @@ impl Relay {
                     let (home, epoch) = (grant.home.clone(), grant.epoch);
                     let mut watch = self.rooms.watch(&self.room);
                     let offered = tokio::select! {
-                                           biased;
-                                           () = moved(&mut watch, epoch) => {
-                    known = self.elsewhere(epoch); continue; }
-                                           offered = self.offer(&grant, !is_new) => offered,
-                                       };
+                        biased;
+                        () = moved(&mut watch, epoch) => {
+                            known = self.elsewhere(epoch);
+                            continue;
+                        }
+                        offered = self.offer(&grant, !is_new) => offered,
+                    };
                     match offered {
                         Ok(Ok(link)) => {
                             info!(%home, %epoch, "push forwarded to the home");

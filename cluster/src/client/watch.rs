@@ -155,7 +155,8 @@ impl<'a> Session<'a> {
                 }
                 () = self.shared.rooms.wake.notified() => {
                     for request in shared.rooms.changes(&mut self.subscribed) {
-                        let request = if self.is_older { compat::without_records(request) } else { request };
+                        let request =
+                            if self.is_older { compat::without_records(request) } else { request };
                         if let Err(error) = sender.write_message(&request).await {
                             return error.into();
                         }
