@@ -1,4 +1,4 @@
-//! One run of an overload row: the load that the servers' core carries, then one and a half times, then three times that.
+//! One run of an overload row: the load that the servers' core carries, then 1.5 times and 3 times that.
 //!
 //! In: a [`Row`]. Out: its figures with their targets. Both servers are on one host, because the emulated link would
 //! reach its limit before they do.

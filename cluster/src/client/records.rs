@@ -101,7 +101,7 @@ impl Client {
         Ok(records)
     }
 
-    /// Whether the room is known to have no source. The watched list of sources may lag behind a removal, and a room that
+    /// Whether the room is known to have no source. The list of sources may lag behind a removal, and a room that
     /// is opened again in that time replaces its ended stream before viewers have seen the end.
     pub async fn lacks_source(&self, room: &RoomId) -> bool {
         self.records(room, RecordKind::SOURCE, 0).await.is_ok_and(|records| records.is_empty())

@@ -1,6 +1,6 @@
 //! The watch by which this node learns the cluster's state: nodes, denials, sources, facts and its watched rooms.
 //!
-//! In: events of one control node, in its process or over a watch stream. Out: the latest value of each, by revision, so
+//! In: events of one control node, in its process or over a watch stream. Out: the latest of each, by revision, so
 //! that nothing goes back. A stream that is lost, or [lags](super::lag) behind another control node, is opened at the
 //! next one and begins with everything anew, so nothing is missed.
 

@@ -1,7 +1,7 @@
 //! One subscription: the manifest on its control stream, one stream of bytes per segment.
 //!
 //! In: a room's [`Source`]. Out: entries in the batches the home made, frames as they come ([`segments`]), and
-//! Opus on request. A subscriber that falls behind the log of entries is sent the whole manifest again. While the link's
+//! Opus on request. A subscriber that falls behind the entries is sent the whole manifest again. While the link's
 //! scheduler has suspended the subscription, only the manifest and heartbeats are sent.
 
 mod segments;

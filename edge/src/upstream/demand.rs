@@ -1,6 +1,6 @@
 //! Pulls on demand: asks the home of a room without a stream to pull it from its source.
 //!
-//! The list of such rooms is on every node, so requests for other names cost the cluster nothing. Viewers of a room share
+//! Every node has the list of such rooms, so requests for other names cost the cluster nothing. Viewers of a room share
 //! one request, and a failed one is not repeated at once.
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Admission by CPU. Pure.
 //!
-//! The cost of new work shows up to a second after it was admitted. So the process has a *limit* for its amount of work:
-//! what it had a second ago, plus what the spare CPU holds at the same cost. Work beyond the limit waits for the next
+//! The cost of new work shows up to a second after it was admitted. So the amount of work has a *limit*:
+//! what there was a second ago, plus what the spare CPU holds at the same cost. Work beyond it waits for the next
 //! measurements, and is refused if they do not raise it. Close to full use, the limit grows slowly while tasks are on
 //! time, since a loaded process does more with each system call.
 //!
