@@ -68,7 +68,7 @@ impl<'a> Servers<'a> {
         };
         for (id, host, ip, roles, listeners) in nodes {
             command(&self.args.server, &["certs", "node", "--dir", &certs, id])?;
-            let config = configuration(id, ip, roles, ORIGIN);
+            let config = configuration(id, ip, roles, ORIGIN) + "\n[compat]\nrelease = \"0.3\"\n";
             let config = self.folder.write(&format!("{id}.toml"), config)?;
             let run =
                 [vec![UNTUNED_BUFFERS, &binary, "run", "--config", &config], listeners].concat();

@@ -72,12 +72,12 @@ pub(crate) fn add_workloads(
     endpoint: &Endpoint,
     (origin, edge): (Option<&Origin>, Option<&(Edge, Arc<Upstreams>)>),
 ) {
+    let release = ClusterRelease { compat: compat.clone(), client: client.clone() };
     let max_bytes = *config.room.cache as u64;
     if let Some(origin) = origin {
         admission.add_workload(Arc::new(Homes {
             rooms: origin.rooms(),
-            compat: compat.clone(),
-            client: client.clone(),
+            release: release.clone(),
             endpoint: endpoint.clone(),
             max_bytes,
         }));
@@ -85,6 +85,7 @@ pub(crate) fn add_workloads(
     if let Some((edge, upstreams)) = edge {
         let (shedder, upstreams) = (edge.shedder(), Arc::clone(upstreams));
         admission.add_workload(Arc::new(Viewers {
+            release,
             shedder,
             upstreams,
             endpoint: endpoint.clone(),
@@ -93,11 +94,23 @@ pub(crate) fn add_workloads(
     }
 }
 
+#[derive(Debug, Clone)]
+struct ClusterRelease {
+    compat: Compat,
+    client: Client,
+}
+
+impl ClusterRelease {
+    fn uses_forecast(&self) -> bool {
+        // A new node does not know the cluster's release yet.
+        self.compat.get() >= Release::V0_3 || self.client.facts().borrow().is_none()
+    }
+}
+
 #[derive(Debug)]
 struct Homes {
     rooms: origin::Rooms,
-    compat: Compat,
-    client: Client,
+    release: ClusterRelease,
     endpoint: Endpoint,
     max_bytes: u64,
 }
@@ -107,9 +120,8 @@ impl Workload for Homes {
         Work::Push
     }
 
-    fn expects_viewers(&self) -> bool {
-        // A new node does not know the cluster's release yet.
-        self.compat.get() >= Release::V0_3 || self.client.facts().borrow().is_none()
+    fn uses_forecast(&self) -> bool {
+        self.release.uses_forecast()
     }
 
     fn feeds(&self) -> Vec<FeedSize> {
@@ -137,6 +149,7 @@ impl Workload for Homes {
 
 #[derive(Debug)]
 struct Viewers {
+    release: ClusterRelease,
     shedder: edge::Shedder,
     upstreams: Arc<Upstreams>,
     endpoint: Endpoint,
@@ -146,6 +159,10 @@ struct Viewers {
 impl Workload for Viewers {
     fn work(&self) -> Work {
         Work::Room
+    }
+
+    fn uses_forecast(&self) -> bool {
+        self.release.uses_forecast()
     }
 
     fn feeds(&self) -> Vec<FeedSize> {

@@ -41,10 +41,8 @@ pub trait Workload: Debug + Send + Sync + 'static {
     /// The kind of work that each of its feeds is.
     fn work(&self) -> Work;
 
-    /// Whether a process that is also an edge keeps capacity for the viewers of its new rooms.
-    fn expects_viewers(&self) -> bool {
-        false
-    }
+    /// Whether its cluster admits work by a forecast of the CPU, with a reserve for the viewers of new pushes.
+    fn uses_forecast(&self) -> bool;
 
     /// The streams that it keeps in memory.
     fn feeds(&self) -> Vec<FeedSize>;
@@ -225,7 +223,8 @@ impl Sampler {
             census.amount += own.len() as f64 * cost(workload.work());
             census.amount += workload.viewers() as f64 * cost(Work::Viewer);
             feeds.extend(own.into_iter().map(|feed| (number, feed)));
-            if has_edge && workload.expects_viewers() {
+            census.is_lenient |= !workload.uses_forecast();
+            if has_edge && workload.work() == Work::Push && workload.uses_forecast() {
                 let is_unwatched = |room: &&RoomAudience| {
                     room.is_unused && self.ages.of(now, number, &room.room) < VIEWERS_EXPECTED_FOR
                 };

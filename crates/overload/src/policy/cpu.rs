@@ -89,6 +89,8 @@ pub(crate) struct Census {
     pub(crate) cores: f64,
     /// The sum of the [`cost`] of all work.
     pub(crate) amount: f64,
+    /// Whether only lateness begins an overload, as in 0.2.0, and not the forecast.
+    pub(crate) is_lenient: bool,
     /// New pushes whose first viewers are expected at this process; none if it keeps no capacity for them.
     pub(crate) unwatched: Option<usize>,
 }
@@ -213,7 +215,8 @@ impl Cpu {
     pub(super) fn take(&mut self, work: Work, may_wait: bool) -> Verdict {
         let total = self.total_with(work);
         // A small load is limited by lateness alone: its usage may be that of other work, or of other processes.
-        let is_small = !self.is_overloaded && total <= INITIAL_LIMIT * self.census.cores;
+        let is_small = !self.is_overloaded
+            && (self.census.is_lenient || total <= INITIAL_LIMIT * self.census.cores);
         let is_tolerated =
             !self.is_saturated() || !may_wait && self.late_ticks(HISTORY_TICKS) < STRAINED_TICKS;
         if total <= self.limit || is_small && is_tolerated {

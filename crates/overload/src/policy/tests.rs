@@ -17,7 +17,7 @@ struct Node {
 impl Node {
     fn new() -> Self {
         let mut policy = Policy::new(FileLimits { limit: 1024 });
-        policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0) });
+        policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0), is_lenient: false });
         Self { policy, now: Duration::ZERO, backlog: Duration::ZERO }
     }
 
@@ -70,6 +70,14 @@ fn one_signal_alone_does_not_limit_a_small_load() {
         assert_eq!(node.offer(Work::Viewer, 2000), 2000, "{case}");
         assert!(!node.is_short(Resource::Cpu) && node.excess().is_none(), "{case}");
     }
+}
+
+#[test]
+fn earlier_releases_admit_any_load_that_is_on_time() {
+    let mut node = Node::new();
+    node.policy.cpu.count(Census { cores: 1.0, is_lenient: true, ..Census::default() });
+    node.run(600, 1.0, 30);
+    assert_eq!(node.offer(Work::Viewer, 10_000), 10_000);
 }
 
 #[test]
@@ -134,7 +142,12 @@ fn pushes_that_wait_for_their_placement_count() {
     let mut admitted = 0;
     for _ in 0..20 {
         admitted += (0..100).filter(|_| node.admit(Work::Push) == Ok(true)).count();
-        node.policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0) });
+        node.policy.cpu.count(Census {
+            cores: 1.0,
+            amount: 0.0,
+            unwatched: Some(0),
+            is_lenient: false,
+        });
         node.run(1, 0.01, 0);
     }
     assert_eq!(admitted, 43);
@@ -194,6 +207,7 @@ impl Core {
                 cores: 1.0,
                 amount: amount.iter().sum(),
                 unwatched,
+                is_lenient: false,
             });
         }
     }
