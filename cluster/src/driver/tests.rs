@@ -161,6 +161,16 @@ fn epochs_increase_across_restarts() {
 }
 
 #[test]
+fn any_two_of_three_new_voters_elect_a_leader_after_a_crash() {
+    for pair in [[1, 2], [1, 3], [2, 3]] {
+        let mut trio = trio::Trio::new();
+        trio.restart_only(pair);
+        let what = format!("a leader among {pair:?}");
+        trio.run_until(&what, |trio| pair.iter().any(|raft_id| trio.leads(*raft_id)));
+    }
+}
+
+#[test]
 fn snapshots_bound_the_log() {
     let mut cluster = SingleNode::new();
     cluster.register("o1", 1);

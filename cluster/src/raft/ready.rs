@@ -63,6 +63,7 @@ pub(crate) fn on_ready<D: Disk>(
         return Ok(false);
     }
     let mut ready = raw.ready();
+    let mut is_reconfigured = ready.committed_entries().iter().any(is_configuration);
     let mut batch = Batch { sync: ready.must_sync(), ..Batch::default() };
 
     messages.extend(ready.take_messages());
@@ -102,9 +103,19 @@ pub(crate) fn on_ready<D: Disk>(
         raw.mut_store().write(Batch { hard_state: Some(hard_state), ..Batch::default() })?;
     }
     messages.extend(light.take_messages());
+    is_reconfigured |= light.committed_entries().iter().any(is_configuration);
     apply(raw, machine, light.take_committed_entries())?;
+    if is_reconfigured {
+        // A member that lost the commit index would start in the former configuration. An election would then need
+        // the former majority, although a majority of the present voters runs.
+        raw.mut_store().write(Batch { sync: true, ..Batch::default() })?;
+    }
     raw.advance_apply();
     Ok(true)
+}
+
+fn is_configuration(entry: &Entry) -> bool {
+    entry.get_entry_type() != EntryType::EntryNormal
 }
 
 fn apply<D: Disk>(

@@ -19,6 +19,7 @@ const MAX_STEPS: usize = 400;
 /// Voters in one place, with a network that loses what it is told to.
 pub(in crate::driver) struct Trio {
     pub drivers: BTreeMap<u64, Driver<Memory>>,
+    disks: BTreeMap<u64, Memory>,
     pub mono: Duration,
     pub inbox: Vec<Message>,
     pub replies: Vec<(Token, Result<Response, Refusal>)>,
@@ -31,9 +32,10 @@ impl Trio {
         let initial_members = ["o1", "o2", "o3"].map(|name| (id(name), ([127, 0, 0, 1], 1).into()));
         let disk = Memory::default();
         Driver::bootstrap(disk.clone(), CLUSTER, &initial_members).unwrap();
-        let first = Driver::start(id("o1"), disk, 1).unwrap();
+        let first = Driver::start(id("o1"), disk.clone(), 1).unwrap();
         let mut trio = Trio {
             drivers: BTreeMap::from([(1, first)]),
+            disks: BTreeMap::from([(1, disk)]),
             mono: Duration::from_secs(1),
             inbox: Vec::new(),
             replies: Vec::new(),
@@ -77,14 +79,25 @@ impl Trio {
             PeerRequest::Adopt { raft_id, node, .. } => {
                 let disk = Memory::default();
                 Driver::adopt(disk.clone(), Identity { cluster: CLUSTER, raft_id }).unwrap();
-                let driver = Driver::start(node, disk, raft_id).unwrap();
+                let driver = Driver::start(node, disk.clone(), raft_id).unwrap();
                 self.drivers.entry(raft_id).or_insert(driver);
+                self.disks.entry(raft_id).or_insert(disk);
                 Input::Adopted { raft_id, taken: true }
             }
         };
         let leader = self.drivers.values_mut().find(|driver| driver.node.is_leader());
         let out = leader.unwrap().step(now, [input]).unwrap();
         self.inbox.extend(out.messages);
+    }
+
+    /// Kills all voters, and starts these from their disks.
+    pub(in crate::driver) fn restart_only(&mut self, raft_ids: [u64; 2]) {
+        self.inbox.clear();
+        let start = |raft_id| {
+            let node = id(&format!("o{raft_id}"));
+            (raft_id, Driver::start(node, self.disks[&raft_id].clone(), raft_id).unwrap())
+        };
+        self.drivers = raft_ids.map(start).into();
     }
 
     pub(in crate::driver) fn run_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
