@@ -101,14 +101,11 @@ impl Scheduler {
             self.watch_node(row, now, state, leases, &mut due);
         }
         for row in state.nodes() {
-            match row.state {
-                NodeState::Down => self.move_rooms(row, MAX_PLACING, now, state, leases, &mut due),
-                NodeState::Draining => {
-                    let is_alive = leases.is_alive(&row.spec.id, now);
-                    let most = if is_alive { MAX_DRAINING } else { MAX_PLACING };
-                    self.move_rooms(row, most, now, state, leases, &mut due);
-                }
-                NodeState::Up => {}
+            // The rooms of a silent node follow its change of state in the log, without waiting for that to commit.
+            if row.state == NodeState::Down || !leases.is_alive(&row.spec.id, now) {
+                self.move_rooms(row, MAX_PLACING, now, state, leases, &mut due);
+            } else if row.state == NodeState::Draining {
+                self.move_rooms(row, MAX_DRAINING, now, state, leases, &mut due);
             }
         }
         let relays = self.relays.due(now, state, leases).into_iter();
@@ -293,14 +290,13 @@ mod tests {
         let leases = leases(&["o2", "o3"]);
         let mut scheduler = Scheduler::default();
         let due = scheduler.due(NOW, &state, &leases);
-        assert_eq!(due.len(), 1, "{due:?}");
         assert!(scheduler.due(NOW, &state, &leases).is_empty(), "not twice at a time");
-        for (subject, command) in due {
-            run(&mut state, command);
-            scheduler.ended(&subject);
-        }
-        let moves = scheduler.due(NOW, &state, &leases);
-        assert_eq!(moves.len(), 4);
+        let mut moves = due.into_iter();
+        let (subject, down) = moves.next().unwrap();
+        assert!(matches!(down, Command::SetState { state: NodeState::Down, .. }), "{down:?}");
+        run(&mut state, down);
+        scheduler.ended(&subject);
+        assert_eq!(moves.len(), 4, "without waiting for that to commit");
         for (subject, command) in moves {
             match run(&mut state, command) {
                 Response::Grant(grant) => assert_eq!(grant.home, id("o3")),
