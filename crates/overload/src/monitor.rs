@@ -170,7 +170,8 @@ impl Sampler {
         let workloads = if is_of_interest { self.workloads() } else { Vec::new() };
         let backlog = workloads.iter().map(|workload| workload.backlog()).max().unwrap_or_default();
         tracing::trace!(usage, used, ?delay, ?backlog, "CPU sampled");
-        self.shared.policy.lock().cpu.sample(CpuSample { elapsed, usage, delay, backlog });
+        let sample = CpuSample { elapsed, usage, waited: usage - used, delay, backlog };
+        self.shared.policy.lock().cpu.sample(sample);
         if now >= self.next_survey {
             self.survey(now);
         }

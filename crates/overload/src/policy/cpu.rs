@@ -3,7 +3,8 @@
 //! The cost of new work shows up to a second after it was admitted. So the amount of work has a *limit*:
 //! what there was a second ago, plus what the spare CPU holds at the same cost. Work beyond it waits for the next
 //! measurements, and is refused if they do not raise it. Close to full use, the limit grows slowly while tasks are on
-//! time, since a loaded process does more with each system call.
+//! time, since a loaded process does more with each system call. A process that shares its CPUs keeps more in reserve
+//! and does not probe further: the others' use varies, and its tasks are on time until no CPU is left.
 //!
 //! A process can use all the CPU that it gets and keep up, and its tasks can be late because the host has paused. It is
 //! *late* when both signals hold. Only lateness that lasts causes shedding.
@@ -21,6 +22,9 @@ use super::{Excess, Resource, Verdict, Work};
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Share of its CPUs up to which the limit follows the measured cost.
 const TARGET: f64 = 0.8;
+/// The same if it shares them, which shows in waiting for more than this part of its usage.
+const SHARED_TARGET: f64 = 0.65;
+const SHARED_WAIT: f64 = 0.25;
 /// Share from which the process is busy.
 const BUSY: f64 = 0.85;
 /// Share from which the backlog of links is attributed to the CPU.
@@ -77,6 +81,8 @@ pub(crate) struct CpuSample {
     pub(crate) elapsed: Duration,
     /// Share of its CPUs that the process used, or waited for, in that time.
     pub(crate) usage: f64,
+    /// The part of it for which the process waited.
+    pub(crate) waited: f64,
     /// Time for which ready work waited.
     pub(crate) delay: Duration,
     /// Time by which media on the links to other nodes is behind.
@@ -191,17 +197,20 @@ impl Cpu {
         if self.is_saturated() || (self.is_overloaded && is_held) {
             return 0.0;
         }
-        let proven = self.least_amount(SECOND_TICKS);
-        let longer = if self.is_overloaded { HISTORY_TICKS } else { SECOND_TICKS };
+        let is_shared = self.is_shared();
+        let proven = self.least_amount(if is_shared { STEP_TICKS } else { SECOND_TICKS });
+        let longer = if self.is_overloaded || is_shared { HISTORY_TICKS } else { SECOND_TICKS };
         let usage = self.usage(SECOND_TICKS / 2).max(self.usage(longer));
         let weight = INITIAL_WEIGHT * self.census.cores;
         let per_share = (proven + weight) / (usage + TARGET * INITIAL_WEIGHT / INITIAL_LIMIT);
-        let may_grow = self.late_ticks(HISTORY_TICKS) == 0
+        let may_grow = !is_shared
+            && self.late_ticks(HISTORY_TICKS) == 0
             && self.mean_delay(HISTORY_TICKS) < LATE / 4
             && self.ceiling.is_none_or(|ceiling| proven < ceiling);
         let before = self.least_amount(STEP_TICKS);
         let step = (before * if usage < BUSY { STEP } else { BUSY_STEP }).max(MIN_STEP);
-        let forecast = proven + (TARGET - usage).max(0.0) * per_share;
+        let target = if is_shared { SHARED_TARGET } else { TARGET };
+        let forecast = proven + (target - usage).max(0.0) * per_share;
         if may_grow { forecast.max(before + step) } else { forecast }
     }
 
@@ -275,6 +284,11 @@ impl Cpu {
     /// Share of its CPUs that the process used in the last second, and the mean delay.
     pub(crate) fn last_second(&self) -> (f64, Duration) {
         (self.usage(SECOND_TICKS), self.mean_delay(SECOND_TICKS))
+    }
+
+    fn is_shared(&self) -> bool {
+        let excess = |tick: &Tick| tick.sample.waited - SHARED_WAIT * tick.sample.usage;
+        self.ticks(HISTORY_TICKS).map(excess).sum::<f64>() > 0.0
     }
 
     fn is_saturated(&self) -> bool {

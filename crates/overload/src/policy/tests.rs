@@ -12,13 +12,15 @@ struct Node {
     policy: Policy,
     now: Duration,
     backlog: Duration,
+    /// The part of the usage for which the process waits.
+    waiting: f64,
 }
 
 impl Node {
     fn new() -> Self {
         let mut policy = Policy::new(FileLimits { limit: 1024 });
         policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0), is_lenient: false });
-        Self { policy, now: Duration::ZERO, backlog: Duration::ZERO }
+        Self { policy, now: Duration::ZERO, backlog: Duration::ZERO, waiting: 0.0 }
     }
 
     fn run(&mut self, ticks: u32, usage: f64, delay_ms: u64) {
@@ -28,6 +30,7 @@ impl Node {
             self.policy.cpu.sample(CpuSample {
                 elapsed: TICK,
                 usage,
+                waited: usage * self.waiting,
                 delay,
                 backlog: self.backlog,
             });
@@ -233,6 +236,19 @@ fn three_times_the_viewers_at_once_are_refused_instead_of_shed() {
         let share = core.admitted[2] as f64 / capacity as f64;
         assert!(share >= 0.85 && core.shed == 0.0, "{capacity}: {share}, {}", core.shed);
     }
+}
+
+/// The other process takes a third more for ten seconds of every thirty.
+#[test]
+fn shared_core_keeps_a_reserve() {
+    let mut core = Core::new();
+    core.node.waiting = 0.4;
+    for tick in 1..=900 {
+        core.offer(tick, Work::Viewer, 30_000);
+        let others = if tick % 300 >= 200 { 1.3 } else { 1.0 };
+        core.tick(tick, others * core.admitted[2] as f64 / 10_000.0);
+    }
+    assert!(core.admitted[2] > 6000 && core.shed == 0.0, "{:?}, {}", core.admitted, core.shed);
 }
 
 /// The edge's side of a room costs twice the home's.
