@@ -42,12 +42,13 @@ async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
         wan::before(ready.srt.context("SRT")?, relay, Conditions::round_trip_ms(50).loss(0.1))?;
     let options = format!("{H264} -b:v 2M -minrate 2M -maxrate 2M -bufsize 1M -nal-hrd cbr");
     let _pushing = push_srt(relay, "streamid=live/c&connect_timeout=10000", &options)?;
-    // SRT assumes a long round trip until it has measured it, and repeats its requests less often meanwhile.
-    let mut first = flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
-    first.watch(|seen| seen.last_ms >= 4_500).await?;
-    let before = room(ready.admin, |room| room["uplink"].is_object()).await?["uplink"].take();
+    // SRT repeats no request for a lost packet in its first 300 ms. So libsrt, too, damages the first group of
+    // pictures in about one such push of eight.
     let mut viewer = flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
-    let seen = viewer.watch(|seen| seen.video >= 250).await?;
+    viewer.watch(|seen| seen.first_ms.is_some_and(|first| seen.last_ms > first + 1_200)).await?;
+    viewer.forget_gaps();
+    let before = room(ready.admin, |room| room["uplink"].is_object()).await?["uplink"].take();
+    let seen = viewer.watch(|seen| seen.video >= 350).await?;
     ensure!(seen.largest_gap_ms < 70, "{seen:?}");
     let is_lossy = |room: &Value| room["uplink"]["loss_permille"].as_u64() > Some(50);
     let uplink = room(ready.admin, is_lossy).await?["uplink"].take();

@@ -96,6 +96,11 @@ impl Viewer {
         &self.seen
     }
 
+    /// Counts [`Seen::largest_gap_ms`] from here on.
+    pub fn forget_gaps(&mut self) {
+        self.seen.largest_gap_ms = 0;
+    }
+
     /// Reads on until `done`, or the end of the response.
     ///
     /// # Errors
