@@ -157,7 +157,7 @@ schemathesis: setup ## the API against its own OpenAPI document, a minute
 	@scripts/schemathesis.sh
 
 .PHONY: cuts
-cuts: ## cut each pair of five nodes at three sites in turn, and time video, chat, new rooms and access (5 minutes)
+cuts: ## cut each pair of six nodes at three sites in turn, and time video, chat, gifts, new rooms and access (7 minutes)
 	$(CARGO) nextest run --locked --run-ignored only --no-capture -E 'test(cuts::audit_of_each_pair)'
 
 .PHONY: moves

@@ -4,4 +4,5 @@ pub(crate) mod crowd;
 pub(crate) mod places;
 pub(crate) mod postgres;
 pub(crate) mod realtime;
+pub(crate) mod sites;
 pub(crate) mod wan;

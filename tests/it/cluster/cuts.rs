@@ -5,8 +5,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use netlab::Conditions;
-use netlab::relay::Relay;
-use testkit::member::Member;
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http};
 use tokio::time::{Instant, sleep};
@@ -14,85 +12,50 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::regional_relays::metric;
 use crate::fixtures::crowd::{Crowd, keep_pushing, room, settle_at};
 use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::sites::{NODES, Show, Sites, link};
 use crate::fixtures::wan;
 
-/// The leader, the home, the ingest, and two edges.
-const NODES: [&str; 5] = ["o1", "o2", "o3", "e1", "e2"];
 const ROOM: &str = "live/show";
-const DISTANT: Conditions = Conditions::round_trip_ms(150).loss(0.01);
 
 /// The directions of a link that are cut.
 type Cut = Vec<(&'static str, &'static str)>;
 
-/// Each edge is at the site of an origin that is not the home.
-fn link(from: &str, to: &str) -> Conditions {
-    let site = |node| match node {
-        "o1" | "e1" => 1,
-        "o2" => 2,
-        _ => 3,
+/// Cuts a link, uses each service, and repairs it. Returns the longest time that one of them took.
+async fn survive(sites: &Sites, show: &mut Show, number: usize, cut: &Cut) -> Result<Duration> {
+    let (Sites { places, wan, .. }, Show { crowds, chat, .. }) = (sites, show);
+    crowds.iter_mut().for_each(Crowd::forget_gaps);
+    cut.iter().for_each(|&(from, to)| wan.network.set(from, to, Conditions::CUT));
+    let services = async {
+        let start = Instant::now();
+        let chat = async { chat.take_turns(3).await.map(|()| start.elapsed()) };
+        let (chat, new_room) = tokio::try_join!(chat, open_and_close(places, number))?;
+        // Longer than a lease.
+        sleep(Duration::from_secs(2)).await;
+        cut.iter().for_each(|&(from, to)| wan.network.set(from, to, link(from, to)));
+        let is_direct = async |place| metric(place, "tidewater_wire_bypasses").await == Some(0.0);
+        for place in places {
+            eventually("direct paths", async || is_direct(place).await.then_some(())).await?;
+        }
+        anyhow::Ok([chat, new_room[0], new_room[1]])
     };
-    if site(from) == site(to) { Conditions::CLEAN } else { DISTANT }
+    let is_over = std::cell::Cell::new(false);
+    let watching = try_join_all(crowds.iter_mut().map(async |crowd| {
+        while !is_over.get() {
+            crowd.watch(1).await?;
+        }
+        crowd.saw_no_seam(0).map(|()| crowd.longest_wait())
+    }));
+    let services = async { services.await.inspect(|_| is_over.set(true)) };
+    let ([chat, new_room, closed], video) = tokio::try_join!(services, watching)?;
+    let video = video.into_iter().max().context("no viewers")?;
+    println!(
+        "{cut:?}: video {video:.1?}, chat and gift {chat:.1?}, new room {new_room:.1?}, access {closed:.1?}"
+    );
+    Ok(video.max(chat).max(new_room).max(closed))
 }
 
-struct Show {
-    places: [Place; 5],
-    wan: Relay,
-    crowds: Vec<Crowd>,
-    members: Vec<Member>,
-}
-
-impl Show {
-    /// Cuts a link, uses each service, and repairs it. Returns the longest time that one of them took.
-    async fn survive(&mut self, number: usize, cut: &Cut) -> Result<Duration> {
-        let Self { places, wan, crowds, members } = self;
-        crowds.iter_mut().for_each(Crowd::forget_gaps);
-        cut.iter().for_each(|&(from, to)| wan.network.set(from, to, Conditions::CUT));
-        let services = async {
-            let (chat, new_room) =
-                tokio::try_join!(chat(members, number), open_and_close(places, number))?;
-            // Longer than a lease.
-            sleep(Duration::from_secs(2)).await;
-            cut.iter().for_each(|&(from, to)| wan.network.set(from, to, link(from, to)));
-            let is_direct =
-                async |place| metric(place, "tidewater_wire_bypasses").await == Some(0.0);
-            for place in &*places {
-                eventually("direct paths", async || is_direct(place).await.then_some(())).await?;
-            }
-            anyhow::Ok([chat, new_room[0], new_room[1]])
-        };
-        let is_over = std::cell::Cell::new(false);
-        let watching = try_join_all(crowds.iter_mut().map(async |crowd| {
-            while !is_over.get() {
-                crowd.watch(1).await?;
-            }
-            crowd.saw_no_seam(0).map(|()| crowd.longest_wait())
-        }));
-        let services = async { services.await.inspect(|_| is_over.set(true)) };
-        let ([chat, new_room, closed], video) = tokio::try_join!(services, watching)?;
-        let video = video.into_iter().max().context("no viewers")?;
-        println!(
-            "{cut:?}: video {video:.1?}, chat {chat:.1?}, new room {new_room:.1?}, access {closed:.1?}"
-        );
-        Ok(video.max(chat).max(new_room).max(closed))
-    }
-}
-
-/// A message from each edge reaches both.
-async fn chat(members: &mut [Member], number: usize) -> Result<Duration> {
-    let start = Instant::now();
-    let text = |edge: usize| format!("cut {number} at edge {edge}");
-    let count = members.len();
-    try_join_all(members.iter_mut().enumerate().map(async |(edge, member)| {
-        let response = member.say(&format!("c{number}"), &text(edge)).await?;
-        ensure!(response["t"] == "ok", "{response}");
-        member.item(|item| item["x"] == text((edge + 1) % count)).await
-    }))
-    .await?;
-    Ok(start.elapsed())
-}
-
-/// A new room plays at both edges; once it is private, both refuse guests.
-async fn open_and_close(places: &[Place; 5], number: usize) -> Result<[Duration; 2]> {
+/// A new room plays at all edges; once it is private, they refuse guests.
+async fn open_and_close(places: &[Place; 6], number: usize) -> Result<[Duration; 2]> {
     let ([leader, origin, _, edges @ ..], name) = (places, format!("new{number}"));
     let start = Instant::now();
     let pushing = keep_pushing(Publisher::connect(origin.at(1935), "live", &name).await?);
@@ -116,44 +79,26 @@ async fn open_and_close(places: &[Place; 5], number: usize) -> Result<[Duration;
     Ok([opened, start.elapsed()])
 }
 
-/// Returns the longest wait for any service.
+/// Returns the longest wait for any service. The three origins are the leader, the home and the ingest.
 async fn run(cuts: &[Cut]) -> Result<Duration> {
-    let dir = tempfile::tempdir()?;
-    let places = lay_out(dir.path(), NODES).await?;
-    for place in &places {
-        place.set("auth", "token_secret = \"the secret that signs viewer tokens\"")?;
-        // Five nodes on one machine would take each other's load for their own.
-        place.set("node", "overload_protection = false")?;
-    }
-    let wan = wan::between(&places, |_, _| 0)?;
-    for (from, to) in NODES.into_iter().flat_map(|from| NODES.map(|to| (from, to))) {
-        wan.network.set(from, to, link(from, to));
-    }
-    let _nodes = try_join_all(places.iter().map(Place::start)).await?;
-    let [leader, home, ingest, edges @ ..] = &places;
+    let sites = Sites::start().await?;
+    let [leader, home, ..] = &sites.places;
     let lead = async || leader.json(&["cluster", "transfer-leader", leader.id]).await.ok();
     eventually("the first node leads", lead).await?;
-    let mut publisher = Publisher::connect(ingest.at(1935), "live", "show").await?;
-    let pushing = tokio::spawn(async move { publisher.send(Duration::from_secs(3600)).await });
+    let mut shows = [sites.open("show", 2).await?];
     settle_at(home, ROOM).await?;
-    let (mut crowds, mut members) = (Vec::new(), Vec::new());
-    for edge in edges {
-        let token = leader.json(&["token", "create", ROOM, "--user", edge.id]).await?;
-        let token = token["token"].as_str().context("a token")?;
-        crowds.push(Crowd::gather(&[edge.at(8080)], ROOM).await?);
-        members.push(Member::with_token(edge.at(8080), ROOM, token).await?);
-    }
-    let (mut show, mut longest) = (Show { places, wan, crowds, members }, Duration::ZERO);
+    sites.relay(&mut shows).await?;
+    let ([mut show], mut longest) = (shows, Duration::ZERO);
     for (number, cut) in cuts.iter().enumerate() {
-        longest = longest.max(show.survive(number, cut).await.with_context(|| format!("{cut:?}"))?);
-        ensure!(!pushing.is_finished(), "{cut:?} has disconnected the encoder");
+        let wait = survive(&sites, &mut show, number, cut).await;
+        longest = longest.max(wait.with_context(|| format!("{cut:?}"))?);
+        ensure!(!show.pushing.is_finished(), "{cut:?} has disconnected the encoder");
         // A cut that also loses the first packets of its bypass may outlast the home's lease.
-        if room(&show.places[0], ROOM).await.context("the room")?["home"] != NODES[1] {
+        if room(leader, ROOM).await.context("the room")?["home"] != home.id {
             println!("{cut:?} has moved the room");
-            settle_at(&show.places[1], ROOM).await?;
+            settle_at(home, ROOM).await?;
         }
     }
-    pushing.abort();
     Ok(longest)
 }
 
