@@ -168,6 +168,21 @@ async fn media_continues_on_a_longer_path_with_a_smaller_mtu() {
     }
 }
 
+/// quinn begins each path with the initial MTU, and needs seconds to find that it is too large.
+#[tokio::test(start_paused = true)]
+async fn least_mtu_delays_no_path() {
+    let narrow = Conditions { mtu: 1280, ..Conditions::round_trip_ms(150) };
+    let (mesh, text) = (Mesh::start(narrow, 1), &*"x".repeat(3000).leak());
+    let peer = mesh.dial(0, "b").await;
+    for conditions in [narrow, Conditions::CUT, narrow] {
+        mesh.set(CUTS[0], conditions);
+        for _ in 0..40 {
+            let limit = if conditions.loss < 1.0 { Duration::from_millis(700) } else { LEASE };
+            timeout(limit, echo(&peer, text)).await.unwrap().unwrap();
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn node_is_dialled_during_a_cut() {
     for (seed, cut) in (0..).zip(CUTS) {

@@ -169,7 +169,7 @@ pub(crate) async fn echo(peer: &Peer, text: &'static str) -> Result<(), wire::Er
     let (mut sender, mut receiver) = peer.open_bi(StreamKind::Control).await?;
     sender.write_frame(Bytes::from_static(text.as_bytes())).await?;
     sender.finish();
-    let answer = receiver.read_frame(100).await?.expect("an answer");
+    let answer = receiver.read_frame(text.len()).await?.expect("an answer");
     assert_eq!(answer, text);
     assert_eq!(receiver.read_frame(100).await?, None);
     Ok(())
