@@ -81,7 +81,11 @@ impl<D: PartialEq> Candidates<D> {
         if candidate.resume.parts > 0 {
             self.first_ms.get_or_insert(candidate.came_ms);
         }
-        self.arrived.retain(|known| known.donor != candidate.donor);
+        // A node with both roles comes twice: as the earlier home, and as its subscriber.
+        let is_subscriber = |it: &Candidate<D>| it.role == Role::Subscriber;
+        self.arrived.retain(|known| {
+            known.donor != candidate.donor || is_subscriber(known) != is_subscriber(&candidate)
+        });
         if self.arrived.len() < MAX_CANDIDATES {
             self.arrived.push(candidate);
         }
@@ -240,6 +244,16 @@ mod tests {
         assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
         candidates.add(candidate(3, (7, 300, 5), 2));
         assert_eq!(candidates.wait_until_ms(50, 0), None);
+    }
+
+    #[test]
+    fn live_home_stays_first_when_its_own_edge_arrives() {
+        let mut candidates = Candidates::default();
+        candidates.add(Candidate { role: Role::LiveHome, ..candidate(1, (7, 300, 2), 2) });
+        candidates.add(candidate(1, (7, 300, 3), 1));
+        candidates.add_publisher();
+        assert_eq!(candidates.wait_until_ms(0, 600), Some(400), "its only subscriber is here");
+        assert_eq!(candidates.take()[0].role, Role::LiveHome);
     }
 
     #[test]
