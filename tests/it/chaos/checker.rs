@@ -315,7 +315,8 @@ fn messages(history: &History, timeline: &Timeline, stored: &Stored, report: &mu
     }
 }
 
-/// A room shows no more likes than it was sent, and no fewer than before, whichever one node fails.
+/// A room shows no more likes than it was sent, and no fewer than before, whichever one node fails. Without a
+/// failure, each like counts.
 fn likes(history: &History, timeline: &Timeline, report: &mut Report) {
     let (mut sent, mut shown) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
     for (at, event) in &history.events {
@@ -329,6 +330,17 @@ fn likes(history: &History, timeline: &Timeline, report: &mut Report) {
                 report.count("totals of likes", 1);
                 report.require((least..=most).contains(&total), Rule::LikesMiscounted, || {
                     format!("at {at:.1?}: {room} has {total} of {most} likes, and had {before}")
+                });
+            }
+            Event::LikeNotShown { room, edge, sent } => {
+                let (since, total) = shown.get(room).copied().unwrap_or_default();
+                let is_excused = timeline.may_lose_memory(since.saturating_sub(RECOVERY)..*at)
+                    || !timeline
+                        .owed(Service::Likes, edge)
+                        .iter()
+                        .any(|owed| owed.start <= sent && *at <= owed.end);
+                report.require(is_excused, Rule::LikesMiscounted, || {
+                    format!("at {sent:.1?}: {room} stays at {total} likes after one more")
                 });
             }
             _ => {}

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::history::Recorder;
 use super::host::{Clock, Host};
-use super::schedule::{EDGES, Impairment, NODES, Node};
+use super::schedule::{EDGES, Impairment, NODES, Node, ORIGINS};
 use super::{Options, Store};
 use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::postgres::Postgres;
@@ -59,6 +59,12 @@ impl Cluster {
         if options.has_sites || options.is_srt {
             places.iter().try_for_each(open_ports)?;
         }
+        // Revocations must also reach the viewers of a voter.
+        for voter in places.iter().filter(|place| options.has_sites && ORIGINS.contains(&place.id))
+        {
+            replace(&voter.config, r#""origin"]"#, r#""origin", "edge"]"#)?;
+            voter.set("webrtc", &format!("listen = \"{}\"", voter.at(8189)))?;
+        }
         let wan = wan::between(&places, |_, _| 0)?;
         for (from, to) in NODES.into_iter().flat_map(|from| NODES.map(|to| (from, to))) {
             wan.network.set(from, to, link(options, from, to));
@@ -78,7 +84,14 @@ impl Cluster {
 
     pub(super) async fn start(&self) -> Result<()> {
         try_join_all(self.hosts.iter().map(Host::start)).await?;
-        self.until_whole().await.map(drop)
+        self.until_whole().await?;
+        if self.options.has_sites {
+            // After a restart, a voter watches its own store.
+            try_join_all(ORIGINS.map(|voter| self.host(voter).kill())).await?;
+            try_join_all(ORIGINS.map(|voter| self.host(voter).start())).await?;
+            self.until_whole().await?;
+        }
+        Ok(())
     }
 
     pub(super) fn host(&self, node: &str) -> &Host {

@@ -14,10 +14,13 @@ use super::cluster::{APP_RETENTION, Cluster, link};
 use super::history::Event;
 use super::schedule::{Fault, Impairment, Kind, NODES, Node, ORIGINS, Parameter, Round, Target};
 use super::workloads::{FIRST_ORDER, WATCHED};
+use crate::cluster::regional_relays::metric;
 use crate::fixtures::postgres::Postgres;
 use crate::fixtures::wan::PROXY_PORT;
 use crate::state::{Gift, gift, replace};
 
+/// Another fault may have frozen the node.
+const METRICS_TIMEOUT: Duration = Duration::from_millis(200);
 /// Mistakes in one node's file: the right text and the wrong one.
 const MISTAKES: [(&str, &str); 3] = [
     (APP_RETENTION, "# no retention"),
@@ -132,7 +135,14 @@ async fn cut(
     (places, directions): (usize, [bool; 2]),
     length: Duration,
 ) {
-    let peer = NODES.into_iter().cycle().skip_while(|it| *it != node).nth(places).unwrap_or(node);
+    let others = NODES.into_iter().cycle().skip_while(|it| *it != node).skip(1);
+    let others = Vec::from_iter(others.take(NODES.len() - 1));
+    let mut peer = others[places.saturating_sub(1)];
+    for other in others.into_iter().filter(|_| places == 0) {
+        let relays =
+            timeout(METRICS_TIMEOUT, metric(cluster.place(other), "tidewater_edge_relays"));
+        peer = if matches!(relays.await, Ok(Some(1.0..))) { other } else { peer };
+    }
     let links =
         [(node, peer), (peer, node)].into_iter().zip(directions).filter(|(_, is_cut)| *is_cut);
     links.clone().for_each(|((a, b), _)| cluster.wan.network.set(a, b, Conditions::CUT));

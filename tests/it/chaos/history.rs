@@ -59,6 +59,12 @@ pub(super) enum Event {
         room: &'static str,
         total: u64,
     },
+    /// The total has not changed after a like that was sent then.
+    LikeNotShown {
+        room: &'static str,
+        edge: Node,
+        sent: Duration,
+    },
     /// For two seconds, the audio of an FLV viewer has been so many milliseconds behind its video.
     AudioBehind(Node, u32),
     CountSent,

@@ -123,7 +123,8 @@ pub(super) enum Parameter {
     None,
     ClockOffsetS(i64),
     Link(Impairment),
-    /// The peer is so many places further in [`NODES`]; the directions to and from it that are cut.
+    /// The peer is so many places further in [`NODES`], or for 0 a regional relay; the directions to and from it that
+    /// are cut.
     Cut(usize, [bool; 2]),
     /// Selects a mistake in a file, or the shutdown mode of the database.
     Variant(usize),
@@ -268,9 +269,10 @@ fn parameter(kind: Kind, is_first: bool, rng: &mut StdRng) -> Parameter {
         Kind::Partition => {
             [link(0, 1.0, 1.0), link(0, 1.0, 0.0), link(0, 0.0, 1.0)][rng.random_range(0..3)]
         }
+        Kind::Cut if is_first => Parameter::Cut(0, [true, true]),
         Kind::Cut => {
             let directions = [[true, true], [true, false], [false, true]][rng.random_range(0..3)];
-            Parameter::Cut(rng.random_range(1..NODES.len()), directions)
+            Parameter::Cut(rng.random_range(0..=NODES.len()) % NODES.len(), directions)
         }
         Kind::LossyLink => {
             let loss = f64::from(rng.random_range(1..=5)) / 100.0;

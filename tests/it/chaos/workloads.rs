@@ -29,6 +29,8 @@ pub(super) const WATCHED: &str = "live/a";
 const PRIVATE: &str = "live/private";
 /// Without a stream. It has the counter.
 const CHAT_ONLY: &str = "live/c";
+/// Pushed, and mostly without members.
+const QUIET: &str = "quiet/d";
 const ROOMS: [&str; 3] = [WATCHED, PRIVATE, CHAT_ONLY];
 /// Paid in [`WATCHED`] before the first fault.
 pub(super) const FIRST_ORDER: &str = "order-first";
@@ -61,7 +63,7 @@ impl Workloads {
         let mut seeds = StdRng::seed_from_u64(cluster.options.seed);
         let (stop, paid) = (this.stop.clone(), rooms::Paid::default());
         let mut client = || Client { stop: stop.clone(), ..Client::new(cluster, seeds.random()) };
-        for room in [WATCHED, PRIVATE] {
+        for room in [WATCHED, PRIVATE, QUIET] {
             let key = create_key(cluster, room).await?;
             match room == WATCHED && cluster.options.is_srt {
                 true => this.endless.spawn(realtime::push_srt(client(), key)),
@@ -91,6 +93,7 @@ impl Workloads {
             ));
         }
         this.endless.spawn(access::probe_revoked(client(), this.revoked.clone()));
+        this.endless.spawn(rooms::visit(client(), EDGES[0], QUIET));
         this.endless.spawn(stores::count_and_read(client()));
         this.finishing.spawn(move_rooms(client()));
         let idle = || {
@@ -196,12 +199,17 @@ async fn monitor(client: Client, node: Node) -> Result<()> {
 
 async fn move_rooms(mut client: Client) -> Result<()> {
     while client.pause(Duration::from_secs(7)).await {
-        let (node, room, requested) =
-            (client.pick(&NODES), client.pick(&ROOMS), client.pick(&ORIGINS));
-        let (path, body) = (format!("/rooms/{room}/place"), json!({"to": requested}));
-        if let Some((200, placed)) = client.cluster.api(node, "POST", &path, Some(&body)).await {
-            client.record(Event::Placed { requested, home: text(&placed["home"])? });
-        }
+        let room = client.pick(&ROOMS);
+        move_room(&mut client, room).await?;
+    }
+    Ok(())
+}
+
+async fn move_room(client: &mut Client, room: &str) -> Result<()> {
+    let (node, requested) = (client.pick(&NODES), client.pick(&ORIGINS));
+    let (path, body) = (format!("/rooms/{room}/place"), json!({"to": requested}));
+    if let Some((200, placed)) = client.cluster.api(node, "POST", &path, Some(&body)).await {
+        client.record(Event::Placed { requested, home: text(&placed["home"])? });
     }
     Ok(())
 }

@@ -202,8 +202,13 @@ pub(super) async fn probe_all(cluster: &Cluster, revoked: &Revoked) -> Result<()
 /// Uses a credential at the node and entrance that `turn` selects. Returns whether it was accepted, if that is known.
 async fn probe(cluster: &Cluster, credential: &Credential, turn: usize) -> Option<bool> {
     let Credential { number, how, name, secret, key_id } = credential;
-    let node =
-        if key_id.is_some() { ORIGINS[turn % ORIGINS.len()] } else { EDGES[turn % EDGES.len()] };
+    let is_chat = matches!(how, Revocation::Ban | Revocation::TimedBan) || turn.is_multiple_of(3);
+    let nodes: &[Node] = match key_id {
+        Some(_) => &ORIGINS,
+        None if is_chat && cluster.options.has_sites => &NODES,
+        None => &EDGES,
+    };
+    let node = nodes[turn % nodes.len()];
     let (place, sent) = (cluster.place(node), cluster.recorder.now());
     let attempt = async {
         if key_id.is_some() {
@@ -220,7 +225,7 @@ async fn probe(cluster: &Cluster, credential: &Credential, turn: usize) -> Optio
                 }
             };
         }
-        if matches!(how, Revocation::Ban | Revocation::TimedBan) || turn.is_multiple_of(3) {
+        if is_chat {
             return match Member::with_token(place.at(8080), WATCHED, secret).await {
                 Ok(_) => Some(true),
                 Err(error) => {

@@ -12,7 +12,7 @@ use testkit::publisher::Publisher;
 use testkit::{flv, http};
 use tokio::time::{sleep, timeout};
 
-use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, WATCHED, token};
+use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, WATCHED, move_room, token};
 use crate::chaos::history::{Event, Seen, Service};
 use crate::chaos::schedule::{Node, ORIGINS};
 
@@ -20,13 +20,15 @@ const PLAYLIST_INTERVAL: Duration = Duration::from_millis(300);
 /// In measurements: the resolution of waits for a part, and the time that an encoder takes to reconnect.
 const MEASURED_INTERVAL: Duration = Duration::from_millis(40);
 const ENCODER_PAUSE: Duration = Duration::from_secs(1);
-/// The encoder sends audio for so long, and then none.
-const AUDIO_TIMES: [Duration; 2] = [Duration::from_secs(13), Duration::from_secs(3)];
+/// The encoder sends audio for so long, and then none. The watched room is moved so far into that.
+const AUDIO_TIME: Duration = Duration::from_secs(20);
+const MUTED_TIME: Duration = Duration::from_secs(8);
+const MOVE_AFTER: Duration = Duration::from_secs(3);
 /// Audio may be so far behind its video, for so long.
 const MAX_AUDIO_LAG: (u32, Duration) = (1_000, Duration::from_secs(2));
 
 /// Pushes the test card, to the next origin whenever the connection ends.
-pub(super) async fn push(client: Client, room: &'static str, key: String) -> Result<()> {
+pub(super) async fn push(mut client: Client, room: &'static str, key: String) -> Result<()> {
     let (app, name) = room.split_once('/').context("a room")?;
     let name = format!("{name}?token={key}");
     for origin in ORIGINS.into_iter().rev().cycle() {
@@ -36,11 +38,22 @@ pub(super) async fn push(client: Client, room: &'static str, key: String) -> Res
                 client.record(Event::Ingest(origin));
             }
             client.measure(Seen::EncoderConnected);
-            for (is_muted, time) in [false, true].into_iter().zip(AUDIO_TIMES).cycle() {
-                publisher.set_muted(is_muted && !client.cluster.options.is_measurement);
-                if publisher.send(time).await.is_err() {
+            let is_muting = !client.cluster.options.is_measurement;
+            while publisher.send(AUDIO_TIME).await.is_ok() {
+                publisher.set_muted(is_muting);
+                let moving = timeout(MUTED_TIME, async {
+                    sleep(MOVE_AFTER).await;
+                    match is_muting && room == WATCHED {
+                        true => move_room(&mut client, room).await,
+                        false => Ok(()),
+                    }
+                });
+                let (sent, moved) = tokio::join!(publisher.send(MUTED_TIME), moving);
+                moved.unwrap_or(Ok(()))?;
+                if sent.is_err() {
                     break;
                 }
+                publisher.set_muted(false);
             }
             client.measure(Seen::EncoderLeft);
         }

@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::stores::message_id;
 use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, ROOMS, expiry_unix_s, text, token};
+use crate::chaos::checker::RECOVERY;
 use crate::chaos::cluster::SHOP_KEY;
 use crate::chaos::history::{Event, Service};
 use crate::chaos::schedule::{EDGES, Node};
@@ -21,6 +22,7 @@ use crate::chaos::schedule::{EDGES, Node};
 /// Within the 120 frames a minute of a WebSocket.
 const MEMBER_PAUSE: Duration = Duration::from_millis(600);
 const SHOP_PAUSE: Duration = Duration::from_millis(250);
+const ABSENCE: Duration = Duration::from_secs(40);
 
 /// The acknowledged gifts of all shops.
 pub(super) type Paid = Arc<Mutex<Vec<ApiGift>>>;
@@ -103,6 +105,30 @@ pub(super) async fn like(client: Client, edge: Node, room: &'static str) -> Resu
             member.take_items();
             sleep(MEMBER_PAUSE).await;
         }
+    }
+}
+
+/// Sends a like, and leaves for so long that the edge forgets the room, which has no other member.
+pub(super) async fn visit(client: Client, edge: Node, room: &'static str) -> Result<()> {
+    let (address, token) = (client.cluster.place(edge).at(8080), token(room, "visitor")?);
+    let mut last = 0;
+    loop {
+        if let Ok(Ok(mut member)) =
+            timeout(CLIENT_TIMEOUT, Member::with_token(address, room, &token)).await
+            && member.send(&json!({"t": "like", "n": 1})).await.is_ok()
+        {
+            let sent = client.cluster.recorder.now();
+            client.record(Event::LikeSent { room });
+            let total = |counters: &Value| counters["like"].as_u64().unwrap_or(0);
+            let counters = member.counters(|it| ![0, last].contains(&total(it)));
+            if let Ok(Ok(counters)) = timeout(RECOVERY, counters).await {
+                last = total(&counters);
+                client.record(Event::LikesShown { room, total: last });
+            } else {
+                client.record(Event::LikeNotShown { room, edge, sent });
+            }
+        }
+        sleep(ABSENCE).await;
     }
 }
 
