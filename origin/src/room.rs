@@ -169,7 +169,7 @@ enum Command {
     Stop(Refusal),
     Hold(bool),
     Transcoded(String, Transcoded),
-    Fence,
+    Fence { is_taking_over: bool },
     Close,
 }
 
@@ -351,7 +351,16 @@ impl Room {
 
     /// Gives the room up to another home: seals its stream, which is not over, and closes.
     pub(crate) async fn fence(&self) {
-        if self.commands.send(Command::Fence).await.is_ok() {
+        self.give_up(false).await;
+    }
+
+    /// As [`Room::fence`], for a home that takes the stream over now, and seals it.
+    pub(crate) async fn yield_stream(&self) {
+        self.give_up(true).await;
+    }
+
+    async fn give_up(&self, is_taking_over: bool) {
+        if self.commands.send(Command::Fence { is_taking_over }).await.is_ok() {
             self.closed.cancelled().await;
         }
     }

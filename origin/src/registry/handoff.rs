@@ -91,7 +91,7 @@ impl Handoff {
             let room = this.upgrade().and_then(|this| Some(Arc::clone(&this.kept.get(id)?.room)));
             Box::pin(async move {
                 if let Some(room) = room {
-                    room.fence().await;
+                    room.yield_stream().await;
                 }
             })
         })

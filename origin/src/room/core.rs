@@ -430,10 +430,13 @@ impl Core {
         self.publish();
     }
 
-    /// The room has another home: the open segment is sealed and the room closes. What the stream was
-    /// stays for the next home to take over.
-    pub(super) fn fence(&mut self, out: &mut Vec<Decision>) {
-        if !self.is_segment_short() {
+    /// The room has another home, and closes. What the stream was stays for that home to take over.
+    ///
+    /// If it `is_taking_over` already, the stream ends with its last whole part, and it repeats the later frames. hls.js
+    /// may skip a short last part, and then stalls at the next segment, which begins without a key frame.
+    pub(super) fn fence(&mut self, is_taking_over: bool, out: &mut Vec<Decision>) {
+        let is_left_open = is_taking_over && self.feed.announced().is_playable();
+        if !is_left_open && !self.is_segment_short() {
             self.close_segment();
         }
         self.close_ms = None;

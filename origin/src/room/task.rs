@@ -163,15 +163,15 @@ impl Task {
         if self.authority.confirm(self.core.room(), self.epoch).await {
             self.confirmed.store(pauses, Ordering::Release);
         } else {
-            self.fence(decisions);
+            self.fence(false, decisions);
         }
     }
 
     /// Another home has the room, or will have it.
-    fn fence(&mut self, decisions: &mut Vec<Decision>) {
+    fn fence(&mut self, is_taking_over: bool, decisions: &mut Vec<Decision>) {
         info!("room has another home; given up here");
         self.metrics.fenced();
-        self.core.fence(decisions);
+        self.core.fence(is_taking_over, decisions);
         if let Some((_, incumbent)) = self.incumbent.take() {
             incumbent.intake.kick(ingest::closing());
         }
@@ -197,7 +197,7 @@ impl Task {
             }
             Command::Hold(held) => self.core.hold(now_ms, held),
             Command::Transcoded(rendition, output) => self.core.transcoded(&rendition, output),
-            Command::Fence => self.fence(decisions),
+            Command::Fence { is_taking_over } => self.fence(is_taking_over, decisions),
             Command::Close => self.core.close(decisions),
         }
     }

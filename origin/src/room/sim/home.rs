@@ -160,7 +160,12 @@ impl World {
         if is_old && self.is_heard(node) && self.fence_at_ms <= self.now_ms {
             let mut out = Vec::new();
             if let Some(home) = &mut self.nodes[node].home {
-                home.core.fence(&mut out);
+                let announced = home.core.feed().announced();
+                let is_taking_over =
+                    (self.now_ms / 100).is_multiple_of(2) && announced.is_playable();
+                home.core.fence(is_taking_over, &mut out);
+                let has_grown = home.core.feed().announced().head() != announced.head();
+                assert!(!(is_taking_over && has_grown), "a part was cut short");
             }
             self.keep_for_successor(node);
         }
