@@ -43,7 +43,7 @@ async fn watch_command(
     Ok(pauses)
 }
 
-/// Moves three rooms `rounds` times, every fifth time by a drain. Returns the pauses, and those of rounds without a move.
+/// Moves three rooms `rounds` times, some of them by a drain. Returns the pauses, and those of rounds without a move.
 async fn move_rooms(
     sites: &Sites,
     rounds: usize,
@@ -63,7 +63,8 @@ async fn move_rooms(
         home = (home + 1 + round / 3 % 2) % 3;
         let place =
             async |room: &String| asked.json(&["room", "place", room, origins[home].id]).await;
-        if round % 5 == 0 {
+        // A drain of o2 would also send its viewers away.
+        if round % 3 == 2 && from != "o2" {
             let drain = async {
                 asked.json(&["cluster", "drain", from]).await?;
                 asked.json(&["cluster", "drain", from, "--undo"]).await.map(drop)
