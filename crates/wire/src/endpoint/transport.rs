@@ -27,9 +27,9 @@ pub const DIALLER_KEEP_ALIVE: Duration = Duration::from_millis(300);
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time limit for the TLS handshake of an accepted connection, and then again for its hello.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Datagram size with which each path begins, in bytes: the least that QUIC allows. Discovery goes up from here. quinn
-/// needs seconds of losses to find that a size is too large.
-pub(crate) const INITIAL_MTU: u16 = 1200;
+/// Datagram size with which each path begins, in bytes: what the least MTU of IPv6 leaves inside an envelope. Discovery
+/// goes up from here. quinn needs seconds of losses to find that a size is too large.
+pub(crate) const INITIAL_MTU: u16 = 1216;
 /// Largest datagram tried, in bytes, for data centres whose Ethernet carries frames of 9,000: a picture of 2 Mbit/s is
 /// two packets then instead of seven. Where the path takes less, discovery loses a few probes and nothing else (RFC
 /// 8899). quinn gives the kernel up to ten packets at a time, which it drops unless they fit into 65,507 bytes
