@@ -197,7 +197,7 @@ impl Cpu {
         if self.is_saturated() || (self.is_overloaded && is_held) {
             return 0.0;
         }
-        let is_shared = self.is_shared();
+        let is_shared = !self.census.is_lenient && self.is_shared();
         let proven = self.least_amount(if is_shared { STEP_TICKS } else { SECOND_TICKS });
         let longer = if self.is_overloaded || is_shared { HISTORY_TICKS } else { SECOND_TICKS };
         let usage = self.usage(SECOND_TICKS / 2).max(self.usage(longer));
