@@ -88,6 +88,10 @@ impl Follower {
             let follows = self.last.is_some_and(|last| last.is_followed_by(&listed));
             let Some(part) = look_up(listed.segment.open.epoch, listed.number) else { continue };
             listed.is_key &= self.tracks == Tracks::Audio || !has_leading_frames(&part);
+            // A home that stops has to guess the duration of its last frame.
+            if let Some(last) = self.last.filter(|_| follows && !listed.is_key) {
+                listed.span.start = last.end_ms.clamp(listed.span.start, listed.span.end);
+            }
             if listed.is_key || follows && self.knows(&listed.segment.config) {
                 chunks.push(self.chunk(&listed, &part, now, unix_ms).map_err(|error| {
                     tracing::error!(%error, "stream cannot be written as fMP4");
@@ -154,12 +158,16 @@ fn listed(segment: &SegmentMeta, tracks: Tracks) -> impl Iterator<Item = Listed<
     let end = end.and_then(|end| ticks(segment, TrackId::Video, end)).unwrap_or(u64::MAX);
     segment.parts.iter().scan(start_ticks(segment), move |ticks, part| {
         let start = std::mem::replace(ticks, *ticks + u64::from(part.duration));
+        // The next home's durations count from the end that was guessed.
+        let is_rounded = end.abs_diff(*ticks) <= ROUNDING_MS * TICKS_PER_MS;
+        let is_last = segment.next_part() == part.part.next();
+        let end = if is_last && is_rounded { end.max(start) } else { end.clamp(start, *ticks) };
         let is_key = part.independent || tracks == Tracks::Audio;
         Some(Listed {
             segment,
             number: part.part,
             is_key,
-            span: start / TICKS_PER_MS..end.clamp(start, *ticks) / TICKS_PER_MS,
+            span: start / TICKS_PER_MS..end / TICKS_PER_MS,
         })
     })
 }
