@@ -56,6 +56,11 @@ impl World {
                 let others = |agent: &&Agent| Some(&agent.id) != relay;
                 let subscribers =
                     nodes().filter(is_near).filter(wants).filter(others).count() as u32;
+                let is_at_home = |agent: &&Agent| {
+                    let source = |grant| agent.streams.source(&agent.id, region, &grant, self.now);
+                    state.grant(&room(i)).map(source).as_ref() == Some(&placed.home)
+                };
+                let at_home = nodes().filter(is_near).filter(wants).filter(is_at_home).count();
                 let may_be = |agent: &&Agent| {
                     let row = state.node(&agent.id);
                     agent.roles.has(Roles::EDGE)
@@ -68,8 +73,8 @@ impl World {
                     {
                         return Err(format!("{relay} cannot be the relay of {}", place()));
                     }
-                    // A single subscriber is not reported.
-                    Some(relay) if subscribers < 2 => {
+                    // A single subscriber is not reported. Without segments it stays at the home, beside the relay.
+                    Some(relay) if subscribers < 2 && at_home < 2 => {
                         return Err(format!("{relay} is the relay of {}", place()));
                     }
                     None if subscribers >= RELAY_EDGES
