@@ -5,6 +5,7 @@
 //! the log and `tidewater_refused_total` have it.
 
 mod connection;
+mod listeners;
 pub mod stream_id;
 
 use std::io;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 use auth::limits::{ConcurrencyLimits, LogLimit, Operation};
 use base::{Reason, Refusal, RoomId};
-use rsrt::{SrtError, SrtListener, SrtOptions};
+use rsrt::{SrtError, SrtOptions};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,11 +23,12 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument as _, error, field, info, info_span};
 
 use self::connection::Connection;
+use self::listeners::Listeners;
 use super::entrance::Entrance;
 
 /// Connections of one address; further ones are closed.
 const MAX_PER_ADDRESS: u32 = 256;
-/// Requested size of the kernel's buffer, which all publishers share; the system's maximum caps it.
+/// Requested size of the kernel's buffer, which all publishers at an address share; the system's maximum caps it.
 const KERNEL_BUFFER_BYTES: usize = 16 << 20;
 /// Time without any packet after which a caller is gone. Its last message may have been lost.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,11 +62,11 @@ impl Server {
         let options = SrtOptions { udp_recv_buffer: Some(KERNEL_BUFFER_BYTES), ..options };
         let options =
             settings.passphrase.iter().fold(options, |options, it| options.passphrase(it.reveal()));
-        let listener = SrtListener::bind(address, options).await.map_err(|error| match error {
+        let listener = Listeners::bind(address, options).await.map_err(|error| match error {
             SrtError::Io(error) => error,
             error => io::Error::other(error),
         })?;
-        let (address, shutdown) = (listener.local_addr().into(), CancellationToken::new());
+        let (address, shutdown) = (listener.address(), CancellationToken::new());
         let shared = Shared {
             entrance,
             default_room: settings.default_room.and_then(|room| RoomId::parse(&room).ok()),
@@ -88,7 +90,7 @@ impl Server {
     }
 }
 
-async fn accept(mut listener: SrtListener, shared: Arc<Shared>, max_connections: usize) {
+async fn accept(mut listener: Listeners, shared: Arc<Shared>, max_connections: usize) {
     let (mut tasks, addresses) = (JoinSet::new(), ConcurrencyLimits::new(MAX_PER_ADDRESS));
     loop {
         let (socket, peer) = tokio::select! {

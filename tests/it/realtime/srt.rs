@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result, ensure};
 use netlab::Conditions;
 use serde_json::{Value, json};
+use testkit::process::{Tidewater, binary};
 use testkit::{PATIENCE, addr, flv, http, json_server, present, tool};
+use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::{H264, dev, encoder, plays_with_audio, push_srt, room};
@@ -131,4 +133,30 @@ async fn transcoder_converts_mp2() -> Result<()> {
         .watch(|seen| seen.audio > 100)
         .await?;
     plays_with_audio(&format!("http://{}/live/c.flv", e1.at(8080))).await
+}
+
+/// The kernel would respond to both from 10.0.0.1, which callers of the other address ignore.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
+async fn floating_address_is_served() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let mut host = Command::new("unshare");
+    let setup = r#"ip link set lo up && ip address add 10.0.0.1/24 dev lo && exec "$@""#;
+    host.args(["--map-root-user", "--net", "sh", "-c", setup, "sh"]).arg(binary());
+    let dir = data.path().to_str().context("a path")?;
+    let node = Tidewater::spawn(host, ["dev", "--data", dir, "--set", "srt.listen=0.0.0.0:9000"])?;
+    node.log().says(&["listening for SRT"]).await?;
+    let pid = node.pid().context("a process")?.to_string();
+    let on_host = async |command: &str| {
+        let enter = ["--target", &pid, "--user", "--net", "--preserve-credentials"];
+        let arguments = Vec::from_iter(enter.into_iter().chain(command.split(' ')));
+        tool::run("nsenter", &arguments, PATIENCE).await
+    };
+    on_host("ip address add 10.0.0.2/24 dev lo").await?;
+    for last in [1, 2] {
+        let url = format!("srt://10.0.0.{last}:9000?streamid=live/at{last}&connect_timeout=10000");
+        on_host(&format!("ffmpeg -v error -re -f lavfi -i testsrc2 -t 1 {H264} -f mpegts {url}"))
+            .await?;
+    }
+    node.kill().await
 }
