@@ -5,6 +5,9 @@
 //! broken link drops, as Raft expects of a network. A snapshot has a stream of its own, since it may
 //! take seconds, and its end is reported to Raft, which waits for that.
 //!
+//! Followers stay connected to each other, although they exchange nothing. So a cut between them is reported and
+//! bypassed before an election depends on it.
+//!
 //! A frame is refused unless it names this cluster and this member; raft ids are never reused, so
 //! what is meant for a former member is not taken by a present one.
 
@@ -33,6 +36,8 @@ use crate::storage::Identity;
 const MAX_QUEUED: usize = 1024;
 /// Time for which a write to a peer may hang before its link counts as broken.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval at which an idle lane without a connection dials.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -82,22 +87,20 @@ impl Transport {
         }
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
+        let own = inner.identity.map(|identity| identity.raft_id);
+        let others = state.members().keys().copied().filter(|raft_id| Some(*raft_id) != own);
+        for to in others {
+            self.lane(inner, to, state);
+        }
         for message in messages {
             let to = message.to;
-            if let Some(route) = state.member_route(to) {
-                inner.routes.insert(to, route);
-            }
+            let sender = self.lane(inner, to, state);
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 if let Some(transport) = self.this.upgrade() {
                     inner.tasks.spawn_on(transport.send_snapshot(message), &self.runtime);
                 }
                 continue;
             }
-            let sender = inner.queues.entry(to).or_insert_with(|| {
-                let (sender, queue) = mpsc::channel(MAX_QUEUED);
-                inner.tasks.spawn_on(run_queue(self.this.clone(), to, queue), &self.runtime);
-                sender
-            });
             if sender.try_send(message).is_err() {
                 self.metrics.messages_dropped.inc();
                 self.push_input(Input::Unreachable { raft_id: to });
@@ -105,6 +108,16 @@ impl Transport {
         }
         while inner.tasks.try_join_next().is_some() {}
         inner.queues.retain(|raft_id, _| state.accepts_from(*raft_id));
+    }
+
+    /// The queue of a member, whose address is brought up to date.
+    fn lane<'a>(&self, inner: &'a mut Inner, to: u64, state: &State) -> &'a mpsc::Sender<Message> {
+        inner.routes.extend(state.member_route(to).map(|route| (to, route)));
+        inner.queues.entry(to).or_insert_with(|| {
+            let (sender, queue) = mpsc::channel(MAX_QUEUED);
+            inner.tasks.spawn_on(run_queue(self.this.clone(), to, queue), &self.runtime);
+            sender
+        })
     }
 
     /// Takes the frames of a stream that a peer opened.
@@ -192,6 +205,15 @@ impl Transport {
         }
     }
 
+    /// Dials a member unless it is connected. Returns whether it was not.
+    async fn stand_by(&self, raft_id: u64) -> bool {
+        let route = self.route(raft_id).filter(|(node, _)| self.links.connected(node).is_none());
+        let Some((node, addr)) = route else { return false };
+        // The dial continues without this future, so messages do not wait for one that fails.
+        let _ = tokio::time::timeout(Duration::ZERO, self.links.get(&node, addr)).await;
+        true
+    }
+
     fn frame(&self, message: &Message) -> Option<RaftFrame> {
         let cluster = self.inner.lock().identity?.cluster;
         let bytes = message.write_to_bytes().ok()?;
@@ -217,8 +239,20 @@ impl Transport {
 /// Writes the messages of one lane, over one stream as long as it holds.
 async fn run_queue(transport: Weak<Transport>, raft_id: u64, mut queue: mpsc::Receiver<Message>) {
     let mut stream: Option<Sender> = None;
-    while let Some(message) = queue.recv().await {
+    loop {
+        let next = tokio::time::timeout(STANDBY_INTERVAL, queue.recv()).await;
         let Some(transport) = transport.upgrade() else { return };
+        let message = match next {
+            Ok(Some(message)) => message,
+            Ok(None) => return,
+            Err(_) => {
+                // The first message of an election must not be lost on a stream whose connection has ended.
+                if transport.stand_by(raft_id).await {
+                    stream = None;
+                }
+                continue;
+            }
+        };
         if stream.is_none() {
             stream = transport.open(raft_id).await;
         }

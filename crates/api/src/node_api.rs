@@ -108,7 +108,7 @@ impl NodeApi {
         thumbnails: Option<Arc<Thumbnails>>,
     ) -> Self {
         let idempotency = Mutex::default();
-        let survey = links::Survey::new(links.endpoint().clone());
+        let survey = links::Survey::new(&links);
         let sessions = audience::Registry::default();
         let inner =
             Inner { node, links, facts, backups, thumbnails, idempotency, survey, sessions };
@@ -471,7 +471,14 @@ impl Inner {
                 };
                 NodeResponse::Pulled { is_live }
             }
-            NodeRequest::Links { to, limit } => self.own_links(to.as_ref(), limit),
+            NodeRequest::Links { to, limit } => {
+                let (links, total) = self.own_links(to.as_ref(), limit);
+                NodeResponse::Links { links: links.into_iter().map(|it| it.0).collect(), total }
+            }
+            NodeRequest::LinkReports { to, limit } => {
+                let (links, total) = self.own_links(to.as_ref(), limit);
+                NodeResponse::LinkReports { links, total }
+            }
             NodeRequest::Checkup { salt } => self.own_checkup(salt).await,
             NodeRequest::Sessions(report) => NodeResponse::Sessions(self.sessions.decide(&report)),
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,

@@ -125,6 +125,12 @@ impl Links {
         (Self { bypasses: Some(bypasses), ..self }, service)
     }
 
+    /// Links with connections of their own, and the same directory and bypasses.
+    #[must_use]
+    pub fn separate(&self) -> Self {
+        Self { links: Arc::default(), ..self.clone() }
+    }
+
     /// Each node that is reached through an intermediary, with that intermediary.
     #[must_use]
     pub fn bypasses(&self) -> Vec<(NodeId, NodeId)> {

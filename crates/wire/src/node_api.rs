@@ -132,7 +132,7 @@ pub enum NodeRequest {
         /// The room.
         room: RoomId,
     },
-    /// Asks for the node's worst links. Of nodes that run 0.2.0 or later.
+    /// [`Self::LinkReports`] of 0.2.0.
     Links {
         /// Only the link to this node.
         to: Option<NodeId>,
@@ -166,6 +166,13 @@ pub enum NodeRequest {
     RoomReports {
         /// At most [`MAX_ROOMS`].
         rooms: Vec<RoomId>,
+    },
+    /// Asks for the node's worst links.
+    LinkReports {
+        /// Only the link to this node.
+        to: Option<NodeId>,
+        /// Most links in the response; at most [`MAX_LISTED_LINKS`] are returned.
+        limit: u16,
     },
 }
 
@@ -252,7 +259,7 @@ pub enum NodeResponse {
         /// Whether the room has a stream now.
         is_live: bool,
     },
-    /// Links from this node, one for each peer, the worst first.
+    /// To [`NodeRequest::Links`].
     Links {
         /// Up to the requested limit.
         links: Vec<LinkStats>,
@@ -280,6 +287,13 @@ pub enum NodeResponse {
     RoomReports {
         /// One for each room asked for; none for a room whose home is elsewhere.
         rooms: Vec<Option<Extensible<RoomReport>>>,
+    },
+    /// Links from this node, one for each peer, the worst first.
+    LinkReports {
+        /// Up to the requested limit, each with its intermediary if this node uses a bypass for it.
+        links: Vec<(LinkStats, Option<NodeId>)>,
+        /// Their number without the limit.
+        total: u32,
     },
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::regional_relays::metric;
 use crate::fixtures::crowd::{Crowd, keep_pushing, room, settle_at};
 use crate::fixtures::places::{Place, lay_out};
-use crate::fixtures::sites::{NODES, Show, Sites, link};
+use crate::fixtures::sites::{NODES, Show, Sites, link, watch_during};
 use crate::fixtures::wan;
 
 const ROOM: &str = "live/show";
@@ -115,6 +115,45 @@ async fn audit_of_each_pair() -> Result<()> {
     let ways = |(a, b)| [vec![(a, b), (b, a)], vec![(a, b)], vec![(b, a)]];
     let longest = run(&Vec::from_iter(pairs.flat_map(ways))).await?;
     ensure!(longest <= Duration::from_secs(5), "a service took {longest:?}");
+    Ok(())
+}
+
+/// The two followers have no traffic of their own, until they must elect a leader across the cut.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn cut_between_followers_is_reported_and_survives_the_leader() -> Result<()> {
+    let mut sites = Sites::start().await?;
+    let mut shows = [sites.open("show", 2).await?];
+    let Sites { places: [leader, follower, ..], nodes, wan, .. } = &mut sites;
+    let cut = async {
+        let lead = async || leader.json(&["cluster", "transfer-leader", leader.id]).await.ok();
+        eventually("the first node leads", lead).await?;
+        settle_at(leader, ROOM).await?;
+        // After a restart, it has no connection from an earlier election or home.
+        nodes.remove(1).kill().await?;
+        nodes.insert(1, follower.start().await?);
+        wan.network.set_both("o2", "o3", Conditions::CUT);
+        for (command, words) in [
+            (&["cluster", "links"][..], "the direct path from o3 to o2 has failed; using "),
+            (&["doctor", "--no-stream"], "o2: the direct path to o3 has failed; using "),
+        ] {
+            let is_named =
+                async || (leader.command(command).await.ok()?.1.contains(words)).then_some(());
+            eventually(words, is_named).await?;
+        }
+        Ok(())
+    };
+    // Its own viewers end with it.
+    shows[0].crowds.remove(0);
+    watch_during(&mut shows, cut).await?;
+    let failover = async {
+        nodes.remove(0).kill().await?;
+        let has_moved = async || (room(follower, ROOM).await?["home"] != leader.id).then_some(());
+        eventually("the room has another home", has_moved).await?;
+        sleep(Duration::from_secs(3)).await;
+        Ok(())
+    };
+    println!("pause: {:.1?}", watch_during(&mut shows, failover).await?[0]);
     Ok(())
 }
 

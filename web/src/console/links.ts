@@ -39,7 +39,7 @@ function linkRow(link: Link): Row {
     state: link.rooms === 0 ? 'idle' : '',
     cells: [
       link.from,
-      link.to,
+      link.via ? `${link.to} via ${link.via}` : link.to,
       link.from_region === link.to_region ? link.from_region : `${link.from_region} → ${link.to_region}`,
       milliseconds(link.rtt_us),
       `${(link.loss_ppm / 1e4).toFixed(1)} %`,

@@ -47,7 +47,10 @@ impl NodeApi {
     async fn checkup_of(&self, node: &NodeInfo, salt: u64) -> Result<NodeCheckup, MissingReason> {
         let response = match node.spec.id == self.inner.node {
             true => self.inner.own_checkup(salt).await,
-            false => self.survey(node, false, V0_2, &NodeRequest::Checkup { salt }).await?,
+            false => {
+                let request = |version| (version >= V0_2).then_some(NodeRequest::Checkup { salt });
+                self.survey(node, false, request).await?
+            }
         };
         let NodeResponse::Checkup { json } = response else {
             return Err(MissingReason::Unreachable);

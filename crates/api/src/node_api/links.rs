@@ -3,7 +3,7 @@
 //! In: the node table. Out: the worst links, and the nodes whose links are missing. A link is one direction between
 //! two nodes. Each node reports only its own worst links, so responses stay small however many edges there are.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use cluster::NodeTable;
 use futures_util::future::join_all;
@@ -13,9 +13,9 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout_at},
 };
-use wire::version::V0_2;
+use wire::version::{V0_2, V0_3};
 use wire::{
-    Endpoint, LinkStats, NodeId,
+    LinkStats, NodeId,
     control::{NodeInfo, NodeState, Roles},
     node_api::{MAX_LISTED_LINKS, NodeRequest, NodeResponse},
 };
@@ -33,6 +33,9 @@ const LINGER: Duration = Duration::from_secs(30);
 const QUEUE_STEP_US: u32 = 25_000;
 const LOSS_STEP_PPM: u32 = 5_000;
 
+/// A link, and its intermediary if it is bypassed.
+type Report = (LinkStats, Option<NodeId>);
+
 /// Resources that all calls share.
 pub(super) struct Survey {
     /// Connections to nodes that this node has no other use for. They are closed again, because each costs
@@ -43,8 +46,8 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(endpoint: Endpoint) -> Self {
-        let connections = wire::Links::new(endpoint);
+    pub(super) fn new(links: &wire::Links) -> Self {
+        let connections = links.separate();
         Self { connections, closing: Mutex::default(), requests: Semaphore::new(MAX_REQUESTS) }
     }
 
@@ -89,13 +92,12 @@ impl NodeApi {
         Links { links: links.collect(), total, missing }
     }
 
-    /// Sends `request` to another node that speaks the wire version `since`; to one that is down only if `is_wanted`.
+    /// Sends another node the `request` for its wire version, if there is one; to one that is down only if `is_wanted`.
     pub(super) async fn survey(
         &self,
         node: &NodeInfo,
         is_wanted: bool,
-        since: u16,
-        request: &NodeRequest,
+        request: impl FnOnce(u16) -> Option<NodeRequest>,
     ) -> Result<NodeResponse, MissingReason> {
         let (id, addr) = (&node.spec.id, node.spec.addr);
         if node.state == NodeState::Down && !is_wanted {
@@ -112,10 +114,8 @@ impl NodeApi {
             Some(peer) => peer,
             None => survey.connections.get(id, addr).await.map_err(unreachable)?,
         };
-        if peer.version() < since {
-            return Err(MissingReason::OlderRelease);
-        }
-        exchange(&peer, request, RESPONSE_TIMEOUT).await.map_err(unreachable)
+        let request = request(peer.version()).ok_or(MissingReason::OlderRelease)?;
+        exchange(&peer, &request, RESPONSE_TIMEOUT).await.map_err(unreachable)
     }
 
     /// The worst links from `node`, and the number of all of them.
@@ -124,38 +124,46 @@ impl NodeApi {
         node: &NodeInfo,
         only: Option<&NodeId>,
         limit: u16,
-    ) -> Result<(Vec<LinkStats>, u32), MissingReason> {
+    ) -> Result<(Vec<Report>, u32), MissingReason> {
         let id = &node.spec.id;
-        let to = only.filter(|only| *only != id);
-        let response = if *id == self.inner.node {
-            self.inner.own_links(to, limit)
-        } else {
-            let request = NodeRequest::Links { to: to.cloned(), limit };
-            self.survey(node, only == Some(id), V0_2, &request).await?
+        let to = only.filter(|only| *only != id).cloned();
+        if *id == self.inner.node {
+            return Ok(self.inner.own_links(to.as_ref(), limit));
+        }
+        let request = |version| match version {
+            V0_3.. => Some(NodeRequest::LinkReports { to, limit }),
+            V0_2.. => Some(NodeRequest::Links { to, limit }),
+            _ => None,
         };
-        match response {
-            NodeResponse::Links { links, total } => Ok((links, total)),
+        match self.survey(node, only == Some(id), request).await? {
+            NodeResponse::LinkReports { links, total } => Ok((links, total)),
+            NodeResponse::Links { links, total } => {
+                Ok((links.into_iter().map(|link| (link, None)).collect(), total))
+            }
             _ => Err(MissingReason::Unreachable),
         }
     }
 }
 
 impl Inner {
-    /// The response to [`NodeRequest::Links`].
-    pub(super) fn own_links(&self, to: Option<&NodeId>, limit: u16) -> NodeResponse {
+    /// The worst links from this node, and the number of all of them.
+    pub(super) fn own_links(&self, to: Option<&NodeId>, limit: u16) -> (Vec<Report>, u32) {
         let mut connections = self.links.endpoint().link_stats();
         // Roles of one node reach each other through its endpoint, too.
         connections.retain(|link| link.node != self.node && to.is_none_or(|to| link.node == *to));
-        let mut links = worst_first(connections);
+        let mut links = worst_first(connections, self.links.bypasses().into_iter().collect());
         let total = u32::try_from(links.len()).unwrap_or(u32::MAX);
         links.truncate(limit.min(MAX_LISTED_LINKS).into());
-        NodeResponse::Links { links, total }
+        (links, total)
     }
 }
 
 /// One link for each peer. Two nodes that have dialled each other have two connections: their counts are added, and
 /// the path is described by the one that carries rooms, or else more traffic.
-fn worst_first(mut connections: Vec<LinkStats>) -> Vec<LinkStats> {
+fn worst_first(
+    mut connections: Vec<LinkStats>,
+    mut bypasses: HashMap<NodeId, NodeId>,
+) -> Vec<Report> {
     connections.sort_by_key(|link| (link.node.clone(), Reverse((link.rooms, link.send_bps))));
     connections.dedup_by(|other, link| {
         let is_same = other.node == link.node;
@@ -169,17 +177,22 @@ fn worst_first(mut connections: Vec<LinkStats>) -> Vec<LinkStats> {
         }
         is_same
     });
-    connections.sort_by_key(|link| Reverse(severity(link)));
-    connections
+    let report = |link: LinkStats| {
+        let via = bypasses.remove(&link.node);
+        (link, via)
+    };
+    let mut reports: Vec<_> = connections.into_iter().map(report).collect();
+    reports.sort_by_key(|report| Reverse(severity(report)));
+    reports
 }
 
 /// Greater for a worse link. Links with rooms come before idle ones, whose few packets make loss a coarse figure.
-fn severity(link: &LinkStats) -> impl Ord + use<> {
+fn severity((link, via): &Report) -> impl Ord + use<> {
     let (queue, loss) = (link.queue_delay_us / QUEUE_STEP_US, link.loss_ppm / LOSS_STEP_PPM);
-    (link.suspended_rooms, link.rooms > 0, queue, loss, link.rtt_us / 1000)
+    (link.suspended_rooms, via.is_some(), link.rooms > 0, queue, loss, link.rtt_us / 1000)
 }
 
-fn link_view(from: &NodeInfo, link: &LinkStats) -> Link {
+fn link_view(from: &NodeInfo, (link, via): &Report) -> Link {
     Link {
         from: from.spec.id.to_string(),
         from_region: from.spec.region.to_string(),
@@ -195,6 +208,7 @@ fn link_view(from: &NodeInfo, link: &LinkStats) -> Link {
         rooms: link.rooms,
         suspended_rooms: link.suspended_rooms,
         skipped_ms: link.skipped_ms,
+        via: via.as_ref().map(NodeId::to_string),
     }
 }
 
@@ -225,16 +239,20 @@ mod tests {
 
     #[test]
     fn links_are_ordered_by_their_effect_on_viewers() {
-        let links = worst_first(vec![
-            LinkStats { rooms: 0, loss_ppm: 100_000, ..link("idle") },
-            LinkStats { queue_delay_us: 900, loss_ppm: 100, ..link("near") },
-            LinkStats { rtt_us: 150_000, ..link("far") },
-            LinkStats { loss_ppm: 20_000, ..link("lossy") },
-            LinkStats { queue_delay_us: 80_000, ..link("queued") },
-            LinkStats { suspended_rooms: 1, ..link("full") },
-        ]);
-        let order: Vec<&str> = links.iter().map(|link| link.node.as_str()).collect();
-        assert_eq!(order, ["full", "queued", "lossy", "far", "near", "idle"]);
+        let links = worst_first(
+            vec![
+                LinkStats { rooms: 0, loss_ppm: 100_000, ..link("idle") },
+                LinkStats { queue_delay_us: 900, loss_ppm: 100, ..link("near") },
+                LinkStats { rtt_us: 150_000, ..link("far") },
+                LinkStats { loss_ppm: 20_000, ..link("lossy") },
+                LinkStats { queue_delay_us: 80_000, ..link("queued") },
+                LinkStats { suspended_rooms: 1, ..link("full") },
+                LinkStats { rooms: 0, ..link("cut") },
+            ],
+            HashMap::from([(link("cut").node, link("near").node)]),
+        );
+        let order: Vec<&str> = links.iter().map(|(link, _)| link.node.as_str()).collect();
+        assert_eq!(order, ["full", "cut", "queued", "lossy", "far", "near", "idle"]);
     }
 
     #[test]
@@ -251,6 +269,7 @@ mod tests {
             skipped_ms: 10,
             ..media.clone()
         };
-        assert_eq!(worst_first(vec![push, link("e2"), media]), [both, link("e2")]);
+        let links = worst_first(vec![push, link("e2"), media], HashMap::new());
+        assert_eq!(links, [(both, None), (link("e2"), None)]);
     }
 }

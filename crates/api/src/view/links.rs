@@ -45,6 +45,9 @@ pub struct Link {
     pub suspended_rooms: u32,
     /// Media skipped during suspensions, in milliseconds.
     pub skipped_ms: u64,
+    /// Node through which the sender reaches the receiver, because the direct path has failed.
+    #[serde(default)]
+    pub via: Option<String>,
 }
 
 /// A node that did not report its links.

@@ -146,7 +146,7 @@ fn of_node(node: &Node) -> Vec<Finding> {
     findings
 }
 
-/// Loss and queues on the links between nodes.
+/// Cuts, loss and queues on the links between nodes.
 pub(crate) fn links(links: &Links) -> Vec<Finding> {
     let mut findings = Vec::new();
     for link in &links.links {
@@ -156,6 +156,11 @@ pub(crate) fn links(links: &Links) -> Vec<Finding> {
             Check::Links.error(
                 format!("the link to {to} lacks capacity for {} rooms", link.suspended_rooms),
                 remedy,
+            )
+        } else if let Some(via) = &link.via {
+            Check::Links.warning(
+                format!("the direct path to {to} has failed; using {via}"),
+                "check routes and firewalls between the two; see docs/operate/links.md",
             )
         } else if link.queue_delay_us >= QUEUED_US {
             Check::Links.warning(

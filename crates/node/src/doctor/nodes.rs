@@ -72,6 +72,7 @@ fn conditions(cluster: &Cluster, node: &NodeCheckup) -> Vec<Finding> {
     let is_known = |text: &&String| {
         faults.clone().any(|fault| fault.detail == **text)
             || text.contains("differs from the cluster")
+            || text.starts_with("the direct path to")
     };
     for warning in node.warnings.iter().filter(|text| !is_known(text)) {
         let (message, remedy) = split_remedy(warning, READ_THE_LOG);

@@ -36,6 +36,9 @@ fn text(Links { links, total, missing }: &Links) -> String {
         true => "no links between nodes".to_owned(),
         false => table(head, &links.iter().map(row).collect::<Vec<_>>()).trim_end().to_owned(),
     }];
+    lines.extend(links.iter().filter_map(|Link { from, to, via, .. }| {
+        Some(format!("the direct path from {from} to {to} has failed; using {}", via.as_ref()?))
+    }));
     if *total > links.len() as u64 {
         lines.push(format!("the worst {} of {total} links; use --node or --limit", links.len()));
     }
@@ -58,7 +61,7 @@ fn text(Links { links, total, missing }: &Links) -> String {
     lines.join("\n") + "\n"
 }
 
-/// A cut link has no connection, and so no row.
+/// A cut link without a bypass has no connection, and so no row.
 fn unconnected(links: &Links, node: Option<&NodeId>) -> String {
     let is_complete = links.total == links.links.len() as u64;
     let note = |node| {
@@ -96,7 +99,7 @@ mod tests {
         let link = json!({"from": "o1", "from_region": "eu", "to": "e7", "to_region": "ap",
             "rtt_us": 182_400, "min_rtt_us": 150_000, "queue_delay_us": 41_000, "loss_ppm": 12_000,
             "send_bps": 38_200_000, "sent_bytes": 1, "lost_bytes": 0, "rooms": 12,
-            "suspended_rooms": 3, "skipped_ms": 95_500});
+            "suspended_rooms": 3, "skipped_ms": 95_500, "via": "o3"});
         let older = (0..12).map(|n| json!({"node": format!("e{n}"), "reason": "older_release"}));
         let missing: Vec<_> = older.chain([json!({"node": "o2", "reason": "down"})]).collect();
         let links = json!({"links": [link], "total": 40, "missing": missing});
@@ -104,6 +107,7 @@ mod tests {
             text(&serde_json::from_value(links).unwrap()),
             "FROM  TO  RTT       LOSS  RATE         QUEUE    ROOMS  SUSPENDED  SKIPPED\n\
              o1    e7  182.4 ms  1.2%  38.2 Mbit/s  41.0 ms  12     3          95.5 s\n\
+             the direct path from o1 to e7 has failed; using o3\n\
              the worst 1 of 40 links; use --node or --limit\n\
              no report from o2: down\n\
              no report from e0, e1, e2, e3, e4, e5, e6, e7, e8, e9 and 2 more: older release\n"
