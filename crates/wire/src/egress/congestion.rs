@@ -287,8 +287,10 @@ impl Congestion {
         let count = |rounds: u32, is_met: bool| if is_met { rounds.saturating_add(1) } else { 0 };
         self.queued_rounds = count(self.queued_rounds, is_steady || self.queue > CERTAIN_QUEUE);
         self.heavy_rounds = count(self.heavy_rounds, round.has_heavy_loss());
+        // On a path that is known to be full, each further round of an overflow could lose the same data again.
+        let needed = if round.lost > 0 && self.is_cautious(now) { 1 } else { STEADY_ROUNDS };
         let is_queued =
-            self.queued_rounds >= STEADY_ROUNDS || self.queue > CERTAIN_QUEUE || round.is_marked;
+            self.queued_rounds >= needed || self.queue > CERTAIN_QUEUE || round.is_marked;
         if is_queued || self.queue + round.spread() > BURST_QUEUE {
             self.congested_at = Some(now);
         }
@@ -404,7 +406,7 @@ impl Congestion {
         let is_rising = best > RISING * self.rates[2..].iter().copied().fold(0.0, f64::max);
         let fast = if self.queued_rounds > 0 || self.heavy_rounds > 0 || is_held {
             0
-        } else if self.congested_at.is_some_and(|at| now < at + CAUTION) {
+        } else if self.is_cautious(now) {
             let gain = if is_rising { RISING_GAIN } else { PROBE_GAIN };
             product(best * gain, self.min_rtt.max(MIN_SIZING_RTT))
         } else if round.has_backlog() && !is_rising && self.queue + round.spread() > STEADY_QUEUE {
@@ -432,6 +434,10 @@ impl Congestion {
     fn ceiling(&self) -> u64 {
         let rate = (FAST_BURST_GAIN * self.best_rate(RATE_ROUNDS)).max(FAST_BURST);
         product(rate, (self.min_rtt + self.queue).max(MIN_ROUND)).min(MAX_WINDOW)
+    }
+
+    fn is_cautious(&self, now: Instant) -> bool {
+        self.congested_at.is_some_and(|at| now < at + CAUTION)
     }
 
     fn allowed_rtt(&self) -> Duration {

@@ -149,3 +149,16 @@ fn fast_sender_keeps_little_room_for_bursts() {
     // 15 MB/s for 80 ms, and half as much again.
     assert!((1_700_000..2_000_000).contains(&congestion.window()), "{}", congestion.window());
 }
+
+#[test]
+fn overflow_of_a_shallow_queue_counts_at_once_after_congestion() {
+    for was_congested in [false, true] {
+        let Path { mut congestion, mut now, .. } = Path::new(150);
+        (congestion.window, congestion.congested_at) = (400_000, was_congested.then_some(now));
+        let sent = now;
+        now += Duration::from_millis(170);
+        congestion.on_loss(1200);
+        congestion.on_ack(now, sent, 400_000, true);
+        assert_eq!(congestion.window() < 400_000, was_congested);
+    }
+}
