@@ -89,8 +89,10 @@ impl Follower {
             let Some(part) = look_up(listed.segment.open.epoch, listed.number) else { continue };
             listed.is_key &= self.tracks == Tracks::Audio || !has_leading_frames(&part);
             // A home that stops has to guess the duration of its last frame.
-            if let Some(last) = self.last.filter(|_| follows && !listed.is_key) {
-                listed.span.start = last.end_ms.clamp(listed.span.start, listed.span.end);
+            let is_near = |last: &Sent| last.end_ms.abs_diff(listed.span.start) <= ROUNDING_MS;
+            if let Some(last) = self.last.filter(|last| follows && !listed.is_key && is_near(last))
+            {
+                listed.span.start = last.end_ms.min(listed.span.end);
             }
             if listed.is_key || follows && self.knows(&listed.segment.config) {
                 chunks.push(self.chunk(&listed, &part, now, unix_ms).map_err(|error| {
@@ -125,7 +127,8 @@ impl Follower {
             }
         };
         let Listed { segment, number, is_key, span } = listed;
-        let date_ms = segment.open.pdt_ms + (span.start - start_ticks(segment) / TICKS_PER_MS);
+        let date_ms =
+            (segment.open.pdt_ms + span.start).saturating_sub(start_ticks(segment) / TICKS_PER_MS);
         let messages = message::part(part, self.tracks, span, *is_key, date_ms, unix_ms)?;
         let chunk =
             Chunk::new(self.sequence, self.offset, *is_key, span.clone(), preamble, now, messages);

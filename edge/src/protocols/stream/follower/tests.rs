@@ -14,9 +14,10 @@ const LENGTH_MS: u64 = 8_000;
 const AVC_RECORD: &[u8] = b"\x01\x42\xc0\x0a\xff\xe1\x00\x15\x67\x42\xc0\x0a\xd9\x1e\x84\x00\x00\x03\x00\x04\x00\x00\x03\x00\
     \xc8\x3c\x48\x99\x20\x01\x00\x05\x68\xcb\x83\xcb\x20";
 
-/// Video of 25 fps with a keyframe every 2 s, and audio that arrives `lead_ms` before it, with their arrival times.
-fn push(lead_ms: u64) -> Vec<(u64, Sample)> {
-    let video = (0..LENGTH_MS / 40).map(|n| (n * 40 + lead_ms, TrackId::Video, n * 40));
+/// Video with a keyframe every 2 s, and audio that arrives `lead_ms` before it, with their arrival times.
+fn push(fps: u64, lead_ms: u64) -> Vec<(u64, Sample)> {
+    let video = (0..LENGTH_MS * fps / 1000).map(|n| (n * 1000 + fps / 2) / fps);
+    let video = video.map(|ms| (ms + lead_ms, TrackId::Video, ms));
     let audio = (0..LENGTH_MS * 3 / 64).map(|n| (n * 64 / 3, TrackId::Audio, n * 64 / 3));
     let mut all = Vec::from_iter(video.chain(audio));
     all.sort_by_key(|(at, ..)| *at);
@@ -36,7 +37,7 @@ fn configure(segmenter: &mut Segmenter) {
         config: Bytes::from_static(AVC_RECORD),
         params: Params::Video { width: 16, height: 16 },
     };
-    segmenter.configure(video, Some(25.0));
+    segmenter.configure(video, None);
     segmenter
         .configure(AudioConfig::parse(&Bytes::from_static(&[0x11, 0x90])).unwrap().track(), None);
 }
@@ -78,8 +79,8 @@ impl Edge {
     }
 }
 
-fn chunks_across_a_move(lead_ms: u64, moves_at_ms: u64) -> Vec<Chunk> {
-    let (samples, mut out) = (push(lead_ms), Vec::new());
+fn chunks_across_a_move(fps: u64, lead_ms: u64, moves_at_ms: u64) -> Vec<Chunk> {
+    let (samples, mut out) = (push(fps, lead_ms), Vec::new());
     let mut home = Segmenter::new(Settings::default(), identity(1));
     let feed = Feed::new(home.header(), Limits::default());
     let follower = Follower::new("main".to_owned(), Tracks::All);
@@ -110,7 +111,7 @@ fn chunks_across_a_move(lead_ms: u64, moves_at_ms: u64) -> Vec<Chunk> {
 fn parts_are_contiguous_across_a_move_while_audio_is_ahead() {
     for lead_ms in [0, 10, 70, 95, 300] {
         for moves_at_ms in (4_000..4_500).step_by(23) {
-            let chunks = chunks_across_a_move(lead_ms, moves_at_ms);
+            let chunks = chunks_across_a_move(25, lead_ms, moves_at_ms);
             let spans = Vec::from_iter(chunks.into_iter().map(|chunk| chunk.span));
             assert!(spans.last().unwrap().end - spans[0].start > LENGTH_MS - 500, "{spans:?}");
             for pair in spans.windows(2) {
@@ -121,9 +122,20 @@ fn parts_are_contiguous_across_a_move_while_audio_is_ahead() {
 }
 
 #[test]
+fn parts_are_contiguous_across_a_move_before_the_frame_rate_is_known() {
+    for moves_at_ms in (50..600).step_by(17) {
+        let chunks = chunks_across_a_move(30, 0, moves_at_ms);
+        assert!(chunks.len() > 20);
+        for pair in chunks.windows(2) {
+            assert_eq!(pair[0].span.end, pair[1].span.start, "move at {moves_at_ms}");
+        }
+    }
+}
+
+#[test]
 fn key_part_begins_with_its_keyframe_after_a_move() {
     for moves_at_ms in (5_000..6_000).step_by(37) {
-        let chunks = chunks_across_a_move(0, moves_at_ms);
+        let chunks = chunks_across_a_move(25, 0, moves_at_ms);
         let keys = Vec::from_iter(chunks.iter().filter(|it| it.key).map(|it| it.span.start));
         assert!(keys.len() >= 3 && keys.iter().all(|ms| ms % 2_000 == 0), "{keys:?}");
     }
