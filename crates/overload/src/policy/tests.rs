@@ -251,6 +251,18 @@ fn shared_core_keeps_a_reserve() {
     assert!(core.admitted[2] > 6000 && core.shed == 0.0, "{:?}, {}", core.admitted, core.shed);
 }
 
+#[test]
+fn earlier_releases_keep_no_reserve_after_an_overload() {
+    for is_lenient in [false, true] {
+        let mut node = Node { waiting: 0.4, ..Node::new() };
+        let census = Census { cores: 1.0, amount: 500.0, unwatched: None, is_lenient };
+        node.policy.cpu.count(census);
+        node.run(20, 1.0, 60);
+        node.run(40, 0.7, 0);
+        assert_eq!(node.admit(Work::Viewer) == Ok(true), is_lenient);
+    }
+}
+
 /// The edge's side of a room costs twice the home's.
 #[test]
 fn pushes_leave_capacity_for_viewers_that_come_later() {
