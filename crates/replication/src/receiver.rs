@@ -32,6 +32,9 @@ const BUSY_TIMEOUT_MS: u64 = 10_000;
 /// later than this node, and the next home should know what it has sent meanwhile. Two round trips are added.
 const LAST_MESSAGES_MS: u64 = 400;
 
+/// Time after the home's last heartbeat for which its next one is told that there was no stream: longer than a failover.
+const NO_STREAM_LIFE_MS: u64 = 10_000;
+
 /// Longest pause between bytes of a stream that is over.
 const LAST_BYTES_TIMEOUT_MS: u64 = 5_000;
 
@@ -117,6 +120,8 @@ pub struct Receiver {
     last_part_ms: u64,
     /// Number of the home's subscribers, by its last heartbeat.
     subscribers: u32,
+    /// Time of that heartbeat.
+    beat_ms: Option<u64>,
     /// The highest epoch that placement or a subscription has named.
     placed: Epoch,
     /// Time that the path adds to time limits.
@@ -149,6 +154,7 @@ impl Receiver {
             is_started: false,
             last_part_ms: now_ms,
             subscribers: 1,
+            beat_ms: None,
             placed: Epoch(0),
             allowance_ms: 0,
             subscription: None,
@@ -174,8 +180,12 @@ impl Receiver {
     /// The position from which the next subscription goes on.
     #[must_use]
     pub fn resume(&self, now_ms: u64) -> Option<Resume> {
-        let age_ms = now_ms.saturating_sub(self.last_part_ms);
-        let mut resume = position(self.feed()?, age_ms, self.subscribers)?;
+        let (feed, age_ms) = (self.feed()?, now_ms.saturating_sub(self.last_part_ms));
+        let Some(mut resume) = position(feed, age_ms, self.subscribers) else {
+            let epoch = Epoch(feed.announced().header().epoch.0);
+            let is_recent = self.beat_ms.is_some_and(|at| now_ms < at + NO_STREAM_LIFE_MS);
+            return is_recent.then(|| Resume::without_stream(epoch, self.subscribers));
+        };
         resume.bytes.frames += u32::from(is_injected(Bug::SkipFrameOnResume));
         Some(resume)
     }
@@ -275,7 +285,7 @@ impl Receiver {
                 Err(error) => self.failed(error),
             },
             FromHome::Beat { number, subscribers } => {
-                self.subscribers = subscribers;
+                (self.subscribers, self.beat_ms) = (subscribers, Some(now_ms));
                 let is_stalled = self.is_stalled(now_ms);
                 Ok(Event::Beat { beat: Beat { number, subscribers }, is_stalled })
             }

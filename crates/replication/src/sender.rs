@@ -63,7 +63,7 @@ pub async fn serve(
         viewers: 0,
         refused: 0,
     };
-    subscription.run(slot, request.resume, receiver).await
+    subscription.run(slot, request.resume.filter(Resume::has_stream), receiver).await
 }
 
 /// One subscription that is served.

@@ -66,6 +66,21 @@ pub struct Resume {
     pub subscribers: u32,
 }
 
+impl Resume {
+    /// The position of a subscriber whose home, under `epoch`, has lately had no stream.
+    #[must_use]
+    pub fn without_stream(epoch: Epoch, subscribers: u32) -> Self {
+        let bytes = BytePosition { epoch: Epoch(0), msn: 0, frames: 0 };
+        Self { epoch, msn: 0, parts: 0, age_ms: 0, bytes, subscribers }
+    }
+
+    /// Whether any segment was opened.
+    #[must_use]
+    pub fn has_stream(&self) -> bool {
+        self.bytes.epoch != Epoch(0)
+    }
+}
+
 /// Position in the bytes of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BytePosition {

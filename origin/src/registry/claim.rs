@@ -89,9 +89,10 @@ impl Registry {
         }
         let Some(ingest) = ingest else {
             let unknown = || wire::control::Refusal::UnknownRoom(room.clone());
-            let placed = self.own_grant(room, true).await.ok();
+            let placed = self.own_grant(room, true).await.map_or_else(|other| other, Some);
             let grant = placed.filter(|grant| grant.epoch > spent).ok_or_else(unknown)?;
-            let is_held = self.is_new_takeover(&grant, spent)
+            let is_held = grant.home != self.node
+                || self.is_new_takeover(&grant, spent)
                 || self.client.confirm(room, grant.epoch).await?;
             return if is_held { Ok(grant) } else { Err(unknown().into()) };
         };

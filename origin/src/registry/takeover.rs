@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use replication::{Error, SegmentReceiver, donated_manifest};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 use wire::endpoint::{Endpoint, Peer};
 use wire::links::allowance;
@@ -35,6 +35,10 @@ use crate::room::{Past, Room};
 
 /// Time limit for a donor's manifest.
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time after which a live home is asked for its manifest a second time, in other packets. It stops serving when it
+/// responds, so viewers would wait for a retransmission.
+const HEDGE_DELAY: Duration = Duration::from_millis(15);
 
 /// Time for the manifests of renditions after that of the stream, before two round trips.
 const RENDITIONS_TIME: Duration = Duration::from_millis(100);
@@ -244,9 +248,12 @@ async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> Rec
         let limit = candidate.donor.0.patience(MANIFEST_TIMEOUT);
         until = until.max(Instant::now() + limit);
         let (room, donor) = (room.clone(), candidate.donor.clone());
-        let age_ms = candidate.age_ms(now_ms);
+        let (age_ms, is_live) = (candidate.age_ms(now_ms), candidate.role == Role::LiveHome);
         asked.spawn(async move {
-            let answer = timeout(limit, manifest(&room, &donor)).await;
+            let answer = tokio::select! {
+                answer = timeout(limit, manifest(&room, &donor)) => answer,
+                Ok(answer) = hedged_manifest(&room, &donor), if is_live => Ok(Ok(answer)),
+            };
             let node = donor.0.node();
             match answer {
                 Ok(Ok(manifest)) => {
@@ -304,6 +311,11 @@ async fn renditions(room: RoomId, donor: &Donor) -> Result<Vec<(Rendition, Manif
         found.extend(id.rendition.zip(donated_manifest(&encoded)?));
     }
     Ok(found)
+}
+
+async fn hedged_manifest(room: &RoomId, donor: &Donor) -> Result<Option<Manifest>, Error> {
+    sleep(HEDGE_DELAY).await;
+    manifest(room, donor).await
 }
 
 async fn manifest(room: &RoomId, donor: &Donor) -> Result<Option<Manifest>, Error> {

@@ -64,7 +64,7 @@ impl<D> Candidate<D> {
 #[derive(Debug)]
 pub(crate) struct Candidates<D> {
     arrived: Vec<Candidate<D>>,
-    /// Arrival of the first donor with something to show.
+    /// Arrival of the first donor with something to show, or with the knowledge that there was no stream.
     first_ms: Option<u64>,
     has_publisher: bool,
 }
@@ -78,7 +78,7 @@ impl<D> Default for Candidates<D> {
 impl<D: PartialEq> Candidates<D> {
     /// Notes one, or what it says anew; over [`MAX_CANDIDATES`] it is not, and only subscribes.
     pub(crate) fn add(&mut self, candidate: Candidate<D>) {
-        if candidate.resume.parts > 0 {
+        if candidate.resume.parts > 0 || !candidate.resume.has_stream() {
             self.first_ms.get_or_insert(candidate.came_ms);
         }
         // A node with both roles comes twice: as the earlier home, and as its subscriber.
@@ -123,9 +123,10 @@ impl<D: PartialEq> Candidates<D> {
         (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS + allowance_ms / 2)
     }
 
-    /// The donors that have arrived; the one that has most is first.
+    /// The donors that have arrived with a stream; the one that has most is first.
     pub(crate) fn take(&mut self) -> Vec<Candidate<D>> {
         let Self { mut arrived, .. } = std::mem::take(self);
+        arrived.retain(|candidate| candidate.resume.has_stream());
         arrived.sort_by_key(|candidate| Reverse(candidate.rank()));
         arrived
     }
@@ -200,6 +201,22 @@ mod tests {
             Some(50 + FIRST_TIMEOUT_MS),
             "none is left to ask"
         );
+    }
+
+    #[test]
+    fn room_without_a_stream_waits_only_for_its_subscribers() {
+        let idle = |donor| Candidate {
+            resume: Resume::without_stream(Epoch(7), 2),
+            ..candidate(donor, (7, 0, 0), 2)
+        };
+        for (second, asked) in [(idle(2), &[][..]), (candidate(2, (7, 300, 1), 2), &[2])] {
+            let mut candidates = Candidates::default();
+            candidates.add(idle(1));
+            assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
+            candidates.add(second);
+            assert_eq!(candidates.wait_until_ms(50, 0), None);
+            assert_eq!(Vec::from_iter(candidates.take().iter().map(|it| it.donor)), asked);
+        }
     }
 
     #[test]
