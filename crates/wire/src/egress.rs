@@ -257,7 +257,12 @@ impl Egress {
 
     /// `base`, and the time that an exchange may take on this path when packets are lost.
     pub(crate) fn patience(&self, base: Duration) -> Duration {
-        base.saturating_add(allowance(self.state().path.rtt))
+        base.saturating_add(allowance(self.rtt()))
+    }
+
+    /// Zero before the first acknowledgement.
+    pub(crate) fn rtt(&self) -> Duration {
+        self.state().path.rtt
     }
 
     pub(crate) fn report(&self) -> Report {

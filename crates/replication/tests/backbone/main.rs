@@ -270,3 +270,18 @@ async fn idle_link_keeps_its_window_for_the_first_viewer() {
     println!("first frame after {first:?}");
     assert!(first <= ms(400));
 }
+
+/// As when a process is paused and then cut off: late acknowledgements are the last that the connection sees.
+#[tokio::test(start_paused = true)]
+async fn pause_does_not_lengthen_time_limits() {
+    let pair = Pair::connect(link(150, 100.0), seed()).await;
+    let _chat = pair.chat().await;
+    let _watched = watch_rooms(&pair, 1);
+    measure(3).await;
+    pair.change(|link| Conditions { delay: ms(1000), ..link });
+    sleep(ms(2300)).await;
+    pair.change(|_| Conditions::CUT);
+    sleep(ms(1500)).await;
+    let rtt = Duration::from_micros(pair.peer.stats().rtt_us.into());
+    assert!(rtt < ms(350) && pair.peer.patience(Duration::ZERO) < ms(1400), "{rtt:?}");
+}

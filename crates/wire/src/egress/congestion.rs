@@ -130,6 +130,8 @@ pub(super) struct Congestion {
     acked_at: Instant,
     /// Set from the end of an outage until the packets that it has cost are declared lost.
     outage_end: Option<Instant>,
+    /// End of the last outage.
+    resumed_at: Option<Instant>,
 }
 
 /// What was observed since a round began. It ends when a packet that was sent in it is acknowledged.
@@ -191,6 +193,7 @@ impl Congestion {
             congested_at: None,
             acked_at: now,
             outage_end: None,
+            resumed_at: None,
         }
     }
 
@@ -233,6 +236,11 @@ impl Congestion {
         self.congested_at
     }
 
+    /// Whether the round trip of a packet that was `sent` then includes an outage, such as a pause of either process.
+    pub(super) fn spans_outage(&self, sent: Instant) -> bool {
+        self.resumed_at.is_some_and(|end| sent < end)
+    }
+
     /// Takes one acknowledgement of `bytes`, whose newest packet was `sent` then. `is_limited` tells whether data was
     /// waiting for the window or the pacer.
     pub(super) fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_limited: bool) {
@@ -240,7 +248,8 @@ impl Congestion {
         let silence = now.saturating_duration_since(std::mem::replace(&mut self.acked_at, now));
         let usual = self.min_rtt.saturating_add(self.queue);
         if silence > OUTAGE.max(usual) && rtt.saturating_sub(usual) > OUTAGE {
-            (self.round, self.outage_end) = (Round::new(now), Some(now));
+            (self.round, self.outage_end, self.resumed_at) =
+                (Round::new(now), Some(now), Some(now));
             return;
         }
         self.outage_end.take_if(|end| sent > *end + OUTAGE);

@@ -58,10 +58,12 @@ impl Controller for PathController {
         }
         congestion.on_ack(now, sent, bytes, !app_limited);
         let min_rtt = congestion.min_rtt().unwrap_or_default();
+        // Before its first sample quinn reports a guess, and after an outage a mean that includes it. Leases follow this.
+        let latest =
+            if congestion.spans_outage(sent) { min_rtt + congestion.queue() } else { now - sent };
         let path = Path {
             window: congestion.window(),
-            // Before its first sample quinn reports a guess.
-            rtt: self.rtt.min(2 * (now - sent)).max(min_rtt),
+            rtt: self.rtt.min(2 * latest).max(min_rtt),
             min_rtt,
             queue: congestion.queue(),
             bulk_window: congestion.bulk_window(),

@@ -114,10 +114,11 @@ impl Peer {
         self.connection.stable_id()
     }
 
-    /// The transport's current estimate of the round-trip time.
+    /// The smoothed round-trip time, without outages and pauses of either process.
     #[must_use]
     pub fn rtt(&self) -> Duration {
-        self.connection.rtt()
+        let measured = self.egress.rtt();
+        if measured.is_zero() { self.connection.rtt() } else { measured }
     }
 
     /// A time limit for an exchange with the peer: `base` for its work, and four round trips for a path that loses
@@ -155,7 +156,7 @@ impl Peer {
     /// The state of the link to it.
     #[must_use]
     pub fn stats(&self) -> LinkStats {
-        let (quinn, report) = (self.connection.stats(), self.egress.report());
+        let (quinn, report, rtt) = (self.connection.stats(), self.egress.report(), self.rtt());
         let rates = *self.rates.lock().unwrap_or_else(PoisonError::into_inner);
         let us = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
         let count = |flows: usize| u32::try_from(flows).unwrap_or(u32::MAX);
@@ -165,8 +166,8 @@ impl Peer {
             address: self.address(),
             is_dialled: self.is_dialled,
             version: self.version,
-            rtt_us: us(quinn.path.rtt),
-            min_rtt_us: us(report.path.min_rtt.min(quinn.path.rtt)),
+            rtt_us: us(rtt),
+            min_rtt_us: us(report.path.min_rtt.min(rtt)),
             queue_delay_us: us(report.path.queue + report.lateness),
             loss_ppm: rates.loss_ppm,
             send_bps: rates.send_bps,
