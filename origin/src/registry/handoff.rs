@@ -110,9 +110,13 @@ impl Handoff {
         room.fence().await;
         let asked = Instant::now();
         let taken = async {
-            let Some(resume) = resume(room) else { return Ok(()) };
+            // Otherwise the next home would wait for donors, and might continue a stream that has ended.
+            let resume =
+                resume(room).unwrap_or(Resume::without_stream(room.epoch(), subscribers(room)));
             let offer = timeout(KEEP_TIME, self.offer(room, resume, watch));
-            let Some(successor) = offer.await? else { return Ok(()) };
+            let Some(successor) = offer.await?.filter(|_| resume.has_stream()) else {
+                return Ok(());
+            };
             info!(room = %room.id(), %successor, "stream handed over");
             // The next home fetches one segment after the other, each of which takes several round trips.
             let allowance = self.links.patience(&successor, Duration::ZERO);
@@ -162,6 +166,7 @@ impl Handoff {
             match self.links.within(&successor.home, ACCEPT_TIMEOUT, asked).await {
                 Ok(Ok(FromHome::Accepted { .. })) => return Some(successor.home),
                 Ok(Ok(_)) => {}
+                Ok(Err(Error::NotServed)) => return None,
                 Ok(Err(error)) => debug!(successor = %successor.home, %error, "handoff failed"),
                 Err(_) => debug!(successor = %successor.home, "handoff timed out"),
             }
@@ -176,7 +181,7 @@ impl Handoff {
         resume: Resume,
     ) -> Result<FromHome, Error> {
         let peer = self.links.get(&successor.home, successor.home_addr).await?;
-        if subscription == LIVE_OFFER && peer.version() < V0_3 {
+        if (subscription == LIVE_OFFER || !resume.has_stream()) && peer.version() < V0_3 {
             return Err(Error::NotServed);
         }
         let (mut sender, mut receiver) = peer.open_bi(StreamKind::Subscribe).await?;
@@ -203,8 +208,11 @@ fn resume(room: &Room) -> Option<Resume> {
     // By the date of the stream, which is that of this home.
     let length: u64 = last.parts.iter().map(|part| u64::from(part.duration)).sum();
     let age_ms = base::clock::unix_ms().saturating_sub(last.open.pdt_ms + length / 90);
+    position(feed, age_ms, subscribers(room))
+}
+
+/// The nodes that come to the next home: the subscribers, and this one.
+fn subscribers(room: &Room) -> u32 {
     let subscribers = room.subscribers().load(std::sync::atomic::Ordering::Relaxed);
-    // They come to the next home, and this one does.
-    let subscribers = u32::try_from(subscribers).unwrap_or(u32::MAX).saturating_add(1);
-    position(feed, age_ms, subscribers)
+    u32::try_from(subscribers).unwrap_or(u32::MAX).saturating_add(1)
 }

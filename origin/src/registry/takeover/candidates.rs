@@ -123,10 +123,12 @@ impl<D: PartialEq> Candidates<D> {
         (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS + allowance_ms / 2)
     }
 
-    /// The donors that have arrived with a stream; the one that has most is first.
+    /// The donors that have arrived with a stream, unless a later home had none; the one that has most is first.
     pub(crate) fn take(&mut self) -> Vec<Candidate<D>> {
         let Self { mut arrived, .. } = std::mem::take(self);
-        arrived.retain(|candidate| candidate.resume.has_stream());
+        let without = arrived.iter().filter(|it| !it.resume.has_stream());
+        let idle_epoch = without.map(|it| it.resume.epoch).max().unwrap_or_default();
+        arrived.retain(|it| it.resume.has_stream() && it.resume.epoch >= idle_epoch);
         arrived.sort_by_key(|candidate| Reverse(candidate.rank()));
         arrived
     }
@@ -209,7 +211,11 @@ mod tests {
             resume: Resume::without_stream(Epoch(7), 2),
             ..candidate(donor, (7, 0, 0), 2)
         };
-        for (second, asked) in [(idle(2), &[][..]), (candidate(2, (7, 300, 1), 2), &[2])] {
+        for (second, asked) in [
+            (idle(2), &[][..]),
+            (candidate(2, (7, 300, 1), 2), &[2]),
+            (candidate(2, (5, 200, 1), 2), &[]),
+        ] {
             let mut candidates = Candidates::default();
             candidates.add(idle(1));
             assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
