@@ -111,7 +111,7 @@ pub(super) fn check_responses(history: &History) -> Report {
         if let Event::Unexpected(what) = event {
             report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
         }
-        report.require(!matches!(event, Event::AudioBehind(..)), Rule::AudioBehind, || {
+        report.require(!matches!(event, Event::AudioBehind { .. }), Rule::AudioBehind, || {
             format!("at {at:.1?}: {event:?}")
         });
     }

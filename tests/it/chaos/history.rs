@@ -66,7 +66,12 @@ pub(super) enum Event {
         sent: Duration,
     },
     /// For two seconds, the audio of an FLV viewer has been so many milliseconds behind its video.
-    AudioBehind(Node, u32),
+    AudioBehind {
+        edge: Node,
+        ms: u32,
+        /// Video frames since it fell behind.
+        frames: u64,
+    },
     CountSent,
     Counted,
     Placed {

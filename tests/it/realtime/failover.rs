@@ -1,9 +1,12 @@
 //! Publishers and viewers at other nodes outlive the room's home or the path to it, in the sessions that they have.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use netlab::Conditions;
 use testkit::{eventually, http};
 use tokio::process::Child;
+use tokio::time::Instant;
 
 use super::{H264, Viewer, plays_with_audio, push_srt, push_whip};
 use crate::cluster::regional_relays::metric;
@@ -71,4 +74,35 @@ async fn opus_follows_the_stream_on_a_detour() -> Result<()> {
     let is_relayed = async || (metric(e2, "tidewater_edge_relays").await? > 0.0).then_some(());
     tokio::try_join!(eventually("a detour", is_relayed), viewer.watch(150))?;
     Viewer::join(e1.at(8080), "/whep/live/c").await?.watch(50).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn whep_audio_continues_through_planned_moves() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    let [o1, o2, o3, e1] = &places;
+    o1.append(&format!("[srt]\nlisten = \"{}\"\n[webrtc]\nconvert_audio = true\n", o1.at(9000)))?;
+    for place in [o2, o3] {
+        place.append("[webrtc]\nconvert_audio = true\n")?;
+    }
+    e1.append(&format!("[webrtc]\nlisten = \"{}\"\n", e1.at(8189)))?;
+    let _nodes = tokio::try_join!(o1.start(), o2.start(), o3.start(), e1.start())?;
+    let _pushing = push_srt(o1.at(9000), "streamid=live/c", H264)?;
+    let mut viewer = Viewer::join(e1.at(8080), "/whep/live/c").await?;
+    viewer.watch(50).await?;
+    for home in [o2, o3, o1, o2] {
+        let longest_pause = async {
+            let mut longest = Duration::ZERO;
+            for _ in 0..40 {
+                let start = Instant::now();
+                viewer.watch(1).await?;
+                longest = longest.max(start.elapsed());
+            }
+            Ok(longest)
+        };
+        let ((), pause) = tokio::try_join!(crowd::settle_at(home, "live/c"), longest_pause)?;
+        println!("to {}: {pause:.2?}", home.id);
+    }
+    Ok(())
 }

@@ -128,7 +128,9 @@ fn likes_neither_fall_nor_multiply() {
     then(2).breaks(&[]);
     then(3).breaks(&[Rule::LikesMiscounted]);
     then(0).fault(Kind::Kill, "o2", 4..5).breaks(&[Rule::LikesMiscounted]);
-    correct().with(9, Event::AudioBehind("e1", 3_000)).breaks(&[Rule::AudioBehind]);
+    correct()
+        .with(9, Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 })
+        .breaks(&[Rule::AudioBehind]);
 }
 
 #[test]

@@ -87,12 +87,13 @@ pub(super) async fn watch_flv(client: Client, mut edges: Vec<Node>) -> Result<()
                 Ok(Ok(seen)) if seen.ended || recorder.now() < live_from => {}
                 Ok(Ok(seen)) => {
                     let lags = seen.audio_lag_ms > MAX_AUDIO_LAG.0;
-                    lagging_since = lagging_since.or(Some(recorder.now())).filter(|_| lags);
-                    if lagging_since
-                        .take_if(|since| recorder.now() > *since + MAX_AUDIO_LAG.1)
-                        .is_some()
-                    {
-                        client.record(Event::AudioBehind(edge, seen.audio_lag_ms));
+                    lagging_since =
+                        lagging_since.or(Some((recorder.now(), seen.video))).filter(|_| lags);
+                    let has_lasted =
+                        |(since, _): &mut (Duration, _)| recorder.now() > *since + MAX_AUDIO_LAG.1;
+                    if let Some((_, first)) = lagging_since.take_if(has_lasted) {
+                        let (ms, frames) = (seen.audio_lag_ms, seen.video - first);
+                        client.record(Event::AudioBehind { edge, ms, frames });
                     }
                     recorder.progress(Service::Flv, edge);
                     client.measure(Seen::Frame);
