@@ -184,7 +184,8 @@ impl Receiver {
         let Some(mut resume) = position(feed, age_ms, self.subscribers) else {
             let epoch = Epoch(feed.announced().header().epoch.0);
             let is_recent = self.beat_ms.is_some_and(|at| now_ms < at + NO_STREAM_LIFE_MS);
-            return is_recent.then(|| Resume::without_stream(epoch, self.subscribers));
+            return (is_recent && feed.announced().last().is_none())
+                .then(|| Resume::without_stream(epoch, self.subscribers));
         };
         resume.bytes.frames += u32::from(is_injected(Bug::SkipFrameOnResume));
         Some(resume)

@@ -110,9 +110,7 @@ impl Handoff {
         room.fence().await;
         let asked = Instant::now();
         let taken = async {
-            // Otherwise the next home would wait for donors, and might continue a stream that has ended.
-            let resume =
-                resume(room).unwrap_or(Resume::without_stream(room.epoch(), subscribers(room)));
+            let Some(resume) = resume(room).or_else(|| without_stream(room)) else { return Ok(()) };
             let offer = timeout(KEEP_TIME, self.offer(room, resume, watch));
             let Some(successor) = offer.await?.filter(|_| resume.has_stream()) else {
                 return Ok(());
@@ -209,6 +207,14 @@ fn resume(room: &Room) -> Option<Resume> {
     let length: u64 = last.parts.iter().map(|part| u64::from(part.duration)).sum();
     let age_ms = base::clock::unix_ms().saturating_sub(last.open.pdt_ms + length / 90);
     position(feed, age_ms, subscribers(room))
+}
+
+/// The position of a room whose stream has ended or not begun. Without it, the next home would wait for donors, and
+/// might continue what a stale one has. A room that still lacks the bytes of its past has a stream.
+fn without_stream(room: &Room) -> Option<Resume> {
+    let announced = room.feed().announced();
+    let is_idle = announced.last().is_none() || announced.status() == Status::Ended;
+    is_idle.then(|| Resume::without_stream(room.epoch(), subscribers(room)))
 }
 
 /// The nodes that come to the next home: the subscribers, and this one.
