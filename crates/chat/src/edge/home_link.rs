@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cluster::Client;
+use cluster::{Client, Grant};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -17,7 +17,7 @@ use wire::replica::MOVE_LIMIT_MS;
 use wire::room::relay::{EnterRoom, FromHome, MAX_MESSAGE_BYTES, SILENCE_MS, ToHome};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
-use wire::{NodeId, RoomId};
+use wire::{Epoch, NodeId, RoomId};
 
 /// Messages of a home that wait for the room's task; beyond, the home waits.
 const FROM_QUEUE: usize = 256;
@@ -82,14 +82,16 @@ impl ClusterHomes {
         Self { client, links }
     }
 
-    /// The node to ask: the home, or, of a room that is to be opened, an origin drawn by its name.
-    async fn find(&self, enter: &EnterRoom) -> Result<NodeId, HomeUnavailable> {
+    /// The node to ask: the home with its epoch, or, of a room that is to be opened, an origin drawn by its name.
+    async fn find(&self, enter: &EnterRoom) -> Result<(NodeId, Option<Epoch>), HomeUnavailable> {
         let limit = self.client.patience(LOCATE_TIMEOUT);
         let located = timeout(limit, self.client.locate(&enter.room)).await;
         match located {
             Ok(Ok(location)) => match location.placement {
-                Some(grant) => Ok(grant.home),
-                None if enter.open => self.draw(&enter.room).ok_or(HomeUnavailable::Temporarily),
+                Some(grant) => Ok((grant.home, Some(grant.epoch))),
+                None if enter.open => {
+                    Ok((self.draw(&enter.room).ok_or(HomeUnavailable::Temporarily)?, None))
+                }
                 None => Err(HomeUnavailable::NotOpen),
             },
             _ => Err(HomeUnavailable::Temporarily),
@@ -125,9 +127,17 @@ impl ClusterHomes {
     }
 
     async fn open(self, enter: EnterRoom) -> Result<HomeLink, HomeUnavailable> {
-        let mut node = self.find(&enter).await?;
+        let (mut node, mut epoch) = self.find(&enter).await?;
         for _ in 0..MAX_HINTS {
-            let (sender, receiver, first, version) = self.dial(&node, &enter).await?;
+            // A new home waits only briefly for the rings of edges, so a silent earlier one is not waited for.
+            let (sender, receiver, first, version) = tokio::select! {
+                biased;
+                dialled = self.dial(&node, &enter) => dialled?,
+                Some(grant) = self.replaced(&enter.room, &node, epoch) => {
+                    (node, epoch) = (grant.home, Some(grant.epoch));
+                    continue;
+                }
+            };
             match first {
                 FromHome::NotHome { hint: Some(home) } if home != node => node = home,
                 FromHome::NotHome { .. } | FromHome::Busy => {
@@ -140,6 +150,17 @@ impl ClusterHomes {
             }
         }
         Err(HomeUnavailable::Temporarily)
+    }
+
+    /// The first grant after `epoch` that names another node than `home`; none without an epoch.
+    async fn replaced(&self, room: &RoomId, home: &NodeId, epoch: Option<Epoch>) -> Option<Grant> {
+        let (epoch, mut watch) = (epoch?, self.client.watch_room(room));
+        loop {
+            let placed = watch.changed().await.placement;
+            if let Some(grant) = placed.filter(|it| it.epoch > epoch && it.home != *home) {
+                return Some(grant);
+            }
+        }
     }
 
     fn start_link(
