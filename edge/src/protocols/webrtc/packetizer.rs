@@ -17,6 +17,8 @@ const MAX_GOP_BYTES: usize = 8 << 20;
 const MAX_GOP_FRAMES: usize = 600;
 /// Frames in order after which a stream with composition offsets is taken to have no B-frames.
 const ORDERED_FRAMES: u32 = 8;
+/// Samples by which audio may go back as a repetition. More is a new timeline, from a home that lacks the past.
+const MAX_REPEATED_SAMPLES: u64 = 2 * media::codec::opus::SAMPLE_RATE as u64;
 const B_FRAMES: &str = "the video has B-frames, which WebRTC players cannot decode; disable them in the encoder, or transcode the room";
 
 /// The packets of one frame.
@@ -168,8 +170,9 @@ impl Packetizer {
 
     fn audio(&mut self, time: u64, packet: &[u8], now: Instant) -> Option<Arc<Unit>> {
         // A new home or a new conversion repeats packets.
-        if self.last_audio.is_some_and(|last| time <= last) || packet.len() > rtc::MAX_PAYLOAD_BYTES
-        {
+        let is_repeated =
+            |last: u64| last.checked_sub(time).is_some_and(|back| back < MAX_REPEATED_SAMPLES);
+        if self.last_audio.is_some_and(is_repeated) || packet.len() > rtc::MAX_PAYLOAD_BYTES {
             return None;
         }
         self.last_audio = Some(time);
@@ -268,5 +271,7 @@ mod tests {
         assert_eq!(audio(484_800), Some(video.wall + Duration::from_millis(100)));
         assert_eq!(audio(484_800), None);
         assert_eq!(audio(960_000), Some(late));
+        assert_eq!(audio(900_000), None);
+        assert!(audio(0).is_some() && audio(960).is_some(), "the timeline has restarted");
     }
 }
