@@ -98,14 +98,23 @@ impl Handoff {
     }
 
     /// Gives a room up to the home that `watch` names, and keeps it until that one has what it wants.
-    pub(crate) async fn hand_over(&self, room: &Arc<Room>, watch: RoomWatch) {
+    pub(crate) async fn hand_over(&self, room: &Arc<Room>, mut watch: RoomWatch) {
         self.kept
             .insert(room.id().clone(), KeptRoom { room: Arc::clone(room), asked: Instant::now() });
         let successor = watch.current().and_then(|location| location.placement);
         if let Some(successor) =
             successor.filter(|it| it.home != self.node && room.facts().state == State::Live)
         {
-            room.closed().run_until_cancelled(self.serve_until_takeover(room, &successor)).await;
+            // The home after that one waits for donors from now on, and not for long.
+            let is_superseded = async {
+                while watch.changed().await.placement.is_none_or(|it| it.epoch <= successor.epoch) {
+                }
+            };
+            tokio::select! {
+                () = room.closed().cancelled() => {}
+                () = self.serve_until_takeover(room, &successor) => {}
+                () = is_superseded => {}
+            }
         }
         room.fence().await;
         let asked = Instant::now();
