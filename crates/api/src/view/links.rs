@@ -46,7 +46,7 @@ pub struct Link {
     /// Media skipped during suspensions, in milliseconds.
     pub skipped_ms: u64,
     /// Node through which the sender reaches the receiver, because the direct path has failed.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
 }
 
