@@ -44,7 +44,8 @@ async fn links_are_gathered_from_all_nodes() -> Result<()> {
     let figure = |name: &str| first[name].as_u64().unwrap_or_default();
     ensure!(figure("rtt_us") >= ROUND_TRIP_MS * 1000 && figure("send_bps") > 50_000, "{all}");
     let schema = &routes::document()["components"]["schemas"]["Link"]["properties"];
-    ensure!(first.keys().eq(schema.as_object().context("a schema")?.keys()), "{schema}");
+    let of_direct_link = schema.as_object().context("a schema")?.keys().filter(|key| *key != "via");
+    ensure!(first.keys().eq(of_direct_link), "{schema}");
 
     let mut of_e2 = pairs(&o1.json(&["cluster", "links", "--node", "e2"]).await?);
     of_e2.sort();
