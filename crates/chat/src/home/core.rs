@@ -392,6 +392,10 @@ impl Core {
         }
         // An edge that was cut off may know of more likes.
         enter.past.iter().for_each(|past| self.counts.unite(&past.tally));
+        // This precedes `Entered`, at which the edge drops such a ring.
+        if enter.past.as_ref().is_some_and(|past| self.has_missed(past)) {
+            out.push(Output::To(edge, FromHome::RequestHistory));
+        }
         self.admit(edge, enter.past.as_ref(), out);
     }
 
@@ -450,11 +454,10 @@ impl Core {
                     recovery.backlog(edge, &items);
                 }
             }
-            ToHome::History { items } => {
-                if let Some(recovery) = &mut self.recovery {
-                    recovery.history(edge, &items);
-                }
-            }
+            ToHome::History { items } => match &mut self.recovery {
+                Some(recovery) => recovery.history(edge, &items),
+                None => self.store_late(&items, out),
+            },
         }
     }
 

@@ -26,10 +26,12 @@ impl Inherited {
 
     pub(super) fn add<'a>(&mut self, items: impl IntoIterator<Item = &'a Arc<Item>>) {
         for item in items {
-            let digest = item.id.rsplit('-').next().unwrap_or_default();
-            let key = (item.author().unwrap_or_default().to_owned(), digest.to_owned());
-            self.0.insert(key, (item.ts, placed(item)));
+            self.0.insert(key(item), (item.ts, placed(item)));
         }
+    }
+
+    pub(super) fn contains(&self, item: &Item) -> bool {
+        self.0.get(&key(item)).is_some_and(|(_, verdict)| *verdict == placed(item))
     }
 
     /// The answer that an earlier home gave, or would have given.
@@ -41,4 +43,9 @@ impl Inherited {
     pub(super) fn erase(&mut self, uid: &str) {
         self.0.remove_keys(|(author, _)| author == uid);
     }
+}
+
+fn key(item: &Item) -> (String, String) {
+    let digest = item.id.rsplit('-').next().unwrap_or_default();
+    (item.author().unwrap_or_default().to_owned(), digest.to_owned())
 }

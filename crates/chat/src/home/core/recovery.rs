@@ -2,7 +2,7 @@
 //!
 //! In: edges with how far they have come, and their rings. Out, after [`RECOVERY_MS`]: a ring that has
 //! what any of them has of the newest epoch, and the lineage that lets positions of that epoch go on.
-//! Meanwhile what members say is kept, and then said in order.
+//! Meanwhile what members say is kept, and then said in order. Messages of a ring that arrives later are only stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use wire::events::ClientInfo;
 use wire::room::relay::{EdgePast, MemberMessage};
 use wire::room::{Body, Item, Lane, Ring};
 
-use super::{Core, EdgeId, Now, Output};
+use super::{Core, EdgeId, Lineage as _, Now, Output};
 use crate::backlog;
 
 /// Time for which edges are waited for. A distant edge that was asked for its ring has its round trips in addition.
@@ -130,6 +130,20 @@ impl Core {
         for (edge, message, client_info) in waiting {
             self.handle_message(now, edge, message, client_info, out);
         }
+    }
+
+    /// Whether an edge has items of an earlier home beyond those that this home continues from.
+    pub(super) fn has_missed(&self, past: &EdgePast) -> bool {
+        past.epoch < self.epoch && !self.lineage.contains_base(past.epoch, past.head)
+    }
+
+    /// Stores the unknown messages of a ring that missed the recovery. Their offsets have been reused, so they are not
+    /// shown again. The store applies deletions and erasures to them.
+    pub(super) fn store_late(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
+        let is_missed = |item: &Arc<Item>| is_stored(item) && !self.inherited.contains(item);
+        let missed: Vec<_> = backlog::decode(items).filter(is_missed).collect();
+        self.inherited.add(&missed);
+        out.extend(missed.into_iter().map(Output::NoteInherited));
     }
 
     fn unite(&mut self, now: Now, edges: &BTreeMap<EdgeId, Found>, newest: wire::Epoch) {

@@ -53,3 +53,25 @@ fn erasure_while_the_room_had_no_home_is_applied() {
     let authors = new.ring.iter().chain(new.backlog.all()).filter_map(|item| item.author());
     assert_eq!(Vec::from_iter(authors), ["back", "back"]);
 }
+
+#[test]
+fn messages_that_only_a_late_edge_has_are_stored() {
+    let mut old = core(Rules::default());
+    send(&mut old, 0, chat(1, "u", "known", "hi"));
+    let (mut new, mut out) = (successor(&old, Vec::new()), Vec::new());
+    new.enter(at(900), 2, enter(Some(past_of(&old, 0))), &mut out);
+    assert!(!out.contains(&Output::To(2, FromHome::RequestHistory)), "nothing is missing");
+
+    let acknowledged = send(&mut old, 5, chat(2, "v", "missed", "hi"));
+    let mut out = Vec::new();
+    new.enter(at(900), 3, enter(Some(past_of(&old, 0))), &mut out);
+    assert_eq!(out[0], Output::To(3, FromHome::RequestHistory));
+    let ring: Vec<_> = old.ring.all().iter().map(|item| item.encode_shared()).collect();
+    let mut out = Vec::new();
+    for edge in [3, 2] {
+        new.handle(at(950), edge, ToHome::History { items: ring.clone() }, &mut out);
+    }
+    assert_eq!(out, [Output::NoteInherited(Arc::new(items(&acknowledged).remove(0)))]);
+    let retried = send(&mut new, 1_000, chat(2, "v", "missed", "hi"));
+    assert_eq!((verdicts(&retried), items(&retried)), (verdicts(&acknowledged), vec![]));
+}
