@@ -166,15 +166,20 @@ mod tests {
         let mut one = CpuSet::new();
         one.set(sched_getcpu());
         sched_setaffinity(None, &one).unwrap();
-        let (before, began, is_done) = (cpu_wait(), cpu_time(), AtomicBool::new(false));
+        // Other tests share this process: they add to its CPU time, and their waits vanish when their threads end.
+        let own_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+        let (began, is_done) = (own_time(), AtomicBool::new(false));
         let waited = std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_done.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             });
-            while cpu_time() < began + Duration::from_millis(200) {}
-            let waited = cpu_wait().saturating_sub(before);
+            let (mut waited, mut last) = (Duration::ZERO, cpu_wait());
+            while own_time() < began + Duration::from_millis(100) {
+                let now = cpu_wait();
+                waited += now.saturating_sub(std::mem::replace(&mut last, now));
+            }
             is_done.store(true, Ordering::Relaxed);
             waited
         });
