@@ -11,7 +11,7 @@ use futures_util::future::select_all;
 use nix::ifaddrs::getifaddrs;
 use rsrt::{SrtError, SrtListener, SrtOptions, SrtSocket};
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 /// A host that starts with more addresses gets one wildcard socket. Later ones beyond it are not served.
 const MAX_ADDRESSES: usize = 256;
@@ -25,6 +25,8 @@ pub(super) struct Listeners {
     bound: Vec<SrtListener>,
     /// None if one socket serves the address.
     scans: Option<Interval>,
+    /// Number of addresses beyond [`MAX_ADDRESSES`] at the last scan.
+    unserved: usize,
 }
 
 impl Listeners {
@@ -37,7 +39,7 @@ impl Listeners {
         let Some(ips) = ips.ok().filter(|ips| (1..=MAX_ADDRESSES).contains(&ips.len())) else {
             let only = SrtListener::bind(address, options.clone()).await?;
             let address = only.local_addr().into();
-            return Ok(Self { address, options, bound: vec![only], scans: None });
+            return Ok(Self { address, options, bound: vec![only], scans: None, unserved: 0 });
         };
         let mut bound = Vec::new();
         for ip in ips {
@@ -45,7 +47,7 @@ impl Listeners {
         }
         let mut scans = interval(SCAN_INTERVAL);
         scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Self { address, options, bound, scans: Some(scans) })
+        Ok(Self { address, options, bound, scans: Some(scans), unserved: 0 })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -75,7 +77,10 @@ impl Listeners {
             self.bound.swap_remove(gone);
         }
         ips.retain(|ip| self.bound.iter().all(|it| it.local_addr().ip() != ip));
-        ips.truncate(MAX_ADDRESSES - self.bound.len());
+        let unserved = ips.split_off(ips.len().min(MAX_ADDRESSES - self.bound.len()));
+        if unserved.len() > std::mem::replace(&mut self.unserved, unserved.len()) {
+            warn!(?unserved, "SRT serves at most {MAX_ADDRESSES} addresses; restart to serve more");
+        }
         for ip in ips {
             match SrtListener::bind((ip, self.address.port()), self.options.clone()).await {
                 Ok(listener) => self.bound.push(listener),
