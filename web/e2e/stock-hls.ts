@@ -23,18 +23,27 @@ interface Playback {
 function play(url: string): Promise<Playback> {
   const video = document.body.appendChild(Object.assign(document.createElement('video'), { muted: true, autoplay: true }));
   const [hls, stalls] = [new Hls(), [] as Playback['stalls']];
+  const errors: string[] = [];
+  const describe = (): string => {
+    const buffered = Array.from({ length: video.buffered.length }, (_, at) => `${video.buffered.start(at)} to ${video.buffered.end(at)}`);
+    const playlist = hls.latestLevelDetails?.m3u8.split('\n').slice(-25).join('\n');
+    return `at ${video.currentTime} of ${video.duration} s; buffered: ${buffered.join(', ')}; errors: ${errors.slice(-5).join(', ')}\n${playlist}`;
+  };
   hls.loadSource(url);
   hls.attachMedia(video);
   return new Promise((resolve, reject) => {
     let [position, since] = [0, performance.now()];
     setInterval(() => {
       const seconds = (performance.now() - since) / 1000;
-      if (seconds > 30) reject(new Error(`stopped at ${position} s`));
+      if (seconds > 30) reject(new Error(`stopped ${describe()}`));
       if (video.currentTime === position) return;
       if (video.played.length > 0 && position > video.played.start(0) && seconds > 0.25) stalls.push({ position, seconds });
       [position, since] = [video.currentTime, performance.now()];
     }, 50);
-    hls.on(Hls.Events.ERROR, (_, { fatal, details }) => fatal && reject(new Error(`${details} at ${position} s`)));
+    hls.on(Hls.Events.ERROR, (_, { fatal, details }) => {
+      errors.push(`${details} at ${position.toFixed(1)} s`);
+      if (fatal) reject(new Error(`failed ${describe()}`));
+    });
     video.onended = () => {
       const early = stalls.map((stall) => ({ ...stall, position: stall.position - video.currentTime }));
       resolve({ played: video.currentTime - video.played.start(0), stalls: early });
