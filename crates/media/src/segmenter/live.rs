@@ -349,6 +349,10 @@ impl Segmenter {
                 return;
             }
         };
+        if expected < dts && !self.cutter.is_open() {
+            // A publish without video begins with a gap; its silence needs the segment that the held picture opens.
+            self.repeat_key_frame(now, expected, sample.message_number, out);
+        }
         let end = self.fill_gap(now, expected, dts, sample.message_number, out);
         self.repeat_key_frame(now, dts, sample.message_number, out);
         let mark = self.mark(&sample, dts);

@@ -155,6 +155,17 @@ proptest! {
 }
 
 #[test]
+fn audio_only_publish_keeps_the_silence_before_its_first_frame() {
+    let mut room = Room::with(Settings { part_ms: 80, segment_ms: 200, ..Settings::default() });
+    let (video, audio) = (Step::Near(true, 0, 0, true, 1), Step::Near(false, 232, 0, false, 1));
+    let (with_video, with_audio) = (Step::Video(0, None), Step::Audio(44_100));
+    let both = [Step::Begin, with_video.clone(), with_audio.clone(), video.clone(), audio.clone()];
+    drive(&mut room, &both);
+    drive(&mut room, &[Step::Begin, with_video, video, Step::Begin, with_audio, audio, Step::End]);
+    assert!(room.counters().silent_frames > 0);
+}
+
+#[test]
 fn equal_timestamps_fill_bounded_segments() {
     for video in [true, false] {
         let mut room = Room::new();
