@@ -310,7 +310,8 @@ async fn dropped_sockets_leave_no_members() -> Result<()> {
     }
     let inside = (0..SOCKETS).filter(|number| number % 3 == 2).count();
     let members = "tidewater_room_members";
-    ensure!(metric(&ready, members).await? == (inside + 1) as f64, "all came in");
+    let counted = metric(&ready, members).await?;
+    ensure!(counted == (inside + 1) as f64, "{counted} members, of {inside} and the witness");
     ensure!(open_files(pid)? >= before + inside);
     drop(open);
     eventually("all are forgotten", async || {
