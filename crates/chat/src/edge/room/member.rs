@@ -75,6 +75,8 @@ pub(crate) struct Member {
     out: VecDeque<Bytes>,
     /// Time at which the socket last took bytes, while some wait.
     blocked_since: Option<Instant>,
+    /// Whether the socket was full since ticks were last taken.
+    has_blocked: bool,
     heard: Instant,
     pinged: Option<Instant>,
     frames: (Instant, u32),
@@ -156,6 +158,7 @@ impl Member {
             lean: false,
             out: VecDeque::from([welcome]),
             blocked_since: None,
+            has_blocked: false,
             heard: now,
             pinged: None,
             frames: (now, 0),

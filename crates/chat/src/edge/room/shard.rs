@@ -189,13 +189,7 @@ impl Shard {
                     self.send_tick().await;
                 }
                 message = self.queue.messages.recv() => match message {
-                    Some(ShardMessage::Join { member, socket, ahead }) => {
-                        self.add_member(member, socket, &ahead, draining);
-                    }
-                    Some(ShardMessage::Answer { slot, generation, answer }) => {
-                        self.answer(slot, generation, &answer);
-                    }
-                    Some(ShardMessage::Replace { sid, uid }) => self.replace(&sid, &uid),
+                    Some(message) => self.take_messages(message, draining).await,
                     None => break,
                 },
                 () = self.ready.notify.notified() => self.serve_ready().await,
@@ -207,6 +201,31 @@ impl Shard {
             }
         }
         (0..self.slots.len()).for_each(|slot| self.remove(slot, CloseReason::Draining));
+    }
+
+    /// Handles `first` and all messages that wait behind it. On a busy node the next tick is always due, so one message
+    /// per turn would leave joins and answers queued for seconds.
+    async fn take_messages(&mut self, first: ShardMessage, draining: bool) {
+        self.take_message(first, draining);
+        for taken in 1..=self.queue.messages.len() {
+            if taken % YIELD_EVERY == 0 {
+                tokio::task::yield_now().await;
+            }
+            let Ok(message) = self.queue.messages.try_recv() else { break };
+            self.take_message(message, draining);
+        }
+    }
+
+    fn take_message(&mut self, message: ShardMessage, draining: bool) {
+        match message {
+            ShardMessage::Join { member, socket, ahead } => {
+                self.add_member(member, socket, &ahead, draining);
+            }
+            ShardMessage::Answer { slot, generation, answer } => {
+                self.answer(slot, generation, &answer);
+            }
+            ShardMessage::Replace { sid, uid } => self.replace(&sid, &uid),
+        }
     }
 
     /// Writes the new ticks to all members.

@@ -150,6 +150,7 @@ impl Member {
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::Interrupted => {}
                 Poll::Ready(Err(_)) => return Some(CloseReason::Left),
                 Poll::Pending => {
+                    self.has_blocked = true;
                     let since = *self.blocked_since.get_or_insert(ctx.now);
                     return (ctx.now - since >= MAX_LAG).then_some(CloseReason::Slow);
                 }
@@ -174,9 +175,11 @@ impl Member {
         let window: &Window = &window;
         let behind = window.next().saturating_sub(ctx.socket.cursor);
         self.lean = behind > if self.lean { 0 } else { MAX_BEHIND };
+        // Otherwise the node is late, and a disconnect would only add a join to its load.
+        let is_own_lag = std::mem::take(&mut self.has_blocked);
         while self.out.len() < MAX_SLICES {
             let Some(tick) = window.get(ctx.socket.cursor)? else { break };
-            if ctx.now.saturating_duration_since(tick.at) >= MAX_LAG {
+            if is_own_lag && ctx.now.saturating_duration_since(tick.at) >= MAX_LAG {
                 return Err(LeftWindow);
             }
             ctx.socket.cursor += 1;
