@@ -112,10 +112,18 @@ check-rust:
 	$(CARGO) test --locked --quiet --doc
 
 .PHONY: check-other
-check-other: check-web lint
-	cd web && npm run --silent check
+check-other: check-static test-web
+
+.PHONY: test-web
+test-web:
+	cd web && npm run --silent test
 	cd web && npm run --silent check:package
 	node --test --test-reporter=dot docs/examples/backend/server.test.mjs
+
+# The checks that have no time limits.
+.PHONY: check-static
+check-static: check-web lint
+	cd web && npm run --silent check:types
 	@scripts/check-deploy.sh
 	target/deny/bin/cargo-deny --locked --log-level error check licenses bans sources
 
@@ -138,8 +146,14 @@ test-system: ## the tests that `make test` leaves to test-all; needs `make setup
 	$(CARGO) nextest run $(BUILT) --profile system --run-ignored only --test-threads $(TEST_THREADS) $(ARGS)
 
 .PHONY: simulation
-simulation: ## 2,000 seeds of the control plane and 60 of rooms (TIDEWATER_SEEDS, TIDEWATER_FIRST_SEED)
+simulation: simulation-control simulation-rooms ## 2,000 seeds of the control plane and 60 of rooms (TIDEWATER_SEEDS, TIDEWATER_FIRST_SEED)
+
+.PHONY: simulation-control
+simulation-control:
 	TIDEWATER_SEEDS=$${TIDEWATER_SEEDS:-2000} $(CARGO) test --locked --config profile.dev.package.cluster.opt-level=2 --test sim -- --include-ignored
+
+.PHONY: simulation-rooms
+simulation-rooms:
 	TIDEWATER_SEEDS=$${TIDEWATER_SEEDS:-60} $(CARGO) test --locked --quiet --lib room::sim:: | grep -vE '^$$| 0 tests|ok. 0 passed'
 
 .PHONY: autobahn

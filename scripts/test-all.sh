@@ -62,12 +62,13 @@ collect
 if ! grep -q FAILED $logs/results; then
   # With this list, nextest does not wait for clippy's lock on the build folder.
   "${CARGO:-cargo}" nextest list --locked --list-type binaries-only --message-format json >$logs/binaries.json
-  beside_when_idle check-rust simulation
+  beside_when_idle check-rust check-static simulation-control
   stage test make test
   stage test-system make test-system BUILT="--binaries-metadata $logs/binaries.json"
   beside package-dev
-  stage check-other make check-other
-  stage schemathesis scripts/schemathesis.sh
+  background stage schemathesis scripts/schemathesis.sh >$logs/beside-schemathesis 2>&1 </dev/null
+  jobs_beside+=($!)
+  stage test-web make test-web
   collect
 fi
 
