@@ -33,8 +33,16 @@ function play(url: string): Promise<Playback> {
   hls.attachMedia(video);
   return new Promise((resolve, reject) => {
     let [position, since] = [0, performance.now()];
+    const finish = (): void => {
+      const early = stalls.map((stall) => ({ ...stall, position: stall.position - video.currentTime }));
+      resolve({ played: video.currentTime - video.played.start(0), stalls: early });
+    };
     setInterval(() => {
       const seconds = (performance.now() - since) / 1000;
+      // hls.js 1.7 fires no `ended` if a gap below `maxBufferHole` lies behind the playhead (`_streamEnded`), or if the
+      // last part has come with the playlist's end (`getFragmentAtPosition`).
+      const details = hls.latestLevelDetails;
+      if (seconds > 2 && details?.live === false && details.edge - position < 0.5) finish();
       if (seconds > 30) reject(new Error(`stopped ${describe()}`));
       if (video.currentTime === position) return;
       if (video.played.length > 0 && position > video.played.start(0) && seconds > 0.25) stalls.push({ position, seconds });
@@ -44,10 +52,7 @@ function play(url: string): Promise<Playback> {
       errors.push(`${details} at ${position.toFixed(1)} s`);
       if (fatal) reject(new Error(`failed ${describe()}`));
     });
-    video.onended = () => {
-      const early = stalls.map((stall) => ({ ...stall, position: stall.position - video.currentTime }));
-      resolve({ played: video.currentTime - video.played.start(0), stalls: early });
-    };
+    video.onended = finish;
   });
 }
 

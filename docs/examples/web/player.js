@@ -390,7 +390,7 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
@@ -416,6 +416,7 @@ var init_adapter = __esmMin((() => {
 		most: 12e4
 	};
 	UP_PATIENCE = .3;
+	AUDIO_ONLY_PAUSE = .4;
 	TRIAL = {
 		ms: 3e4,
 		backOff: 3
@@ -495,7 +496,7 @@ var init_adapter = __esmMin((() => {
 			const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
 			const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === void 0 ? roundTripS : link.roundTripMs / 1e3);
 			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
-			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
+			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE)) * (playing === "audio" ? AUDIO_ONLY_PAUSE : 1);
 			if (isStarving) {
 				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
 			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
@@ -3358,7 +3359,7 @@ function faultOf(data, hadOldToken) {
 		detail
 	};
 }
-var BITRATE_WINDOW_S, BACK_BUFFER_S, CLASSIC_SKIP_FROM_S, AHEAD_BUFFER_S, MAX_ROUND_TRIP_PARTS, SEGMENTS_FROM_RESERVE_S, REQUEST_RESERVE, RESTART_BELOW_S, requestRetry, TIMEOUT_RETRY, PLAYLIST_FIRST_BYTE_MS, SEGMENT_FIRST_BYTE_MS, CODEC_ERRORS, PLAYLIST_ERRORS, HlsEngine;
+var BITRATE_WINDOW_S, BACK_BUFFER_S, CLASSIC_SKIP_FROM_S, AHEAD_BUFFER_S, MAX_ROUND_TRIP_PARTS, SEGMENTS_FROM_RESERVE_S, REQUEST_RESERVE, RESTART_BELOW_S, LAST_PART_S, requestRetry, TIMEOUT_RETRY, PLAYLIST_FIRST_BYTE_MS, SEGMENT_FIRST_BYTE_MS, CODEC_ERRORS, PLAYLIST_ERRORS, HlsEngine;
 var init_hls_engine = __esmMin((() => {
 	init_chaser();
 	init_engine();
@@ -3381,6 +3382,7 @@ var init_hls_engine = __esmMin((() => {
 	SEGMENTS_FROM_RESERVE_S = 2;
 	REQUEST_RESERVE = 2.5;
 	RESTART_BELOW_S = .5;
+	LAST_PART_S = .5;
 	requestRetry = (hasOtherEdge, onCut) => ({
 		maxNumRetry: 4,
 		retryDelayMs: 250,
@@ -3502,6 +3504,7 @@ var init_hls_engine = __esmMin((() => {
 		}
 		tick(nowMs, reserveS) {
 			this.reserveS = reserveS + Math.min(reserveS, roundTripReserveS(this.roundTripMs / 1e3)) * REQUEST_RESERVE;
+			if (this.isPlayedOut()) return this.finish(true);
 			if (reserveS >= SEGMENTS_FROM_RESERVE_S) this.hls.lowLatencyMode = false;
 			const [edgeLatencyS, { targetS }] = [this.edgeLatencyS(), this];
 			if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
@@ -3603,6 +3606,13 @@ var init_hls_engine = __esmMin((() => {
 		}
 		started() {
 			return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
+		}
+		/** hls.js never ends the video if its buffer has a small gap anywhere, or if it has skipped the last part. */
+		isPlayedOut() {
+			const details = this.hls.latestLevelDetails;
+			if (details === null || details.live || !this.started()) return false;
+			const { buffered, currentTime } = this.video;
+			return details.edge - currentTime < LAST_PART_S && bufferedAheadS(buffered, currentTime) < LAST_PART_S / 4;
 		}
 		/** Computed anew rather than taken from hls.js, which refreshes its figure four times a second. */
 		edgeLatencyS() {

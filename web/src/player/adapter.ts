@@ -38,6 +38,8 @@ const DOWN_AFTER_MS = 3_000;
 export const UP_AFTER_MS = { first: 6_000, most: 120_000 };
 /** The pause between probes, as a share of the time since the last step down. */
 const UP_PATIENCE = 0.3;
+/** Share of that pause while only audio plays: the viewer has no video at all, and a probe competes with little. */
+const AUDIO_ONLY_PAUSE = 0.4;
 /** A return to a higher rendition has failed if a step down follows within this time. The next then waits much longer. */
 const TRIAL = { ms: 30_000, backOff: 3 };
 
@@ -173,7 +175,8 @@ export class Adapter {
     const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
     const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === undefined ? roundTripS : link.roundTripMs / 1000);
     const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
-    const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
+    const pauseMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
+    const upAfterMs = pauseMs * (playing === AUDIO ? AUDIO_ONLY_PAUSE : 1);
 
     if (isStarving) {
       if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);

@@ -43,6 +43,8 @@ const SEGMENTS_FROM_RESERVE_S = 2;
 const REQUEST_RESERVE = 2.5;
 /** With less buffered, an urgent switch begins anew rather than wait for the downloads that are under way. */
 const RESTART_BELOW_S = 0.5;
+/** Distance from the end of an ended playlist within which playback may stop. */
+const LAST_PART_S = 0.5;
 
 /**
  * Inside one playlist or segment request hls.js retries by itself, so that an edge replaced under the same
@@ -182,6 +184,7 @@ export class HlsEngine implements Engine {
 
   tick(nowMs: number, reserveS: number): void {
     this.reserveS = reserveS + Math.min(reserveS, roundTripReserveS(this.roundTripMs / 1000)) * REQUEST_RESERVE;
+    if (this.isPlayedOut()) return this.finish(true);
     if (reserveS >= SEGMENTS_FROM_RESERVE_S) this.hls.lowLatencyMode = false;
     const [edgeLatencyS, { targetS }] = [this.edgeLatencyS(), this];
     if (edgeLatencyS === null || targetS === null || !this.started() || this.video.seeking) return;
@@ -285,6 +288,14 @@ export class HlsEngine implements Engine {
 
   private started(): boolean {
     return this.video.readyState >= HTMLMediaElement.HAVE_CURRENT_DATA;
+  }
+
+  /** hls.js never ends the video if its buffer has a small gap anywhere, or if it has skipped the last part. */
+  private isPlayedOut(): boolean {
+    const details = this.hls.latestLevelDetails;
+    if (details === null || details.live || !this.started()) return false;
+    const { buffered, currentTime } = this.video;
+    return details.edge - currentTime < LAST_PART_S && bufferedAheadS(buffered, currentTime) < LAST_PART_S / 4;
   }
 
   /** Computed anew rather than taken from hls.js, which refreshes its figure four times a second. */

@@ -142,6 +142,11 @@ describe('choosing renditions', () => {
     expect(ceilings).toEqual(['480p', 'audio', null]);
   });
 
+  test.each([10_000, 20_000, 25_000])('video returns within 3 s of a link that carried only audio for %i ms', async (untilMs) => {
+    const { ceilings } = await watch(untilMs + 3_000, (nowMs) => (nowMs < untilMs ? 500 : 9_000));
+    expect(ceilings).toEqual(['480p', 'audio', null]);
+  });
+
   test('probes a link that stays slow less and less', async () => {
     const [early, all] = [await watch(90_000, () => 2_000), await watch(180_000, () => 2_000)];
     expect(all.ceilings).toEqual(['480p']);
