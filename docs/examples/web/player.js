@@ -390,7 +390,7 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, LEAVE_AUDIO_ONLY, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
@@ -417,6 +417,10 @@ var init_adapter = __esmMin((() => {
 	};
 	UP_PATIENCE = .3;
 	AUDIO_ONLY_PAUSE = .4;
+	LEAVE_AUDIO_ONLY = {
+		first: .7,
+		later: 1
+	};
 	TRIAL = {
 		ms: 3e4,
 		backOff: 3
@@ -501,9 +505,13 @@ var init_adapter = __esmMin((() => {
 				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
 			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
-				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher);
-				const next = fitting(rungs, await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download()) ?? 0);
-				if (next === void 0 || rungs.indexOf(next) >= Math.max(1, at)) return;
+				const besideBps = playing === "audio" ? rateOf(current) : 0;
+				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher) + besideBps;
+				const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
+				const share = this.leastPauseMs === UP_AFTER_MS.first ? LEAVE_AUDIO_ONLY.first : LEAVE_AUDIO_ONLY.later;
+				const endsAudioOnly = playing === "audio" && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
+				const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : void 0);
+				if (next === void 0) return;
 				if (this.hasFallen) this.returnedMs = nowMs;
 				this.set(next === top ? null : next.name, false);
 			}
@@ -519,7 +527,8 @@ var init_adapter = __esmMin((() => {
 				if (speed === 0 && this.newest.endS === endS && this.newest.heardMs < nowMs) return void (this.probedMs = probedMs);
 				const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1e3, ARRIVAL_MS / 1e3];
 				if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
-				if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
+				const beside = probeS < windowS ? arrival.speed : Math.min(arrival.speed, (this.newest.endS - endS) / probeS);
+				if (speed !== null && speed < TOO_SLOW) bps = (speed + beside) * rateOf(current);
 			}
 			if (bps === null || link === void 0 && bps >= rateOf(current)) return;
 			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
@@ -1365,7 +1374,7 @@ var DOUBTFUL = {
 	from: .5,
 	to: 3
 };
-/** Seconds of media that arrive in a second: 0 if the link is too full for a playlist, null if that cannot be told. */
+/** Seconds of media that arrive in a second: 0 if the link is too full for a response, null if that cannot be told. */
 async function probe(playlistUrl, { roundTripS = 0, signal } = {}) {
 	const askedMs = performance.now();
 	const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1e3, Infinity, signal);
@@ -1377,6 +1386,7 @@ async function probe(playlistUrl, { roundTripS = 0, signal } = {}) {
 	for (const wanted of STAGES_BYTES) {
 		const beganMs = performance.now();
 		const stage = await download(String(new URL(uri, playlistUrl)), DOWNLOAD_MS + 3 * roundTripMs, wanted, signal);
+		if (stage?.isLate && stage.bytes === 0) return 0;
 		if (stage === null || !(stage.length > 0)) break;
 		speed = stage.bytes / stage.length * Number(durationS) * 1e3 / Math.max(1, performance.now() - beganMs - roundTripMs);
 		if (speed < DOUBTFUL.from || speed > DOUBTFUL.to || wanted >= stage.length) break;

@@ -40,6 +40,11 @@ export const UP_AFTER_MS = { first: 6_000, most: 120_000 };
 const UP_PATIENCE = 0.3;
 /** Share of that pause while only audio plays: the viewer has no video at all, and a probe competes with little. */
 const AUDIO_ONLY_PAUSE = 0.4;
+/**
+ * Share of the smallest rendition's rate that ends audio-only: at first, and after a return has failed. It gets no
+ * headroom, and CUBIC delivers less to a short probe than to a stream.
+ */
+const LEAVE_AUDIO_ONLY = { first: 0.7, later: 1 };
 /** A return to a higher rendition has failed if a step down follows within this time. The next then waits much longer. */
 const TRIAL = { ms: 30_000, backOff: 3 };
 
@@ -182,10 +187,14 @@ export class Adapter {
       if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
     } else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
       const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
-      const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher);
+      // The download shares the link with the audio, which every rendition includes.
+      const besideBps = playing === AUDIO ? rateOf(current) : 0;
+      const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher) + besideBps;
       const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
-      const next = fitting(rungs, bps ?? 0);
-      if (next === undefined || rungs.indexOf(next) >= Math.max(1, at)) return;
+      const share = this.leastPauseMs === UP_AFTER_MS.first ? LEAVE_AUDIO_ONLY.first : LEAVE_AUDIO_ONLY.later;
+      const endsAudioOnly = playing === AUDIO && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
+      const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : undefined);
+      if (next === undefined) return;
       if (this.hasFallen) this.returnedMs = nowMs;
       this.set(next === top ? null : next.name, false);
     }
@@ -206,8 +215,9 @@ export class Adapter {
       // Lost packets slow both down for a moment, after which the stream catches up.
       const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1000, ARRIVAL_MS / 1000];
       if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
-      // The download has shared the link with the stream.
-      if (speed !== null && speed < TOO_SLOW) bps = (speed + arrival.speed) * rateOf(current);
+      // The download has shared the link with the stream, and slowed it. A short one says nothing about that.
+      const beside = probeS < windowS ? arrival.speed : Math.min(arrival.speed, (this.newest.endS - endS) / probeS);
+      if (speed !== null && speed < TOO_SLOW) bps = (speed + beside) * rateOf(current);
     }
     // Downloads that are fast enough are busy with a segment or a probe. A pushed stream has outgrown its announced rate.
     if (bps === null || (link === undefined && bps >= rateOf(current))) return;

@@ -113,6 +113,19 @@ describe('choosing renditions', () => {
     expect(adapter.ceiling).toBeNull();
   });
 
+  test('a link with three quarters of the rate is left, although the probe gets half of it', async () => {
+    let finish = (_speed: number) => {};
+    const adapter = new Adapter(() => new Promise((resolve) => (finish = resolve)), () => {});
+    const observed = [];
+    for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) {
+      const endS = (Math.min(nowMs, 1_000) * 0.75 + Math.max(0, nowMs - 1_000) * 0.375) / 1000;
+      observed.push(adapter.observe(nowMs, { ladder, playing: 'main', endS, aheadS: 0.1, targetS: 1 }));
+    }
+    finish(0.375);
+    await Promise.all(observed);
+    expect(adapter.ceiling).toBe('480p');
+  });
+
   test('sound alone is chosen only on an empty buffer, and left although segments keep less than their target', async () => {
     const adapter = new Adapter(async (name) => (name === 'audio' || adapter.ceiling === 'audio' ? 9 : 0.1), () => {});
     const rungs = ladder.filter(({ name }) => name !== '480p');
@@ -145,6 +158,16 @@ describe('choosing renditions', () => {
   test.each([10_000, 20_000, 25_000])('video returns within 3 s of a link that carried only audio for %i ms', async (untilMs) => {
     const { ceilings } = await watch(untilMs + 3_000, (nowMs) => (nowMs < untilMs ? 500 : 9_000));
     expect(ceilings).toEqual(['480p', 'audio', null]);
+  });
+
+  test('video returns on a link that carries the smallest rendition without headroom', async () => {
+    const { ceilings } = await watch(60_000, (nowMs) => (nowMs < 10_000 ? 400 : 1_050));
+    expect(ceilings).toEqual(['480p', 'audio', '480p']);
+  });
+
+  test('video is tried once on a link that nearly carries it', async () => {
+    const { ceilings } = await watch(120_000, (nowMs) => (nowMs < 10_000 ? 400 : 650));
+    expect(ceilings).toEqual(['480p', 'audio', '480p', 'audio']);
   });
 
   test('probes a link that stays slow less and less', async () => {
@@ -180,6 +203,7 @@ describe('choosing renditions', () => {
 
   test('a probe that waits behind the stream finds the link full', async () => {
     expect(await probed(8, 2_000)).toEqual({ speed: 0, ranges: [] });
+    expect(await probed(0.05)).toEqual({ speed: 0, ranges: [] });
   });
 });
 

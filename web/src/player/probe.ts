@@ -17,7 +17,7 @@ interface ProbeOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Seconds of media that arrive in a second: 0 if the link is too full for a playlist, null if that cannot be told. */
+/** Seconds of media that arrive in a second: 0 if the link is too full for a response, null if that cannot be told. */
 export async function probe(playlistUrl: string, { roundTripS = 0, signal }: ProbeOptions = {}): Promise<number | null> {
   const askedMs = performance.now();
   const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1000, Infinity, signal);
@@ -30,6 +30,7 @@ export async function probe(playlistUrl: string, { roundTripS = 0, signal }: Pro
   for (const wanted of STAGES_BYTES) {
     const beganMs = performance.now();
     const stage = await download(String(new URL(uri, playlistUrl)), DOWNLOAD_MS + 3 * roundTripMs, wanted, signal);
+    if (stage?.isLate && stage.bytes === 0) return 0;
     if (stage === null || !(stage.length > 0)) break;
     speed = ((stage.bytes / stage.length) * Number(durationS) * 1000) / Math.max(1, performance.now() - beganMs - roundTripMs);
     if (speed < DOUBTFUL.from || speed > DOUBTFUL.to || wanted >= stage.length) break;
