@@ -51,7 +51,13 @@ const WHY: Readonly<Record<string, string>> = {
 const MAX_AHEAD_MS = 30_000;
 
 /** Opens the panel of a room. `latencyS` says how far the picture is behind. */
-export function openPanel(room: Room, origin: string, token: string | null, latencyS: () => number | null): RoomClient {
+export function openPanel(
+  room: Room,
+  origin: string,
+  token: string | null,
+  latencyS: () => number | null,
+  onItems?: (items: readonly Item[]) => void,
+): RoomClient {
   const client = new RoomClient({
     edges: [origin],
     room: roomLabel(room),
@@ -64,7 +70,10 @@ export function openPanel(room: Room, origin: string, token: string | null, late
         panel.showKeys(keys);
         showTitle(keys.get('title') ?? roomLabel(room));
       },
-      items: (items, leftOut) => panel.add(items, leftOut),
+      items: (items, leftOut) => {
+        panel.add(items, leftOut);
+        onItems?.(items);
+      },
       counters: (counters) => panel.count(counters.on, counters.like),
       lost: (retryInMs, code, way) => {
         const until = retryInMs === null ? null : Date.now() + retryInMs;

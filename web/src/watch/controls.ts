@@ -10,6 +10,7 @@ import type { State } from '../player/supervisor';
 import { byId, setIcon } from '../page/element';
 import { t } from '../page/language';
 import type { SeekBar } from '../recording/dvr';
+import type { Absence } from './absence';
 import type { Command } from './keys';
 import type { Stage } from './stage';
 
@@ -45,6 +46,7 @@ export class Controls {
   constructor(
     private readonly player: Player<Choice>,
     private readonly seekBar: SeekBar,
+    private readonly absence: Absence,
     stage: Stage,
     run: (command: Command) => void,
   ) {
@@ -81,7 +83,8 @@ export class Controls {
     this.sound.hidden = !this.player.soundBlocked || state.name !== 'playing';
     const full = document.fullscreenElement !== null;
     relabel(this.fullscreen, full ? 'shrink' : 'expand', full ? 'Leave full screen' : 'Full screen');
-    const shown = this.player.awaitsVideo ? 'waiting' : state.name;
+    const isWaiting = this.player.awaitsVideo || (this.absence.isAway && state.name === 'playing');
+    const shown = isWaiting ? 'waiting' : state.name;
     this.pill.textContent = t(past === null ? PILLS[shown] : 'Replay');
     this.pill.dataset['state'] = past === null ? shown : 'past';
     byId('sound-only', HTMLElement).hidden = state.name !== 'playing' || video.videoWidth > 0;

@@ -23,6 +23,7 @@ import { followShape } from '../page/shape';
 import { setDocumentTitle, showSite, type Site } from '../page/site';
 import type { TokenKeeper } from '../page/token-keeper';
 import { SeekBar } from '../recording/dvr';
+import { Absence } from './absence';
 import { CaptionButton } from './caption-button';
 import { AWAITING_VIDEO, Card, messageOf } from './card';
 import { Controls } from './controls';
@@ -81,6 +82,7 @@ function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
     reconnected: () => chat?.wake(true),
   }, token, parseQuality(query.get('q')));
   const still = new Still();
+  const absence = new Absence(() => refresh());
   const card = new Card(() => player.retry());
   const overlay = new Overlay(() => player.stats());
   const menu = new ProtocolMenu(abilities, (protocol) => choose(protocol));
@@ -92,7 +94,7 @@ function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
   const stage = new Stage(byId('stage', HTMLElement), video, () => isBusy() || isResting(), () => seekBar.togglePlay());
   const help = byId('help', HTMLDialogElement);
   const run = (command: Command): void => obey(command, { player, seekBar, overlay, stage, help });
-  const controls = new Controls(player, seekBar, stage, run);
+  const controls = new Controls(player, seekBar, absence, stage, run);
 
   function refresh(): void {
     const { state } = player;
@@ -140,7 +142,7 @@ function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
   window.tidewater = { stats: () => player.stats() };
   player.start();
   // A browser opens its WebSockets to one host in turn, and the video's is more urgent.
-  setTimeout(() => (chat = openPanel(room, server, access.token, () => player.stats().latency_s)));
+  setTimeout(() => (chat = openPanel(room, server, access.token, () => player.stats().latency_s, (items) => absence.follow(items))));
   access.subscribe((newer, isRenewal) => (isRenewal ? player.renewToken(newer) : player.setToken(newer)));
   access.subscribe((newer) => chat?.setToken(newer));
 }
