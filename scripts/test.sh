@@ -34,7 +34,7 @@ summarise() {
   rows=$(for reason in "${!left[@]}"; do printf '%6d  %s\n' "${left[$reason]}" "$reason"; done | sort -rn)
   printf '\n%s\n' "Left out; make test-all runs these:"
   grep -E '  (needs|slow)' <<<"$rows" || true
-  echo "        the linters, the web tests, the packages and more simulation seeds"
+  echo "        the linters, the web tests, the packages and more seeds of the control plane"
   if rows=$(grep -vE '  (needs|slow)|^$' <<<"$rows"); then
     printf '%s\n' "Left out; these long runs have their own commands:" "$rows"
   fi
