@@ -133,6 +133,16 @@ try {
   await page.$eval('.dvr input', (range: HTMLInputElement) => {
     range.value = String(Number(range.min) + 8_000);
     range.dispatchEvent(new Event('change'));
+    // A reconnect starts the live video again while the past is loading.
+    const live = document.querySelector<HTMLVideoElement>('#video')!;
+    live.pause();
+    void live.play();
+  });
+  await page.waitForSelector('.dvr-video');
+  // The same just before it is paused: the event comes afterwards.
+  await page.$eval('#video', (live: HTMLVideoElement) => {
+    live.play().catch(() => undefined);
+    live.pause();
   });
   const position = await plays('.dvr-video');
   assert(position > 5 && position < 14, `asked for 8 s, began at ${position}`);

@@ -291,7 +291,8 @@ export class Player<Chosen extends Choice = Protocol> {
       target.addEventListener(name, listener, { signal });
     on(video, 'pause', () => this.onPause());
     on(video, 'play', () => {
-      if (this.state.name === 'paused') this.run(supervisor.resume(performance.now()));
+      // The event is queued, so a pause may have come between.
+      if (this.state.name === 'paused' && !video.paused) this.run(supervisor.resume(performance.now()));
     });
     on(video, 'timeupdate', () => this.advanceCaptions());
     on(video, 'volumechange', () => this.notify());

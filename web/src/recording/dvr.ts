@@ -56,7 +56,10 @@ export class SeekBar {
     this.range.onchange = () => this.seek(-Number(this.range.value));
     this.video.onplay = this.video.onpause = changed;
     player.video.addEventListener('volumechange', () => this.copySound());
-    player.video.addEventListener('play', () => this.close());
+    // A reconnect plays the live video too: before the past has opened, or with an event that follows the pause.
+    player.video.addEventListener('play', () => {
+      if (this.playback !== null && !player.video.paused) this.close();
+    });
     setInterval(() => this.draw(), DRAW_INTERVAL_MS);
     void this.poll();
   }
