@@ -390,7 +390,7 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, LEAVE_AUDIO_ONLY, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, TOO_SLOW_TO_START, START_MS$1, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, LEAVE_AUDIO_ONLY, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
@@ -402,6 +402,8 @@ var init_adapter = __esmMin((() => {
 		roundTrips: 2
 	};
 	TOO_SLOW = .85;
+	TOO_SLOW_TO_START = .7;
+	START_MS$1 = 2e3;
 	USABLE = .75;
 	LOW_BUFFER = .5;
 	MIN_LOW_BUFFER_S = 1;
@@ -445,6 +447,8 @@ var init_adapter = __esmMin((() => {
 		probedMs = -Infinity;
 		steppedDownMs = -Infinity;
 		hasFallen = false;
+		/** A step down to the smallest picture has not shown yet. */
+		awaitsSmallest = false;
 		returnedMs = -Infinity;
 		leastPauseMs = UP_AFTER_MS.first;
 		/** `changed` is told whether the link is too slow for what is playing. */
@@ -470,23 +474,54 @@ var init_adapter = __esmMin((() => {
 			this.readings = [];
 			this.probing = null;
 		}
+		/**
+		* The edge's responses no longer get through, and the player reconnects. They may wait behind what was requested
+		* before the link narrowed, so the next engine begins with the smallest picture, and probes at once. If that was the
+		* picture that it waited for, the link is unlikely to carry any.
+		*/
+		unanswered(ladder) {
+			const hasAudio = ladder.some(({ name }) => name === AUDIO);
+			if (this.limit !== "audio") this.limit = this.awaitsSmallest && hasAudio ? AUDIO : firstCeiling(ladder, 0);
+			[this.probedMs, this.steppedDownMs, this.awaitsSmallest] = [
+				-Infinity,
+				-Infinity,
+				false
+			];
+		}
+		/** A reading before the first frame. What an engine loads then is at the edge, so only the link can delay it. */
+		starting(nowMs, ladder, endS) {
+			this.record({
+				nowMs,
+				endS,
+				link: void 0
+			});
+			const rungs = [...ladder].sort(bestFirst);
+			const isLastResort = rungs[rungs.findIndex(({ name }) => name === this.limit) + 1]?.name === AUDIO;
+			const speed = this.arrival(START_MS$1)?.speed ?? 0;
+			if (isLastResort && speed > 0 && speed < TOO_SLOW_TO_START) this.stepTo(nowMs, AUDIO);
+		}
 		/** Lifts the limit. */
 		reset() {
 			this.interrupt();
-			[this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
+			[this.limit, this.leastPauseMs, this.awaitsSmallest] = [
+				null,
+				UP_AFTER_MS.first,
+				false
+			];
 		}
 		/** Takes a reading; settles when what follows from it is done. */
 		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }) {
-			this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), {
+			this.record({
 				nowMs,
 				endS,
 				link
-			}];
+			});
 			this.newest = {
 				nowMs,
 				endS,
 				heardMs
 			};
+			if (playing === this.limit) this.awaitsSmallest = false;
 			const rungs = [...ladder].sort(bestFirst);
 			const at = rungs.findIndex(({ name }) => name === playing);
 			const current = rungs[at];
@@ -531,6 +566,10 @@ var init_adapter = __esmMin((() => {
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + beside) * rateOf(current);
 			}
 			if (bps === null || link === void 0 && bps >= rateOf(current)) return;
+			const next = fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current;
+			this.stepTo(nowMs, next.name, next === pictures.at(-1));
+		}
+		stepTo(nowMs, lower, isSmallestPicture = false) {
 			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
 			else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
 			[this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [
@@ -539,7 +578,11 @@ var init_adapter = __esmMin((() => {
 				true,
 				-Infinity
 			];
-			this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
+			this.awaitsSmallest = isSmallestPicture;
+			this.set(lower, true);
+		}
+		record(reading) {
+			this.readings = [...this.readings.filter((it) => reading.nowMs - it.nowMs < 2 * LAST_RESORT_MS), reading];
 		}
 		/** Over the last `ms`; null until there are enough readings. */
 		arrival(ms) {
@@ -3911,7 +3954,7 @@ var Player = class {
 		const on = (target, name, listener) => target.addEventListener(name, listener, { signal });
 		on(video, "pause", () => this.onPause());
 		on(video, "play", () => {
-			if (this.state.name === "paused") this.run(supervisor.resume(performance.now()));
+			if (this.state.name === "paused" && !video.paused) this.run(supervisor.resume(performance.now()));
 		});
 		on(video, "timeupdate", () => this.advanceCaptions());
 		on(video, "volumechange", () => this.notify());
@@ -3990,12 +4033,17 @@ var Player = class {
 		if (blockingCodec(readRenditions(multivariant, (codecs) => missingCodec(this.video, codecs))) !== blockingCodec(this.offered)) this.learn(multivariant);
 	}
 	adapt(nowMs, engine) {
-		const { buffered, currentTime, muted } = this.video;
+		const { buffered, currentTime } = this.video;
 		const { rendition, targetS } = engine.figures();
 		const endS = bufferedEndS(buffered);
-		if (endS === null || targetS === null) return;
-		const ladder = this.offered.filter((rendition) => rendition.missingCodec === void 0).filter(({ name }) => name !== "audio" || !muted || this.isSoundOnly);
-		const [link, { roundTripS }] = [engine.link?.(nowMs), this.reserve];
+		if (endS === null) return;
+		const [link, { roundTripS }, { ladder }] = [
+			engine.link?.(nowMs),
+			this.reserve,
+			this
+		];
+		if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA && this.video.played.length === 0) return this.adapter.starting(nowMs, ladder, endS);
+		if (targetS === null) return;
 		this.adapter.observe(nowMs, {
 			ladder,
 			playing: rendition,
@@ -4006,6 +4054,10 @@ var Player = class {
 			roundTripS,
 			heardMs: engine.heardMs
 		});
+	}
+	/** What the adapter may choose. With the sound off, a picture that stalls is better than none. */
+	get ladder() {
+		return this.offered.filter(({ name, missingCodec }) => missingCodec === void 0 && (name !== "audio" || !this.video.muted || this.isSoundOnly));
 	}
 	probe(rendition) {
 		const isUp = rendition !== this.engine?.figures().rendition;
@@ -4039,6 +4091,7 @@ var Player = class {
 		this.shown = state;
 		if (wasCut && state.name === "playing" && this.inUse !== "stream") callHandler(() => this.events.reconnected?.());
 		if (isSilent(state)) callHandler(() => this.events.reconnected?.());
+		if (isSilent(state)) this.adapter.unanswered(this.ladder);
 		this.reportState?.();
 		if (state.name === "paused") this.adapter.interrupt();
 		if (state.name === "ended" || state.name === "offline") {

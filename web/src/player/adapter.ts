@@ -22,6 +22,9 @@ const NEARLY = 0.7;
 const PAUSE = { seconds: 0.25, roundTrips: 2 };
 /** Seconds of media a second below which a link is too slow. */
 const TOO_SLOW = 0.85;
+/** The same before the first frame, when a link that suffices is far faster, and the time over which that is measured. */
+const TOO_SLOW_TO_START = 0.7;
+const START_MS = 2_000;
 /** Share of a link's capacity that a rendition may take. */
 const USABLE = 0.75;
 /** Share of the target latency below which the buffer is about to run out. */
@@ -126,6 +129,8 @@ export class Adapter {
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
   private hasFallen = false;
+  /** A step down to the smallest picture has not shown yet. */
+  private awaitsSmallest = false;
   private returnedMs = -Infinity;
   private leastPauseMs = UP_AFTER_MS.first;
 
@@ -157,16 +162,37 @@ export class Adapter {
     this.probing = null;
   }
 
+  /**
+   * The edge's responses no longer get through, and the player reconnects. They may wait behind what was requested
+   * before the link narrowed, so the next engine begins with the smallest picture, and probes at once. If that was the
+   * picture that it waited for, the link is unlikely to carry any.
+   */
+  unanswered(ladder: readonly Rendition[]): void {
+    const hasAudio = ladder.some(({ name }) => name === AUDIO);
+    if (this.limit !== AUDIO) this.limit = this.awaitsSmallest && hasAudio ? AUDIO : firstCeiling(ladder, 0);
+    [this.probedMs, this.steppedDownMs, this.awaitsSmallest] = [-Infinity, -Infinity, false];
+  }
+
+  /** A reading before the first frame. What an engine loads then is at the edge, so only the link can delay it. */
+  starting(nowMs: number, ladder: readonly Rendition[], endS: number): void {
+    this.record({ nowMs, endS, link: undefined });
+    const rungs = [...ladder].sort(bestFirst);
+    const isLastResort = rungs[rungs.findIndex(({ name }) => name === this.limit) + 1]?.name === AUDIO;
+    const speed = this.arrival(START_MS)?.speed ?? 0;
+    if (isLastResort && speed > 0 && speed < TOO_SLOW_TO_START) this.stepTo(nowMs, AUDIO);
+  }
+
   /** Lifts the limit. */
   reset(): void {
     this.interrupt();
-    [this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
+    [this.limit, this.leastPauseMs, this.awaitsSmallest] = [null, UP_AFTER_MS.first, false];
   }
 
   /** Takes a reading; settles when what follows from it is done. */
   async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }: Reception): Promise<void> {
-    this.readings = [...this.readings.filter((it) => nowMs - it.nowMs < 2 * LAST_RESORT_MS), { nowMs, endS, link }];
+    this.record({ nowMs, endS, link });
     this.newest = { nowMs, endS, heardMs };
+    if (playing === this.limit) this.awaitsSmallest = false;
     const rungs = [...ladder].sort(bestFirst);
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
@@ -221,10 +247,20 @@ export class Adapter {
     }
     // Downloads that are fast enough are busy with a segment or a probe. A pushed stream has outgrown its announced rate.
     if (bps === null || (link === undefined && bps >= rateOf(current))) return;
+    const next = fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current;
+    this.stepTo(nowMs, next.name, next === pictures.at(-1));
+  }
+
+  private stepTo(nowMs: number, lower: string, isSmallestPicture = false): void {
     if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
     else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
     [this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [nowMs, nowMs, true, -Infinity];
-    this.set((fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name, true);
+    this.awaitsSmallest = isSmallestPicture;
+    this.set(lower, true);
+  }
+
+  private record(reading: Reading): void {
+    this.readings = [...this.readings.filter((it) => reading.nowMs - it.nowMs < 2 * LAST_RESORT_MS), reading];
   }
 
   /** Over the last `ms`; null until there are enough readings. */

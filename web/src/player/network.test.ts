@@ -69,7 +69,8 @@ describe('catching up', () => {
 
 describe('choosing renditions', () => {
   const RATES: Record<string, number> = { main: 4_000, '480p': 1_000, audio: 100 };
-  const ladder = Object.entries(RATES).map(([name, bitrateBps]) => ({ name, bitrateBps, height: null }));
+  const HEIGHTS: Record<string, number> = { main: 720, '480p': 480 };
+  const ladder = Object.entries(RATES).map(([name, bitrateBps]) => ({ name, bitrateBps, height: HEIGHTS[name] ?? null }));
 
   /** The ceilings within `ms` on a link of `linkBps`, while the edge gets `upstream` seconds of media a second. */
   async function watch(ms: number, linkBps: (nowMs: number) => number, upstream = 1) {
@@ -137,6 +138,40 @@ describe('choosing renditions', () => {
       return adapter.ceiling;
     };
     expect([await play(5, 0.6, 0.6), await play(1, 0.6, 0.1), await play(10, 1, 2)]).toEqual([null, 'audio', null]);
+  });
+
+  test.each([
+    { name: 'has no response', shows: false, isMuted: false, ceiling: 'audio' },
+    { name: 'has no response, muted', shows: false, isMuted: true, ceiling: '480p' },
+    { name: 'shows before the silence', shows: true, isMuted: false, ceiling: '480p' },
+  ])('a step down to the smallest picture $name: $ceiling', async ({ shows, isMuted, ceiling }) => {
+    const adapter = new Adapter(async () => 0.05, () => {});
+    const rungs = ladder.filter(({ name }) => name !== 'audio' || !isMuted);
+    const observe = (nowMs: number, playing: string) => adapter.observe(nowMs, { ladder: rungs, playing, endS: nowMs / 20_000, aheadS: 0.1, targetS: 1 });
+    for (let nowMs = 0; nowMs < 2_000; nowMs += 100) await observe(nowMs, 'main');
+    if (shows) await observe(2_000, '480p');
+    adapter.unanswered(rungs);
+    expect(adapter.ceiling).toBe(ceiling);
+  });
+
+  test('an outage is followed by the smallest picture, and a probe', async () => {
+    const adapter = new Adapter(async () => 9, () => {});
+    for (let attempt = 0; attempt < 3; attempt += 1) adapter.unanswered(ladder);
+    expect(adapter.ceiling).toBe('480p');
+    await adapter.observe(0, { ladder, playing: '480p', endS: 2, aheadS: 2, targetS: 1 });
+    expect(adapter.ceiling).toBeNull();
+  });
+
+  test.each([
+    { first: '480p', speed: 0.5, ceiling: 'audio' },
+    { first: '480p', speed: 1.2, ceiling: '480p' },
+    { first: '480p', speed: 0, ceiling: '480p' },
+    { first: null, speed: 0.5, ceiling: null },
+  ])('a start with $first at speed $speed: $ceiling', ({ first, speed, ceiling }) => {
+    const adapter = new Adapter(async () => null, () => {});
+    adapter.began(first);
+    for (let nowMs = 0; nowMs <= 2_500; nowMs += 100) adapter.starting(nowMs, ladder, 30 + (speed * nowMs) / 1000);
+    expect(adapter.ceiling).toBe(ceiling);
   });
 
   test.each([['main', '480p'], ['main', 'audio']])('an edge that hangs changes nothing: %s, %s', async (...names) => {

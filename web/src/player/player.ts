@@ -381,16 +381,19 @@ export class Player<Chosen extends Choice = Protocol> {
   }
 
   private adapt(nowMs: number, engine: Engine): void {
-    const { buffered, currentTime, muted } = this.video;
+    const { buffered, currentTime } = this.video;
     const { rendition, targetS } = engine.figures();
     const endS = bufferedEndS(buffered);
-    if (endS === null || targetS === null) return;
-    // With the sound off, a picture that stalls is better than none.
-    const ladder = this.offered
-      .filter((rendition) => rendition.missingCodec === undefined)
-      .filter(({ name }) => name !== AUDIO || !muted || this.isSoundOnly);
-    const [link, { roundTripS }] = [engine.link?.(nowMs), this.reserve];
+    if (endS === null) return;
+    const [link, { roundTripS }, { ladder }] = [engine.link?.(nowMs), this.reserve, this];
+    if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA && this.video.played.length === 0) return this.adapter.starting(nowMs, ladder, endS);
+    if (targetS === null) return;
     void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link, roundTripS, heardMs: engine.heardMs });
+  }
+
+  /** What the adapter may choose. With the sound off, a picture that stalls is better than none. */
+  private get ladder(): Rendition[] {
+    return this.offered.filter(({ name, missingCodec }) => missingCodec === undefined && (name !== AUDIO || !this.video.muted || this.isSoundOnly));
   }
 
   private probe(rendition: string): Promise<number | null> {
@@ -431,6 +434,7 @@ export class Player<Chosen extends Choice = Protocol> {
     if (wasCut && state.name === 'playing' && this.inUse !== 'stream') callHandler(() => this.events.reconnected?.());
     // A new WebSocket may work long before the browser gives up a dead HTTP/2 connection.
     if (isSilent(state)) callHandler(() => this.events.reconnected?.());
+    if (isSilent(state)) this.adapter.unanswered(this.ladder);
     this.reportState?.();
     if (state.name === 'paused') this.adapter.interrupt();
     if (state.name === 'ended' || state.name === 'offline') {
