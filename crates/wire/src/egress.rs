@@ -8,6 +8,7 @@
 
 mod congestion;
 mod controller;
+pub(crate) mod redundancy;
 mod scheduler;
 
 use std::collections::HashMap;
@@ -72,6 +73,7 @@ struct Registration {
     egress: Arc<Egress>,
     id: FlowId,
     state: watch::Receiver<FlowState>,
+    written_at: Mutex<Option<Instant>>,
 }
 
 impl Flow {
@@ -89,6 +91,12 @@ impl Flow {
     #[must_use]
     pub fn state(&self) -> watch::Receiver<FlowState> {
         self.0.state.clone()
+    }
+
+    /// Notes a write, and returns whether it is the first, or follows a pause.
+    fn resumes(&self, now: Instant) -> bool {
+        let last = self.0.written_at.lock().unwrap_or_else(PoisonError::into_inner).replace(now);
+        last.is_none_or(|last| now >= last + redundancy::PAUSE)
     }
 }
 
@@ -132,6 +140,8 @@ pub(crate) struct Egress {
     has_new_path: AtomicBool,
     /// Set when a packet is acknowledged for the first time.
     has_delivered: AtomicBool,
+    /// Bytes at the start of the next transmission that are late, for [`redundancy`].
+    late_bytes: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -190,8 +200,8 @@ impl Egress {
             is_ticking: false,
             is_closed: false,
         };
-        let (busy, has_new_path, has_delivered) = Default::default();
-        Arc::new(Self { state: Mutex::new(state), busy, has_new_path, has_delivered })
+        let (busy, has_new_path, has_delivered, late_bytes) = Default::default();
+        Arc::new(Self { state: Mutex::new(state), busy, has_new_path, has_delivered, late_bytes })
     }
 
     /// Whether the peer has acknowledged a new packet since the last call.
@@ -210,7 +220,8 @@ impl Egress {
         let mut state = self.state();
         let id = state.scheduler.add(now(), viewers);
         state.flows.insert(id, sender);
-        Flow(Arc::new(Registration { egress: Arc::clone(self), id, state: receiver }))
+        let (egress, written_at) = (Arc::clone(self), Mutex::default());
+        Flow(Arc::new(Registration { egress, id, state: receiver, written_at }))
     }
 
     /// Requests to write `bytes` of `traffic`; live media is `due` at that time, or now. Returns what to wait for, if
@@ -228,7 +239,12 @@ impl Egress {
                 self.charge(bytes);
                 return Ok(None);
             }
-            Traffic::Live(flow) => Purpose::Live { flow: flow.0.id, due: due.unwrap_or(now) },
+            Traffic::Live(flow) => {
+                if flow.resumes(now) {
+                    self.note_late(redundancy::MAX_BYTES);
+                }
+                Purpose::Live { flow: flow.0.id, due: due.unwrap_or(now) }
+            }
             Traffic::Fetch => Purpose::Fetch,
             Traffic::Backfill(flow, age) => Purpose::Backfill { flow: flow.0.id, age: *age },
         };
@@ -310,6 +326,10 @@ impl Egress {
 
     fn charge(&self, bytes: u64) {
         self.state().charge(bytes);
+    }
+
+    fn note_late(&self, bytes: u64) {
+        self.late_bytes.fetch_max(bytes.min(redundancy::MAX_BYTES), Ordering::Relaxed);
     }
 
     fn on_sent(&self, bytes: u64) {

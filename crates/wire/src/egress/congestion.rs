@@ -69,6 +69,8 @@ const HEAVY_LOSS: f64 = 0.15;
 const HEAVY_LOSS_BYTES: u64 = 8 << 10;
 /// Rounds of heavy loss that a short outage does not explain; half as many with a standing queue.
 const HEAVY_ROUNDS: u32 = 4;
+/// Time after a loss for which a path is expected to lose more.
+const LOSS_LIFE: Duration = Duration::from_secs(10);
 
 /// CUBIC's constants (RFC 9438 sections 4.6 and 5.1), and the segment size that its curve is scaled to.
 const BETA: f64 = 0.7;
@@ -128,6 +130,7 @@ pub(super) struct Congestion {
     overflow_queue: Option<Duration>,
     congested_at: Option<Instant>,
     acked_at: Instant,
+    lost_at: Option<Instant>,
     /// Set from the end of an outage until the packets that it has cost are declared lost.
     outage_end: Option<Instant>,
     /// End of the last outage.
@@ -192,6 +195,7 @@ impl Congestion {
             overflow_queue: None,
             congested_at: None,
             acked_at: now,
+            lost_at: None,
             outage_end: None,
             resumed_at: None,
         }
@@ -236,6 +240,12 @@ impl Congestion {
         self.congested_at
     }
 
+    /// Whether the path has lost packets of late although it was not full.
+    pub(super) fn has_random_loss(&self, now: Instant) -> bool {
+        let is_full = self.is_cautious(now) || self.heavy_rounds > 0 || self.round.has_heavy_loss();
+        !is_full && self.lost_at.is_some_and(|at| now < at + LOSS_LIFE)
+    }
+
     /// Whether the round trip of a packet that was `sent` then includes an outage, such as a pause of either process.
     pub(super) fn spans_outage(&self, sent: Instant) -> bool {
         self.resumed_at.is_some_and(|end| sent < end)
@@ -276,6 +286,7 @@ impl Congestion {
         if self.outage_end.take().is_some() {
             return;
         }
+        self.lost_at = Some(self.acked_at);
         self.round.lost += bytes;
         self.round.is_marked |= bytes == 0;
     }

@@ -11,7 +11,7 @@ use quinn::congestion::{Controller, ControllerFactory};
 use quinn_proto::RttEstimator;
 
 use super::congestion::{Congestion, INITIAL_WINDOW};
-use super::{Egress, Path};
+use super::{Egress, Path, redundancy};
 
 /// Size up to which a transmission is taken to carry acknowledgements only.
 const ACK_ONLY_BYTES: u64 = 64;
@@ -34,9 +34,15 @@ struct PathController {
 }
 
 impl Controller for PathController {
-    fn on_sent(&mut self, _now: Instant, bytes: u64, _last_packet: u64) {
-        if bytes > ACK_ONLY_BYTES {
-            self.egress.on_sent(bytes);
+    fn on_sent(&mut self, now: Instant, bytes: u64, _last_packet: u64) {
+        if bytes <= ACK_ONLY_BYTES {
+            return;
+        }
+        self.egress.on_sent(bytes);
+        let late_bytes = self.egress.late_bytes.swap(0, Ordering::Relaxed);
+        let is_long = self.congestion.min_rtt() >= Some(redundancy::LONG_PATH);
+        if is_long && self.congestion.has_random_loss(now) {
+            redundancy::request(late_bytes);
         }
     }
 
@@ -76,6 +82,8 @@ impl Controller for PathController {
     fn on_congestion_event(&mut self, _now: Instant, _: Instant, _: bool, lost_bytes: u64) {
         self.congestion.on_loss(lost_bytes);
         self.egress.charge(lost_bytes);
+        // quinn retransmits before it sends new data of the same stream.
+        self.egress.note_late(lost_bytes);
     }
 
     fn on_mtu_update(&mut self, _mtu: u16) {}

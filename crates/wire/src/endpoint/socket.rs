@@ -20,6 +20,7 @@ use ring::rand::{SystemRandom, generate};
 
 use super::transport::MAX_MTU;
 use super::{read, write};
+use crate::egress::redundancy;
 use crate::envelope::{HEADER_BYTES, Header, Label, Leg, Piece, Reassembly};
 
 /// Paths that a node forwards; further ones are refused. A fleet of a thousand edges may all lose the same node.
@@ -130,6 +131,25 @@ impl Socket {
         self.inner.try_send(&transmit)
     }
 
+    fn send_on_path(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let Transmit { destination, contents, segment_size, src_ip, .. } = *transmit;
+        let datagrams = contents.chunks(segment_size.unwrap_or(contents.len()).max(1));
+        let up_to = |bytes: usize| datagrams.filter(move |datagram| datagram.len() <= bytes);
+        if let Some((label, intermediary)) = Label::of(destination) {
+            let header = Header { leg: Leg::Inbound, label, piece: Piece::WHOLE };
+            return up_to(usize::from(MAX_MTU) - HEADER_BYTES)
+                .try_for_each(|datagram| self.send((header, datagram), intermediary, None));
+        }
+        // Only accepted connections name their source. One from the same node has a path of that node's choice.
+        let route = read(&self.tables).routes.get(&destination).copied();
+        match route.filter(|_| src_ip.is_none()) {
+            Some(route) => {
+                up_to(route.max_bytes).try_for_each(|datagram| self.send_outbound(route, datagram))
+            }
+            None => self.inner.try_send(transmit),
+        }
+    }
+
     /// quinn cannot be told that a dialler's path has changed, so it keeps the MTU of the direct one. Pieces fit any.
     fn send_outbound(&self, route: Route, datagram: &[u8]) -> io::Result<()> {
         let number = self.next_datagram.fetch_add(1, Ordering::Relaxed);
@@ -178,22 +198,12 @@ impl Socket {
 
 impl AsyncUdpSocket for Socket {
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let Transmit { destination, contents, segment_size, src_ip, .. } = *transmit;
-        let datagrams = contents.chunks(segment_size.unwrap_or(contents.len()).max(1));
-        let up_to = |bytes: usize| datagrams.filter(move |datagram| datagram.len() <= bytes);
-        if let Some((label, intermediary)) = Label::of(destination) {
-            let header = Header { leg: Leg::Inbound, label, piece: Piece::WHOLE };
-            return up_to(usize::from(MAX_MTU) - HEADER_BYTES)
-                .try_for_each(|datagram| self.send((header, datagram), intermediary, None));
+        let copy = redundancy::copy_of(transmit.contents, transmit.segment_size);
+        self.send_on_path(transmit)?;
+        if let Some(contents) = copy {
+            self.send_on_path(&Transmit { contents, ..*transmit }).ok();
         }
-        // Only accepted connections name their source. One from the same node has a path of that node's choice.
-        let route = read(&self.tables).routes.get(&destination).copied();
-        match route.filter(|_| src_ip.is_none()) {
-            Some(route) => {
-                up_to(route.max_bytes).try_for_each(|datagram| self.send_outbound(route, datagram))
-            }
-            None => self.inner.try_send(transmit),
-        }
+        Ok(())
     }
 
     fn poll_recv(

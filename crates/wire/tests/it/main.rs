@@ -10,3 +10,4 @@ mod harness;
 mod lifecycle;
 mod links;
 mod partition;
+mod redundancy;

@@ -162,3 +162,16 @@ fn overflow_of_a_shallow_queue_counts_at_once_after_congestion() {
         assert_eq!(congestion.window() < 400_000, was_congested);
     }
 }
+
+#[test]
+fn loss_is_random_only_on_a_path_that_is_not_full() {
+    let has_random_loss = |loss, capacity| {
+        let mut path = Path { loss, capacity, ..Path::new(150) };
+        path.run(20);
+        path.congestion.has_random_loss(path.now)
+    };
+    assert!(has_random_loss(0.01, 1e9));
+    assert!(!has_random_loss(0.0, 1e9), "no loss");
+    assert!(!has_random_loss(0.01, 1e6), "a queue");
+    assert!(!has_random_loss(0.3, 1e9), "a policer");
+}
