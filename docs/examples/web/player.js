@@ -390,7 +390,7 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, TOO_SLOW_TO_START, START_MS$1, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, LEAVE_AUDIO_ONLY, TRIAL, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, TOO_SLOW_TO_START, START_MS$1, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, LEAVE_AUDIO_ONLY, TRIAL, SMALLEST_TRIAL_MS, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
 var init_adapter = __esmMin((() => {
 	init_renditions();
 	ARRIVAL_MS = 1e3;
@@ -427,6 +427,7 @@ var init_adapter = __esmMin((() => {
 		ms: 3e4,
 		backOff: 3
 	};
+	SMALLEST_TRIAL_MS = 15e3;
 	rateOf = ({ averageBps, bitrateBps }) => Math.max(averageBps ?? bitrateBps, bitrateBps * .75);
 	bestFirst = (a, b) => (b.height ?? 0) - (a.height ?? 0) || rateOf(b) - rateOf(a);
 	startBps = (bps) => Math.floor(bps * USABLE);
@@ -447,8 +448,6 @@ var init_adapter = __esmMin((() => {
 		probedMs = -Infinity;
 		steppedDownMs = -Infinity;
 		hasFallen = false;
-		/** A step down to the smallest picture has not shown yet. */
-		awaitsSmallest = false;
 		returnedMs = -Infinity;
 		leastPauseMs = UP_AFTER_MS.first;
 		/** `changed` is told whether the link is too slow for what is playing. */
@@ -476,17 +475,14 @@ var init_adapter = __esmMin((() => {
 		}
 		/**
 		* The edge's responses no longer get through, and the player reconnects. They may wait behind what was requested
-		* before the link narrowed, so the next engine begins with the smallest picture, and probes at once. If that was the
-		* picture that it waited for, the link is unlikely to carry any.
+		* before the link narrowed, so the next engine begins with the smallest picture, and probes at once. If it has just
+		* stepped down to that one, with no more than a few parts on their way, the link is unlikely to carry any.
 		*/
-		unanswered(ladder) {
-			const hasAudio = ladder.some(({ name }) => name === AUDIO);
-			if (this.limit !== "audio") this.limit = this.awaitsSmallest && hasAudio ? AUDIO : firstCeiling(ladder, 0);
-			[this.probedMs, this.steppedDownMs, this.awaitsSmallest] = [
-				-Infinity,
-				-Infinity,
-				false
-			];
+		unanswered(nowMs, ladder, hasShortBacklog) {
+			const smallest = firstCeiling(ladder, 0);
+			const hasFailed = hasShortBacklog && this.limit === smallest && nowMs - this.steppedDownMs < SMALLEST_TRIAL_MS;
+			if (this.limit !== "audio") this.limit = hasFailed && ladder.some(({ name }) => name === "audio") ? AUDIO : smallest;
+			this.probedMs = this.steppedDownMs = -Infinity;
 		}
 		/** A reading before the first frame. What an engine loads then is at the edge, so only the link can delay it. */
 		starting(nowMs, ladder, endS) {
@@ -503,11 +499,7 @@ var init_adapter = __esmMin((() => {
 		/** Lifts the limit. */
 		reset() {
 			this.interrupt();
-			[this.limit, this.leastPauseMs, this.awaitsSmallest] = [
-				null,
-				UP_AFTER_MS.first,
-				false
-			];
+			[this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
 		}
 		/** Takes a reading; settles when what follows from it is done. */
 		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }) {
@@ -521,7 +513,6 @@ var init_adapter = __esmMin((() => {
 				endS,
 				heardMs
 			};
-			if (playing === this.limit) this.awaitsSmallest = false;
 			const rungs = [...ladder].sort(bestFirst);
 			const at = rungs.findIndex(({ name }) => name === playing);
 			const current = rungs[at];
@@ -562,14 +553,15 @@ var init_adapter = __esmMin((() => {
 				if (speed === 0 && this.newest.endS === endS && this.newest.heardMs < nowMs) return void (this.probedMs = probedMs);
 				const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1e3, ARRIVAL_MS / 1e3];
 				if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
-				const beside = probeS < windowS ? arrival.speed : Math.min(arrival.speed, (this.newest.endS - endS) / probeS);
+				const meanwhile = probeS < windowS ? null : (this.newest.endS - endS) / probeS;
+				if (pictures.length === 0 && (meanwhile ?? 0) >= NEARLY) return;
+				const beside = Math.min(arrival.speed, meanwhile ?? Infinity);
 				if (speed !== null && speed < TOO_SLOW) bps = (speed + beside) * rateOf(current);
 			}
 			if (bps === null || link === void 0 && bps >= rateOf(current)) return;
-			const next = fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current;
-			this.stepTo(nowMs, next.name, next === pictures.at(-1));
+			this.stepTo(nowMs, (fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name);
 		}
-		stepTo(nowMs, lower, isSmallestPicture = false) {
+		stepTo(nowMs, lower) {
 			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
 			else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
 			[this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [
@@ -578,7 +570,6 @@ var init_adapter = __esmMin((() => {
 				true,
 				-Infinity
 			];
-			this.awaitsSmallest = isSmallestPicture;
 			this.set(lower, true);
 		}
 		record(reading) {
@@ -4091,7 +4082,7 @@ var Player = class {
 		this.shown = state;
 		if (wasCut && state.name === "playing" && this.inUse !== "stream") callHandler(() => this.events.reconnected?.());
 		if (isSilent(state)) callHandler(() => this.events.reconnected?.());
-		if (isSilent(state)) this.adapter.unanswered(this.ladder);
+		if (isSilent(state)) this.adapter.unanswered(performance.now(), this.ladder, this.inUse === "llhls");
 		this.reportState?.();
 		if (state.name === "paused") this.adapter.interrupt();
 		if (state.name === "ended" || state.name === "offline") {

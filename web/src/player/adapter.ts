@@ -50,6 +50,8 @@ const AUDIO_ONLY_PAUSE = 0.4;
 const LEAVE_AUDIO_ONLY = { first: 0.7, later: 1 };
 /** A return to a higher rendition has failed if a step down follows within this time. The next then waits much longer. */
 const TRIAL = { ms: 30_000, backOff: 3 };
+/** Time after a step down to the smallest picture in which a silence is taken for a link that is too slow for it. */
+const SMALLEST_TRIAL_MS = 15_000;
 
 /** Seconds of a rendition that the link carries in a second; null if that cannot be measured. */
 export type Probe = (rendition: string) => Promise<number | null>;
@@ -129,8 +131,6 @@ export class Adapter {
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
   private hasFallen = false;
-  /** A step down to the smallest picture has not shown yet. */
-  private awaitsSmallest = false;
   private returnedMs = -Infinity;
   private leastPauseMs = UP_AFTER_MS.first;
 
@@ -164,13 +164,14 @@ export class Adapter {
 
   /**
    * The edge's responses no longer get through, and the player reconnects. They may wait behind what was requested
-   * before the link narrowed, so the next engine begins with the smallest picture, and probes at once. If that was the
-   * picture that it waited for, the link is unlikely to carry any.
+   * before the link narrowed, so the next engine begins with the smallest picture, and probes at once. If it has just
+   * stepped down to that one, with no more than a few parts on their way, the link is unlikely to carry any.
    */
-  unanswered(ladder: readonly Rendition[]): void {
-    const hasAudio = ladder.some(({ name }) => name === AUDIO);
-    if (this.limit !== AUDIO) this.limit = this.awaitsSmallest && hasAudio ? AUDIO : firstCeiling(ladder, 0);
-    [this.probedMs, this.steppedDownMs, this.awaitsSmallest] = [-Infinity, -Infinity, false];
+  unanswered(nowMs: number, ladder: readonly Rendition[], hasShortBacklog: boolean): void {
+    const smallest = firstCeiling(ladder, 0);
+    const hasFailed = hasShortBacklog && this.limit === smallest && nowMs - this.steppedDownMs < SMALLEST_TRIAL_MS;
+    if (this.limit !== AUDIO) this.limit = hasFailed && ladder.some(({ name }) => name === AUDIO) ? AUDIO : smallest;
+    this.probedMs = this.steppedDownMs = -Infinity;
   }
 
   /** A reading before the first frame. What an engine loads then is at the edge, so only the link can delay it. */
@@ -185,14 +186,13 @@ export class Adapter {
   /** Lifts the limit. */
   reset(): void {
     this.interrupt();
-    [this.limit, this.leastPauseMs, this.awaitsSmallest] = [null, UP_AFTER_MS.first, false];
+    [this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
   }
 
   /** Takes a reading; settles when what follows from it is done. */
   async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }: Reception): Promise<void> {
     this.record({ nowMs, endS, link });
     this.newest = { nowMs, endS, heardMs };
-    if (playing === this.limit) this.awaitsSmallest = false;
     const rungs = [...ladder].sort(bestFirst);
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
@@ -242,20 +242,21 @@ export class Adapter {
       const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1000, ARRIVAL_MS / 1000];
       if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
       // The download has shared the link with the stream, and slowed it. A short one says nothing about that.
-      const beside = probeS < windowS ? arrival.speed : Math.min(arrival.speed, (this.newest.endS - endS) / probeS);
+      const meanwhile = probeS < windowS ? null : (this.newest.endS - endS) / probeS;
+      // The last picture is kept while it nearly keeps up even so: the download has only waited behind its backlog.
+      if (pictures.length === 0 && (meanwhile ?? 0) >= NEARLY) return;
+      const beside = Math.min(arrival.speed, meanwhile ?? Infinity);
       if (speed !== null && speed < TOO_SLOW) bps = (speed + beside) * rateOf(current);
     }
     // Downloads that are fast enough are busy with a segment or a probe. A pushed stream has outgrown its announced rate.
     if (bps === null || (link === undefined && bps >= rateOf(current))) return;
-    const next = fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current;
-    this.stepTo(nowMs, next.name, next === pictures.at(-1));
+    this.stepTo(nowMs, (fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name);
   }
 
-  private stepTo(nowMs: number, lower: string, isSmallestPicture = false): void {
+  private stepTo(nowMs: number, lower: string): void {
     if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
     else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
     [this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [nowMs, nowMs, true, -Infinity];
-    this.awaitsSmallest = isSmallestPicture;
     this.set(lower, true);
   }
 

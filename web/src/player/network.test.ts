@@ -140,23 +140,37 @@ describe('choosing renditions', () => {
     expect([await play(5, 0.6, 0.6), await play(1, 0.6, 0.1), await play(10, 1, 2)]).toEqual([null, 'audio', null]);
   });
 
+  test.each([[0.9, null], [0.4, 'audio']])('the last picture arrives at speed %s beside a probe that waits: %s', async (speed, ceiling) => {
+    let finish = (_speed: number) => {};
+    const adapter = new Adapter(() => new Promise((resolve) => (finish = resolve)), () => {});
+    const [rungs, observed] = [ladder.filter(({ name }) => name !== '480p'), [] as Promise<void>[]];
+    for (let nowMs = 0; nowMs <= 5_000; nowMs += 100) {
+      const endS = (Math.min(nowMs, 3_000) * 0.6 + Math.max(0, nowMs - 3_000) * speed) / 1000;
+      observed.push(adapter.observe(nowMs, { ladder: rungs, playing: 'main', endS, aheadS: 0.1, targetS: 3 }));
+    }
+    finish(0);
+    await Promise.all(observed);
+    expect(adapter.ceiling).toBe(ceiling);
+  });
+
   test.each([
-    { name: 'has no response', shows: false, isMuted: false, ceiling: 'audio' },
-    { name: 'has no response, muted', shows: false, isMuted: true, ceiling: '480p' },
-    { name: 'shows before the silence', shows: true, isMuted: false, ceiling: '480p' },
-  ])('a step down to the smallest picture $name: $ceiling', async ({ shows, isMuted, ceiling }) => {
+    { name: 'at once', atMs: 5_000, isMuted: false, isShort: true, ceiling: 'audio' },
+    { name: 'behind a long backlog', atMs: 5_000, isMuted: false, isShort: false, ceiling: '480p' },
+    { name: 'while muted', atMs: 5_000, isMuted: true, isShort: true, ceiling: '480p' },
+    { name: 'much later', atMs: 60_000, isMuted: false, isShort: true, ceiling: '480p' },
+  ])('silence after a step down to the smallest picture, $name: $ceiling', async ({ atMs, isMuted, isShort, ceiling }) => {
     const adapter = new Adapter(async () => 0.05, () => {});
     const rungs = ladder.filter(({ name }) => name !== 'audio' || !isMuted);
-    const observe = (nowMs: number, playing: string) => adapter.observe(nowMs, { ladder: rungs, playing, endS: nowMs / 20_000, aheadS: 0.1, targetS: 1 });
-    for (let nowMs = 0; nowMs < 2_000; nowMs += 100) await observe(nowMs, 'main');
-    if (shows) await observe(2_000, '480p');
-    adapter.unanswered(rungs);
+    for (let nowMs = 0; nowMs < 2_000; nowMs += 100) {
+      await adapter.observe(nowMs, { ladder: rungs, playing: 'main', endS: nowMs / 20_000, aheadS: 0.1, targetS: 1 });
+    }
+    adapter.unanswered(atMs, rungs, isShort);
     expect(adapter.ceiling).toBe(ceiling);
   });
 
   test('an outage is followed by the smallest picture, and a probe', async () => {
     const adapter = new Adapter(async () => 9, () => {});
-    for (let attempt = 0; attempt < 3; attempt += 1) adapter.unanswered(ladder);
+    for (let attempt = 0; attempt < 3; attempt += 1) adapter.unanswered(0, ladder, true);
     expect(adapter.ceiling).toBe('480p');
     await adapter.observe(0, { ladder, playing: '480p', endS: 2, aheadS: 2, targetS: 1 });
     expect(adapter.ceiling).toBeNull();

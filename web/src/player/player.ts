@@ -434,7 +434,7 @@ export class Player<Chosen extends Choice = Protocol> {
     if (wasCut && state.name === 'playing' && this.inUse !== 'stream') callHandler(() => this.events.reconnected?.());
     // A new WebSocket may work long before the browser gives up a dead HTTP/2 connection.
     if (isSilent(state)) callHandler(() => this.events.reconnected?.());
-    if (isSilent(state)) this.adapter.unanswered(this.ladder);
+    if (isSilent(state)) this.adapter.unanswered(performance.now(), this.ladder, this.inUse === 'llhls');
     this.reportState?.();
     if (state.name === 'paused') this.adapter.interrupt();
     if (state.name === 'ended' || state.name === 'offline') {
