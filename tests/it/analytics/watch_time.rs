@@ -135,7 +135,9 @@ async fn poll(kind: &str, id: u64, edges: &[SocketAddr]) -> Result<()> {
     let mut directives = String::new();
     for turn in (0..edges.len()).cycle() {
         let path = format!("/live/{kind}/main.m3u8?token=viewer{id}{directives}");
-        let playlist = connections[turn].get(&path).await?.text();
+        let response = connections[turn].get(&path).await?;
+        let playlist = response.text();
+        ensure!(response.status == 200, "{path}: {} {playlist}", response.status);
         if kind.starts_with("llhls") {
             let first =
                 playlist.lines().find_map(|line| line.strip_prefix("#EXT-X-MEDIA-SEQUENCE:"));
