@@ -211,6 +211,9 @@ test('a detour that fails is tried again, and ends no playback', async () => {
   await vi.advanceTimersByTimeAsync(60_000);
   expect([player.state.name, player.stats().fallback]).toEqual(['reconnecting', undefined]);
   expect(sockets.length).toBeGreaterThan(3);
+  // Retries have jitter, so the last request may have been given up.
+  const given = requests.length;
+  for (let waitedMs = 0; requests.length === given && waitedMs < 30_000; waitedMs += 10) await vi.advanceTimersByTimeAsync(10);
   await respond(PLAYLISTS);
   await respond(PLAYLISTS);
   expect(video.src).toBe('https://e/live/c.m3u8?token=one');
