@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { api, edge } from './api.mjs';
-import { keepControls, openBrowser } from './browser.mjs';
+import { describeVideos, keepControls, openBrowser } from './browser.mjs';
 
 const { page, complaints, close } = await openBrowser({ phone: true });
 const [list, box] = [page.locator('#talk-list'), page.locator('#talk-text')];
@@ -168,6 +168,9 @@ try {
   await useOperatorsName();
   await useRoomList();
   assert.deepEqual(complaints.console.filter((text) => String(text).startsWith('uncaught')), []);
+} catch (error) {
+  console.error(await describeVideos(page));
+  throw error;
 } finally {
   publisher.kill();
   await close();

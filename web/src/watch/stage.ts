@@ -65,7 +65,9 @@ export class Stage {
   private sleepIn(delayMs: number): void {
     clearTimeout(this.idle);
     this.idle = setTimeout(() => {
-      if (!this.mustStay() && !this.stage.querySelector('.controls :focus-visible')) this.stage.classList.add('idle');
+      // Nothing reports when the reason to stay has ended.
+      if (this.mustStay() || this.stage.querySelector('.controls :focus-visible')) this.sleepIn(IDLE_MS);
+      else this.stage.classList.add('idle');
     }, delayMs);
   }
 
