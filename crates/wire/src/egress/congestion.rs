@@ -47,7 +47,10 @@ const CAPACITY_SPAN: Duration = Duration::from_millis(300);
 const SINGLE_ROUND_SHARE: f64 = 0.9;
 /// Age at which the minimum RTT is measured again.
 const MIN_RTT_LIFE: Duration = Duration::from_secs(10);
-/// Silence, and delay of the acknowledgement that ends it, which show an outage rather than a queue.
+/// Silence, and delay of the acknowledgement that ends it, which show a pause of either host. A queue delays packets
+/// but keeps delivering them.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The same for an outage, in which packets are lost.
 const OUTAGE: Duration = Duration::from_millis(400);
 
 /// Queue delay that counts if it is steady; jitter is not.
@@ -133,7 +136,7 @@ pub(super) struct Congestion {
     lost_at: Option<Instant>,
     /// Set from the end of an outage until the packets that it has cost are declared lost.
     outage_end: Option<Instant>,
-    /// End of the last outage.
+    /// End of the last pause or outage.
     resumed_at: Option<Instant>,
 }
 
@@ -246,8 +249,8 @@ impl Congestion {
         !is_full && self.lost_at.is_some_and(|at| now < at + LOSS_LIFE)
     }
 
-    /// Whether the round trip of a packet that was `sent` then includes an outage, such as a pause of either process.
-    pub(super) fn spans_outage(&self, sent: Instant) -> bool {
+    /// Whether the round trip of a packet that was `sent` then includes a pause or an outage.
+    pub(super) fn spans_pause(&self, sent: Instant) -> bool {
         self.resumed_at.is_some_and(|end| sent < end)
     }
 
@@ -257,9 +260,17 @@ impl Congestion {
         let rtt = now.saturating_duration_since(sent);
         let silence = now.saturating_duration_since(std::mem::replace(&mut self.acked_at, now));
         let usual = self.min_rtt.saturating_add(self.queue);
-        if silence > OUTAGE.max(usual) && rtt.saturating_sub(usual) > OUTAGE {
-            (self.round, self.outage_end, self.resumed_at) =
-                (Round::new(now), Some(now), Some(now));
+        let gap =
+            if silence > usual { silence.min(rtt.saturating_sub(usual)) } else { Duration::ZERO };
+        if gap > OUTAGE {
+            self.outage_end = Some(now);
+        }
+        if gap > PAUSE {
+            self.resumed_at = Some(now);
+        }
+        // What has waited through a pause tells neither the queue nor the rate of the path.
+        if self.spans_pause(sent) {
+            self.round = Round::new(now);
             return;
         }
         self.outage_end.take_if(|end| sent > *end + OUTAGE);

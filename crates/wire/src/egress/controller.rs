@@ -66,7 +66,7 @@ impl Controller for PathController {
         let min_rtt = congestion.min_rtt().unwrap_or_default();
         // Before its first sample quinn reports a guess, and after an outage a mean that includes it. Leases follow this.
         let latest =
-            if congestion.spans_outage(sent) { min_rtt + congestion.queue() } else { now - sent };
+            if congestion.spans_pause(sent) { min_rtt + congestion.queue() } else { now - sent };
         let path = Path {
             window: congestion.window(),
             rtt: self.rtt.min(2 * latest).max(min_rtt),

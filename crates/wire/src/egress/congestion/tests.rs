@@ -163,6 +163,28 @@ fn overflow_of_a_shallow_queue_counts_at_once_after_congestion() {
     }
 }
 
+/// The receiver's process runs for 70 ms at a time, and then acknowledges all that has waited, a part at a time.
+#[test]
+fn pauses_of_the_peer_are_no_queue() {
+    let ms = Duration::from_millis;
+    for pause in [ms(150), ms(300), ms(1000)] {
+        let Path { mut congestion, mut now, .. } = Path::new(1);
+        for _ in 0..30 {
+            let paused_at = now;
+            now += pause;
+            for part in 0..8 {
+                congestion.on_ack(now, paused_at + pause * part / 8, 8000, true);
+            }
+            for _ in 0..2 {
+                now += ms(35);
+                congestion.on_ack(now, now - ms(1), 8000, false);
+            }
+        }
+        assert_eq!(congestion.congested_at(), None, "{pause:?}");
+        assert!(congestion.window() >= INITIAL_WINDOW, "{pause:?}: {}", congestion.window());
+    }
+}
+
 #[test]
 fn loss_is_random_only_on_a_path_that_is_not_full() {
     let has_random_loss = |loss, capacity| {
