@@ -32,7 +32,8 @@ pub fn effective(wanted: Option<&str>) -> io::Result<String> {
 }
 
 /// Makes BBR search for bandwidth as in a new connection, before the rate is to rise. It remembers a slow period for as
-/// long as the application sends little, and then needs eight round trips for every 25 %.
+/// long as the application sends little, and then needs eight round trips for every 25 %. After a loss at the end of a
+/// burst, its estimate can even fall to a tenth of the link's rate.
 ///
 /// It is for probes only. Repeated after every backlog, its large window overflows the queue of a link that has little
 /// to spare, and the losses cost more than the search gains.

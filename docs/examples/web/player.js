@@ -63,7 +63,7 @@ var MAIN, AUDIO, asProbe;
 var init_renditions = __esmMin((() => {
 	MAIN = "main";
 	AUDIO = "audio";
-	asProbe = (url, isUp = false) => `${url}${url.includes("?") ? "&" : "?"}tw_probe=${isUp ? "up" : 1}`;
+	asProbe = (url, measures = false) => `${url}${url.includes("?") ? "&" : "?"}tw_probe=${measures ? "rate" : 1}`;
 }));
 // src/player/codecs.ts
 init_renditions();
@@ -549,7 +549,7 @@ var init_adapter = __esmMin((() => {
 			const hasArrived = arrival.speed > 0 || pictures.length > 0 && isReceiving;
 			if (link === void 0 && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
 				const { newest: { endS }, probedMs } = this;
-				const speed = await this.measure(nowMs, this.probe(current.name));
+				const speed = await this.measure(nowMs, this.probe(current.name, pictures.length === 0));
 				if (speed === 0 && this.newest.endS === endS && this.newest.heardMs < nowMs) return void (this.probedMs = probedMs);
 				const [probeS, windowS] = [(this.newest.nowMs - nowMs) / 1e3, ARRIVAL_MS / 1e3];
 				if (this.newest.endS - endS + arrival.speed * windowS >= (probeS + windowS) * TOO_SLOW) return;
@@ -1409,7 +1409,7 @@ var DOUBTFUL = {
 	to: 3
 };
 /** Seconds of media that arrive in a second: 0 if the link is too full for a response, null if that cannot be told. */
-async function probe(playlistUrl, { roundTripS = 0, signal } = {}) {
+async function probe(playlistUrl, { roundTripS = 0, signal, isBrief = false } = {}) {
 	const askedMs = performance.now();
 	const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1e3, Infinity, signal);
 	if (playlist?.isLate) return 0;
@@ -1423,6 +1423,7 @@ async function probe(playlistUrl, { roundTripS = 0, signal } = {}) {
 		if (stage?.isLate && stage.bytes === 0) return 0;
 		if (stage === null || !(stage.length > 0)) break;
 		speed = stage.bytes / stage.length * Number(durationS) * 1e3 / Math.max(1, performance.now() - beganMs - roundTripMs);
+		if (isBrief && speed >= DOUBTFUL.from) return null;
 		if (speed < DOUBTFUL.from || speed > DOUBTFUL.to || wanted >= stage.length) break;
 	}
 	return speed;
@@ -3733,7 +3734,7 @@ var Player = class {
 	entryUrl;
 	/** Those at the edges that content steering has offered. */
 	steered = [];
-	adapter = new Adapter((name) => this.probe(name), (isUrgent) => this.applyCeiling(isUrgent));
+	adapter = new Adapter((name, isBrief) => this.probe(name, isBrief), (isUrgent) => this.applyCeiling(isUrgent));
 	reserve = new Reserve();
 	isSoundOnly = false;
 	/** Why WebRTC or the pushed stream does not work with this broadcast. */
@@ -4050,11 +4051,11 @@ var Player = class {
 	get ladder() {
 		return this.offered.filter(({ name, missingCodec }) => missingCodec === void 0 && (name !== "audio" || !this.video.muted || this.isSoundOnly));
 	}
-	probe(rendition) {
-		const isUp = rendition !== this.engine?.figures().rendition;
-		return probe(asProbe(playlistUrl(this.urls.hls, rendition), isUp), {
+	probe(rendition, isBrief = false) {
+		return probe(asProbe(playlistUrl(this.urls.hls, rendition), true), {
 			roundTripS: this.reserve.roundTripS,
-			signal: this.lifetime.signal
+			signal: this.lifetime.signal,
+			isBrief
 		});
 	}
 	applyCeiling(isUrgent) {

@@ -25,7 +25,7 @@ use crate::room::{Room, RoomAudience, Viewing};
 pub(crate) struct LastPoll {
     seat: ConnectionSession,
     counted: Mutex<Option<Counted>>,
-    /// Its player is about to probe for a higher rendition.
+    /// Its player is about to measure its link.
     speeds_up: AtomicBool,
 }
 
@@ -141,7 +141,7 @@ impl Viewer<'_> {
         if protocol == Protocol::HLS
             && let Some(probe) = query.get(query::PROBE)
         {
-            return last.speeds_up.store(probe == "up", Ordering::Relaxed);
+            return last.speeds_up.store(probe == "rate", Ordering::Relaxed);
         }
         let key = self.player_key;
         let viewer = match last.reuse(room, key) {
@@ -162,7 +162,7 @@ impl Viewer<'_> {
 }
 
 impl LastPoll {
-    /// Whether a probe for a higher rendition has begun since the last call.
+    /// Whether a measurement of the link has begun since the last call.
     pub(crate) fn take_speed_up(&self) -> bool {
         self.speeds_up.load(Ordering::Relaxed) && self.speeds_up.swap(false, Ordering::Relaxed)
     }

@@ -53,8 +53,8 @@ const TRIAL = { ms: 30_000, backOff: 3 };
 /** Time after a step down to the smallest picture in which a silence is taken for a link that is too slow for it. */
 const SMALLEST_TRIAL_MS = 15_000;
 
-/** Seconds of a rendition that the link carries in a second; null if that cannot be measured. */
-export type Probe = (rendition: string) => Promise<number | null>;
+/** Seconds of a rendition that the link carries in a second; null if that cannot be measured, or is left in doubt by a brief probe. */
+export type Probe = (rendition: string, isBrief?: boolean) => Promise<number | null>;
 
 /** What an engine knows of the link. */
 export interface Link {
@@ -235,7 +235,7 @@ export class Adapter {
     const hasArrived = arrival.speed > 0 || (pictures.length > 0 && isReceiving);
     if (link === undefined && hasArrived && nowMs - this.probedMs >= DOWN_AFTER_MS) {
       const { newest: { endS }, probedMs } = this;
-      const speed = await this.measure(nowMs, this.probe(current.name));
+      const speed = await this.measure(nowMs, this.probe(current.name, pictures.length === 0));
       // A full link still delivers something. Otherwise the link or the edge is down, and no rendition would play.
       if (speed === 0 && this.newest.endS === endS && this.newest.heardMs < nowMs) return void (this.probedMs = probedMs);
       // Lost packets slow both down for a moment, after which the stream catches up.

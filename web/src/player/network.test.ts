@@ -226,7 +226,7 @@ describe('choosing renditions', () => {
   });
 
   /** The result of a probe and the ranges that it requests, on a link that delivers a segment of 500 kB at `speed`. */
-  async function probed(speed: number, playlistMs = 0) {
+  async function probed(speed: number, playlistMs = 0, isBrief = false) {
     vi.useFakeTimers();
     const ranges: string[] = [];
     vi.stubGlobal('fetch', async (url: string, { headers: { range }, signal }: { headers: { range?: string }; signal: AbortSignal }) => {
@@ -239,7 +239,7 @@ describe('choosing renditions', () => {
       ranges.push(`${url} ${range}`);
       return new Response(new Uint8Array(bytes), { headers: { 'content-range': `bytes 0-${bytes - 1}/500000` } });
     });
-    const result = probe('http://edge/c/main.m3u8');
+    const result = probe('http://edge/c/main.m3u8', { isBrief });
     await vi.runAllTimersAsync();
     return { speed: Number((await result)?.toFixed(1)), ranges };
   }
@@ -248,6 +248,20 @@ describe('choosing renditions', () => {
     expect(await probed(0.3)).toEqual({ speed: 0.3, ranges: ['http://edge/c/main/s2.m4s bytes=0-23999'] });
     expect((await probed(8)).ranges).toHaveLength(1);
     expect(await probed(2)).toMatchObject({ speed: 2, ranges: { length: 3 } });
+  });
+
+  test('a brief probe loads once, and reports only a link that is clearly too slow', async () => {
+    expect(await probed(0.3, 0, true)).toMatchObject({ speed: 0.3, ranges: { length: 1 } });
+    expect(await probed(0.7, 0, true)).toMatchObject({ speed: NaN, ranges: { length: 1 } });
+  });
+
+  test('only the probe before audio-only is brief', async () => {
+    const measure = vi.fn(async () => 0.1);
+    const adapter = new Adapter(measure, () => {});
+    for (let nowMs = 0; nowMs < 8_000; nowMs += 100) {
+      await adapter.observe(nowMs, { ladder, playing: adapter.ceiling ?? 'main', endS: nowMs / 5_000, aheadS: 0.1, targetS: 1 });
+    }
+    expect(measure.mock.calls).toEqual([['main', false], ['480p', true]]);
   });
 
   test('a probe that waits behind the stream finds the link full', async () => {

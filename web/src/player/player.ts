@@ -56,7 +56,7 @@ export class Player<Chosen extends Choice = Protocol> {
   /** Those at the edges that content steering has offered. */
   private steered: readonly string[] = [];
   private readonly adapter = new Adapter(
-    (name) => this.probe(name),
+    (name, isBrief) => this.probe(name, isBrief),
     (isUrgent) => this.applyCeiling(isUrgent),
   );
   private readonly reserve = new Reserve();
@@ -396,9 +396,8 @@ export class Player<Chosen extends Choice = Protocol> {
     return this.offered.filter(({ name, missingCodec }) => missingCodec === undefined && (name !== AUDIO || !this.video.muted || this.isSoundOnly));
   }
 
-  private probe(rendition: string): Promise<number | null> {
-    const isUp = rendition !== this.engine?.figures().rendition;
-    return probe(asProbe(playlistUrl(this.urls.hls, rendition), isUp), { roundTripS: this.reserve.roundTripS, signal: this.lifetime.signal });
+  private probe(rendition: string, isBrief = false): Promise<number | null> {
+    return probe(asProbe(playlistUrl(this.urls.hls, rendition), true), { roundTripS: this.reserve.roundTripS, signal: this.lifetime.signal, isBrief });
   }
 
   private applyCeiling(isUrgent: boolean): void {

@@ -15,10 +15,12 @@ const DOUBTFUL = { from: 0.5, to: 3 };
 interface ProbeOptions {
   readonly roundTripS?: number;
   readonly signal?: AbortSignal;
+  /** Only the first stage, and null unless that is too slow beyond doubt. On a narrow link the others stall the stream. */
+  readonly isBrief?: boolean;
 }
 
 /** Seconds of media that arrive in a second: 0 if the link is too full for a response, null if that cannot be told. */
-export async function probe(playlistUrl: string, { roundTripS = 0, signal }: ProbeOptions = {}): Promise<number | null> {
+export async function probe(playlistUrl: string, { roundTripS = 0, signal, isBrief = false }: ProbeOptions = {}): Promise<number | null> {
   const askedMs = performance.now();
   const playlist = await download(playlistUrl, PLAYLIST.ms + PLAYLIST.roundTrips * roundTripS * 1000, Infinity, signal);
   if (playlist?.isLate) return 0;
@@ -33,6 +35,7 @@ export async function probe(playlistUrl: string, { roundTripS = 0, signal }: Pro
     if (stage?.isLate && stage.bytes === 0) return 0;
     if (stage === null || !(stage.length > 0)) break;
     speed = ((stage.bytes / stage.length) * Number(durationS) * 1000) / Math.max(1, performance.now() - beganMs - roundTripMs);
+    if (isBrief && speed >= DOUBTFUL.from) return null;
     if (speed < DOUBTFUL.from || speed > DOUBTFUL.to || wanted >= stage.length) break;
   }
   return speed;

@@ -57,8 +57,8 @@ export function playlistUrl(multivariantUrl: string, name: string): string {
   return multivariantUrl.replace(/\.m3u8(\?|$)/, `/${name}.m3u8$1`);
 }
 
-/** `url` for a request that the edge is not to count as a viewer of HLS. With `isUp`, its TCP looks for a higher rate. */
-export const asProbe = (url: string, isUp = false): string => `${url}${url.includes('?') ? '&' : '?'}tw_probe=${isUp ? 'up' : 1}`;
+/** `url` for a request that the edge is not to count as a viewer of HLS. With `measures`, its TCP looks for a higher rate. */
+export const asProbe = (url: string, measures = false): string => `${url}${url.includes('?') ? '&' : '?'}tw_probe=${measures ? 'rate' : 1}`;
 
 /** The reverse of {@link playlistUrl}. */
 export function multivariantUrl(mediaUrl: string): string {
