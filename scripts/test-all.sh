@@ -62,7 +62,7 @@ collect
 if ! grep -q FAILED $logs/results; then
   # With this list, nextest does not wait for clippy's lock on the build folder.
   "${CARGO:-cargo}" nextest list --locked --list-type binaries-only --message-format json >$logs/binaries.json
-  beside_when_idle check-rust check-static simulation-control
+  TIDEWATER_SEEDS=500 beside_when_idle check-rust check-static simulation-control
   stage test make test
   stage test-system make test-system BUILT="--binaries-metadata $logs/binaries.json"
   beside package-dev
