@@ -4,11 +4,12 @@
 //! echo of whatever length the cases ask for; it is part of this test alone. Run by `make autobahn`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -23,8 +24,9 @@ const READ_BYTES: usize = 64 << 10;
 /// Time limit for a client to close once both sides agreed.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 /// All but 12 and 13, which are a thousand messages a case, compressed by both sides: half an hour without
-/// optimisation.
-const CASES: &str = "1.* 2.* 3.* 4.* 5.* 6.* 7.* 9.* 10.*";
+/// optimisation. Group 9 runs apart: its messages of 16 MiB occupy the runner and the echo for longer than the second
+/// in which other cases expect a response.
+const CASES: [&str; 2] = ["1.* 2.* 3.* 4.* 5.* 6.* 7.* 10.*", "9.*"];
 /// Cases at a time.
 const PARALLEL: &str = "8";
 
@@ -42,25 +44,13 @@ async fn autobahn() {
             });
         }
     });
-    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/autobahn");
-    let out = tempfile::tempdir().unwrap();
-    let mut run = std::process::Command::new("python3");
-    run.arg(installed.join("bin/kosoku"))
-        .args(["-m", "fuzzingclient", "-p", PARALLEL, "-o"])
-        .arg(out.path())
-        .arg(format!("ws://{address}"))
-        .env("PYTHONPATH", &installed);
-    let only = std::env::var("AUTOBAHN_CASES").unwrap_or_else(|_| CASES.to_owned());
-    run.args(only.split(' ').flat_map(|case| ["-i", case]));
-    let ran = tokio::task::spawn_blocking(move || run.output()).await.unwrap().unwrap();
-    let index = std::fs::read_to_string(out.path().join("index.json")).unwrap_or_else(|error| {
-        let said = String::from_utf8_lossy(&ran.stderr);
-        panic!("{error}: kosoku is needed, run make setup: {said}")
-    });
-    let index: Value = serde_json::from_str(&index).unwrap();
-    let cases = index.as_object().unwrap().values().next().unwrap().as_object().unwrap();
+    let only = std::env::var("AUTOBAHN_CASES").ok();
+    let mut cases = Map::new();
+    for batch in only.as_deref().map_or(CASES.to_vec(), |only| vec![only]) {
+        cases.extend(verdicts(address, batch).await);
+    }
     let mut counts: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (case, verdict) in cases {
+    for (case, verdict) in &cases {
         let of = |key: &str| verdict[key].as_str().unwrap_or_default().to_owned();
         let (behavior, close) = (of("behavior"), of("behaviorClose"));
         let known = ["OK", "INFORMATIONAL", "NON-STRICT"].contains(&close.as_str());
@@ -76,8 +66,28 @@ async fn autobahn() {
     let is_fine = |verdict: &String| {
         ["OK", "INFORMATIONAL", "NON-STRICT", "UNIMPLEMENTED"].contains(&verdict.as_str())
     };
-    assert!(cases.len() > 200 || std::env::var("AUTOBAHN_CASES").is_ok(), "{} cases", cases.len());
+    assert!(cases.len() > 200 || only.is_some(), "{} cases", cases.len());
     assert!(counts.keys().all(is_fine), "{counts:#?}");
+}
+
+/// Runs `cases` against the echo at `address`.
+async fn verdicts(address: SocketAddr, cases: &str) -> Map<String, Value> {
+    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/autobahn");
+    let out = tempfile::tempdir().unwrap();
+    let mut run = std::process::Command::new("python3");
+    run.arg(installed.join("bin/kosoku"))
+        .args(["-m", "fuzzingclient", "-p", PARALLEL, "-o"])
+        .arg(out.path())
+        .arg(format!("ws://{address}"))
+        .args(cases.split(' ').flat_map(|case| ["-i", case]))
+        .env("PYTHONPATH", &installed);
+    let ran = tokio::task::spawn_blocking(move || run.output()).await.unwrap().unwrap();
+    let index = std::fs::read_to_string(out.path().join("index.json")).unwrap_or_else(|error| {
+        let said = String::from_utf8_lossy(&ran.stderr);
+        panic!("{error}: kosoku is needed, run make setup: {said}")
+    });
+    let index: Value = serde_json::from_str(&index).unwrap();
+    index.as_object().unwrap().values().next().unwrap().as_object().unwrap().clone()
 }
 
 /// Sends back what one client says.
