@@ -238,6 +238,24 @@ async fn delta_update_merges_to_full_playlist() {
 }
 
 #[tokio::test]
+async fn delta_update_skips_only_segments_that_the_client_has() {
+    let house = House::open();
+    let mut reel = Reel::running(20);
+    house.source.put(demo(), reel.feed.clone());
+    let old = house.client.get(MAIN).await;
+    let mut deltas = 0;
+    for _ in 0..20 {
+        reel.segment();
+        let mut client = Checker::new();
+        let next = client.observe(old.text()).unwrap().complete().next_back().unwrap().msn + 1;
+        let update = house.client.get(&format!("{MAIN}?_HLS_msn={next}&_HLS_skip=YES")).await;
+        client.observe(update.text()).unwrap();
+        deltas += usize::from(update.text().contains("#EXT-X-SKIP"));
+    }
+    assert!((1..20).contains(&deltas), "{deltas}");
+}
+
+#[tokio::test]
 async fn gzip_playlists_are_equal_on_all_edges() {
     let (one, two) = (House::open(), House::open());
     let mut reel = Reel::running(5);

@@ -94,6 +94,16 @@ impl ReloadQuery {
     pub fn form(&self) -> Form {
         if self.skip { Form::Delta } else { Form::Full }
     }
+
+    /// Whether a delta update of `manifest` would skip segments that the client lacks, as after an edge's outage.
+    #[must_use]
+    pub fn is_too_old_for_delta(&self, manifest: &Manifest) -> bool {
+        let (Some(msn), Some(constants)) = (self.msn, manifest.header().constants) else {
+            return false;
+        };
+        let skipped = super::skippable(manifest, constants) as u64;
+        msn < manifest.window().first.0 + skipped
+    }
 }
 
 fn number(slot: &mut Option<u64>, name: &'static str, value: &str) -> Result<(), BadQuery> {

@@ -106,8 +106,8 @@ impl Requested {
         match self {
             Self::Playlist(_) if feed.is_starved() => Err(Missing::Starved),
             Self::Playlist(request) => {
-                request.decide(&feed.listed())?;
-                Ok(Document::Playlist(room.playlists().of(feed), request.form, request.coding))
+                let form = request.decide(&feed.listed())?;
+                Ok(Document::Playlist(room.playlists().of(feed), form, request.coding))
             }
             Self::File(name) => match lookup::file(feed, name) {
                 File::Ready(parts) => Ok(Document::File(name, parts, OnceLock::new())),
@@ -145,7 +145,7 @@ impl Requested {
 }
 
 impl PlaylistRequest {
-    fn decide(self, manifest: &Manifest) -> Result<(), Missing> {
+    fn decide(self, manifest: &Manifest) -> Result<Form, Missing> {
         if !manifest.is_playable() {
             return Err(if manifest.status() == Status::Ended {
                 Missing::Never
@@ -161,7 +161,10 @@ impl PlaylistRequest {
             return Err(Missing::Short);
         }
         match reload::block(manifest, self.query) {
-            Decision::Now => Ok(()),
+            Decision::Now if self.query.skip && self.query.is_too_old_for_delta(manifest) => {
+                Ok(Form::Full)
+            }
+            Decision::Now => Ok(self.form),
             Decision::Wait { .. } => Err(Missing::Next),
             Decision::BadRequest(bad) => Err(Missing::Directives(bad)),
         }
