@@ -447,7 +447,11 @@ var init_adapter = __esmMin((() => {
 		probing = null;
 		probedMs = -Infinity;
 		steppedDownMs = -Infinity;
-		hasFallen = false;
+		fellMs = -Infinity;
+		shown = {
+			name: null,
+			sinceMs: 0
+		};
 		returnedMs = -Infinity;
 		leastPauseMs = UP_AFTER_MS.first;
 		/** `changed` is told whether the link is too slow for what is playing. */
@@ -458,6 +462,10 @@ var init_adapter = __esmMin((() => {
 		/** The highest rendition to play; null for no limit. */
 		get ceiling() {
 			return this.limit;
+		}
+		/** Whether the link has just proved too slow, so that a queue may still hold what was requested before. */
+		hasJustFallen(nowMs) {
+			return nowMs - this.fellMs < SMALLEST_TRIAL_MS;
 		}
 		/** Whether nothing is known of the link yet, so that an engine chooses where to begin. */
 		get isFresh() {
@@ -484,17 +492,22 @@ var init_adapter = __esmMin((() => {
 			if (this.limit !== "audio") this.limit = hasFailed && ladder.some(({ name }) => name === "audio") ? AUDIO : smallest;
 			this.probedMs = this.steppedDownMs = -Infinity;
 		}
-		/** A reading before the first frame. What an engine loads then is at the edge, so only the link can delay it. */
-		starting(nowMs, ladder, endS) {
+		/**
+		* A reading before the first frame; `endS` is null while nothing is buffered. What an engine loads then is at the edge,
+		* so only the link can delay it. After a step down, bytes are evidence enough: the first keyframe may take seconds.
+		*/
+		starting(nowMs, ladder, endS, transfer) {
 			this.record({
 				nowMs,
-				endS,
-				link: void 0
+				endS: endS ?? NaN,
+				link: transfer
 			});
 			const rungs = [...ladder].sort(bestFirst);
-			const isLastResort = rungs[rungs.findIndex(({ name }) => name === this.limit) + 1]?.name === AUDIO;
-			const speed = this.arrival(START_MS$1)?.speed ?? 0;
-			if (isLastResort && speed > 0 && speed < TOO_SLOW_TO_START) this.stepTo(nowMs, AUDIO);
+			const at = rungs.findIndex(({ name }) => name === this.limit);
+			const [current, arrival] = [rungs[at], this.arrival(START_MS$1)];
+			if (current === void 0 || arrival === null || rungs[at + 1]?.name !== "audio") return;
+			const speed = this.hasJustFallen(nowMs) && arrival.bps !== null ? arrival.bps / rateOf(current) : arrival.speed;
+			if (speed > 0 && speed < TOO_SLOW_TO_START) this.stepTo(nowMs, AUDIO);
 		}
 		/** Lifts the limit. */
 		reset() {
@@ -513,6 +526,10 @@ var init_adapter = __esmMin((() => {
 				endS,
 				heardMs
 			};
+			if (playing !== this.shown.name) this.shown = {
+				name: playing,
+				sinceMs: nowMs
+			};
 			const rungs = [...ladder].sort(bestFirst);
 			const at = rungs.findIndex(({ name }) => name === playing);
 			const current = rungs[at];
@@ -527,7 +544,8 @@ var init_adapter = __esmMin((() => {
 			const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === void 0 ? roundTripS : link.roundTripMs / 1e3);
 			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
 			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE)) * (playing === "audio" ? AUDIO_ONLY_PAUSE : 1);
-			if (isStarving) {
+			if (link === void 0 && isLastResort && !isFull && this.failsTrial(nowMs)) this.stepTo(nowMs, AUDIO);
+			else if (isStarving) {
 				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
 			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
@@ -538,9 +556,14 @@ var init_adapter = __esmMin((() => {
 				const endsAudioOnly = playing === "audio" && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
 				const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : void 0);
 				if (next === void 0) return;
-				if (this.hasFallen) this.returnedMs = nowMs;
+				if (this.fellMs !== -Infinity) this.returnedMs = nowMs;
 				this.set(next === top ? null : next.name, false);
 			}
+		}
+		/** The step down has shown that the link is to blame. Another probe would only add to its queue. */
+		failsTrial(nowMs) {
+			const speed = this.arrival(LAST_RESORT_MS)?.speed ?? 0;
+			return this.hasJustFallen(nowMs) && nowMs - this.shown.sinceMs >= LAST_RESORT_MS && speed > 0 && speed < TOO_SLOW_TO_START;
 		}
 		async stepDown(nowMs, current, lower, arrival, link) {
 			const pictures = lower.filter(({ name }) => name !== AUDIO);
@@ -564,10 +587,10 @@ var init_adapter = __esmMin((() => {
 		stepTo(nowMs, lower) {
 			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
 			else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
-			[this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [
+			[this.steppedDownMs, this.probedMs, this.fellMs, this.returnedMs] = [
 				nowMs,
 				nowMs,
-				true,
+				nowMs,
 				-Infinity
 			];
 			this.set(lower, true);
@@ -3202,7 +3225,7 @@ async function readAll(body, onProgress) {
 	const [reader, pieces] = [body.getReader(), []];
 	for (let read = await reader.read(); !read.done; read = await reader.read()) {
 		pieces.push(read.value);
-		onProgress();
+		onProgress(read.value.length);
 	}
 	const all = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
 	let offset = 0;
@@ -3226,6 +3249,7 @@ var init_prefetch = __esmMin((() => {
 		onCut;
 		/** When bytes last arrived. */
 		heardMs = -Infinity;
+		bytes = 0;
 		/** Parts that have been requested, with their bytes until hls.js takes them. */
 		known = /* @__PURE__ */ new Map();
 		/** Listed parts that wait for a free request. */
@@ -3237,6 +3261,12 @@ var init_prefetch = __esmMin((() => {
 		constructor(authorized, onCut = () => void 0) {
 			this.authorized = authorized;
 			this.onCut = onCut;
+		}
+		get transfer() {
+			return {
+				bytes: this.bytes,
+				isBehind: this.requests.size > 0
+			};
 		}
 		/** hls.js wants `url`. */
 		take(url) {
@@ -3282,7 +3312,8 @@ var init_prefetch = __esmMin((() => {
 				const { ok, body } = await request$1(this.authorized(url), { signal: abort.signal });
 				this.roundTripsMs = [this.roundTripsMs[1], performance.now() - beganMs];
 				if (!ok || body === null) return null;
-				return await readAll(body, () => {
+				return await readAll(body, (bytes) => {
+					this.bytes += bytes;
 					this.heardMs = performance.now();
 					clearTimeout(silence);
 					silence = limitSilence();
@@ -3474,7 +3505,7 @@ var init_hls_engine = __esmMin((() => {
 		/** A request has lost its connection since the last media arrived. */
 		wasCut = false;
 		over = false;
-		constructor(video, url, lowLatency, { quality, ceiling, isFresh, startBps }, events) {
+		constructor(video, url, lowLatency, { quality, ceiling, isFresh, startBps, maxRoundTripS }, events) {
 			this.video = video;
 			this.url = url;
 			this.events = events;
@@ -3493,7 +3524,7 @@ var init_hls_engine = __esmMin((() => {
 			let hasVideo = false;
 			this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => hasVideo = levels.some(({ height }) => height));
 			this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
-				this.roundTripMs = stats.loading.first - stats.loading.start;
+				this.roundTripMs = Math.min(maxRoundTripS * 1e3, stats.loading.first - stats.loading.start);
 				if (hasVideo && !levels.some(({ height }) => height)) {
 					this.fail({
 						kind: "codec",
@@ -3542,6 +3573,9 @@ var init_hls_engine = __esmMin((() => {
 		}
 		get heardMs() {
 			return Math.max(this.playlistMs, this.prefetcher.heardMs);
+		}
+		get transfer() {
+			return this.prefetcher.transfer;
 		}
 		attach() {
 			this.hls.attachMedia(this.video);
@@ -4028,14 +4062,13 @@ var Player = class {
 		const { buffered, currentTime } = this.video;
 		const { rendition, targetS } = engine.figures();
 		const endS = bufferedEndS(buffered);
-		if (endS === null) return;
 		const [link, { roundTripS }, { ladder }] = [
 			engine.link?.(nowMs),
 			this.reserve,
 			this
 		];
-		if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA && this.video.played.length === 0) return this.adapter.starting(nowMs, ladder, endS);
-		if (targetS === null) return;
+		if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA && this.video.played.length === 0) return this.adapter.starting(nowMs, ladder, endS, engine.transfer);
+		if (endS === null || targetS === null) return;
 		this.adapter.observe(nowMs, {
 			ladder,
 			playing: rendition,
@@ -4209,6 +4242,7 @@ var Player = class {
 					quality: wanted,
 					ceiling,
 					isFresh,
+					maxRoundTripS: this.adapter.hasJustFallen(performance.now()) && this.reserve.roundTripS || Infinity,
 					startBps: downloadBps === null ? null : startBps(downloadBps)
 				};
 				return new hls.HlsEngine(video, quality === "audio" ? playlistUrl(urls.hls, quality) : urls.hls, chosen === "llhls", choice, events);

@@ -56,12 +56,16 @@ const SMALLEST_TRIAL_MS = 15_000;
 /** Seconds of a rendition that the link carries in a second; null if that cannot be measured, or is left in doubt by a brief probe. */
 export type Probe = (rendition: string, isBrief?: boolean) => Promise<number | null>;
 
-/** What an engine knows of the link. */
-export interface Link {
+/** The progress of an engine's media. */
+export interface Transfer {
   /** Bytes received so far. */
   readonly bytes: number;
   /** Whether the edge has media that is still on its way. */
   readonly isBehind: boolean;
+}
+
+/** What an engine knows of the link. */
+export interface Link extends Transfer {
   readonly roundTripMs: number;
   /** Measures the link in bits per second, up to `goalBps`; null if that fails. */
   readonly probe: (goalBps: number) => Promise<number | null>;
@@ -85,7 +89,7 @@ export interface Reception {
 interface Reading {
   readonly nowMs: number;
   readonly endS: number;
-  readonly link: Link | undefined;
+  readonly link: Transfer | undefined;
 }
 
 /** Recent rates: seconds of media a second, those that are missing, and bits per second if media waited all that time. */
@@ -130,7 +134,8 @@ export class Adapter {
   private probing: object | null = null;
   private probedMs = -Infinity;
   private steppedDownMs = -Infinity;
-  private hasFallen = false;
+  private fellMs = -Infinity;
+  private shown: { readonly name: string | null; readonly sinceMs: number } = { name: null, sinceMs: 0 };
   private returnedMs = -Infinity;
   private leastPauseMs = UP_AFTER_MS.first;
 
@@ -143,6 +148,11 @@ export class Adapter {
   /** The highest rendition to play; null for no limit. */
   get ceiling(): Quality {
     return this.limit;
+  }
+
+  /** Whether the link has just proved too slow, so that a queue may still hold what was requested before. */
+  hasJustFallen(nowMs: number): boolean {
+    return nowMs - this.fellMs < SMALLEST_TRIAL_MS;
   }
 
   /** Whether nothing is known of the link yet, so that an engine chooses where to begin. */
@@ -174,13 +184,18 @@ export class Adapter {
     this.probedMs = this.steppedDownMs = -Infinity;
   }
 
-  /** A reading before the first frame. What an engine loads then is at the edge, so only the link can delay it. */
-  starting(nowMs: number, ladder: readonly Rendition[], endS: number): void {
-    this.record({ nowMs, endS, link: undefined });
+  /**
+   * A reading before the first frame; `endS` is null while nothing is buffered. What an engine loads then is at the edge,
+   * so only the link can delay it. After a step down, bytes are evidence enough: the first keyframe may take seconds.
+   */
+  starting(nowMs: number, ladder: readonly Rendition[], endS: number | null, transfer?: Transfer): void {
+    this.record({ nowMs, endS: endS ?? NaN, link: transfer });
     const rungs = [...ladder].sort(bestFirst);
-    const isLastResort = rungs[rungs.findIndex(({ name }) => name === this.limit) + 1]?.name === AUDIO;
-    const speed = this.arrival(START_MS)?.speed ?? 0;
-    if (isLastResort && speed > 0 && speed < TOO_SLOW_TO_START) this.stepTo(nowMs, AUDIO);
+    const at = rungs.findIndex(({ name }) => name === this.limit);
+    const [current, arrival] = [rungs[at], this.arrival(START_MS)];
+    if (current === undefined || arrival === null || rungs[at + 1]?.name !== AUDIO) return;
+    const speed = this.hasJustFallen(nowMs) && arrival.bps !== null ? arrival.bps / rateOf(current) : arrival.speed;
+    if (speed > 0 && speed < TOO_SLOW_TO_START) this.stepTo(nowMs, AUDIO);
   }
 
   /** Lifts the limit. */
@@ -193,6 +208,7 @@ export class Adapter {
   async observe(nowMs: number, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }: Reception): Promise<void> {
     this.record({ nowMs, endS, link });
     this.newest = { nowMs, endS, heardMs };
+    if (playing !== this.shown.name) this.shown = { name: playing, sinceMs: nowMs };
     const rungs = [...ladder].sort(bestFirst);
     const at = rungs.findIndex(({ name }) => name === playing);
     const current = rungs[at];
@@ -209,7 +225,9 @@ export class Adapter {
     const pauseMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
     const upAfterMs = pauseMs * (playing === AUDIO ? AUDIO_ONLY_PAUSE : 1);
 
-    if (isStarving) {
+    if (link === undefined && isLastResort && !isFull && this.failsTrial(nowMs)) {
+      this.stepTo(nowMs, AUDIO);
+    } else if (isStarving) {
       if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
     } else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
       const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
@@ -221,9 +239,15 @@ export class Adapter {
       const endsAudioOnly = playing === AUDIO && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
       const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : undefined);
       if (next === undefined) return;
-      if (this.hasFallen) this.returnedMs = nowMs;
+      if (this.fellMs !== -Infinity) this.returnedMs = nowMs;
       this.set(next === top ? null : next.name, false);
     }
+  }
+
+  /** The step down has shown that the link is to blame. Another probe would only add to its queue. */
+  private failsTrial(nowMs: number): boolean {
+    const speed = this.arrival(LAST_RESORT_MS)?.speed ?? 0;
+    return this.hasJustFallen(nowMs) && nowMs - this.shown.sinceMs >= LAST_RESORT_MS && speed > 0 && speed < TOO_SLOW_TO_START;
   }
 
   private async stepDown(nowMs: number, current: Rendition, lower: readonly Rendition[], arrival: Arrival, link: Link | undefined): Promise<void> {
@@ -256,7 +280,7 @@ export class Adapter {
   private stepTo(nowMs: number, lower: string): void {
     if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
     else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
-    [this.steppedDownMs, this.probedMs, this.hasFallen, this.returnedMs] = [nowMs, nowMs, true, -Infinity];
+    [this.steppedDownMs, this.probedMs, this.fellMs, this.returnedMs] = [nowMs, nowMs, nowMs, -Infinity];
     this.set(lower, true);
   }
 

@@ -5,7 +5,7 @@
  * An engine lives for one attempt. It is attached to the element by its constructor's caller, reports at
  * most one fault or end, and never retries by itself unless it can continue without a gap.
  */
-import type { Link } from './adapter';
+import type { Link, Transfer } from './adapter';
 import type { CaptionSample } from './captions';
 import type { Fault } from './fault';
 import type { Library } from './protocol';
@@ -83,6 +83,8 @@ export interface Engine {
   readonly library: Library;
   /** When it last received anything, if it can tell. */
   readonly heardMs?: number;
+  /** Of an engine without a link. */
+  readonly transfer?: Transfer;
   attach(): void;
   /** Every 100 ms while the page is visible and the viewer has not paused. `reserveS` adds to its target latency. */
   tick(nowMs: number, reserveS: number): void;

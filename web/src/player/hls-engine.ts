@@ -8,7 +8,7 @@
  */
 import Hls, { ErrorDetails, ErrorTypes, Events, FetchLoader } from 'hls.js/light';
 import type { ErrorData, HlsConfig, LevelDetails, Part, RetryConfig, SteeringManifest } from 'hls.js/light';
-import { assumedBps, firstCeiling } from './adapter';
+import { assumedBps, firstCeiling, type Transfer } from './adapter';
 import { Chaser, follow, shouldJump, StartSkip, widened } from './chaser';
 import { NO_FIGURES, latencyOf, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultOfStatus, type Fault } from './fault';
@@ -83,6 +83,8 @@ export interface HlsChoice {
   readonly isFresh: boolean;
   /** The highest mean bit rate to begin with then; null if nothing is known of the link. */
   readonly startBps: number | null;
+  /** A first response that takes longer has waited in a queue. */
+  readonly maxRoundTripS: number;
 }
 
 export class HlsEngine implements Engine {
@@ -110,7 +112,7 @@ export class HlsEngine implements Engine {
     private readonly video: HTMLVideoElement,
     private readonly url: string,
     lowLatency: boolean,
-    { quality, ceiling, isFresh, startBps }: HlsChoice,
+    { quality, ceiling, isFresh, startBps, maxRoundTripS }: HlsChoice,
     private readonly events: EngineEvents,
   ) {
     const retry = requestRetry(() => this.hls.pathways.length > 1, () => (this.wasCut = true));
@@ -123,7 +125,7 @@ export class HlsEngine implements Engine {
     let hasVideo = false;
     this.hls.on(Events.MANIFEST_LOADED, (_event, { levels }) => (hasVideo = levels.some(({ height }) => height)));
     this.hls.on(Events.MANIFEST_PARSED, (_event, { levels, stats }) => {
-      this.roundTripMs = stats.loading.first - stats.loading.start;
+      this.roundTripMs = Math.min(maxRoundTripS * 1000, stats.loading.first - stats.loading.start);
       // hls.js drops the variants that it cannot decode, and would play the audio-only one that is left.
       if (hasVideo && !levels.some(({ height }) => height)) {
         this.fail({ kind: 'codec', detail: 'no video variant can be decoded' });
@@ -175,6 +177,10 @@ export class HlsEngine implements Engine {
 
   get heardMs(): number {
     return Math.max(this.playlistMs, this.prefetcher.heardMs);
+  }
+
+  get transfer(): Transfer {
+    return this.prefetcher.transfer;
   }
 
   attach(): void {

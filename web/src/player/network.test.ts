@@ -188,6 +188,42 @@ describe('choosing renditions', () => {
     expect(adapter.ceiling).toBe(ceiling);
   });
 
+  /** At 1 s, by a step down or from the start. Later probes fail. */
+  async function atSmallestPicture(hasFallen: boolean) {
+    const adapter = new Adapter(async (name) => (name === 'main' ? 0.05 : null), () => {});
+    adapter.began(hasFallen ? null : '480p');
+    for (let nowMs = 0; hasFallen && nowMs <= 1_000; nowMs += 100) {
+      await adapter.observe(nowMs, { ladder, playing: 'main', endS: nowMs / 20_000, aheadS: 0.1, targetS: 1 });
+    }
+    expect(adapter.ceiling).toBe('480p');
+    adapter.interrupt();
+    return adapter;
+  }
+
+  test.each([
+    { hasFallen: true, fromMs: 2_000, speed: 0.5, ceiling: 'audio' },
+    { hasFallen: true, fromMs: 2_000, speed: 0.9, ceiling: '480p' },
+    { hasFallen: true, fromMs: 30_000, speed: 0.5, ceiling: '480p' },
+    { hasFallen: false, fromMs: 2_000, speed: 0.5, ceiling: '480p' },
+  ])('the smallest picture at speed $speed from $fromMs ms, after a fall: $hasFallen', async ({ hasFallen, fromMs, speed, ceiling }) => {
+    const adapter = await atSmallestPicture(hasFallen);
+    for (let ms = 0; ms <= 3_000; ms += 100) {
+      await adapter.observe(fromMs + ms, { ladder, playing: '480p', endS: (speed * ms) / 1000, aheadS: 0.3, targetS: 1 });
+    }
+    expect(adapter.ceiling).toBe(ceiling);
+  });
+
+  test.each([
+    { hasFallen: true, bps: 250, ceiling: 'audio' },
+    { hasFallen: true, bps: 900, ceiling: '480p' },
+    { hasFallen: true, bps: 0, ceiling: '480p' },
+    { hasFallen: false, bps: 250, ceiling: '480p' },
+  ])('a first keyframe that arrives at a rate of $bps, after a fall: $hasFallen', async ({ hasFallen, bps, ceiling }) => {
+    const adapter = await atSmallestPicture(hasFallen);
+    for (let ms = 0; ms <= 2_000; ms += 100) adapter.starting(2_000 + ms, ladder, null, { bytes: (bps * ms) / 8_000, isBehind: true });
+    expect(adapter.ceiling).toBe(ceiling);
+  });
+
   test.each([['main', '480p'], ['main', 'audio']])('an edge that hangs changes nothing: %s, %s', async (...names) => {
     const changed = vi.fn();
     const adapter = new Adapter(async () => 0, changed);
@@ -257,9 +293,9 @@ describe('choosing renditions', () => {
 
   test('only the probe before audio-only is brief', async () => {
     const measure = vi.fn(async () => 0.1);
-    const adapter = new Adapter(measure, () => {});
-    for (let nowMs = 0; nowMs < 8_000; nowMs += 100) {
-      await adapter.observe(nowMs, { ladder, playing: adapter.ceiling ?? 'main', endS: nowMs / 5_000, aheadS: 0.1, targetS: 1 });
+    for (const playing of ['main', '480p']) {
+      const adapter = new Adapter(measure, () => {});
+      for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) await adapter.observe(nowMs, { ladder, playing, endS: nowMs / 5_000, aheadS: 0.1, targetS: 1 });
     }
     expect(measure.mock.calls).toEqual([['main', false], ['480p', true]]);
   });

@@ -384,10 +384,9 @@ export class Player<Chosen extends Choice = Protocol> {
     const { buffered, currentTime } = this.video;
     const { rendition, targetS } = engine.figures();
     const endS = bufferedEndS(buffered);
-    if (endS === null) return;
     const [link, { roundTripS }, { ladder }] = [engine.link?.(nowMs), this.reserve, this];
-    if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA && this.video.played.length === 0) return this.adapter.starting(nowMs, ladder, endS);
-    if (targetS === null) return;
+    if (this.video.readyState < HTMLMediaElement.HAVE_CURRENT_DATA && this.video.played.length === 0) return this.adapter.starting(nowMs, ladder, endS, engine.transfer);
+    if (endS === null || targetS === null) return;
     void this.adapter.observe(nowMs, { ladder, playing: rendition, endS, aheadS: endS - currentTime, targetS, link, roundTripS, heardMs: engine.heardMs });
   }
 
@@ -558,7 +557,8 @@ export class Player<Chosen extends Choice = Protocol> {
         return new NativeEngine(video, isAutomatic ? urls.hls : playlistUrl(urls.hls, quality), events);
       }
       if (hls !== null) {
-        const choice = { quality: wanted, ceiling, isFresh, startBps: downloadBps === null ? null : startBps(downloadBps) };
+        const maxRoundTripS = (this.adapter.hasJustFallen(performance.now()) && this.reserve.roundTripS) || Infinity;
+        const choice = { quality: wanted, ceiling, isFresh, maxRoundTripS, startBps: downloadBps === null ? null : startBps(downloadBps) };
         return new hls.HlsEngine(video, quality === AUDIO ? playlistUrl(urls.hls, quality) : urls.hls, chosen === 'llhls', choice, events);
       }
       events.fault({ kind: 'unsupported', detail: `no player for ${chosen} in this browser` });

@@ -8,6 +8,7 @@
  * On a narrow link, one key frame takes seconds and holds up every other response. Only its progress tells that from an
  * outage.
  */
+import type { Transfer } from './adapter';
 import { request } from './pool';
 
 /** Round trip from which parts are prefetched, as a share of a part's duration: any, and several that are due. */
@@ -28,6 +29,7 @@ export interface Download {
 export class Prefetcher {
   /** When bytes last arrived. */
   heardMs = -Infinity;
+  private bytes = 0;
   /** Parts that have been requested, with their bytes until hls.js takes them. */
   private readonly known = new Map<string, Download | null>();
   /** Listed parts that wait for a free request. */
@@ -41,6 +43,10 @@ export class Prefetcher {
     private readonly authorized: (url: string) => string,
     private readonly onCut: () => void = () => undefined,
   ) {}
+
+  get transfer(): Transfer {
+    return { bytes: this.bytes, isBehind: this.requests.size > 0 };
+  }
 
   /** hls.js wants `url`. */
   take(url: string): Download {
@@ -90,7 +96,8 @@ export class Prefetcher {
       const { ok, body } = await request(this.authorized(url), { signal: abort.signal });
       this.roundTripsMs = [this.roundTripsMs[1], performance.now() - beganMs];
       if (!ok || body === null) return null;
-      return await readAll(body, () => {
+      return await readAll(body, (bytes) => {
+        this.bytes += bytes;
         this.heardMs = performance.now();
         clearTimeout(silence);
         silence = limitSilence();
@@ -107,11 +114,11 @@ export class Prefetcher {
   }
 }
 
-async function readAll(body: ReadableStream<Uint8Array>, onProgress: () => void): Promise<ArrayBuffer> {
+async function readAll(body: ReadableStream<Uint8Array>, onProgress: (bytes: number) => void): Promise<ArrayBuffer> {
   const [reader, pieces] = [body.getReader(), [] as Uint8Array[]];
   for (let read = await reader.read(); !read.done; read = await reader.read()) {
     pieces.push(read.value);
-    onProgress();
+    onProgress(read.value.length);
   }
   const all = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
   let offset = 0;
