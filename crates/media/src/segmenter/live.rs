@@ -9,6 +9,7 @@ pub(super) mod video;
 use bytes::Bytes;
 
 use super::cutter::Item;
+use super::listing::CUT_SLACK;
 use super::{ABSENCE_MS, Frame, Now, Output, Sample, Segmenter, audio_layout, index};
 use crate::manifest::{Entry, SegmentOpen, TrackMark, TrackTimes};
 use crate::timeline::audio::AudioPlace;
@@ -483,6 +484,8 @@ impl Segmenter {
     fn boundary(&self, key: bool, switched: bool, time: u64, expected: u64) -> Option<Boundary> {
         let length = self.cutter.length(time);
         let enough = u64::from(self.settings.segment_ms - super::KEY_EARLY_MS) * 90;
+        // A longer remainder and the next group of pictures might exceed the target duration.
+        let enough = if self.is_remainder { enough.min(CUT_SLACK / 2) } else { enough };
         if !self.cutter.is_open()
             || (key && (switched || self.discontinuity_due || length >= enough))
         {
@@ -502,6 +505,8 @@ impl Segmenter {
         audio: Option<u64>,
         out: &mut Vec<Output>,
     ) {
+        self.is_remainder =
+            boundary == Boundary::Resumed || (!self.cutter.is_open() && self.previous.is_some());
         if self.cutter.is_open() {
             match boundary {
                 Boundary::Forced => {

@@ -111,6 +111,27 @@ fn read_all(feed: &Feed, cursor: &mut Cursor) -> Vec<(TrackId, u64, i32, Bytes)>
     }
 }
 
+#[test]
+fn move_within_a_group_of_pictures_forces_no_cut() {
+    let source = Source::default();
+    let pushes = numbered(&source);
+    let tracks = [TrackId::Video, TrackId::Audio];
+    for (moves_at, first) in (4_100..6_100).step_by(200).flat_map(|at| tracks.map(|it| (at, it))) {
+        let mut home = Home::new(&source);
+        pushes.iter().filter(|(at, _)| *at < moves_at).for_each(|push| home.push(push.clone()));
+        let mut next = Home::after(&home.feed, 4, 0).unwrap();
+        let (_, from) = next.segmenter.wants().unwrap();
+        let mut out = Vec::new();
+        assert!(next.segmenter.continue_push(&mut out));
+        next.configure(&source);
+        next.publish(out);
+        let mut rest = pushes[from as usize..].to_vec();
+        rest[..6].sort_by_key(|(_, sample)| sample.track != first);
+        rest.into_iter().for_each(|push| next.push(push));
+        assert_eq!(next.segmenter.warnings(), [], "at {moves_at} ms, {first:?} first");
+    }
+}
+
 fn source() -> impl Strategy<Value = Source> {
     use super::super::tests::source::Stamps;
     let fps = prop::sample::select(vec![Some((30, 1)), Some((30_000, 1_001)), Some((25, 1)), None]);
