@@ -80,3 +80,31 @@ async fn likes_move_with_a_room_that_has_no_members() -> Result<()> {
     pushing.abort();
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn likes_outlast_a_home_that_had_all_members() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    let [o1, o2, _, e1] = &places;
+    let config = std::fs::read_to_string(&o2.config)?;
+    std::fs::write(&o2.config, config.replace(r#""origin"]"#, r#""origin", "edge"]"#))?;
+    let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "show").await?);
+    settle_at(o2, ROOM).await?;
+    let mut member = Member::join(o2.at(8080), ROOM, "the secret of a member", None).await?;
+    member.send(&json!({"t": "like", "n": 5})).await?;
+    eventually("the likes are stored", async || {
+        let records = o1.json(&["room", "records", ROOM]).await.ok()?;
+        records.to_string().contains("likes").then_some(())
+    })
+    .await?;
+    nodes.remove(1).kill().await?;
+    let member = eventually("a member joins", async || {
+        Member::join(e1.at(8080), ROOM, "the secret of a member", None).await.ok()
+    })
+    .await?;
+    ensure!(member.welcome["s"]["like"] == 5, "{}", member.welcome);
+    pushing.abort();
+    Ok(())
+}

@@ -1,7 +1,8 @@
-//! The likes of a room without members, as a room record. While it has members, their edges keep the table and bring it
-//! to a new home.
+//! The likes of a room as a room record. Edges keep the table and bring it to a new home, so the record is for a room
+//! without members, or with a single edge that may fail together with its home.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use cluster::Client;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,15 @@ const KEPT_S: u64 = 86_400;
 /// Rows that fit a record; the smallest of more are left out.
 const MAX_ROWS: usize = 200;
 const RECORD_ID: &str = "likes";
+/// Least interval between a room's writes.
+const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+/// The same between those of a home, on average: each is an entry of the Raft log.
+const HOME_WRITE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Interval between a room's writes at a home with this many `rooms`.
+pub(super) fn write_interval(rooms: usize) -> Duration {
+    WRITE_INTERVAL.max(HOME_WRITE_INTERVAL.saturating_mul(u32::try_from(rooms).unwrap_or(u32::MAX)))
+}
 
 /// Value of a record of the kind [`RecordKind::LIKES`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,14 +51,13 @@ impl StoredLikes {
         self.tally.iter().fold(0, |sum, (_, total)| sum.saturating_add(*total))
     }
 
-    pub(super) async fn write(&self, client: &Client, room: &RoomId) {
-        let Ok(value) = postcard::to_stdvec(self) else { return };
+    /// Returns whether the record is stored.
+    pub(super) async fn write(&self, client: &Client, room: &RoomId) -> bool {
+        let Ok(value) = postcard::to_stdvec(self) else { return false };
         let (value, until_s) = (Some(RecordValue(value.into())), base::clock::unix_s() + KEPT_S);
         let written =
             client.set_record_until(room, RecordKind::LIKES, RECORD_ID, value, until_s, 1);
-        if let Err(error) = written.await {
-            debug!(%room, %error, "likes not stored");
-        }
+        written.await.inspect_err(|error| debug!(%room, %error, "likes not stored")).is_ok()
     }
 }
 

@@ -9,6 +9,7 @@ mod storage;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -114,7 +115,9 @@ pub(super) struct Task {
     /// Time of the last warning about a full room state.
     warned_full: Option<Instant>,
     /// The number of likes in the room's record.
-    stored_likes: u64,
+    stored_likes: Arc<AtomicU64>,
+    /// Time from which it may be written again.
+    likes_due: Instant,
 }
 
 impl Task {
@@ -152,7 +155,8 @@ impl Task {
             logged_orders: SecondCount::default(),
             is_recovering_gifts: false,
             warned_full: None,
-            stored_likes: 0,
+            stored_likes: Arc::default(),
+            likes_due: started,
         }
     }
 
@@ -201,7 +205,10 @@ impl Task {
                     let rules = self.rules.borrow_and_update().clone();
                     self.core.set_rules(rules);
                 }
-                _ = poll.tick() => self.core.poll(now(self.started), &mut self.out),
+                _ = poll.tick() => {
+                    self.core.poll(now(self.started), &mut self.out);
+                    self.poll_likes();
+                }
                 () = until(settles) => self.core.poll(now(self.started), &mut self.out),
             }
             self.execute();
@@ -236,7 +243,7 @@ impl Task {
             Answered::Records(entries, likes) => {
                 if let Some(likes) = likes.filter(|it| it.generation == self.room.generation()) {
                     self.core.load_likes(&likes.tally);
-                    self.stored_likes = likes.total();
+                    self.stored_likes.fetch_max(likes.total(), Ordering::Relaxed);
                 }
                 let was_known = self.core.knows_state();
                 self.core.load(now, entries, out);

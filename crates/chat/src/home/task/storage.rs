@@ -1,6 +1,7 @@
 //! Reads and writes of a room's task: records at the control plane, counters and history at the ledger.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
@@ -11,7 +12,7 @@ use wire::room::{Code, Item};
 
 use super::{Answered, EdgeId, LedgerError, NO_LEDGER_RETRY, Task, now};
 use crate::home::ledger::EventKind;
-use crate::home::likes::StoredLikes;
+use crate::home::likes::{StoredLikes, write_interval};
 use crate::home::records::{self, Entry, Name};
 
 /// Time for which inputs wait for the bans and keys of a room; later ones are refused until these are read.
@@ -102,16 +103,27 @@ impl Task {
         });
     }
 
-    /// Stores the likes of a room that no edge carries any more.
+    /// Stores new likes from time to time, unless several edges carry them.
+    pub(super) fn poll_likes(&mut self) {
+        if self.edges.len() <= 1 && Instant::now() >= self.likes_due {
+            self.store_likes();
+        }
+    }
+
     pub(super) fn store_likes(&mut self) {
+        self.likes_due = Instant::now() + write_interval(self.shared.rooms.len());
         let likes = StoredLikes::new(self.room.generation(), self.core.likes());
-        if likes.total() <= self.stored_likes || !self.core.knows_state() {
+        if likes.total() <= self.stored_likes.load(Ordering::Relaxed) || !self.core.knows_state() {
             return;
         }
-        self.stored_likes = likes.total();
         let (client, room) = (self.shared.cluster.clone(), self.id.clone());
+        let stored = Arc::clone(&self.stored_likes);
         // It outlives this task, which a move ends.
-        tokio::spawn(async move { likes.write(&client, &room).await });
+        tokio::spawn(async move {
+            if likes.write(&client, &room).await {
+                stored.fetch_max(likes.total(), Ordering::Relaxed);
+            }
+        });
     }
 
     /// Stores an item of an earlier home. A store of an older release would keep it twice.
