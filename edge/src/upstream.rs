@@ -143,6 +143,10 @@ struct Slot {
 }
 
 impl Slot {
+    fn is_receiving(&self) -> bool {
+        matches!(*self.phase.borrow(), Phase::Serving(_)) && !*self.is_cut_off.borrow()
+    }
+
     /// The subscription for the viewer side.
     fn subscription(self: &Arc<Self>, feed: Feed, hold: Hold) -> Subscription {
         Subscription {
@@ -420,7 +424,8 @@ impl Source for Upstreams {
 
     /// An edge that receives rooms goes on serving them, whatever has become of the control plane.
     fn unready(&self) -> Option<String> {
-        let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER && self.rooms().is_empty();
+        let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER
+            && !self.inner.rooms.iter().any(|slot| slot.is_receiving());
         is_cut_off.then(|| "cut off: no control node responds".to_owned())
     }
 }
@@ -429,7 +434,7 @@ fn offer_of(NodeInfo { spec, .. }: NodeInfo) -> Offer {
     Offer { url: spec.viewer_urls.into_iter().next(), node: spec.id, region: spec.region }
 }
 
-/// Silence of all control nodes after which an edge without rooms cannot get any.
+/// Silence of all control nodes after which an edge that receives no room cannot get any.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
 /// Kinds of holders.

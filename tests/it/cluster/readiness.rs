@@ -1,9 +1,11 @@
 //! Readiness for balancers: viewers go where they can be served, and stay where they are.
 
 use anyhow::{Result, ensure};
+use testkit::publisher::Publisher;
 use testkit::{eventually, http};
 
 use crate::cluster::quorum::{status, votes};
+use crate::fixtures::crowd::{keep_pushing, settle_at};
 use crate::fixtures::places::{Place, lay_out};
 
 /// Waits until `/readyz` on a port has a status and contains `words`.
@@ -25,6 +27,11 @@ async fn edge_without_leader_is_ready() -> Result<()> {
     let (one, two, three) = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
     let edge = e1.start().await?;
     status(o1, "three voters", |seen| votes(seen, 3)).await?;
+    let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "show").await?);
+    settle_at(o1, "live/show").await?;
+    // The edge holds the room for this viewer after its home is gone.
+    let (code, _viewer) = http::open(e1.at(8080), "GET /live/show.flv", &[], "").await?;
+    ensure!(code == 200, "{code}");
     for lost in [two, three] {
         lost.kill().await?;
     }
@@ -37,6 +44,7 @@ async fn edge_without_leader_is_ready() -> Result<()> {
     ensure!(row.contains(" ? ") && !row.contains(" up "), "{table}");
 
     one.kill().await?;
+    pushing.abort();
     says(e1, 8080, 503, "no control node responds").await?;
     says(e1, 8081, 503, "no control node responds").await?;
     let back = tokio::try_join!(o1.start(), o2.start())?;
