@@ -17,7 +17,7 @@ use wire::version::V0_3;
 use super::codec::Decoder;
 use super::{REPLY_TIMEOUT, ROOM_TIMEOUT, stalled};
 use crate::error::Error;
-use crate::ingest::{End, Publication, PublisherInfo, Pushed, Undelivered};
+use crate::ingest::{End, Publication, PublisherInfo, Pushed, Undelivered, closing};
 use crate::registry::{Place, Registry};
 
 /// Takes a push from an ingest node into this home's room, until one side ends it.
@@ -42,6 +42,10 @@ pub(crate) async fn receive(
         false => Ahead::default(),
     };
     let room = match rooms.activate(&asked.room, Some(peer.node())).await {
+        // The room has left and returned, and its earlier epoch is still open here.
+        Ok(Place::Here(room)) if room.epoch() < asked.epoch => {
+            return stop(sender, closing()).await;
+        }
         Ok(Place::Here(room)) => room,
         Ok(Place::There(grant)) => {
             let not_home = Reply::NotHome { epoch: grant.epoch, hint: Some(grant.home) };

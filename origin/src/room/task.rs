@@ -233,7 +233,10 @@ impl Task {
                 if let Some((old, incumbent)) = self.incumbent.take() {
                     let again = incumbent.publisher.publish == pushed.publisher.publish;
                     debug_assert!(again || Some(old) == replaces, "only the incumbent is replaced");
-                    incumbent.intake.kick(Refusal::replaced(self.core.room()));
+                    // The end of an earlier link must not reach the encoder, which the new one carries.
+                    let why =
+                        if again { ingest::closing() } else { Refusal::replaced(self.core.room()) };
+                    incumbent.intake.kick(why);
                 }
                 // A push that gave up in this very moment shows as an ended one.
                 let _ = answer.send(Ok(from));

@@ -128,26 +128,26 @@ async fn planned_moves_lose_no_frame_entry_or_message() -> Result<()> {
     move_rooms(&Sites::start().await?, 5, 0).await.map(drop)
 }
 
-/// The home in between gives the room up before it has the bytes of its past.
+/// The home in between gives the room up before it has the bytes of its past. A room that returns may find its earlier
+/// epoch still open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn room_that_moves_again_at_once_keeps_its_stream() -> Result<()> {
     let sites = Sites::start().await?;
     let (mut shows, origins) = ([sites.open("a", 0).await?], &sites.places[..3]);
     watch_during(&mut shows, settle_at(&origins[0], "live/a")).await?;
-    for (round, delay_ms) in [0, 100, 200].into_iter().enumerate() {
+    for (homes, delay_ms) in [([1, 2], 0), ([0, 1], 100), ([2, 1], 0), ([2, 1], 0), ([2, 0], 200)] {
         let place = async |step: usize| {
-            let home = origins[(2 * round + step) % 3].id;
-            origins[0].json(&["room", "place", "live/a", home]).await.map(drop)
+            origins[0].json(&["room", "place", "live/a", origins[homes[step]].id]).await.map(drop)
         };
         let moves = async {
-            place(1).await?;
+            place(0).await?;
             sleep(Duration::from_millis(delay_ms)).await;
-            place(2).await?;
+            place(1).await?;
             sleep(2 * MOVE_TIME).await;
             Ok(())
         };
-        watch_during(&mut shows, moves).await.with_context(|| format!("after {delay_ms} ms"))?;
+        watch_during(&mut shows, moves).await.with_context(|| format!("to {homes:?}"))?;
     }
     Ok(())
 }
