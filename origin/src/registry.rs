@@ -131,6 +131,11 @@ impl Registry {
         &self.client
     }
 
+    /// Whether no node of an earlier release can return.
+    pub(crate) fn is_upgraded_to(&self, release: base::Release) -> bool {
+        self.client.facts().borrow().as_ref().is_some_and(|facts| facts.is_upgraded_to(release))
+    }
+
     /// Starts the span of an operation on a room.
     pub(crate) fn trace(&self, operation: Operation, room: &RoomId) -> Span {
         self.config.tracer.start(operation, room)
@@ -347,12 +352,7 @@ impl Registry {
     fn render_version(&self) -> u16 {
         let nodes = self.client.nodes();
         let known = nodes.borrow().nodes.values().map(|node| node.spec.versions.render).min();
-        let is_upgraded = self
-            .client
-            .facts()
-            .borrow()
-            .as_ref()
-            .is_some_and(|facts| facts.is_upgraded_to(base::Release::V0_2));
+        let is_upgraded = self.is_upgraded_to(base::Release::V0_2);
         let newest = if is_upgraded { RENDER_VERSION } else { CAPTIONS_SINCE - 1 };
         known.unwrap_or_default().clamp(OLDEST_RENDER_VERSION, newest)
     }

@@ -75,6 +75,11 @@ impl Replicate {
             sender.finish();
             return Ok(());
         }
+        // A next home of 0.2.0 would not wait for it after a planned move.
+        let is_own_edge = peer.node() == self.rooms.client().node()
+            && asked.feed.rendition.is_none()
+            && self.rooms.is_upgraded_to(base::Release::V0_3);
+        let _own_edge = is_own_edge.then(|| room.count_own_edge());
         let source: Arc<dyn replication::Source> = match asked.feed.rendition {
             None => room,
             Some(name) => match RenditionSource::find(&room, name) {

@@ -22,7 +22,7 @@ pub(crate) mod task_status;
 mod title;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::Refusal;
@@ -153,6 +153,8 @@ pub(crate) struct Room {
     moves: watch::Sender<Option<Move>>,
     audience_tracker: Arc<AudienceTracker>,
     subscribers: AtomicU64,
+    /// Has a further reference for each subscription of this node's own edge.
+    own_edge: Arc<()>,
     metrics: Arc<Metrics>,
     authority: Arc<Authority>,
     /// The pauses of this process after which the leader has confirmed the epoch.
@@ -210,6 +212,7 @@ impl Room {
             moves: watch::Sender::new(None),
             audience_tracker: Arc::clone(&audience_tracker),
             subscribers: AtomicU64::new(0),
+            own_edge: Arc::default(),
             metrics: Arc::clone(metrics),
             authority,
             confirmed,
@@ -285,6 +288,11 @@ impl Room {
     /// Subscriptions served now.
     pub(crate) fn subscribers(&self) -> &AtomicU64 {
         &self.subscribers
+    }
+
+    /// Leaves a subscription out of the heartbeats while the result lives, since it would die with this home.
+    pub(crate) fn count_own_edge(&self) -> Arc<()> {
+        Arc::clone(&self.own_edge)
     }
 
     /// Whether the stream is over, so that a new push needs a new epoch.
@@ -388,6 +396,11 @@ impl replication::Source for Room {
 
     fn subscribers(&self) -> &AtomicU64 {
         &self.subscribers
+    }
+
+    fn reported_subscribers(&self) -> u64 {
+        let own = Arc::strong_count(&self.own_edge) as u64 - 1;
+        self.subscribers.load(Ordering::Relaxed).saturating_sub(own)
     }
 
     fn subscriber_id(&self) -> u64 {

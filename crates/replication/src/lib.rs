@@ -15,7 +15,7 @@ mod segment;
 mod sender;
 mod subscriber;
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
 use media::feed::Feed;
@@ -46,6 +46,11 @@ pub trait Source: Send + Sync + 'static {
 
     /// Number of subscriptions served now.
     fn subscribers(&self) -> &AtomicU64;
+
+    /// Number of them that heartbeats report: those that would outlast this node.
+    fn reported_subscribers(&self) -> u64 {
+        self.subscribers().load(Ordering::Relaxed)
+    }
 
     /// A number for a new subscriber, under which it reports its viewers.
     fn subscriber_id(&self) -> u64;

@@ -7,7 +7,6 @@
 mod segments;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
@@ -296,8 +295,7 @@ impl Beats {
         match self {
             Self::Own { source, every, number } => {
                 every.tick().await;
-                let subscribers = source.subscribers().load(Ordering::Relaxed);
-                let subscribers = u32::try_from(subscribers).unwrap_or(u32::MAX);
+                let subscribers = u32::try_from(source.reported_subscribers()).unwrap_or(u32::MAX);
                 *number += 1;
                 Beat { number: *number - 1, subscribers }
             }

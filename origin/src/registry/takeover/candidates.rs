@@ -22,6 +22,9 @@ pub(crate) const RECOVERY_TIMEOUT_MS: u64 = 2_500;
 /// Time for the subscribers and the publisher of a home that still serves the room. Nobody sees this wait.
 pub(crate) const PREPARE_MS: u64 = 1_000;
 
+/// Age of the newest part from which its home is taken for dead: a lease, less the interval of heartbeats.
+const SILENT_MS: u64 = 1_200;
+
 /// Arrivals remembered at a time: as many as a home serves.
 const MAX_CANDIDATES: usize = 2_048;
 
@@ -119,7 +122,14 @@ impl<D: PartialEq> Candidates<D> {
             return Some(home.came_ms + wait_ms);
         }
         let expected = self.arrived.iter().map(subscribers).max().unwrap_or(0).max(1);
-        let is_complete = arrived >= expected as usize;
+        // Subscribers do not count their home's own edge. A home that may be alive has to say whether there is one.
+        let is_counted = best.is_some_and(|best| {
+            let Resume { epoch, age_ms, .. } = best.resume;
+            let is_home =
+                |it: &Candidate<D>| it.role != Role::Subscriber && it.resume.epoch >= epoch;
+            age_ms >= SILENT_MS || !best.resume.has_stream() || self.arrived.iter().any(is_home)
+        });
+        let is_complete = is_counted && arrived >= expected as usize;
         (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS + allowance_ms / 2)
     }
 
@@ -174,7 +184,7 @@ mod tests {
         subscribers: u32,
     ) -> Candidate<u8> {
         let bytes = BytePosition { epoch: Epoch(epoch), msn, frames: 0 };
-        let resume = Resume { epoch: Epoch(epoch), msn, parts, age_ms: 40, bytes, subscribers };
+        let resume = Resume { epoch: Epoch(epoch), msn, parts, age_ms: 2_000, bytes, subscribers };
         Candidate { donor, role: Role::Subscriber, resume, came_ms: 100 * u64::from(donor) }
     }
 
@@ -256,6 +266,21 @@ mod tests {
         candidates.add(candidate(2, (9, 310, 2), 1));
         assert_eq!(candidates.wait_until_ms(50, 0), None);
         assert_eq!(candidates.take().first().map(|candidate| candidate.donor), Some(2));
+    }
+
+    #[test]
+    fn home_that_may_be_alive_is_awaited_with_its_own_edge() {
+        let fresh = |donor, role, subscribers| {
+            let known = candidate(donor, (7, 300, 2), subscribers);
+            Candidate { role, resume: Resume { age_ms: 40, ..known.resume }, ..known }
+        };
+        let mut candidates = Candidates::default();
+        for next in [fresh(1, Role::Subscriber, 1), fresh(2, Role::Home, 3)] {
+            candidates.add(next);
+            assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
+        }
+        candidates.add(fresh(2, Role::Subscriber, 1));
+        assert_eq!(candidates.wait_until_ms(50, 0), None);
     }
 
     #[test]
