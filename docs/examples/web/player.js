@@ -379,6 +379,38 @@ function reportQoe(player, url, signal) {
 		else if (player.video.readyState >= HTMLMediaElement.HAVE_FUTURE_DATA) reporter.enter("playing");
 	};
 }
+// src/player/patience.ts
+var UP_AFTER_MS, SHARE_OF_WAIT, TRIAL, Patience;
+var init_patience = __esmMin((() => {
+	UP_AFTER_MS = {
+		first: 6e3,
+		most: 12e4
+	};
+	SHARE_OF_WAIT = .3;
+	TRIAL = {
+		ms: 3e4,
+		backOff: 3
+	};
+	Patience = class {
+		returnedMs = -Infinity;
+		leastPauseMs = UP_AFTER_MS.first;
+		/** Whether the last return has failed. */
+		get hasFailed() {
+			return this.leastPauseMs > UP_AFTER_MS.first;
+		}
+		pauseMs(sinceStepDownMs) {
+			return Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, sinceStepDownMs * SHARE_OF_WAIT));
+		}
+		returned(nowMs) {
+			this.returnedMs = nowMs;
+		}
+		fell(nowMs) {
+			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
+			else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
+			this.returnedMs = -Infinity;
+		}
+	};
+}));
 // src/player/adapter.ts
 /** The best of `rungs`, which are sorted, that a link of `bps` carries. */
 function fitting(rungs, bps) {
@@ -390,8 +422,9 @@ function firstCeiling(ladder, bps) {
 	const first = pictures.find((rung) => rateOf(rung) <= bps) ?? pictures.at(-1);
 	return first === pictures[0] ? null : first?.name ?? null;
 }
-var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, TOO_SLOW_TO_START, START_MS$1, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, UP_AFTER_MS, UP_PATIENCE, AUDIO_ONLY_PAUSE, LEAVE_AUDIO_ONLY, TRIAL, SMALLEST_TRIAL_MS, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
+var ARRIVAL_MS, ARRIVAL_ROUND_TRIPS, LAST_RESORT_MS, NEARLY, PAUSE, TOO_SLOW, TOO_SLOW_TO_START, START_MS$1, USABLE, LOW_BUFFER, MIN_LOW_BUFFER_S, DRY_BUFFER_S, FULL_BUFFER, DOWN_AFTER_MS, AUDIO_ONLY_PAUSE, OVERDUE_PAUSES, LEAVE_AUDIO_ONLY, CHOKED, KEPT_MS, SMALLEST_TRIAL_MS, rateOf, bestFirst, startBps, NEAR_RESPONSE_MS, assumedBps, Adapter;
 var init_adapter = __esmMin((() => {
+	init_patience();
 	init_renditions();
 	ARRIVAL_MS = 1e3;
 	ARRIVAL_ROUND_TRIPS = 6;
@@ -413,20 +446,17 @@ var init_adapter = __esmMin((() => {
 		seconds: 1.5
 	};
 	DOWN_AFTER_MS = 3e3;
-	UP_AFTER_MS = {
-		first: 6e3,
-		most: 12e4
-	};
-	UP_PATIENCE = .3;
 	AUDIO_ONLY_PAUSE = .4;
+	OVERDUE_PAUSES = 2;
 	LEAVE_AUDIO_ONLY = {
 		first: .7,
 		later: 1
 	};
-	TRIAL = {
-		ms: 3e4,
-		backOff: 3
+	CHOKED = {
+		periodMs: 2e3,
+		behind: .4
 	};
+	KEPT_MS = 7e3;
 	SMALLEST_TRIAL_MS = 15e3;
 	rateOf = ({ averageBps, bitrateBps }) => Math.max(averageBps ?? bitrateBps, bitrateBps * .75);
 	bestFirst = (a, b) => (b.height ?? 0) - (a.height ?? 0) || rateOf(b) - rateOf(a);
@@ -452,8 +482,11 @@ var init_adapter = __esmMin((() => {
 			name: null,
 			sinceMs: 0
 		};
-		returnedMs = -Infinity;
-		leastPauseMs = UP_AFTER_MS.first;
+		/** A failed return to a large picture says nothing about the smallest. */
+		patience = {
+			video: new Patience(),
+			audioOnly: new Patience()
+		};
 		/** `changed` is told whether the link is too slow for what is playing. */
 		constructor(probe, changed) {
 			this.probe = probe;
@@ -512,7 +545,10 @@ var init_adapter = __esmMin((() => {
 		/** Lifts the limit. */
 		reset() {
 			this.interrupt();
-			[this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
+			[this.limit, this.patience] = [null, {
+				video: new Patience(),
+				audioOnly: new Patience()
+			}];
 		}
 		/** Takes a reading; settles when what follows from it is done. */
 		async observe(nowMs, { ladder, playing, endS, aheadS, targetS, link, roundTripS = 0, heardMs = -Infinity }) {
@@ -543,20 +579,22 @@ var init_adapter = __esmMin((() => {
 			const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
 			const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === void 0 ? roundTripS : link.roundTripMs / 1e3);
 			const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
-			const upAfterMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE)) * (playing === "audio" ? AUDIO_ONLY_PAUSE : 1);
-			if (link === void 0 && isLastResort && !isFull && this.failsTrial(nowMs)) this.stepTo(nowMs, AUDIO);
+			const patience = playing === "audio" ? this.patience.audioOnly : this.patience.video;
+			const pauses = (nowMs - this.probedMs) / (patience.pauseMs(nowMs - this.steppedDownMs) * (playing === "audio" ? AUDIO_ONLY_PAUSE : 1));
+			const mayProbe = isFull ? pauses >= 1 : playing === "audio" && aheadS >= DRY_BUFFER_S && pauses >= OVERDUE_PAUSES;
+			if (isLastResort && (link === void 0 ? !isFull && this.failsTrial(nowMs) : isLow && this.isChoked(nowMs, current))) this.stepTo(nowMs, AUDIO);
 			else if (isStarving) {
 				if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
-			} else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
+			} else if (this.limit !== null && mayProbe && link?.isBehind !== true) {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
 				const besideBps = playing === "audio" ? rateOf(current) : 0;
 				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher) + besideBps;
-				const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
-				const share = this.leastPauseMs === UP_AFTER_MS.first ? LEAVE_AUDIO_ONLY.first : LEAVE_AUDIO_ONLY.later;
+				const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE, playing === "audio" ? rateOf(higher) : Infinity) ?? download());
+				const share = patience.hasFailed ? LEAVE_AUDIO_ONLY.later : LEAVE_AUDIO_ONLY.first;
 				const endsAudioOnly = playing === "audio" && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
 				const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : void 0);
 				if (next === void 0) return;
-				if (this.fellMs !== -Infinity) this.returnedMs = nowMs;
+				if (this.fellMs !== -Infinity) patience.returned(nowMs);
 				this.set(next === top ? null : next.name, false);
 			}
 		}
@@ -564,6 +602,19 @@ var init_adapter = __esmMin((() => {
 		failsTrial(nowMs) {
 			const speed = this.arrival(LAST_RESORT_MS)?.speed ?? 0;
 			return this.hasJustFallen(nowMs) && nowMs - this.shown.sinceMs >= LAST_RESORT_MS && speed > 0 && speed < TOO_SLOW_TO_START;
+		}
+		/**
+		* Whether the link has delivered something, but too little, in three periods in a row, which no outage does. A link that
+		* loses much pauses so often that it is never behind throughout, and the edge's skips pass for media that has arrived.
+		*/
+		isChoked(nowMs, current) {
+			const bytesAt = (periodsAgo) => this.readings.filter((it) => it.nowMs <= nowMs - periodsAgo * CHOKED.periodMs).at(-1)?.link?.bytes ?? NaN;
+			const speeds = [
+				0,
+				1,
+				2
+			].map((ago) => (bytesAt(ago) - bytesAt(ago + 1)) * 8e3 / CHOKED.periodMs / rateOf(current));
+			return this.readings.filter(({ link }) => link?.isBehind).length / this.readings.length >= CHOKED.behind && speeds.every((speed) => speed > 0 && speed < TOO_SLOW_TO_START);
 		}
 		async stepDown(nowMs, current, lower, arrival, link) {
 			const pictures = lower.filter(({ name }) => name !== AUDIO);
@@ -585,18 +636,12 @@ var init_adapter = __esmMin((() => {
 			this.stepTo(nowMs, (fitting(pictures, bps) ?? pictures.at(-1) ?? lower[0] ?? current).name);
 		}
 		stepTo(nowMs, lower) {
-			if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
-			else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
-			[this.steppedDownMs, this.probedMs, this.fellMs, this.returnedMs] = [
-				nowMs,
-				nowMs,
-				nowMs,
-				-Infinity
-			];
+			(lower === "audio" ? this.patience.audioOnly : this.patience.video).fell(nowMs);
+			this.steppedDownMs = this.probedMs = this.fellMs = nowMs;
 			this.set(lower, true);
 		}
 		record(reading) {
-			this.readings = [...this.readings.filter((it) => reading.nowMs - it.nowMs < 2 * LAST_RESORT_MS), reading];
+			this.readings = [...this.readings.filter((it) => reading.nowMs - it.nowMs < KEPT_MS), reading];
 		}
 		/** Over the last `ms`; null until there are enough readings. */
 		arrival(ms) {
@@ -1612,8 +1657,8 @@ init_room();
 *
 * In: the bytes that have arrived. Out: how much padding to request, and the result. Padding delays the media behind it,
 * so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}. A lost packet
-* delays some padding, and a full link all of it: the probe ends when none has been on time for a while, or the rate has
-* stopped rising.
+* delays some padding, and a full link all of it: the probe ends when the rate has stopped rising, and sooner if none has
+* been on time for a while. Late padding alone does not end it: TCP with a small window looks the same, but speeds up.
 */
 /** Delay that a probe may add. */
 var QUEUE_MS = 200;
@@ -1628,6 +1673,8 @@ var GROWTH = 1.5;
 var RISE = 1.1;
 /** The longest probe, in windows. */
 var MAX_WINDOWS = 8;
+/** The same once it has found enough. */
+var ENOUGH_WINDOWS = 2;
 /** Padding is requested at no more than this times the goal, which is within the edge's limit. */
 var PACE = 1.2;
 var PaddingProbe = class {
@@ -1635,6 +1682,7 @@ var PaddingProbe = class {
 	roundTripMs;
 	beganMs;
 	padBytes;
+	enoughBps;
 	readings;
 	requested = 0;
 	/** When each request that is not complete yet was made, and the padding requested before it. */
@@ -1647,12 +1695,16 @@ var PaddingProbe = class {
 		bps: 0,
 		nowMs: 0
 	};
-	/** `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding. */
-	constructor(goalBps, roundTripMs, beganMs, bytes, padBytes) {
+	/**
+	* `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding.
+	* From `enoughBps`, an early result is worth more than a higher one.
+	*/
+	constructor(goalBps, roundTripMs, beganMs, bytes, padBytes, enoughBps = Infinity) {
 		this.goalBps = goalBps;
 		this.roundTripMs = roundTripMs;
 		this.beganMs = beganMs;
 		this.padBytes = padBytes;
+		this.enoughBps = enoughBps;
 		this.readings = [{
 			nowMs: beganMs,
 			bytes,
@@ -1675,7 +1727,8 @@ var PaddingProbe = class {
 			bps: this.bestBps,
 			nowMs
 		};
-		const isOver = nowMs - this.onTimeMs >= windowMs || nowMs - this.risen.nowMs >= 1.5 * windowMs || elapsedMs >= MAX_WINDOWS * windowMs;
+		const patienceMs = (nowMs - this.onTimeMs >= windowMs ? .5 : 1.5) * windowMs;
+		const isOver = nowMs - this.risen.nowMs >= patienceMs || elapsedMs >= (this.bestBps >= this.enoughBps ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
 		if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 		const loopMs = this.roundTripMs + QUEUE_MS;
 		const padBps = this.rateBps("padBytes", Math.max(loopMs, this.tookMs));
@@ -2191,7 +2244,7 @@ var StreamEngine = class {
 			bytes: socket.bytes,
 			isBehind,
 			roundTripMs: socket.roundTripMs,
-			probe: (goalBps) => this.probe(goalBps)
+			probe: (goalBps, enoughBps) => this.probe(goalBps, enoughBps)
 		};
 	}
 	cause(nowMs) {
@@ -2331,11 +2384,11 @@ var StreamEngine = class {
 		if (replacedFromS !== null && replacedFromS < video.currentTime + .15) video.currentTime += .001;
 		crossGap(this.video);
 	}
-	probe(goalBps) {
+	probe(goalBps, enoughBps) {
 		this.endProbe(null);
 		const { bytes, padBytes, roundTripMs } = this.socket;
 		return new Promise((resolve) => this.probing = {
-			probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes),
+			probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes, enoughBps),
 			resolve
 		});
 	}

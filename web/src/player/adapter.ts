@@ -5,6 +5,7 @@
  * publisher's link is slow, where a lower rendition gains nothing. So a step down needs evidence about the viewer's own
  * link: the rate at which it delivered while media waited at the edge, or else a download of media that the edge has.
  */
+import { Patience } from './patience';
 import { AUDIO, type Quality, type Rendition } from './renditions';
 
 /** Time over which the arrival of media is measured. */
@@ -37,19 +38,19 @@ const DRY_BUFFER_S = 0.2;
 const FULL_BUFFER = { share: 0.5, seconds: 1.5 };
 /** Least time between two steps down: a step takes this long to show. */
 const DOWN_AFTER_MS = 3_000;
-/** Time until a step up is tried: at first, and at most. A probe competes with the stream, so it grows with the wait. */
-export const UP_AFTER_MS = { first: 6_000, most: 120_000 };
-/** The pause between probes, as a share of the time since the last step down. */
-const UP_PATIENCE = 0.3;
-/** Share of that pause while only audio plays: the viewer has no video at all, and a probe competes with little. */
+/** Share of the pause between probes while only audio plays: the viewer has no video, and a probe competes with little. */
 const AUDIO_ONLY_PAUSE = 0.4;
+/** Pauses after which audio-only no longer waits for a full buffer, which takes 20 s to grow after many stalls. */
+const OVERDUE_PAUSES = 2;
 /**
  * Share of the smallest rendition's rate that ends audio-only: at first, and after a return has failed. It gets no
  * headroom, and CUBIC delivers less to a short probe than to a stream.
  */
 const LEAVE_AUDIO_ONLY = { first: 0.7, later: 1 };
-/** A return to a higher rendition has failed if a step down follows within this time. The next then waits much longer. */
-const TRIAL = { ms: 30_000, backOff: 3 };
+/** The periods over which a choked link is judged, and the share of them in which it is seen to be behind. */
+const CHOKED = { periodMs: 2_000, behind: 0.4 };
+/** Time for which readings are kept. */
+const KEPT_MS = 7_000;
 /** Time after a step down to the smallest picture in which a silence is taken for a link that is too slow for it. */
 const SMALLEST_TRIAL_MS = 15_000;
 
@@ -67,8 +68,8 @@ export interface Transfer {
 /** What an engine knows of the link. */
 export interface Link extends Transfer {
   readonly roundTripMs: number;
-  /** Measures the link in bits per second, up to `goalBps`; null if that fails. */
-  readonly probe: (goalBps: number) => Promise<number | null>;
+  /** Measures the link in bits per second, up to `goalBps`, and only briefly beyond `enoughBps`; null if that fails. */
+  readonly probe: (goalBps: number, enoughBps?: number) => Promise<number | null>;
 }
 
 export interface Reception {
@@ -136,8 +137,8 @@ export class Adapter {
   private steppedDownMs = -Infinity;
   private fellMs = -Infinity;
   private shown: { readonly name: string | null; readonly sinceMs: number } = { name: null, sinceMs: 0 };
-  private returnedMs = -Infinity;
-  private leastPauseMs = UP_AFTER_MS.first;
+  /** A failed return to a large picture says nothing about the smallest. */
+  private patience = { video: new Patience(), audioOnly: new Patience() };
 
   /** `changed` is told whether the link is too slow for what is playing. */
   constructor(
@@ -201,7 +202,7 @@ export class Adapter {
   /** Lifts the limit. */
   reset(): void {
     this.interrupt();
-    [this.limit, this.leastPauseMs] = [null, UP_AFTER_MS.first];
+    [this.limit, this.patience] = [null, { video: new Patience(), audioOnly: new Patience() }];
   }
 
   /** Takes a reading; settles when what follows from it is done. */
@@ -222,24 +223,25 @@ export class Adapter {
     const isFull = aheadS >= Math.min(targetS * FULL_BUFFER.share, FULL_BUFFER.seconds);
     const pauseS = aheadS < DRY_BUFFER_S ? 0 : PAUSE.seconds + PAUSE.roundTrips * (link === undefined ? roundTripS : link.roundTripMs / 1000);
     const isStarving = isLow && arrival !== null && arrival.speed < TOO_SLOW && arrival.missingS > pauseS;
-    const pauseMs = Math.min(UP_AFTER_MS.most, Math.max(this.leastPauseMs, (nowMs - this.steppedDownMs) * UP_PATIENCE));
-    const upAfterMs = pauseMs * (playing === AUDIO ? AUDIO_ONLY_PAUSE : 1);
+    const patience = playing === AUDIO ? this.patience.audioOnly : this.patience.video;
+    const pauses = (nowMs - this.probedMs) / (patience.pauseMs(nowMs - this.steppedDownMs) * (playing === AUDIO ? AUDIO_ONLY_PAUSE : 1));
+    const mayProbe = isFull ? pauses >= 1 : playing === AUDIO && aheadS >= DRY_BUFFER_S && pauses >= OVERDUE_PAUSES;
 
-    if (link === undefined && isLastResort && !isFull && this.failsTrial(nowMs)) {
+    if (isLastResort && (link === undefined ? !isFull && this.failsTrial(nowMs) : isLow && this.isChoked(nowMs, current))) {
       this.stepTo(nowMs, AUDIO);
     } else if (isStarving) {
       if (at + 1 < rungs.length && nowMs - this.steppedDownMs >= DOWN_AFTER_MS) await this.stepDown(nowMs, current, rungs.slice(at + 1), arrival, link);
-    } else if (this.limit !== null && nowMs - this.probedMs >= upAfterMs && isFull && link?.isBehind !== true) {
+    } else if (this.limit !== null && mayProbe && link?.isBehind !== true) {
       const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
       // The download shares the link with the audio, which every rendition includes.
       const besideBps = playing === AUDIO ? rateOf(current) : 0;
       const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher) + besideBps;
-      const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE) ?? download());
-      const share = this.leastPauseMs === UP_AFTER_MS.first ? LEAVE_AUDIO_ONLY.first : LEAVE_AUDIO_ONLY.later;
+      const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE, playing === AUDIO ? rateOf(higher) : Infinity) ?? download());
+      const share = patience.hasFailed ? LEAVE_AUDIO_ONLY.later : LEAVE_AUDIO_ONLY.first;
       const endsAudioOnly = playing === AUDIO && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
       const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : undefined);
       if (next === undefined) return;
-      if (this.fellMs !== -Infinity) this.returnedMs = nowMs;
+      if (this.fellMs !== -Infinity) patience.returned(nowMs);
       this.set(next === top ? null : next.name, false);
     }
   }
@@ -248,6 +250,17 @@ export class Adapter {
   private failsTrial(nowMs: number): boolean {
     const speed = this.arrival(LAST_RESORT_MS)?.speed ?? 0;
     return this.hasJustFallen(nowMs) && nowMs - this.shown.sinceMs >= LAST_RESORT_MS && speed > 0 && speed < TOO_SLOW_TO_START;
+  }
+
+  /**
+   * Whether the link has delivered something, but too little, in three periods in a row, which no outage does. A link that
+   * loses much pauses so often that it is never behind throughout, and the edge's skips pass for media that has arrived.
+   */
+  private isChoked(nowMs: number, current: Rendition): boolean {
+    const bytesAt = (periodsAgo: number): number => this.readings.filter((it) => it.nowMs <= nowMs - periodsAgo * CHOKED.periodMs).at(-1)?.link?.bytes ?? NaN;
+    const speeds = [0, 1, 2].map((ago) => ((bytesAt(ago) - bytesAt(ago + 1)) * 8_000) / CHOKED.periodMs / rateOf(current));
+    const behind = this.readings.filter(({ link }) => link?.isBehind).length / this.readings.length;
+    return behind >= CHOKED.behind && speeds.every((speed) => speed > 0 && speed < TOO_SLOW_TO_START);
   }
 
   private async stepDown(nowMs: number, current: Rendition, lower: readonly Rendition[], arrival: Arrival, link: Link | undefined): Promise<void> {
@@ -278,14 +291,13 @@ export class Adapter {
   }
 
   private stepTo(nowMs: number, lower: string): void {
-    if (nowMs - this.returnedMs < TRIAL.ms) this.leastPauseMs *= TRIAL.backOff;
-    else if (this.returnedMs !== -Infinity) this.leastPauseMs = UP_AFTER_MS.first;
-    [this.steppedDownMs, this.probedMs, this.fellMs, this.returnedMs] = [nowMs, nowMs, nowMs, -Infinity];
+    (lower === AUDIO ? this.patience.audioOnly : this.patience.video).fell(nowMs);
+    this.steppedDownMs = this.probedMs = this.fellMs = nowMs;
     this.set(lower, true);
   }
 
   private record(reading: Reading): void {
-    this.readings = [...this.readings.filter((it) => reading.nowMs - it.nowMs < 2 * LAST_RESORT_MS), reading];
+    this.readings = [...this.readings.filter((it) => reading.nowMs - it.nowMs < KEPT_MS), reading];
   }
 
   /** Over the last `ms`; null until there are enough readings. */

@@ -1,11 +1,12 @@
 /** The player on bad networks, in virtual time: catching up, choosing renditions, prefetching, finding an edge. */
 import type { ErrorData } from 'hls.js/light';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { Adapter, UP_AFTER_MS } from './adapter';
+import { Adapter } from './adapter';
 import { Chaser, follow, widened } from './chaser';
 import { explained, HlsAccess } from './hls-access';
 import { markLoaded } from './loaded-parts';
 import { HEAD_START_MS, lookUpAny, type Verdict } from './lookup';
+import { UP_AFTER_MS } from './patience';
 import type { Pool } from './pool';
 import { MAX_SILENCE_MS, Prefetcher } from './prefetch';
 import { prefetchLoader } from './prefetch-loader';

@@ -3,8 +3,8 @@
  *
  * In: the bytes that have arrived. Out: how much padding to request, and the result. Padding delays the media behind it,
  * so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}. A lost packet
- * delays some padding, and a full link all of it: the probe ends when none has been on time for a while, or the rate has
- * stopped rising.
+ * delays some padding, and a full link all of it: the probe ends when the rate has stopped rising, and sooner if none has
+ * been on time for a while. Late padding alone does not end it: TCP with a small window looks the same, but speeds up.
  */
 
 /** Delay that a probe may add. */
@@ -20,6 +20,8 @@ const GROWTH = 1.5;
 const RISE = 1.1;
 /** The longest probe, in windows. */
 const MAX_WINDOWS = 8;
+/** The same once it has found enough. */
+const ENOUGH_WINDOWS = 2;
 /** Padding is requested at no more than this times the goal, which is within the edge's limit. */
 const PACE = 1.2;
 
@@ -34,13 +36,17 @@ export class PaddingProbe {
   private bestBps = 0;
   private risen = { bps: 0, nowMs: 0 };
 
-  /** `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding. */
+  /**
+   * `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding.
+   * From `enoughBps`, an early result is worth more than a higher one.
+   */
   constructor(
     private readonly goalBps: number,
     public roundTripMs: number,
     private readonly beganMs: number,
     bytes: number,
     private readonly padBytes: number,
+    private readonly enoughBps = Infinity,
   ) {
     this.readings = [{ nowMs: beganMs, bytes, padBytes }];
     this.onTimeMs = beganMs + roundTripMs;
@@ -55,7 +61,8 @@ export class PaddingProbe {
     this.bestBps = Math.max(this.bestBps, this.rateBps('bytes', windowMs));
     const elapsedMs = nowMs - this.beganMs;
     if (this.bestBps > this.risen.bps * RISE || elapsedMs < windowMs) this.risen = { bps: this.bestBps, nowMs };
-    const isOver = nowMs - this.onTimeMs >= windowMs || nowMs - this.risen.nowMs >= 1.5 * windowMs || elapsedMs >= MAX_WINDOWS * windowMs;
+    const patienceMs = (nowMs - this.onTimeMs >= windowMs ? 0.5 : 1.5) * windowMs;
+    const isOver = nowMs - this.risen.nowMs >= patienceMs || elapsedMs >= (this.bestBps >= this.enoughBps ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
     if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 
     const loopMs = this.roundTripMs + QUEUE_MS;

@@ -118,6 +118,57 @@ test('sound alone is the last resort', async () => {
   expect(names((await watch(30, () => 200e3)).switches)).toEqual(['240p', 'audio']);
 });
 
+test('a failed return to a large picture does not prolong audio-only', async () => {
+  const rates: [number, number][] = [[5, 10e6], [10, 800e3], [25, 10e6], [41, 200e3], [99, 10e6]];
+  const { switches } = await watch(43, (second) => rates.find(([until]) => second < until)![1]);
+  expect(names(switches)).toEqual(['240p', 'main', '240p', 'audio', 'main']);
+});
+
+test('audio-only is left although its buffer stays thin', async () => {
+  const adapter = new Adapter(async () => 9, () => undefined);
+  adapter.began('240p');
+  for (let nowMs = 0; nowMs <= 2_000; nowMs += TICK_MS) adapter.starting(nowMs, ladder, nowMs / 5_000);
+  expect(adapter.ceiling).toBe('audio');
+  for (let nowMs = 2_000; nowMs <= 7_000; nowMs += TICK_MS) {
+    await adapter.observe(nowMs, { ladder, playing: 'audio', endS: nowMs / 1000, aheadS: 0.5, targetS: 3.5 });
+  }
+  expect(adapter.ceiling).toBeNull();
+});
+
+test.each([
+  { name: 'a choked link', bps: (ms: number) => (ms % 2_000 < 1_200 ? 300e3 : 0), isBehind: (ms: number) => ms % 2_000 < 1_200, ceiling: 'audio' },
+  { name: 'a slow publisher', bps: () => 180e3, isBehind: (ms: number) => ms % 2_000 < 400, ceiling: '240p' },
+  { name: 'an outage', bps: (ms: number) => (ms < 6_000 || ms > 10_500 ? 400e3 : 0), isBehind: (ms: number) => ms > 6_200, ceiling: '240p' },
+])('the smallest picture, with $name: $ceiling', async ({ bps, isBehind, ceiling }) => {
+  const adapter = new Adapter(() => expect.unreachable(), () => undefined);
+  adapter.began('240p');
+  for (let nowMs = 0, bytes = 0; nowMs <= 11_000; nowMs += TICK_MS) {
+    bytes += (bps(nowMs) * TICK_MS) / 8_000;
+    const link = { bytes, isBehind: isBehind(nowMs), roundTripMs: 200, probe: async () => null };
+    await adapter.observe(nowMs, { ladder, playing: '240p', endS: (bytes * 8) / RATES['240p']!, aheadS: 0.1, targetS: 1, link });
+  }
+  expect(adapter.ceiling).toBe(ceiling);
+});
+
+test.each([
+  { name: 'a small window of TCP that grows', growth: 2.6, least: 500e3, withinMs: 7_000 },
+  { name: 'until it is enough', growth: 2.6, enough: 400e3, least: 400e3, withinMs: 2_500 },
+  { name: 'a narrow link', growth: 0, least: 0, withinMs: 1_700 },
+])('a probe lasts while the rate rises: $name', ({ growth, enough, least, withinMs }) => {
+  const probe = new PaddingProbe(3e6, 200, 0, 0, 0, enough);
+  const requests: { nowMs: number; bytes: number }[] = [];
+  let [nowMs, arrived] = [0, 0];
+  let step;
+  for (; 'request' in (step = probe.step(nowMs, arrived + nowMs * 10, arrived - (arrived % 4096))); nowMs += 10) {
+    requests.push({ nowMs, bytes: step.request });
+    // Audio takes 10 bytes a millisecond.
+    const packetsPerRoundTrip = 3 + (growth * nowMs) / 1000;
+    arrived = Math.min(arrived + (packetsPerRoundTrip * 1448) / 20 - 100, requests.filter((it) => it.nowMs <= nowMs - 200).reduce((sum, { bytes }) => sum + bytes, 0));
+  }
+  expect(step.bps).toBeGreaterThan(least);
+  expect(nowMs).toBeLessThan(withinMs);
+});
+
 test('neither an outage nor a slow publisher changes the rendition', async () => {
   expect((await watch(30, (second) => (second >= 10 && second < 15 ? 0 : 10e6))).switches).toEqual([]);
   expect((await watch(30, () => 10e6, { upstream: 0.5 })).switches).toEqual([]);
