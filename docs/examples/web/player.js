@@ -589,7 +589,7 @@ var init_adapter = __esmMin((() => {
 				const [top = current, higher = current] = [rungs[0], rungs[at - 1]];
 				const besideBps = playing === "audio" ? rateOf(current) : 0;
 				const download = async () => (await this.probe(higher.name) ?? 0) * rateOf(higher) + besideBps;
-				const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE, playing === "audio" ? rateOf(higher) : Infinity) ?? download());
+				const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE, playing === "audio" ? rateOf(higher) : void 0) ?? download());
 				const share = patience.hasFailed ? LEAVE_AUDIO_ONLY.later : LEAVE_AUDIO_ONLY.first;
 				const endsAudioOnly = playing === "audio" && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
 				const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : void 0);
@@ -1657,8 +1657,8 @@ init_room();
 *
 * In: the bytes that have arrived. Out: how much padding to request, and the result. Padding delays the media behind it,
 * so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}. A lost packet
-* delays some padding, and a full link all of it: the probe ends when the rate has stopped rising, and sooner if none has
-* been on time for a while. Late padding alone does not end it: TCP with a small window looks the same, but speeds up.
+* delays some padding, and a full link all of it: the probe ends when none has been on time for a while, or the rate has
+* stopped rising.
 */
 /** Delay that a probe may add. */
 var QUEUE_MS = 200;
@@ -1673,7 +1673,7 @@ var GROWTH = 1.5;
 var RISE = 1.1;
 /** The longest probe, in windows. */
 var MAX_WINDOWS = 8;
-/** The same once it has found enough. */
+/** The same once it has found the rate that is needed. */
 var ENOUGH_WINDOWS = 2;
 /** Padding is requested at no more than this times the goal, which is within the edge's limit. */
 var PACE = 1.2;
@@ -1682,7 +1682,7 @@ var PaddingProbe = class {
 	roundTripMs;
 	beganMs;
 	padBytes;
-	enoughBps;
+	neededBps;
 	readings;
 	requested = 0;
 	/** When each request that is not complete yet was made, and the padding requested before it. */
@@ -1697,14 +1697,15 @@ var PaddingProbe = class {
 	};
 	/**
 	* `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding.
-	* From `enoughBps`, an early result is worth more than a higher one.
+	* `neededBps` is a rate that matters more than delay. Up to it, late padding does not end a probe whose rate rises: TCP
+	* with a small window looks like a full link, but speeds up. Beyond it, an early result is worth more than a higher one.
 	*/
-	constructor(goalBps, roundTripMs, beganMs, bytes, padBytes, enoughBps = Infinity) {
+	constructor(goalBps, roundTripMs, beganMs, bytes, padBytes, neededBps = null) {
 		this.goalBps = goalBps;
 		this.roundTripMs = roundTripMs;
 		this.beganMs = beganMs;
 		this.padBytes = padBytes;
-		this.enoughBps = enoughBps;
+		this.neededBps = neededBps;
 		this.readings = [{
 			nowMs: beganMs,
 			bytes,
@@ -1727,8 +1728,8 @@ var PaddingProbe = class {
 			bps: this.bestBps,
 			nowMs
 		};
-		const patienceMs = (nowMs - this.onTimeMs >= windowMs ? .5 : 1.5) * windowMs;
-		const isOver = nowMs - this.risen.nowMs >= patienceMs || elapsedMs >= (this.bestBps >= this.enoughBps ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
+		const [steadyWindows, { neededBps }] = [(nowMs - this.risen.nowMs) / windowMs, this];
+		const isOver = nowMs - this.onTimeMs >= windowMs && (neededBps === null || steadyWindows >= .5) || steadyWindows >= 1.5 || elapsedMs >= (this.bestBps >= (neededBps ?? Infinity) ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
 		if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 		const loopMs = this.roundTripMs + QUEUE_MS;
 		const padBps = this.rateBps("padBytes", Math.max(loopMs, this.tookMs));
@@ -2244,7 +2245,7 @@ var StreamEngine = class {
 			bytes: socket.bytes,
 			isBehind,
 			roundTripMs: socket.roundTripMs,
-			probe: (goalBps, enoughBps) => this.probe(goalBps, enoughBps)
+			probe: (goalBps, neededBps) => this.probe(goalBps, neededBps)
 		};
 	}
 	cause(nowMs) {
@@ -2384,11 +2385,11 @@ var StreamEngine = class {
 		if (replacedFromS !== null && replacedFromS < video.currentTime + .15) video.currentTime += .001;
 		crossGap(this.video);
 	}
-	probe(goalBps, enoughBps) {
+	probe(goalBps, neededBps) {
 		this.endProbe(null);
 		const { bytes, padBytes, roundTripMs } = this.socket;
 		return new Promise((resolve) => this.probing = {
-			probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes, enoughBps),
+			probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes, neededBps),
 			resolve
 		});
 	}

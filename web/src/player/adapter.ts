@@ -68,8 +68,8 @@ export interface Transfer {
 /** What an engine knows of the link. */
 export interface Link extends Transfer {
   readonly roundTripMs: number;
-  /** Measures the link in bits per second, up to `goalBps`, and only briefly beyond `enoughBps`; null if that fails. */
-  readonly probe: (goalBps: number, enoughBps?: number) => Promise<number | null>;
+  /** Measures the link in bits per second, up to `goalBps`; null if that fails. It tries harder to find `neededBps`. */
+  readonly probe: (goalBps: number, neededBps?: number) => Promise<number | null>;
 }
 
 export interface Reception {
@@ -236,7 +236,7 @@ export class Adapter {
       // The download shares the link with the audio, which every rendition includes.
       const besideBps = playing === AUDIO ? rateOf(current) : 0;
       const download = async (): Promise<number> => ((await this.probe(higher.name)) ?? 0) * rateOf(higher) + besideBps;
-      const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE, playing === AUDIO ? rateOf(higher) : Infinity) ?? download());
+      const bps = await this.measure(nowMs, link?.probe(rateOf(top) / USABLE, playing === AUDIO ? rateOf(higher) : undefined) ?? download());
       const share = patience.hasFailed ? LEAVE_AUDIO_ONLY.later : LEAVE_AUDIO_ONLY.first;
       const endsAudioOnly = playing === AUDIO && bps !== null && bps > besideBps && bps >= rateOf(higher) * share;
       const next = fitting(rungs.slice(0, Math.max(1, at)), bps ?? 0) ?? (endsAudioOnly ? higher : undefined);

@@ -3,8 +3,8 @@
  *
  * In: the bytes that have arrived. Out: how much padding to request, and the result. Padding delays the media behind it,
  * so little more is outstanding than the link has delivered of it in a round trip and {@link QUEUE_MS}. A lost packet
- * delays some padding, and a full link all of it: the probe ends when the rate has stopped rising, and sooner if none has
- * been on time for a while. Late padding alone does not end it: TCP with a small window looks the same, but speeds up.
+ * delays some padding, and a full link all of it: the probe ends when none has been on time for a while, or the rate has
+ * stopped rising.
  */
 
 /** Delay that a probe may add. */
@@ -20,7 +20,7 @@ const GROWTH = 1.5;
 const RISE = 1.1;
 /** The longest probe, in windows. */
 const MAX_WINDOWS = 8;
-/** The same once it has found enough. */
+/** The same once it has found the rate that is needed. */
 const ENOUGH_WINDOWS = 2;
 /** Padding is requested at no more than this times the goal, which is within the edge's limit. */
 const PACE = 1.2;
@@ -38,7 +38,8 @@ export class PaddingProbe {
 
   /**
    * `roundTripMs` may be too high. `bytes` and `padBytes` are the connection's counts so far: of everything, and of padding.
-   * From `enoughBps`, an early result is worth more than a higher one.
+   * `neededBps` is a rate that matters more than delay. Up to it, late padding does not end a probe whose rate rises: TCP
+   * with a small window looks like a full link, but speeds up. Beyond it, an early result is worth more than a higher one.
    */
   constructor(
     private readonly goalBps: number,
@@ -46,7 +47,7 @@ export class PaddingProbe {
     private readonly beganMs: number,
     bytes: number,
     private readonly padBytes: number,
-    private readonly enoughBps = Infinity,
+    private readonly neededBps: number | null = null,
   ) {
     this.readings = [{ nowMs: beganMs, bytes, padBytes }];
     this.onTimeMs = beganMs + roundTripMs;
@@ -61,8 +62,9 @@ export class PaddingProbe {
     this.bestBps = Math.max(this.bestBps, this.rateBps('bytes', windowMs));
     const elapsedMs = nowMs - this.beganMs;
     if (this.bestBps > this.risen.bps * RISE || elapsedMs < windowMs) this.risen = { bps: this.bestBps, nowMs };
-    const patienceMs = (nowMs - this.onTimeMs >= windowMs ? 0.5 : 1.5) * windowMs;
-    const isOver = nowMs - this.risen.nowMs >= patienceMs || elapsedMs >= (this.bestBps >= this.enoughBps ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
+    const [steadyWindows, { neededBps }] = [(nowMs - this.risen.nowMs) / windowMs, this];
+    const isFull = nowMs - this.onTimeMs >= windowMs && (neededBps === null || steadyWindows >= 0.5);
+    const isOver = isFull || steadyWindows >= 1.5 || elapsedMs >= (this.bestBps >= (neededBps ?? Infinity) ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
     if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 
     const loopMs = this.roundTripMs + QUEUE_MS;

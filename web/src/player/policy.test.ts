@@ -151,11 +151,10 @@ test.each([
 });
 
 test.each([
-  { name: 'a small window of TCP that grows', growth: 2.6, least: 500e3, withinMs: 7_000 },
-  { name: 'until it is enough', growth: 2.6, enough: 400e3, least: 400e3, withinMs: 2_500 },
+  { name: 'a small window of TCP that grows', growth: 2.6, least: 400e3, withinMs: 2_500 },
   { name: 'a narrow link', growth: 0, least: 0, withinMs: 1_700 },
-])('a probe lasts while the rate rises: $name', ({ growth, enough, least, withinMs }) => {
-  const probe = new PaddingProbe(3e6, 200, 0, 0, 0, enough);
+])('a probe for a needed rate lasts while the rate rises to it: $name', ({ growth, least, withinMs }) => {
+  const probe = new PaddingProbe(3e6, 200, 0, 0, 0, 400e3);
   const requests: { nowMs: number; bytes: number }[] = [];
   let [nowMs, arrived] = [0, 0];
   let step;

@@ -113,7 +113,7 @@ export class StreamEngine implements Engine {
     const { newest, socket } = this;
     const wasQueued = newest !== null && newest.arrivedMs - newest.part.sent - this.leastDelayMs > QUEUED_MS;
     const isBehind = socket.isReceiving || (wasQueued && nowMs - newest.arrivedMs < INTERRUPTED_MS);
-    return { bytes: socket.bytes, isBehind, roundTripMs: socket.roundTripMs, probe: (goalBps, enoughBps) => this.probe(goalBps, enoughBps) };
+    return { bytes: socket.bytes, isBehind, roundTripMs: socket.roundTripMs, probe: (goalBps, neededBps) => this.probe(goalBps, neededBps) };
   }
 
   cause(nowMs: number): Cause | undefined {
@@ -248,10 +248,10 @@ export class StreamEngine implements Engine {
     crossGap(this.video);
   }
 
-  private probe(goalBps: number, enoughBps?: number): Promise<number | null> {
+  private probe(goalBps: number, neededBps?: number): Promise<number | null> {
     this.endProbe(null);
     const { bytes, padBytes, roundTripMs } = this.socket;
-    return new Promise((resolve) => (this.probing = { probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes, enoughBps), resolve }));
+    return new Promise((resolve) => (this.probing = { probe: new PaddingProbe(goalBps, roundTripMs, performance.now(), bytes, padBytes, neededBps), resolve }));
   }
 
   private stepProbe(nowMs: number): void {
