@@ -2,9 +2,9 @@
 //!
 //! The cost of new work shows up to a second after it was admitted. So the amount of work has a *limit*:
 //! what there was a second ago, plus what the spare CPU holds at the same cost. Work beyond it waits for the next
-//! measurements, and is refused if they do not raise it. Close to full use, the limit grows slowly while tasks are on
-//! time, since a loaded process does more with each system call. A process that shares its CPUs keeps more in reserve
-//! and does not probe further: the others' use varies, and its tasks are on time until no CPU is left.
+//! measurements, and is refused if they do not raise it. Up to [`FULL`], the limit also grows slowly while tasks
+//! are on time, since a loaded process does more with each system call. A process that shares its CPUs keeps more in
+//! reserve and does not probe further: the others' use varies, and its tasks are on time until no CPU is left.
 //!
 //! A process can use all the CPU that it gets and keep up, and its tasks can be late because the host has paused. It is
 //! *late* when both signals hold. Only lateness that lasts causes shedding.
@@ -27,6 +27,8 @@ const SHARED_TARGET: f64 = 0.65;
 const SHARED_WAIT: f64 = 0.25;
 /// Share from which the process is busy.
 const BUSY: f64 = 0.85;
+/// Share at which the limit stops growing, even while tasks are on time. The speed of a host varies by a tenth.
+const FULL: f64 = 0.88;
 /// Share from which the backlog of links is attributed to the CPU.
 const EXHAUSTED: f64 = 0.94;
 /// A backlog counts as this much less than a delay of all tasks, since it occurs once on a frame's path.
@@ -210,8 +212,9 @@ impl Cpu {
         let before = self.least_amount(STEP_TICKS);
         let step = (before * if usage < BUSY { STEP } else { BUSY_STEP }).max(MIN_STEP);
         let target = if is_shared { SHARED_TARGET } else { TARGET };
-        let forecast = proven + (target - usage).max(0.0) * per_share;
-        if may_grow { forecast.max(before + step) } else { forecast }
+        let forecast = |share: f64| proven + (share - usage).max(0.0) * per_share;
+        let most = if self.census.is_lenient { f64::INFINITY } else { forecast(FULL) };
+        if may_grow { forecast(target).max(most.min(before + step)) } else { forecast(target) }
     }
 
     /// The amount that the process has had throughout the last `count` samples.

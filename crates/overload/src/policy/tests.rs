@@ -238,6 +238,18 @@ fn three_times_the_viewers_at_once_are_refused_instead_of_shed() {
     }
 }
 
+/// Tasks are on time until no CPU is left, and the host is a tenth slower for ten seconds of every thirty.
+#[test]
+fn work_that_is_on_time_leaves_a_reserve_for_a_slower_host() {
+    let mut core = Core::new();
+    for tick in 1..=1200 {
+        core.offer(tick, Work::Viewer, 30_000);
+        let slowness = if tick > 600 && tick % 300 >= 200 { 1.1 } else { 1.0 };
+        core.tick(tick, slowness * core.admitted[2] as f64 / 10_000.0);
+        assert!(core.backlog_ms == 0.0, "{tick}: {:?}", core.admitted);
+    }
+}
+
 /// The other process takes a third more for ten seconds of every thirty.
 #[test]
 fn shared_core_keeps_a_reserve() {
