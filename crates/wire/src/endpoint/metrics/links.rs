@@ -15,6 +15,15 @@ use crate::endpoint::stats::{PeerSet, Rates};
 /// Interval at which rates are computed and counters are exported.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Bytes over which loss is averaged at least. On an idle link, one lost packet is a large share of a sample.
+const LOSS_BYTES: u64 = 32 << 10;
+
+/// The share of lost bytes after a sample. The share `before` it stands in for the bytes that a small sample lacks.
+fn loss_share(before: f64, sent: u64, lost: u64) -> f64 {
+    let lacking = LOSS_BYTES.saturating_sub(sent) as f64;
+    (lost.min(sent) as f64 + before * lacking) / (sent as f64 + lacking)
+}
+
 /// Counters that connections add to, and gauges that are computed at each scrape.
 #[derive(Debug, Clone)]
 pub(crate) struct LinkMetrics {
@@ -45,6 +54,7 @@ impl LinkMetrics {
     /// Keeps the rates of `peer` and the counters of its region up to date. Never returns.
     pub(crate) async fn sample(&self, peer: &Peer) {
         let (mut at, mut sent, mut lost, mut skipped_ms) = (Instant::now(), 0, 0, 0);
+        let mut loss = 0.0;
         loop {
             let stats = peer.stats();
             let since =
@@ -54,9 +64,10 @@ impl LinkMetrics {
             let skipped = Duration::from_millis(since(stats.skipped_ms, &mut skipped_ms));
             self.count(&stats.region, sent, lost, skipped);
             let passed = std::mem::replace(&mut at, Instant::now()).elapsed().max(SAMPLE_INTERVAL);
+            loss = loss_share(loss, sent, lost);
             peer.set_rates(Rates {
                 send_bps: (sent as f64 * 8.0 / passed.as_secs_f64()) as u64,
-                loss_ppm: (lost.min(sent) as f64 * 1e6 / sent.max(1) as f64) as u32,
+                loss_ppm: (loss * 1e6) as u32,
             });
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
@@ -112,4 +123,17 @@ fn gauges() -> [GaugeVec; 3] {
 
 fn opts((name, help): (&str, &str)) -> Opts {
     Opts::new(name, help)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loss_of_an_idle_link_is_averaged_over_several_samples() {
+        assert!(loss_share(0.01, 2_000, 1_200) < 0.05);
+        let lasting = (0..60).fold(0.0, |share, _| loss_share(share, 2_000, 200));
+        assert!((0.09..0.1).contains(&lasting), "{lasting}");
+        assert!((loss_share(0.5, 1_000_000, 10_000) - 0.01).abs() < 1e-9);
+    }
 }
