@@ -53,6 +53,7 @@ pub use watch::NodeTable;
 
 use crate::Error;
 use crate::metrics::Metrics;
+use crate::moves::Moves;
 use crate::server::Core;
 use auth::revoked_key;
 use link::{ControlLink, Recipient};
@@ -103,6 +104,9 @@ pub(crate) struct Shared {
     denylist: Arc<auth::Denylist>,
     record_support: records::SupportCache,
     subscribers: SubscriberCounts,
+    /// The moves that this node has requested, by the time since `started`.
+    moves: parking_lot::Mutex<Moves>,
+    started: Instant,
     /// Time of the last message from a control node elsewhere.
     last_contact: parking_lot::Mutex<Instant>,
     /// See [`Client::clock_checked`].
@@ -197,6 +201,8 @@ impl Client {
             denylist: Arc::new(auth::Denylist::unknown()),
             record_support: records::SupportCache::default(),
             subscribers: SubscriberCounts::default(),
+            moves: parking_lot::Mutex::default(),
+            started: Instant::now(),
             last_contact: parking_lot::Mutex::new(Instant::now()),
             is_clock_checked: tokio::sync::watch::Sender::default(),
             suspected: tokio::sync::watch::Sender::default(),
@@ -534,7 +540,7 @@ impl Client {
         // A failover or a drain that is committed first leaves the command without effect.
         for _ in 0..2 {
             let request = Request::Place { room: room.clone(), to: to.cloned() };
-            match self.shared.link.request(request, Recipient::Leader).await? {
+            match self.request_move(room, request).await? {
                 Response::Grant(grant) if to.is_some_and(|to| *to != grant.home) => {}
                 Response::Grant(grant) => return Ok(grant),
                 _ => return Err(Error::Unexpected { request: "place" }),
@@ -554,13 +560,24 @@ impl Client {
         epoch: Epoch,
     ) -> Result<Grant, Error> {
         let request = Request::Move { room: room.clone(), to: to.cloned(), epoch };
-        match self.shared.link.request(request, Recipient::Leader).await? {
+        match self.request_move(room, request).await? {
             Response::Grant(grant) if to.is_some_and(|to| *to != grant.home) => {
                 Err(Refusal::StaleEpoch { current: Some(grant.epoch) }.into())
             }
             Response::Grant(grant) => Ok(grant),
             _ => Err(Error::Unexpected { request: "move" }),
         }
+    }
+
+    /// Sends the request once the last move of the room that this node requested has ended.
+    async fn request_move(&self, room: &RoomId, request: Request) -> Result<Response, Error> {
+        let Shared { link, moves, started, .. } = &*self.shared;
+        let remaining = moves.lock().remaining(room, started.elapsed());
+        tokio::time::sleep(remaining).await;
+        let asked = started.elapsed();
+        let response = link.request(request, Recipient::Leader).await?;
+        moves.lock().begin(room, asked, link.longest_allowance());
+        Ok(response)
     }
 
     /// Removes a room whatever its epoch.

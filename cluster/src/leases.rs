@@ -74,6 +74,11 @@ impl Leases {
         self.allowances.get(node).copied().unwrap_or_default()
     }
 
+    /// The allowance of the most distant node.
+    pub(crate) fn longest_allowance(&self) -> Duration {
+        self.allowances.values().max().copied().unwrap_or_default()
+    }
+
     /// Forgets everything, for a node that does not lead any more.
     pub(crate) fn clear(&mut self) {
         self.rows.clear();

@@ -29,6 +29,7 @@ mod leases;
 mod ledger_writes;
 mod memory;
 mod metrics;
+mod moves;
 pub mod placement;
 mod raft;
 mod record_space;

@@ -15,6 +15,7 @@ use wire::{NodeId, Region, RoomId};
 
 use crate::command::Command;
 use crate::leases::Leases;
+use crate::moves::Moves;
 use crate::placement::{self, Candidate};
 use crate::relays::RelayScheduler;
 use crate::state::State;
@@ -37,6 +38,7 @@ pub(crate) struct Scheduler {
     /// The node that last claimed a room, i.e. has its publisher. Bounded by the rooms placed.
     ingests: BTreeMap<RoomId, NodeId>,
     down_since: BTreeMap<NodeId, Duration>,
+    pub(crate) moves: Moves,
     pub(crate) relays: RelayScheduler,
 }
 
@@ -166,13 +168,15 @@ impl Scheduler {
         due: &mut Vec<(Subject, Command)>,
     ) {
         let old = &from.spec.id;
+        let is_planned = from.state == NodeState::Draining && leases.is_alive(old, now);
         let homes_added: &mut BTreeMap<NodeId, u32> = &mut BTreeMap::new();
         for room in state.rooms_of(old) {
             if self.rooms.len() >= most {
                 return;
             }
             let Some(placed) = state.room(room) else { continue };
-            if self.rooms.contains(room) {
+            let is_moving = is_planned && !self.moves.remaining(room, now).is_zero();
+            if is_moving || self.rooms.contains(room) {
                 continue;
             }
             let ingest = self.ingests.get(room).or(placed.ingest.as_ref());
@@ -186,6 +190,9 @@ impl Scheduler {
             }
             *homes_added.entry(home.clone()).or_default() += 1;
             self.rooms.insert(room.clone());
+            if is_planned {
+                self.moves.begin(room, now, leases.longest_allowance());
+            }
             let command = Command::Place {
                 room: room.clone(),
                 home,
@@ -356,6 +363,30 @@ mod tests {
         scheduler.clear();
         let due = scheduler.due(NOW, &state, &leases(&["o1"]));
         assert!(due.iter().all(|(subject, _)| matches!(subject, Subject::Node(_))), "{due:?}");
+    }
+
+    #[test]
+    fn second_drain_waits_for_the_move_and_a_failover_does_not() {
+        for (alive, ms, is_moved) in [(3, 1_000, false), (3, 2_000, true), (2, 1_000, true)] {
+            let (mut state, mut scheduler) = (cluster(), Scheduler::default());
+            let room = place(&mut state, 0, "o1", "o3").room;
+            for (node, alive, ms) in [("o1", 3, 0), ("o3", alive, ms)] {
+                let (now, mut leases) = (NOW + Duration::from_millis(ms), Leases::default());
+                leases.set_allowances([(id("o2"), Duration::from_millis(600))].into());
+                ["o1", "o2", "o3"][..alive].iter().for_each(|it| leases.renew(&id(it), None, now));
+                let state_of = NodeState::Draining;
+                run(
+                    &mut state,
+                    Command::SetState { node: id(node), incarnation: 1, state: state_of },
+                );
+                for (subject, command) in scheduler.due(now, &state, &leases) {
+                    run(&mut state, command);
+                    scheduler.ended(&subject);
+                }
+            }
+            let home = &state.room(&room).unwrap().home;
+            assert_eq!(*home, id(if is_moved { "o2" } else { "o3" }), "{alive}, {ms}");
+        }
     }
 
     #[test]

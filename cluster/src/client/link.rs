@@ -181,6 +181,12 @@ impl ControlLink {
         known.map(|(node, _)| self.links.patience(node, base)).max().unwrap_or(base)
     }
 
+    /// The allowance for the most distant node that any role of this one is connected to.
+    pub(super) fn longest_allowance(&self) -> Duration {
+        let links = self.links.endpoint().link_stats();
+        wire::links::allowance(links.iter().map(|link| link.rtt_us).max().unwrap_or(0))
+    }
+
     fn at<'a>(&'a self, turn: usize, unlisted: &'a [Target]) -> &'a Target {
         let at = turn % (self.control.len() + unlisted.len());
         self.control.get(at).unwrap_or_else(|| &unlisted[at - self.control.len()])

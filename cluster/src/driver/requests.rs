@@ -381,7 +381,7 @@ impl<D: Disk> Driver<D> {
     }
 
     /// The move of a room that an operator asked for.
-    fn move_to(&self, now: Now, room: RoomId, to: Option<NodeId>) -> Result<Command, Refusal> {
+    fn move_to(&mut self, now: Now, room: RoomId, to: Option<NodeId>) -> Result<Command, Refusal> {
         let state = self.state();
         let placed = state.room(&room).ok_or_else(|| Refusal::UnknownRoom(room.clone()))?;
         let home = match to {
@@ -407,6 +407,9 @@ impl<D: Disk> Driver<D> {
         let replaces = (home != placed.home).then_some(placed.epoch);
         let ingest = placed.ingest.clone();
         let msn_floor = self.leases.head_msn();
+        if replaces.is_some() {
+            self.scheduler.moves.begin(&room, now.mono, self.leases.longest_allowance());
+        }
         Ok(Command::Place { room, home, ingest, replaces, msn_floor })
     }
 

@@ -128,8 +128,26 @@ async fn planned_moves_lose_no_frame_entry_or_message() -> Result<()> {
     move_rooms(&Sites::start().await?, 5, 0).await.map(drop)
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn second_move_waits_for_the_first() -> Result<()> {
+    let sites = Sites::start().await?;
+    let (mut shows, origins) = ([sites.open("a", 0).await?], &sites.places[..3]);
+    let moves = async {
+        for home in [1, 2, 1] {
+            origins[0].json(&["room", "place", "live/a", origins[home].id]).await?;
+        }
+        sleep(MOVE_TIME).await;
+        Ok(())
+    };
+    watch_during(&mut shows, moves).await?;
+    ensure!(sites.nodes[2].log().has(&["stream taken over"]), "o3 was never the home");
+    ensure!(!sites.nodes.iter().any(|node| node.log().has(&["room moves with a pause"])));
+    Ok(())
+}
+
 /// The home in between gives the room up before it has the bytes of its past. A room that returns may find its earlier
-/// epoch still open.
+/// epoch still open. The moves are requested at two nodes, since one would wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn room_that_moves_again_at_once_keeps_its_stream() -> Result<()> {
@@ -138,7 +156,8 @@ async fn room_that_moves_again_at_once_keeps_its_stream() -> Result<()> {
     watch_during(&mut shows, settle_at(&origins[0], "live/a")).await?;
     for (homes, delay_ms) in [([1, 2], 0), ([0, 1], 100), ([2, 1], 0), ([2, 1], 0), ([2, 0], 200)] {
         let place = async |step: usize| {
-            origins[0].json(&["room", "place", "live/a", origins[homes[step]].id]).await.map(drop)
+            let home = origins[homes[step]].id;
+            origins[step].json(&["room", "place", "live/a", home]).await.map(drop)
         };
         let moves = async {
             place(0).await?;
