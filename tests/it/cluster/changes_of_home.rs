@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use testkit::{eventually, http, tool};
 use tokio::time::sleep;
 
-use crate::fixtures::crowd::{room, settle_at};
+use crate::fixtures::crowd::{Crowd, room, settle_at};
 use crate::fixtures::sites::{Show, Sites, watch_during};
 
 /// Time for which viewers are watched after a move begins.
@@ -202,6 +202,8 @@ async fn audit_of_killed_homes() -> Result<()> {
             settle_at(&places[home], "live/a").await
         };
         watch_command(&mut shows, round, arrange).await?;
+        // The viewers at o2 die with it, so its successor must not wait for that edge.
+        let doomed = (home == 1).then(|| shows[0].crowds.remove(0));
         let kill = async {
             nodes.remove(home).kill().await?;
             let has_moved = async || {
@@ -216,6 +218,10 @@ async fn audit_of_killed_homes() -> Result<()> {
         longest[usize::from(is_leader)] = longest[usize::from(is_leader)].max(pause);
         let restart = async { places[home].start().await.map(|node| nodes.insert(home, node)) };
         watch_during(&mut shows, restart).await?;
+        if doomed.is_some() {
+            let crowd = Crowd::gather(&[places[home].at(8080)], "live/a").await?;
+            shows[0].crowds.insert(0, crowd);
+        }
     }
     let [home, with_leader] = longest.map(|pause| pause.as_secs_f64());
     ensure!(home <= 3.0 && with_leader <= 5.0, "{home:.1} s; with the leader {with_leader:.1} s");
