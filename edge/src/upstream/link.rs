@@ -172,11 +172,12 @@ impl Link<'_> {
     /// Subscribes where placement says, as often as it takes. None if the room has no home and gets none.
     async fn seek(&mut self) -> Option<Result<Session, Error>> {
         loop {
+            let began = Instant::now();
             let placement = match Box::pin(self.locate()).await {
                 Ok(placement) => placement,
                 Err(error) => {
                     debug!(%error, "placement lookup failed");
-                    self.rest().await;
+                    self.rest_from(began).await;
                     continue;
                 }
             };
@@ -194,7 +195,7 @@ impl Link<'_> {
                 Err(Error::OtherStream) => return Some(Err(Error::OtherStream)),
                 Err(error) => {
                     debug!(home = %grant.home, %error, "subscription failed");
-                    self.rest().await;
+                    self.rest_from(began).await;
                 }
             }
         }
@@ -227,10 +228,15 @@ impl Link<'_> {
 
     /// Pauses before the next try, or until placement says something new.
     async fn rest(&mut self) {
+        self.rest_from(Instant::now()).await;
+    }
+
+    /// The same, counted from the start of a try: one that has timed out has waited long enough.
+    async fn rest_from(&mut self, began: Instant) {
         let half = self.backoff.next_pause() / 2;
         let jittered = half + rand::rng().random_range(Duration::ZERO..=half);
         tokio::select! {
-            () = sleep(jittered) => {}
+            () = sleep(jittered.saturating_sub(began.elapsed())) => {}
             _ = self.watch.changed() => {}
         }
     }
