@@ -1728,8 +1728,8 @@ var PaddingProbe = class {
 			bps: this.bestBps,
 			nowMs
 		};
-		const [steadyWindows, { neededBps }] = [(nowMs - this.risen.nowMs) / windowMs, this];
-		const isOver = nowMs - this.onTimeMs >= windowMs && (neededBps === null || steadyWindows >= .5) || steadyWindows >= 1.5 || elapsedMs >= (this.bestBps >= (neededBps ?? Infinity) ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
+		const steadyWindows = (nowMs - this.risen.nowMs) / windowMs;
+		const isOver = nowMs - this.onTimeMs >= windowMs && (this.neededBps === null || steadyWindows >= .5) || steadyWindows >= 1.5 || elapsedMs >= (this.bestBps >= (this.neededBps ?? Infinity) ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
 		if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 		const loopMs = this.roundTripMs + QUEUE_MS;
 		const padBps = this.rateBps("padBytes", Math.max(loopMs, this.tookMs));

@@ -62,9 +62,9 @@ export class PaddingProbe {
     this.bestBps = Math.max(this.bestBps, this.rateBps('bytes', windowMs));
     const elapsedMs = nowMs - this.beganMs;
     if (this.bestBps > this.risen.bps * RISE || elapsedMs < windowMs) this.risen = { bps: this.bestBps, nowMs };
-    const [steadyWindows, { neededBps }] = [(nowMs - this.risen.nowMs) / windowMs, this];
-    const isFull = nowMs - this.onTimeMs >= windowMs && (neededBps === null || steadyWindows >= 0.5);
-    const isOver = isFull || steadyWindows >= 1.5 || elapsedMs >= (this.bestBps >= (neededBps ?? Infinity) ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
+    const steadyWindows = (nowMs - this.risen.nowMs) / windowMs;
+    const isFull = nowMs - this.onTimeMs >= windowMs && (this.neededBps === null || steadyWindows >= 0.5);
+    const isOver = isFull || steadyWindows >= 1.5 || elapsedMs >= (this.bestBps >= (this.neededBps ?? Infinity) ? ENOUGH_WINDOWS : MAX_WINDOWS) * windowMs;
     if (this.bestBps >= this.goalBps || isOver) return { bps: this.bestBps };
 
     const loopMs = this.roundTripMs + QUEUE_MS;
