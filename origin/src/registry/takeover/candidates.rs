@@ -12,6 +12,10 @@ use crate::room::Past;
 /// Time for further donors after the first, before the two round trips that a distant one needs to connect.
 const SETTLE_MS: u64 = 500;
 
+/// The same once two subscribers of a dead home have equally much. One that is missing then rarely has more, and has
+/// usually died with the home or lost its last viewer.
+const CONFIRMED_SETTLE_MS: u64 = 100;
+
 /// Time for the first to arrive: an edge whose own control node has died with the home learns of the new one only
 /// when it has missed the heartbeats of both. A push waits less than it may.
 const FIRST_TIMEOUT_MS: u64 = 1_500;
@@ -130,7 +134,14 @@ impl<D: PartialEq> Candidates<D> {
             age_ms >= SILENT_MS || !best.resume.has_stream() || self.arrived.iter().any(is_home)
         });
         let is_complete = is_counted && arrived >= expected as usize;
-        (!is_complete).then(|| first.max(begun_ms) + SETTLE_MS + allowance_ms / 2)
+        let is_confirmed = best.is_some_and(|best| {
+            let agrees = |it: &&Candidate<D>| {
+                it.rank() == best.rank() && it.resume.parts > 0 && it.resume.age_ms >= SILENT_MS
+            };
+            self.arrived.iter().filter(|it| it.role == Role::Subscriber).filter(agrees).count() > 1
+        });
+        let settle_ms = if is_confirmed { CONFIRMED_SETTLE_MS } else { SETTLE_MS };
+        (!is_complete).then(|| first.max(begun_ms) + settle_ms + allowance_ms / 2)
     }
 
     /// The donors that have arrived with a stream, unless a later home had none; the one that has most is first.
@@ -241,6 +252,20 @@ mod tests {
         assert_eq!(candidates.wait_until_ms(50, 1_000), Some(1_050 + FIRST_TIMEOUT_MS));
         candidates.add(candidate(2, (7, 300, 2), 3));
         assert_eq!(candidates.wait_until_ms(50, 1_000), Some(700 + SETTLE_MS));
+    }
+
+    #[test]
+    fn missing_subscriber_is_awaited_briefly_when_two_agree_on_a_dead_home() {
+        for (parts, age_ms, settle_ms) in
+            [(2, 2_000, CONFIRMED_SETTLE_MS), (1, 2_000, SETTLE_MS), (2, 40, SETTLE_MS)]
+        {
+            let mut candidates = Candidates::default();
+            candidates.add(candidate(1, (7, 300, 2), 3));
+            let mut second = candidate(2, (7, 300, parts), 3);
+            second.resume.age_ms = age_ms;
+            candidates.add(second);
+            assert_eq!(candidates.wait_until_ms(50, 600), Some(400 + settle_ms));
+        }
     }
 
     #[test]
