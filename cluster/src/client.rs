@@ -101,6 +101,8 @@ pub(crate) struct Shared {
     joined_at: std::sync::OnceLock<u64>,
     currency: parking_lot::Mutex<lag::Currency>,
     registration: tokio::sync::watch::Sender<Registration>,
+    /// Why the leader has last rejected the registration.
+    rejection: parking_lot::Mutex<Option<String>>,
     denylist: Arc<auth::Denylist>,
     record_support: records::SupportCache,
     subscribers: SubscriberCounts,
@@ -198,6 +200,7 @@ impl Client {
             joined_at: std::sync::OnceLock::new(),
             currency: parking_lot::Mutex::new(lag::Currency::new(Instant::now())),
             registration: tokio::sync::watch::Sender::default(),
+            rejection: parking_lot::Mutex::default(),
             denylist: Arc::new(auth::Denylist::unknown()),
             record_support: records::SupportCache::default(),
             subscribers: SubscriberCounts::default(),
@@ -294,6 +297,12 @@ impl Client {
         if was_down || nodes.wait_for(is_down).await.is_err() {
             std::future::pending::<()>().await;
         }
+    }
+
+    /// Resolves when this node learns that it was removed from the cluster.
+    pub async fn removed(&self) {
+        // The sender lives in `self`.
+        let _ = self.registration().wait_for(|registration| registration.is_removed).await;
     }
 
     /// The node table, kept up to date.
@@ -489,6 +498,12 @@ impl Client {
         self.shared.link.unreachable()
     }
 
+    /// The reason for which the leader has last rejected this node's registration.
+    #[must_use]
+    pub fn rejection(&self) -> Option<String> {
+        self.shared.rejection.lock().clone()
+    }
+
     /// The state of the control plane: the leader's view, or, without a leader, any control node's.
     ///
     /// # Errors
@@ -615,7 +630,11 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`]; [`Error::TimedOut`].
     pub async fn remove_node(&self, node: &NodeId) -> Result<(), Error> {
-        self.request_done(Request::RemoveNode { node: node.clone() }, "remove node").await
+        match self.request_done(Request::RemoveNode { node: node.clone() }, "remove node").await {
+            // A node that removes itself loses its connection, and perhaps the response.
+            Err(Error::Refused(Refusal::Removed(removed))) if removed == *node => Ok(()),
+            result => result,
+        }
     }
 
     /// Hands leadership to a voter, or to the one that is furthest. Returns once that one leads.

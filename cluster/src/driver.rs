@@ -112,6 +112,8 @@ pub(crate) struct Driver<D: Disk> {
     clock: (u64, Duration),
     compaction: Compaction,
     snapshot_bytes: u64,
+    /// [`State::removal_version`] as of the last publication.
+    published_removals: [u64; 3],
     stats: Stats,
 }
 
@@ -220,6 +222,7 @@ impl<D: Disk> Driver<D> {
             clock: (0, Duration::ZERO),
             compaction: Compaction::default(),
             snapshot_bytes,
+            published_removals: [0; 3],
             stats: Stats::default(),
         })
     }
@@ -617,6 +620,10 @@ impl<D: Disk> Driver<D> {
             Published { revision: state.revision(), all: changes.all, ..Published::default() };
         if changes.all || changes.settings || !changes.nodes.is_empty() {
             published.facts = Some((state.cluster(), crate::facts::sheet(state)));
+        }
+        let removals = state.removal_version();
+        if std::mem::replace(&mut self.published_removals, removals) != removals || changes.all {
+            published.removed = Some(state.expelled().cloned().collect());
         }
         let relays = |room: &RoomId| {
             let relays = relays_of(state, room);

@@ -9,9 +9,10 @@ use std::sync::mpsc::SyncSender;
 
 use tokio::sync::oneshot;
 use wire::control::{
-    MAX_PAGE, MAX_REQUEST_BYTES, Refusal, Request, RequestFrame, Response, ResponseFrame,
+    MAX_PAGE, MAX_REQUEST_BYTES, Record, Refusal, Request, RequestFrame, Response, ResponseFrame, Roles,
     WatchEvent, WatchRequest,
 };
+use wire::permissions::Denied;
 use wire::service::Serving;
 use wire::version::{V0_1, V0_3};
 use wire::{Endpoint, NodeId, Peer, Service, Stream, StreamKind};
@@ -128,7 +129,7 @@ impl ControlService {
             let RequestFrame { id, request } = request;
             let result = match request {
                 request if self.endpoint.membership().admits(peer.version()) => {
-                    self.core.handle_attempt(Some(id), peer.node(), request).await
+                    self.respond(peer, id, request).await
                 }
                 // Older releases log the reason only if their registration is refused.
                 Request::Heartbeat { .. } => Err(Refusal::Unregistered),
@@ -138,6 +139,29 @@ impl ControlService {
         }
         sender.finish();
         Ok(())
+    }
+
+    async fn respond(
+        &self,
+        peer: &Peer,
+        id: RequestId,
+        request: Request,
+    ) -> Result<Response, Refusal> {
+        match peer.authorize(&request) {
+            Ok(()) => {}
+            // Only the leader knows for certain that the node has not been added again.
+            Err(Denied::Removed(_)) if matches!(request, Request::Heartbeat { .. }) => {}
+            Err(Denied::Removed(node)) => return Err(Refusal::Removed(node)),
+            Err(denied) if peer.version() < V0_3 => {
+                return Err(Refusal::Conflict(denied.to_string()));
+            }
+            Err(denied) => return Err(Refusal::Forbidden(denied.to_string())),
+        }
+        let mut response = self.core.handle_attempt(Some(id), peer.node(), request).await?;
+        if let Response::Records { records, .. } = &mut response {
+            withhold_secrets(peer, records);
+        }
+        Ok(response)
     }
 
     async fn serve_watch(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {
@@ -152,16 +176,35 @@ impl ControlService {
             let events = tokio::select! {
                 request = receiver.read_message::<WatchRequest>(MAX_REQUEST_BYTES) => match request? {
                     None => return Ok(()),
+                    Some(request) if peer.authorize(&request).is_err() => return Ok(()),
                     Some(request) => Vec::from_iter(watcher.request(request)),
                 },
                 events = watcher.next() => events,
             };
-            for event in events {
-                let is_new = matches!(event, WatchEvent::Sources { .. } | WatchEvent::Facts { .. });
-                if !is_new || peer.version() >= V0_3 {
-                    sender.write_message(&event).await?;
-                }
+            for event in events.into_iter().filter_map(|event| for_peer(peer, event)) {
+                sender.write_message(&event).await?;
             }
         }
+    }
+}
+
+/// An event in the form that the peer's release reads and its roles permit.
+fn for_peer(peer: &Peer, mut event: WatchEvent) -> Option<WatchEvent> {
+    if let WatchEvent::Records { records, .. } = &mut event {
+        withhold_secrets(peer, records);
+    }
+    match event {
+        _ if peer.version() >= V0_3 => Some(event),
+        WatchEvent::Sources { .. } | WatchEvent::Facts { .. } => None,
+        WatchEvent::NodeRemoved { revision, id } => Some(WatchEvent::NodeGone { revision, id }),
+        _ => Some(event),
+    }
+}
+
+fn withhold_secrets(peer: &Peer, records: &mut [Record]) {
+    let is_trusted = |roles: Roles| roles.has(Roles::CONTROL) || roles.has(Roles::ORIGIN);
+    if !peer.permitted_roles().is_none_or(is_trusted) {
+        let secret = records.iter_mut().filter(|record| record.kind.has_secrets());
+        secret.for_each(|record| record.value.0.clear());
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! Answers may lag behind the leader's; each carries the revision it is of.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +47,7 @@ struct Inner {
     record_space: RecordSpace,
     sources: SourceIndex,
     nodes: BTreeMap<NodeId, NodeInfo>,
+    removed: BTreeSet<NodeId>,
     denylist: BTreeMap<DenialTarget, Denial>,
     facts: Option<(ClusterId, FactSheet)>,
     watches: Watches,
@@ -62,6 +63,9 @@ impl View {
         if published.facts.is_some() && published.facts != inner.facts {
             inner.facts = published.facts;
             inner.value_changed(Value::Facts);
+        }
+        if let Some(removed) = published.removed {
+            inner.set_removed(removed);
         }
         if published.all {
             let rooms = published.rooms.into_iter();
@@ -81,7 +85,8 @@ impl View {
             if is_injected(Bug::NoResync) {
                 return;
             }
-            inner.watches.all_changed(inner.nodes.keys().cloned(), inner.denylist.keys().cloned());
+            let nodes = inner.nodes.keys().chain(&inner.removed).cloned();
+            inner.watches.all_changed(nodes, inner.denylist.keys().cloned());
             inner.wakers.values().for_each(|waker| waker.notify_one());
             return;
         }
@@ -190,7 +195,8 @@ impl View {
     pub(crate) fn watch(self: &Arc<Self>) -> Watcher {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        let id = inner.watches.add(inner.nodes.keys().cloned(), inner.denylist.keys().cloned());
+        let nodes = inner.nodes.keys().chain(&inner.removed).cloned();
+        let id = inner.watches.add(nodes, inner.denylist.keys().cloned());
         let waker = Arc::new(Notify::new());
         waker.notify_one();
         inner.wakers.insert(id, Arc::clone(&waker));
@@ -201,6 +207,12 @@ impl View {
 impl Inner {
     fn value_changed(&mut self, value: Value) {
         self.watches.value_changed(value);
+        self.wakers.values().for_each(|waker| waker.notify_one());
+    }
+
+    fn set_removed(&mut self, removed: BTreeSet<NodeId>) {
+        removed.symmetric_difference(&self.removed).for_each(|id| self.watches.node_changed(id));
+        self.removed = removed;
         self.wakers.values().for_each(|waker| waker.notify_one());
     }
 
@@ -227,6 +239,7 @@ impl Inner {
             Change::Resync => WatchEvent::Resync { revision },
             Change::Node(id) => match self.nodes.get(&id) {
                 Some(node) => WatchEvent::Node { revision, node: node.clone() },
+                None if self.removed.contains(&id) => WatchEvent::NodeRemoved { revision, id },
                 None => WatchEvent::NodeGone { revision, id },
             },
             Change::Room(room) => {

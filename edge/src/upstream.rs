@@ -229,9 +229,16 @@ impl Upstreams {
         Ok(Arc::clone(&hold.slot).subscription(feed, hold))
     }
 
+    fn is_removed(&self) -> bool {
+        self.inner.client.registration().borrow().is_removed
+    }
+
     /// The feed, and what keeps it subscribed.
     async fn hold(&self, id: &FeedId, holder: Holder) -> Result<(Feed, Hold), OpenError> {
         loop {
+            if self.is_removed() {
+                return Err(UNAVAILABLE);
+            }
             let hold = Hold::new(self.slot(id)?, holder);
             let mut phase = hold.slot.phase.subscribe();
             let known = phase.wait_for(|p| !matches!(p, Phase::Seeking)).await;
@@ -424,6 +431,9 @@ impl Source for Upstreams {
 
     /// An edge that receives rooms goes on serving them, whatever has become of the control plane.
     fn unready(&self) -> Option<String> {
+        if self.is_removed() {
+            return Some("removed from the cluster".to_owned());
+        }
         let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER
             && !self.inner.rooms.iter().any(|slot| slot.is_receiving());
         is_cut_off.then(|| "cut off: no control node responds".to_owned())

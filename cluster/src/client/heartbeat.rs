@@ -38,6 +38,9 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Interval at which a node that was removed for good asks again.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(10);
 
+const FURTHER_ROLES: &str = "node.roles has a role that its certificate does not permit; see \"Change \
+                             a node's roles\" in docs/operate/fleets.md";
+
 /// Registration of a node with the control plane.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Registration {
@@ -280,6 +283,10 @@ async fn register(shared: Arc<Shared>) -> Option<Instant> {
         Err(Error::Refused(Refusal::Removed(_))) => mark_removed(&shared),
         Err(Error::Refused(refusal)) => {
             tracing::warn!(node = %shared.spec.id, %refusal, "registration rejected");
+            *shared.rejection.lock() = Some(match refusal {
+                Refusal::Forbidden(_) => FURTHER_ROLES.to_owned(),
+                other => other.to_string(),
+            });
         }
         Err(error) => tracing::debug!(%error, "registration failed"),
     }

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use wire::NodeId;
-use wire::control::{ClusterStatus, Disk, Request, Response};
+use wire::control::{ClusterStatus, Disk, Refusal, Request, Response};
 
 use super::link::Recipient;
 use super::{Shared, heartbeat};
+use crate::Error;
 use crate::server::Core;
 
 /// Time between two checks.
@@ -54,6 +55,7 @@ async fn check(shared: &Shared, core: &Core, me: &NodeId) -> Option<bool> {
     }
     match shared.link.request(Request::Status, Recipient::LeaderFirst).await {
         Ok(Response::Status(status)) if status.leader.is_some() => Some(is_stale(disk, &status)),
+        Err(Error::Refused(Refusal::Removed(_))) => Some(matches!(disk, Disk::Member { .. })),
         _ => None,
     }
 }

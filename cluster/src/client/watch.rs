@@ -86,6 +86,8 @@ struct Session<'a> {
     subscribed: HashSet<RoomId>,
     /// The node table and the denials while a resync is under way.
     incoming: Option<(NodeTable, Vec<(DenialTarget, Denial)>)>,
+    /// The removed nodes of that resync.
+    removed: HashSet<NodeId>,
     has_synced: bool,
     /// Whether the control node is of an older release.
     is_older: bool,
@@ -110,6 +112,7 @@ impl<'a> Session<'a> {
             shared,
             subscribed: HashSet::new(),
             incoming: None,
+            removed: HashSet::new(),
             has_synced: false,
             is_older: false,
             lag: Lag::default(),
@@ -199,13 +202,13 @@ impl<'a> Session<'a> {
             WatchEvent::Resync { revision } => {
                 let table = NodeTable { revision, nodes: BTreeMap::new() };
                 self.incoming = Some((table, Vec::new()));
+                self.removed.clear();
             }
-            WatchEvent::Node { revision, node } => self.change_table(revision, |nodes| {
-                nodes.insert(node.spec.id.clone(), node);
-            }),
-            WatchEvent::NodeGone { revision, id } => self.change_table(revision, |nodes| {
-                nodes.remove(&id);
-            }),
+            WatchEvent::Node { revision, node } => {
+                self.change_node(revision, node.spec.id.clone(), Some(node), false);
+            }
+            WatchEvent::NodeGone { revision, id } => self.change_node(revision, id, None, false),
+            WatchEvent::NodeRemoved { revision, id } => self.change_node(revision, id, None, true),
             WatchEvent::Room { room, location } => {
                 self.take(WatchEvent::Relays { room, location, relays: Relays::new() });
             }
@@ -227,13 +230,7 @@ impl<'a> Session<'a> {
                 self.note_progress(revision);
                 if let Some((table, denylist)) = self.incoming.take() {
                     self.shared.denylist.replace(revision, denylist);
-                    self.shared.nodes.send_if_modified(|known| {
-                        let is_changed = table.revision >= known.revision;
-                        if is_changed {
-                            *known = Arc::new(NodeTable { revision, ..table });
-                        }
-                        is_changed
-                    });
+                    self.replace_table(table, revision);
                 }
                 // A control node without state reports revision 0 and no denials.
                 if revision > 0 {
@@ -251,25 +248,37 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn change_table(
-        &mut self,
-        revision: u64,
-        change: impl FnOnce(&mut BTreeMap<NodeId, NodeInfo>),
-    ) {
-        if let Some((table, _)) = &mut self.incoming {
-            table.revision = table.revision.max(revision);
-            change(&mut table.nodes);
+    /// Takes the result of a resync, unless its rows are older than the known ones.
+    fn replace_table(&mut self, table: NodeTable, revision: u64) {
+        if table.revision < self.shared.nodes.borrow().revision {
             return;
         }
-        self.shared.nodes.send_if_modified(|known| {
-            if revision < known.revision {
-                return false;
+        self.shared.nodes.send_replace(Arc::new(NodeTable { revision, ..table }));
+        if !self.is_older {
+            let endpoint = self.shared.link.links().endpoint();
+            endpoint.change_removed(|removed| *removed = std::mem::take(&mut self.removed));
+        }
+    }
+
+    fn change_node(&mut self, revision: u64, id: NodeId, row: Option<NodeInfo>, is_removed: bool) {
+        let apply = |table: &mut NodeTable| {
+            table.revision = table.revision.max(revision);
+            table.nodes.remove(&id);
+            table.nodes.extend(row.map(|row| (id.clone(), row)));
+        };
+        let mark = |removed: &mut HashSet<NodeId>| {
+            removed.remove(&id);
+            removed.extend(is_removed.then(|| id.clone()));
+        };
+        if let Some((table, _)) = &mut self.incoming {
+            apply(table);
+            mark(&mut self.removed);
+        } else if revision >= self.shared.nodes.borrow().revision {
+            self.shared.nodes.send_modify(|known| apply(Arc::make_mut(known)));
+            let endpoint = self.shared.link.links().endpoint();
+            if endpoint.roster().is_removed(&id) != is_removed {
+                endpoint.change_removed(mark);
             }
-            let mut table = NodeTable::clone(known);
-            table.revision = revision;
-            change(&mut table.nodes);
-            *known = Arc::new(table);
-            true
-        });
+        }
     }
 }

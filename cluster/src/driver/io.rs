@@ -2,6 +2,7 @@
 //!
 //! Plain data: a simulation makes and takes the same as the runtime does.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -132,6 +133,8 @@ pub(crate) struct Published {
     pub records: Vec<(wire::RoomId, Vec<Record>)>,
     /// Nodes that changed; none for a node that is gone.
     pub nodes: Vec<(NodeId, Option<NodeInfo>)>,
+    /// All nodes that are removed and no longer members, if they may have changed.
+    pub removed: Option<BTreeSet<NodeId>>,
     /// Denials that changed; none for one that is lifted.
     pub denylist: Vec<(DenialTarget, Option<Denial>)>,
     /// The facts and their cluster, if they may have changed.

@@ -219,7 +219,7 @@ impl Agent {
                 self.table.insert(node.spec.id.clone(), node);
                 None
             }
-            WatchEvent::NodeGone { id, .. } => {
+            WatchEvent::NodeGone { id, .. } | WatchEvent::NodeRemoved { id, .. } => {
                 self.table.remove(&id);
                 None
             }

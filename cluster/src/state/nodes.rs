@@ -51,6 +51,16 @@ impl State {
         self.removed.contains(id)
     }
 
+    /// The removed nodes, but for voters that have yet to help commit their own removal.
+    pub(crate) fn expelled(&self) -> impl Iterator<Item = &NodeId> {
+        self.removed.iter().filter(|id| self.members.values().all(|member| member.node != **id))
+    }
+
+    /// A value that changes whenever [`Self::expelled`] does.
+    pub(crate) fn removal_version(&self) -> [u64; 3] {
+        [self.removed.len() as u64, self.members.len() as u64, self.next_raft_id]
+    }
+
     pub(super) fn register(
         &mut self,
         spec: NodeSpec,

@@ -32,6 +32,8 @@ pub enum ListenerKind {
     Admin,
     /// `api.listen`: always with a token.
     Api,
+    /// Calls that another node forwards: always with a token.
+    Forwarded,
 }
 
 /// A caller and its scopes.

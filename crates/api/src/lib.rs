@@ -9,6 +9,7 @@
 mod audit;
 mod console;
 pub mod facts;
+mod forward;
 pub mod guard;
 mod idempotency;
 mod listener;
@@ -95,6 +96,8 @@ pub struct Listener {
     pub address: SocketAddr,
     /// Dropped without [`Listener::closed`], it ends at once.
     task: AbortOnDropHandle<()>,
+    /// Serves the calls that other nodes forward.
+    forwarded: Option<forward::Attachment>,
 }
 
 /// The sockets of both listeners, taken before the node joins its cluster: a port that is taken must not cost the
@@ -143,7 +146,11 @@ impl Sockets {
             rtmp: state.rtmp,
             http: state.http,
         });
-        let admin = Listener::serve(self.admin, None, state, ListenerKind::Admin, closed)?;
+        let mut admin = Listener::serve(self.admin, None, state, ListenerKind::Admin, closed)?;
+        if state.config.borrow().has(config::Role::Control) {
+            let router = router(state.clone(), ListenerKind::Forwarded);
+            admin.forwarded = Some(state.node_api.forwarded().attach(router));
+        }
         if let Some((_, Some(certificate))) = &self.api {
             let name = "tidewater_api_certificate_expiry_timestamp_seconds";
             certificate.register_expiry(name, state.metrics.process())?;
@@ -167,7 +174,7 @@ impl Listener {
         let closed = closed.clone();
         let task = match kind {
             ListenerKind::Admin => serve_apart(socket, router, closed)?,
-            ListenerKind::Api => tokio::spawn(async move {
+            ListenerKind::Api | ListenerKind::Forwarded => tokio::spawn(async move {
                 let serve = listener::serve(socket, tls.clone(), router, closed.clone());
                 let renewed = async {
                     if let Some(certificate) = tls {
@@ -177,7 +184,7 @@ impl Listener {
                 tokio::join!(serve, renewed);
             }),
         };
-        Ok(Self { address, task: AbortOnDropHandle::new(task) })
+        Ok(Self { address, task: AbortOnDropHandle::new(task), forwarded: None })
     }
 
     /// Waits until the requests in flight are answered, after its token was cancelled.
@@ -226,7 +233,7 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
     let (api, rules) = routes::router();
     let guarded = match kind {
         ListenerKind::Admin => api.route("/metrics", get(metrics)),
-        ListenerKind::Api => api,
+        ListenerKind::Api | ListenerKind::Forwarded => api,
     };
     let guarded = guarded
         .fallback(|| async { Problem::not_found("no such resource") })
@@ -234,11 +241,12 @@ fn router(state: AdminState, kind: ListenerKind) -> Router {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this resource")
         })
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
-        .layer(middleware::from_fn_with_state((state.clone(), kind, Arc::new(rules)), authorize));
+        .layer(middleware::from_fn_with_state((state.clone(), kind, Arc::new(rules)), authorize))
+        .layer(middleware::from_fn_with_state((state.clone(), kind), forward::to_control_node));
     let guarded = guarded.layer(middleware::from_fn_with_state(Handle::current(), on_runtime));
     let open = match kind {
         ListenerKind::Admin => console::routes(),
-        ListenerKind::Api => Router::new(),
+        ListenerKind::Api | ListenerKind::Forwarded => Router::new(),
     };
     open.route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
@@ -263,6 +271,8 @@ async fn authorize(
         now_s,
     ) {
         Ok(principal) => principal,
+        // The node that forwarded it counts the refusal, or knows the token as its own.
+        Err((_, problem)) if listener == ListenerKind::Forwarded => return problem.into_response(),
         Err((reason, problem)) => {
             state.refused.with_label_values(&["admin", reason]).inc();
             tracing::info!(peer = %caller.peer, reason, "admin call refused");
@@ -271,6 +281,10 @@ async fn authorize(
     };
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let Rule { scope: needed, idempotent } = rules.find(&method, &path);
+    if let Err(problem) = forward::check_own_call(&state, needed, &path) {
+        state.refused.with_label_values(&["admin", "scope"]).inc();
+        return problem.into_response();
+    }
     let mut response = if principal.has_scope(needed) {
         request.extensions_mut().insert(principal.clone());
         // Log lines of the call name the operator.

@@ -16,16 +16,16 @@ use std::{
 
 use chat::home::{ChatError, RoomActivity};
 use cluster::{Backup, Backups, Client};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_ok};
 use parking_lot::Mutex;
 use prost::Message as _;
 use recording::thumbnail::Thumbnails;
 use tokio::time::timeout;
-use wire::version::{V0_1, V0_2};
+use wire::version::{V0_1, V0_2, V0_3};
 use wire::{
     Links, NodeId, Peer, RoomId, Sender, Service, Stream, StreamKind,
     control::RecordKind,
-    control::{ClusterStatus, Grant, MAX_SNAPSHOT_BYTES, RaftRole, Roles},
+    control::{ClusterStatus, Grant, MAX_SNAPSHOT_BYTES, NodeState, RaftRole, Roles},
     node_api::{
         BACKUP_FRAME_BYTES, ChatStats, MAX_GROUPS, MAX_NODE_REQUEST_BYTES, MAX_NODE_RESPONSE_BYTES,
         MAX_ROOMS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState, TaskStatus,
@@ -40,6 +40,7 @@ use wire::{
 
 use crate::IdempotencyCache;
 use crate::facts::Facts;
+use crate::forward::Forwarded;
 
 /// Time limit for a node's response; less than for an API call.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -95,6 +96,7 @@ struct Inner {
     idempotency: Mutex<IdempotencyCache>,
     survey: links::Survey,
     sessions: audience::Registry,
+    forwarded: Arc<Forwarded>,
 }
 
 impl NodeApi {
@@ -109,16 +111,37 @@ impl NodeApi {
     ) -> Self {
         let idempotency = Mutex::default();
         let survey = links::Survey::new(&links);
-        let sessions = audience::Registry::default();
+        let (sessions, forwarded) = Default::default();
         let inner =
-            Inner { node, links, facts, backups, thumbnails, idempotency, survey, sessions };
+            Inner { node, links, facts, backups, thumbnails, idempotency, survey, sessions, forwarded };
         Self { inner: Arc::new(inner) }
     }
 
-    /// The service that answers other nodes.
+    /// The services that respond to other nodes.
     #[must_use]
-    pub fn service(&self) -> Arc<dyn Service> {
-        Arc::clone(&self.inner) as Arc<dyn Service>
+    pub fn services(&self) -> [Arc<dyn Service>; 2] {
+        [Arc::clone(&self.inner) as _, Arc::clone(&self.inner.forwarded) as _]
+    }
+
+    pub(crate) fn forwarded(&self) -> &Arc<Forwarded> {
+        &self.inner.forwarded
+    }
+
+    /// A connection to a control node of this release: the nearest of those that are connected, or else any.
+    pub(crate) async fn control_node(&self, client: &Client) -> Option<Arc<Peer>> {
+        let (table, links) = (Arc::clone(&client.nodes().borrow()), &self.inner.links);
+        let rows = table.nodes.values().filter(|row| row.state != NodeState::Down);
+        let control: Vec<_> = rows
+            .map(|row| &row.spec)
+            .filter(|spec| spec.roles.has(Roles::CONTROL) && spec.versions.control >= V0_3)
+            .collect();
+        let connected = control.iter().filter_map(|spec| links.connected(&spec.id));
+        let nearest = connected.min_by_key(|peer| peer.rtt());
+        if nearest.is_some() || control.is_empty() {
+            return nearest;
+        }
+        let dials = control.iter().map(|spec| Box::pin(links.get(&spec.id, spec.addr)));
+        select_ok(Vec::from_iter(dials)).await.ok().map(|(peer, _)| peer)
     }
 
     /// Reports of these rooms' homes; none for a room whose home does not answer or holds it under another epoch by
@@ -454,6 +477,9 @@ impl Inner {
         let request: NodeRequest =
             receiver.read_response(MAX_NODE_REQUEST_BYTES, REQUEST_TIMEOUT).await?;
         let response = match request {
+            _ if let Err(denied) = peer.authorize(&request) => {
+                NodeResponse::Refused { why: denied.to_string() }
+            }
             _ if let Some(reports) = request.respond_with_reports(|room| self.report(room)) => {
                 reports
             }

@@ -23,6 +23,7 @@ pub const CODES: &[&str] = &[
     "token_revoked",
     "forbidden",
     "scope_missing",
+    "role_forbidden",
     "not_found",
     "room_not_active",
     "room_empty",
@@ -101,6 +102,12 @@ impl Problem {
     #[must_use]
     pub fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
+    }
+
+    /// A call that the roles of this node do not permit.
+    #[must_use]
+    pub fn role_forbidden(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, detail).with_code("role_forbidden")
     }
 
     /// Something that is not there.

@@ -240,6 +240,7 @@ fn refusal(error: &::cluster::Error) -> Problem {
             Refusal::StaleEpoch { .. } => return condition::changed(),
             Refusal::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, "invalid"),
             Refusal::Conflict(_) => (StatusCode::CONFLICT, "conflict"),
+            Refusal::Forbidden(why) => return Problem::role_forbidden(why),
             Refusal::Removed(_) => (StatusCode::CONFLICT, "node_removed"),
             refusal if refusal.is_retryable() => return Problem::unavailable(error.to_string()),
             _ => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),

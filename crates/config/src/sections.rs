@@ -85,6 +85,9 @@ sections! {
         /// Reaches a node [through a third one](../operate/links.md#bypasses) while the direct path has failed, and
         /// forwards such traffic for other nodes.
         bypass: bool = "true",
+        /// Lets a node request from others [only what its roles need](../operate/fleets.md#limits-by-role). `init` and
+        /// `dev` turn it on.
+        role_limits: bool = "false" [reload],
     }
 
     /// RTMP listener for publishers and players. Used by origins, and by edges if `rtmp.play` is set.
@@ -619,6 +622,7 @@ sections! {
 /// Defaults of `tidewater dev`, where they differ: everything on loopback, everything open.
 pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("cluster.listen", "127.0.0.1:7400"),
+    ("cluster.role_limits", "true"),
     ("rtmp.listen", "127.0.0.1:1935"),
     ("rtmp.play", "true"),
     ("srt.listen", "127.0.0.1:9000"),

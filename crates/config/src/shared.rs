@@ -14,6 +14,7 @@ use cluster::facts::{Facts, MAX_VALUE_BYTES, Setting, bounded};
 use recording::settings::{Policy, longer};
 use wire::NodeId;
 use wire::control::ReportedSetting;
+use wire::endpoint::RoleLimits;
 
 use super::nearest::nearest;
 use super::types::show;
@@ -23,6 +24,9 @@ use super::{Config, EventStore, PublishPolicy, RecordStore, Role, rules};
 pub const LEDGER_NODE: &str = "events.node";
 /// The key of the ledger's engine.
 pub const LEDGER_ENGINE: &str = "events.store";
+
+/// The key that limits nodes to what their roles need.
+pub const ROLE_LIMITS: &str = "cluster.role_limits";
 
 /// How the cluster's value of a key relates to a node's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +75,7 @@ pub const KEYS: &[Key] = {
             |_| true,
             |c| c.compat.release.chosen().map_or("auto".to_owned(), |release| release.to_string()),
         ),
+        key(ROLE_LIMITS, Settable, |_| true, |c| c.cluster.role_limits.to_string()),
         key("hls.part", Settable, origin, |c| show(*c.hls.part)),
         key("hls.segment", Settable, origin, |c| show(*c.hls.segment)),
         key("hls.target_duration", Settable, origin, |c| show(*c.hls.target_duration)),
@@ -177,6 +182,22 @@ impl Config {
     #[must_use]
     pub fn release(&self, facts: Option<&Facts>) -> Release {
         self.compat.release.chosen().or(facts.map(Facts::baseline)).unwrap_or_default()
+    }
+
+    /// The limits by role under this effective configuration.
+    #[must_use]
+    pub fn role_limits(&self, facts: Option<&Facts>) -> Option<RoleLimits> {
+        // A node that only has the control role need not have the store in its file.
+        let store = facts.and_then(|facts| facts.setting("record.store").ok()?);
+        let records = self.record.store != RecordStore::Off
+            || store.is_some_and(|store| store.value != "off");
+        self.cluster.role_limits.then_some(RoleLimits { records })
+    }
+
+    /// Whether other nodes refuse this one's requests on behalf of an operator.
+    #[must_use]
+    pub fn is_limited_by_roles(&self) -> bool {
+        self.cluster.role_limits && !self.has(Role::Control)
     }
 
     /// This node's values of the cluster-wide keys that it uses.

@@ -19,6 +19,7 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("node.shutdown_grace", ALL),
     ("node.", NONE),
     ("cluster.hub_edges", CONTROL),
+    ("cluster.role_limits", ALL),
     ("cluster.", NONE),
     ("rtmp.tls.cert", NONE),
     ("rtmp.tls.key", NONE),

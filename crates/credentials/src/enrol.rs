@@ -27,9 +27,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::task::AbortOnDropHandle;
 use wire::{
     Identity, IdentityFiles, NodeId,
+    control::Roles,
     frame::{FrameDecoder, decode_message, encode_message},
     identity::{
-        authority::{Authority, NODE_VALIDITY},
+        authority::{Authority, Holder, NODE_VALIDITY},
         enrol::{
             self, JoinToken, MAX_JOIN_BYTES, MAX_JOIN_HOSTS, NewKeyPair, Reply, Request,
             VerifiedKey,
@@ -153,7 +154,11 @@ async fn serve_joining_node(
         return Ok(stream.shutdown().await?);
     }
     let request: Request = read(&mut stream, MAX_JOIN_BYTES).await?;
-    let reply = match certify(&authority, signer, client, &request).await {
+    let roles = match request.token {
+        enrol::POD_TOKEN => Some(Roles::EDGE),
+        _ => enrol::roles_of(&request.secret),
+    };
+    let reply = match certify(&authority, signer, client, &request, roles).await {
         Ok(cert) => {
             tracing::info!(node = %request.node, token = %request.token, "certificate issued for a join token");
             Reply::Certificate { cert, ca: authority.cert_pem().to_owned() }
@@ -174,6 +179,7 @@ async fn certify(
     signer: &Signer,
     client: &Client,
     request: &Request,
+    roles: Option<Roles>,
 ) -> anyhow::Result<String> {
     ensure!(
         request.hosts.len() <= MAX_JOIN_HOSTS,
@@ -181,7 +187,7 @@ async fn certify(
     );
     let key = VerifiedKey::of(&request.csr)?;
     let (node, hosts) = (&request.node, &request.hosts);
-    let cert = authority.certify(node, hosts, &key, SystemTime::now(), NODE_VALIDITY)?;
+    let cert = authority.certify(Holder { node, roles }, hosts, &key, SystemTime::now(), NODE_VALIDITY)?;
     let token = match request.token {
         enrol::POD_TOKEN => pod_token(signer, client, request).await?,
         id => NewKey { id, key: request.secret.clone() },

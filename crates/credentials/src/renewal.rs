@@ -13,9 +13,10 @@ use base::{Backoff, private_file, text_file};
 use prometheus::IntGauge;
 use wire::{
     Identity, IdentityFiles, NodeId,
+    control::Roles,
     credentials::{Renewal, Request, Response},
     identity::{
-        authority::{Authority, NODE_VALIDITY},
+        authority::{Authority, Holder, NODE_VALIDITY},
         enrol::{MAX_JOIN_HOSTS, VerifiedKey},
     },
 };
@@ -64,7 +65,12 @@ pub fn show_ca_expiry(identity: &Identity, gauge: &IntGauge) {
 /// Renews the certificate if that is due. Returns the fault if it expires soon all the same.
 async fn check(nodes: &ControlNodes, files: &IdentityFiles, identity: &Identity) -> Option<String> {
     let (validity, now) = (identity.validity(), SystemTime::now());
-    if !validity.until_renewal(now).is_zero() {
+    // The node table forgets an origin that is down for long, and with it the roles that its certificate lacks.
+    let own = nodes.client.nodes().borrow().get(identity.node()).map(|row| row.spec.roles);
+    let needs_roles = identity.roles().is_none()
+        && nodes.links.endpoint().roster().has_limits()
+        && own.is_some_and(|own| own.has(Roles::ORIGIN) && !own.has(Roles::CONTROL));
+    if !validity.until_renewal(now).is_zero() && !needs_roles {
         return None;
     }
     let error = renew(nodes, files, identity).await.err()?;
@@ -116,13 +122,14 @@ async fn renew(nodes: &ControlNodes, files: &IdentityFiles, old: &Identity) -> a
 pub fn renew_expired(signer: &Signer) -> anyhow::Result<()> {
     let Signer { node, files, .. } = signer;
     if files.has_expired() && files.load(node).is_err() {
-        keep(files, node, &sign(signer, node, &files.renewal()?)?, UNIX_EPOCH)?;
+        let holder = Holder { node, roles: files.roles() };
+        keep(files, node, &sign(signer, holder, &files.renewal()?)?, UNIX_EPOCH)?;
     }
     Ok(())
 }
 
-/// Signs the key of `node`, which is authenticated. Blocks.
-pub(crate) fn sign(signer: &Signer, node: &NodeId, renewal: &Renewal) -> anyhow::Result<String> {
+/// Signs the key of `holder`, which is authenticated. Blocks.
+pub(crate) fn sign(signer: &Signer, holder: Holder<'_>, renewal: &Renewal) -> anyhow::Result<String> {
     ensure!(
         renewal.hosts.len() <= MAX_JOIN_HOSTS,
         "the certificate has more than {MAX_JOIN_HOSTS} additional names"
@@ -130,7 +137,7 @@ pub(crate) fn sign(signer: &Signer, node: &NodeId, renewal: &Renewal) -> anyhow:
     let authority = Authority::load(&signer.files.ca, &signer.ca_key)?;
     let lifetime = Duration::from_secs(renewal.lifetime_s).clamp(MIN_LIFETIME, NODE_VALIDITY);
     let key = VerifiedKey::of(&renewal.csr)?;
-    Ok(authority.certify(node, &renewal.hosts, &key, SystemTime::now(), lifetime)?)
+    Ok(authority.certify(holder, &renewal.hosts, &key, SystemTime::now(), lifetime)?)
 }
 
 /// Stores `pem` if it works here and expires after `not_after`: the signer's clock may be wrong.

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use cluster::Client;
 use futures_util::future::BoxFuture;
 use wire::{
-    NodeId, Peer, Service, Stream, StreamKind,
+    Peer, Service, Stream, StreamKind,
     control::Roles,
     credentials::{MAX_MESSAGE_BYTES, Request, Response},
+    identity::authority::Holder,
     service::Serving,
 };
 
@@ -29,7 +30,12 @@ pub struct CertificateService {
 }
 
 impl CertificateService {
-    async fn respond(&self, from: &NodeId, request: Request) -> Response {
+    /// Responds to `peer`, or without one to this node.
+    async fn respond(&self, peer: Option<&Peer>, request: Request) -> Response {
+        if let Some(Err(denied)) = peer.map(|peer| peer.authorize(&request)) {
+            return Response::Failed(denied.to_string());
+        }
+        let from = peer.map_or(self.client.node(), Peer::node);
         // A removed node still has a valid certificate.
         let roles = self.client.nodes().borrow().get(from).map(|node| node.spec.roles);
         if roles.is_none() && from != self.client.node() {
@@ -38,7 +44,13 @@ impl CertificateService {
         match (request, &self.signer, &self.orders) {
             (Request::Renew(renewal), Some(signer), _) => {
                 let (signer, node) = (signer.clone(), from.clone());
-                let signed = crate::blocking(move || renewal::sign(&signer, &node, &renewal)).await;
+                // Under limits by role, a certificate without roles gets the current ones.
+                let granted = peer.map(|it| it.certified_roles().or(it.permitted_roles().and(roles)));
+                let signed = crate::blocking(move || {
+                    let roles = granted.unwrap_or_else(|| signer.files.roles());
+                    renewal::sign(&signer, Holder { node: &node, roles }, &renewal)
+                });
+                let signed = signed.await;
                 signed.map_or_else(|error| Response::Failed(format!("{error:#}")), Response::Pem)
             }
             (Request::PublicCertificate { .. }, ..) if roles == Some(Roles::TRANSCODE) => {
@@ -57,7 +69,7 @@ impl CertificateService {
 
 impl Local for CertificateService {
     fn request(&self, request: Request) -> BoxFuture<'_, Response> {
-        Box::pin(self.respond(self.client.node(), request))
+        Box::pin(self.respond(None, request))
     }
 }
 
@@ -71,7 +83,7 @@ impl Service for CertificateService {
             let served = async {
                 let (mut sender, mut receiver) = stream.both()?;
                 let request = receiver.read_response(MAX_MESSAGE_BYTES, TIMEOUT).await?;
-                sender.write_message(&self.respond(peer.node(), request).await).await?;
+                sender.write_message(&self.respond(Some(&peer), request).await).await?;
                 sender.finish();
                 Ok::<(), wire::Error>(())
             };

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use wire::events::{MAX_IN_FLIGHT, MAX_REQUEST_BYTES, RequestFrame, ResponseFrame};
+use wire::events::{MAX_IN_FLIGHT, MAX_REQUEST_BYTES, Refusal, Request, RequestFrame, Response, ResponseFrame};
 use wire::service::Serving;
-use wire::{NodeId, Peer, Service, Stream, StreamKind};
+use wire::version::V0_3;
+use wire::{Peer, Service, Stream, StreamKind};
 
 use crate::Store;
 
-/// Serves a [`Store`] to the cluster. Every node of the cluster may ask: its certificate names it.
+/// Serves a [`Store`] to the cluster.
 #[derive(Debug)]
 pub struct LedgerService {
     store: Store,
@@ -27,7 +28,13 @@ impl LedgerService {
         Self { store }
     }
 
-    async fn serve_requests(&self, peer: &NodeId, stream: Stream) -> Result<(), wire::Error> {
+    async fn respond(&self, peer: &Peer, request: Request) -> Result<Response, Refusal> {
+        let refusal = if peer.version() >= V0_3 { Refusal::Forbidden } else { Refusal::Invalid };
+        peer.authorize(&request).map_err(|denied| refusal(denied.to_string()))?;
+        self.store.handle(peer.node(), request).await
+    }
+
+    async fn serve_requests(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {
         let (mut sender, mut receiver) = stream.both()?;
         let mut open = FuturesUnordered::new();
         let mut is_ended = false;
@@ -42,7 +49,7 @@ impl LedgerService {
                 {
                     match request? {
                         Some(RequestFrame { id, request }) => open.push(async move {
-                            ResponseFrame { id, result: self.store.handle(peer, request).await }
+                            ResponseFrame { id, result: self.respond(peer, request).await }
                         }),
                         None => is_ended = true,
                     }
@@ -61,7 +68,7 @@ impl Service for LedgerService {
 
     fn serve(self: Arc<Self>, peer: Arc<Peer>, stream: Stream) -> Serving {
         Box::pin(async move {
-            if let Err(error) = self.serve_requests(peer.node(), stream).await {
+            if let Err(error) = self.serve_requests(&peer, stream).await {
                 tracing::debug!(node = %peer.node(), %error, "events stream ended");
             }
         })

@@ -281,7 +281,7 @@ impl Node {
             NodeApi::new(plan.id.clone(), links.clone(), facts.clone(), backups, thumbnails);
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
-        services.extend(ledger.services().into_iter().chain([node_api.service()]));
+        services.extend(ledger.services().into_iter().chain(node_api.services()));
         services.extend(transcoder.clone().or(audio_worker).map(|worker| worker as _));
         let publishers = origin.as_ref().map(Origin::whip);
         services.push(Arc::new(rtc::signal::Signalling { port: webrtc.clone(), publishers }));

@@ -25,7 +25,7 @@ use crate::visibility::{Settings, Visibility};
 use crate::{Error, Result};
 
 /// Name under which the [`State`] is saved.
-const STATE: &str = "recording-catalog";
+const STATE: &str = wire::permissions::CATALOG_STATE;
 /// Time without an upload after which a recording is visited.
 pub(crate) const CHECK_MS: u64 = 20_000;
 /// Missing ranges in a row; the recording's outline has all.

@@ -13,13 +13,14 @@ mod dispatch;
 mod membership;
 pub mod metrics;
 mod peer;
+mod roster;
 pub mod service;
 pub(crate) mod socket;
 mod stats;
 pub(crate) mod transport;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError, RwLock, Weak},
     time::{Duration, SystemTime},
@@ -33,12 +34,14 @@ use tokio::{
 
 use self::{
     metrics::Metrics,
+    peer::Greeting,
     service::{Service, Services},
     socket::Socket,
     stats::PeerSet,
 };
 use crate::{
     ClusterId, Error, NodeId, StreamKind,
+    control::Roles,
     egress::Egress,
     error::CloseCode,
     file_version::FileVersion,
@@ -52,6 +55,7 @@ pub use self::transport::dual_stack_socket;
 pub use dispatch::{KIND_TIMEOUT, SERVICE_END_GRACE};
 pub use membership::Membership;
 pub use peer::{OPEN_TIMEOUT, Peer};
+pub use roster::{KnownRoles, RoleLimits, Roster};
 pub use stats::LinkStats;
 pub use transport::{DIALLER_KEEP_ALIVE, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
 
@@ -104,6 +108,7 @@ pub(crate) struct Shared {
     metrics: Metrics,
     hello: RwLock<Hello>,
     membership: Membership,
+    roster: Arc<Roster>,
     /// Each accepted connection gets a copy with its own congestion controller.
     server: RwLock<ServerConfig>,
     peers: PeerSet,
@@ -171,6 +176,7 @@ impl Endpoint {
             metrics: metrics.clone(),
             hello: RwLock::new(hello),
             membership: Membership::default(),
+            roster: Arc::new(Roster::new(metrics.streams_refused.clone())),
             server: RwLock::new(server),
             peers: PeerSet::default(),
             services: RwLock::default(),
@@ -275,6 +281,31 @@ impl Endpoint {
         &self.inner.shared.membership
     }
 
+    /// The rights of its peers.
+    #[must_use]
+    pub fn roster(&self) -> &Arc<Roster> {
+        &self.inner.shared.roster
+    }
+
+    /// Changes the set of removed nodes, and closes their connections. They can connect again, to learn the reason.
+    pub fn change_removed(&self, change: impl FnOnce(&mut HashSet<NodeId>)) {
+        let (own, mut peers) = (self.node(), self.inner.shared.peers.all());
+        peers.retain(|peer| !self.roster().is_removed(peer.node()));
+        self.roster().change_removed(|removed| {
+            change(removed);
+            removed.remove(&own);
+        });
+        for peer in peers.iter().filter(|peer| self.roster().is_removed(peer.node())) {
+            peer.close(CloseCode::Unneeded, "the node was removed from the cluster");
+        }
+    }
+
+    /// A connection that `node` has dialled: the only way to a node that accepts none.
+    #[must_use]
+    pub fn accepted(&self, node: &NodeId) -> Option<Arc<Peer>> {
+        self.inner.shared.peers.accepted(node)
+    }
+
     /// Expiry of the current certificate.
     #[must_use]
     pub fn certificate_expiry(&self) -> SystemTime {
@@ -359,8 +390,8 @@ impl Endpoint {
     ) -> Result<Arc<Peer>, Error> {
         let connection = connecting.await.map_err(|error| Error::from_connection(&error))?;
         let exchanged = self.exchange_hello(node, &connection, &egress).await;
-        let (hello, version) = exchanged.inspect_err(|error| refuse(&connection, error))?;
-        Ok(Arc::new(Peer::new(hello, version, true, connection, egress)))
+        let greeting = exchanged.inspect_err(|error| refuse(&connection, error))?;
+        Ok(Arc::new(Peer::new(greeting, true, connection, egress, Arc::clone(self.roster()))))
     }
 
     /// The dialler's half of the hello: speaks first.
@@ -369,8 +400,8 @@ impl Endpoint {
         node: &NodeId,
         connection: &Connection,
         egress: &Arc<Egress>,
-    ) -> Result<(Hello, u16), Error> {
-        let certified = certified_node(connection)?;
+    ) -> Result<Greeting, Error> {
+        let (certified, roles) = certified_node(connection)?;
         // TLS has checked that the node's name is in the certificate; here it must be the node's
         // own name, not one more host of some other node.
         if certified != *node {
@@ -385,8 +416,8 @@ impl Endpoint {
         sender.write_message(&(&ours, self.membership().lineage())).await?;
         sender.finish();
         let frame = read_hello(&mut receiver).await?;
-        let negotiated = ours.negotiate(&frame, &certified)?;
-        self.membership().check(&frame).map(|()| negotiated)
+        let (hello, version) = ours.negotiate(&frame, &certified)?;
+        self.membership().check(&frame).map(|()| Greeting { hello, version, roles })
     }
 }
 
@@ -434,8 +465,8 @@ impl Tasks {
     }
 }
 
-/// The peer's node id, by its certificate.
-fn certified_node(connection: &Connection) -> Result<NodeId, Error> {
+/// The peer's node id and roles, by its certificate.
+fn certified_node(connection: &Connection) -> Result<(NodeId, Option<Roles>), Error> {
     node_of_peer(connection.peer_identity())
         .map_err(|reason| Error::Refused { code: CloseCode::WrongIdentity, reason })
 }

@@ -381,6 +381,8 @@ codes! {
         Internal = 6, "internal", "the service failed";
         /// The service is shutting down.
         Shutdown = 7, "shutdown", "the service is shutting down";
+        /// The opener was removed from the cluster, or its roles do not permit the stream.
+        Forbidden = 8, "forbidden", "this node was removed, or its roles do not permit that";
     }
 }
 

@@ -494,6 +494,9 @@ pub enum Refusal {
     /// This node does not keep the ledger.
     #[error("this node does not have the ledger")]
     NotHere,
+    /// The sender was removed, or its roles do not permit the request. Since 0.3.0.
+    #[error("{0}")]
+    Forbidden(String),
 }
 
 impl Refusal {

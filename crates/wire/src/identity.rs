@@ -29,10 +29,13 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem:
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use self::validity::Validity;
-use crate::{NodeId, credentials::Renewal, hello::ALPN, text_file};
+use crate::{NodeId, control::Roles, credentials::Renewal, hello::ALPN, text_file};
 
 /// Largest certificate or key file read. A chain of ten RSA certificates is some 20 KiB.
 pub const MAX_PEM_BYTES: u64 = 256 << 10;
+
+/// Start of the organisational unit of a certificate that names its node's roles, as in `roles:origin,edge`.
+const ROLES_PREFIX: &str = "roles:";
 
 /// The files of a node's identity, PEM.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +83,12 @@ impl IdentityFiles {
         std::fs::metadata(&self.key).is_ok_and(|key| key.permissions().mode() & 0o007 != 0)
     }
 
+    /// The roles in `cert`, which may have expired. Reads the file.
+    #[must_use]
+    pub fn roles(&self) -> Option<Roles> {
+        LeafInfo::read(&PemSource::read(&self.cert).ok()?.certificates().ok()?[0]).ok()?.roles
+    }
+
     /// The request for a successor of `cert`, which may have expired: same key, names and lifetime. Reads files.
     ///
     /// # Errors
@@ -107,6 +116,7 @@ struct Inner {
     roots: Arc<RootCertStore>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
+    roles: Option<Roles>,
     validity: Validity,
     ca_not_after: SystemTime,
 }
@@ -129,6 +139,12 @@ impl Identity {
     #[must_use]
     pub fn node(&self) -> &NodeId {
         &self.inner.node
+    }
+
+    /// The roles that the certificate permits, if it names any.
+    #[must_use]
+    pub fn roles(&self) -> Option<Roles> {
+        self.inner.roles
     }
 
     /// Expiry of the certificate.
@@ -227,7 +243,7 @@ impl Identity {
             });
         }
         let (node, roots, validity) = (node.clone(), Arc::new(roots), info.validity);
-        let inner = Inner { node, roots, chain, key: key_der, validity, ca_not_after };
+        let inner = Inner { node, roots, chain, key: key_der, roles: info.roles, validity, ca_not_after };
         let identity = Self { inner: Arc::new(inner) };
         identity.verify(sources)?;
         Ok(identity)
@@ -283,18 +299,17 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-/// The node id of a peer's certificate chain, as the QUIC connection hands it out.
+/// The node id and the roles of a peer's certificate chain, as the QUIC connection hands it out.
 ///
 /// # Errors
 /// A sentence, if there is no chain, or its first certificate names no node.
-pub(crate) fn node_of_peer(identity: Option<Box<dyn std::any::Any>>) -> Result<NodeId, String> {
+pub(crate) fn node_of_peer(identity: Option<Box<dyn std::any::Any>>) -> Result<(NodeId, Option<Roles>), String> {
     let chain = identity
         .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
         .ok_or("the peer has shown no certificate")?;
     let leaf = chain.first().ok_or("the peer has shown no certificate")?;
-    LeafInfo::read(leaf)?
-        .node
-        .ok_or_else(|| "the first DNS name of the peer's certificate is not a node id".to_owned())
+    let LeafInfo { node, roles, .. } = LeafInfo::read(leaf)?;
+    Ok((node.ok_or("the first DNS name of the peer's certificate is not a node id")?, roles))
 }
 
 /// Reasons why certificates or keys cannot be used or made. The text is for the operator.
@@ -454,6 +469,7 @@ struct LeafInfo {
     node: Option<NodeId>,
     /// Its further names and addresses.
     hosts: Vec<String>,
+    roles: Option<Roles>,
     validity: Validity,
 }
 
@@ -477,7 +493,10 @@ impl LeafInfo {
                 _ => {}
             }
         }
+        let mut units = certificate.subject().iter_organizational_unit();
+        let roles = units.find_map(|unit| unit.as_str().ok()?.strip_prefix(ROLES_PREFIX));
         Ok(Self {
+            roles: roles.map(|names| Roles::named(names.split(',').map(str::trim))),
             node: dns.first().and_then(|name| NodeId::new(name).ok()),
             hosts: dns.into_iter().skip(1).chain(addresses).collect(),
             validity: Validity::of(&certificate),

@@ -21,10 +21,12 @@
 //! | [`control`] | requests to the control plane |
 //! | [`contribute`], [`replica`] | media from the ingest node to a room's home, and from there to its subscribers |
 //! | [`room`], [`events`] | chat, likes and gifts; the ledger of gifts |
-//! | [`node_api`] | requests between nodes for the HTTP API |
+//! | [`node_api`], [`api_call`] | requests between nodes for the HTTP API; forwarded calls of it |
+//! | [`permissions`] | the roles that may send each request |
 //!
 //! Only `stream`, `egress`, `endpoint` and `links` use sockets and tasks; only these read clocks.
 
+pub mod api_call;
 pub mod audience;
 pub mod contribute;
 pub mod control;
@@ -41,6 +43,7 @@ pub mod hello;
 pub mod identity;
 pub mod links;
 pub mod node_api;
+pub mod permissions;
 pub mod replica;
 pub mod room;
 pub mod sessions;

@@ -3,8 +3,6 @@
 //! The client opens a bidirectional stream (`StreamKind::NodeRequest`), sends one [`NodeRequest`] and reads one
 //! [`NodeResponse`]. A backup follows its response as frames of at most [`BACKUP_FRAME_BYTES`], up to the end of the
 //! stream. Variants and fields are encoded by position: append only.
-//!
-//! Any node of the cluster may send them: the certificate of the cluster's CA is the authorisation.
 
 mod report;
 

@@ -27,6 +27,7 @@
 /// | 19 Signal | edge | both | a WHIP or WHEP request to the node with the media port, and its response |
 /// | 20 Bypass | dialler | both | a request to forward a path to a third node, for as long as the stream is open |
 /// | 21 Padding | dialler | one | bytes that are not read, after a change of path |
+/// | 22 Api | any | both | a call of the HTTP API to a control node, and its response |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -53,11 +54,12 @@ pub enum StreamKind {
     Signal = 19,
     Bypass = 20,
     Padding = 21,
+    Api = 22,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -80,6 +82,7 @@ impl StreamKind {
         Self::Signal,
         Self::Bypass,
         Self::Padding,
+        Self::Api,
     ];
 
     /// The byte on the wire.
@@ -126,6 +129,7 @@ impl StreamKind {
             Self::Signal => "signal",
             Self::Bypass => "bypass",
             Self::Padding => "padding",
+            Self::Api => "api",
         }
     }
 }

@@ -65,6 +65,7 @@ pub(super) async fn run(inner: Arc<Inner>, slot: Arc<Slot>) {
             () = shutdown.cancelled() => {}
             () = idle(&slot) => debug!("upstream idle; closing"),
             () = link.run() => {}
+            () = inner.client.removed() => slot.superseded.cancel(),
             () = withdrawn(&denylist, &slot) => {
                 info!("stream withdrawn");
                 slot.superseded.cancel();

@@ -203,6 +203,7 @@ fn cursor(text: &str) -> ApiResult<Cursor> {
 
 pub(super) fn problem(refusal: &Refusal) -> Problem {
     match refusal {
+        Refusal::Forbidden(why) => Problem::role_forbidden(why.as_str()),
         Refusal::Invalid(what) => Problem::bad_request(what.as_str()),
         other => Problem::unavailable(other.to_string()),
     }

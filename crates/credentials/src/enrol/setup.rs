@@ -92,7 +92,7 @@ async fn admit(
     })?;
     let status = client.status().await.context("the control plane is not responding")?;
     certificate.secret = enrol::key_of(&certificate.secret, Some(permitted));
-    let cert = certify(authority, signer, client, &certificate).await?;
+    let cert = certify(authority, signer, client, &certificate, Some(roles)).await?;
 
     let (node, address) =
         (&certificate.node, advertise.unwrap_or(SocketAddr::new(from.ip(), port)));

@@ -8,7 +8,8 @@ use cluster::{
     Client, ClientConfig, Control, ControlConfig, Founding, Memory, facts::Facts as ClusterFacts,
 };
 use tokio_util::task::AbortOnDropHandle;
-use wire::{Endpoint, Links, NodeId, control::NodeSpec, control::NodeState};
+use wire::control::{NodeSpec, NodeState, Roles};
+use wire::{Endpoint, Links, NodeId, endpoint::KnownRoles};
 
 use super::Plan;
 use crate::{
@@ -66,7 +67,24 @@ pub(super) fn join(
     if let Some(memory) = memory {
         client.remember(memory, remembered);
     }
+    let (roster, facts) = (links.endpoint().roster(), client.facts().borrow().clone());
+    roster.follow(known_roles(plan, &client));
+    roster.set_limits(config.effective(facts.as_deref()).config.role_limits(facts.as_deref()));
     Ok((control, client))
+}
+
+/// The roles of nodes by the cluster's state, or until that is known by `cluster.control`.
+fn known_roles(plan: &Plan, client: &Client) -> KnownRoles {
+    let listed: Vec<_> = plan.control.iter().map(|node| node.id.clone()).collect();
+    let (facts, nodes) = (client.facts(), client.nodes());
+    Box::new(move |node| {
+        let is_voter = match &*facts.borrow() {
+            Some(facts) => facts.voters.iter().any(|(voter, _)| voter == node),
+            None => listed.contains(node),
+        };
+        let registered = nodes.borrow().get(node).map(|row| row.spec.roles);
+        if is_voter { Some(registered.unwrap_or_default().with(Roles::CONTROL)) } else { registered }
+    })
 }
 
 /// Has the node added to the voters if `join` asked for that. It first registers, because a member of unknown version

@@ -91,7 +91,8 @@ pub(super) fn add_conditions(
         if registration.is_removed {
             Some(format!("{id} was removed from the cluster"))
         } else if !registration.is_registered {
-            let why = link.unreachable_control_nodes().map(|errors| format!(": {errors}"));
+            let why = link.unreachable_control_nodes().or_else(|| link.rejection());
+            let why = why.map(|why| format!(": {why}"));
             Some(format!("{id} has not joined the cluster yet{}", why.unwrap_or_default()))
         } else if !denylist.is_known() {
             Some(format!("{id} has not received the denylist yet"))

@@ -9,6 +9,7 @@ use meter::Meter as _;
 use prometheus::{IntGauge, IntGaugeVec, Registry};
 use recording::library::Library;
 use tokio::sync::watch;
+use wire::endpoint::Roster;
 
 use crate::config::Config;
 
@@ -41,6 +42,7 @@ pub(super) struct Follower {
     pub(super) limits: Arc<Limits>,
     pub(super) guests: Guests,
     pub(super) compat: Compat,
+    pub(super) roster: Arc<Roster>,
     pub(super) rooms: Option<origin::Rooms>,
     pub(super) library: Option<Arc<Library>>,
     pub(super) events: events::Store,
@@ -91,6 +93,7 @@ impl Follower {
             let effective = self.own.effective(known.as_deref());
             let config = Arc::new(effective.config);
             self.compat.set(config.release(known.as_deref()));
+            self.roster.set_limits(config.role_limits(known.as_deref()));
             if self.guests.are_allowed() != config.auth.allow_guests {
                 self.guests.set(config.auth.allow_guests);
                 self.client.denylist().recheck();

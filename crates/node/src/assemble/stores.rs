@@ -54,6 +54,7 @@ impl Stores {
             limits: Arc::clone(&rules.limits),
             guests: rules.guests.clone(),
             compat: rules.compat.clone(),
+            roster: Arc::clone(parts.links.endpoint().roster()),
             rooms: origin.map(Origin::rooms),
             library: library.cloned(),
             events: ledger.store(),

@@ -13,12 +13,12 @@ use clap::Subcommand;
 use wire::{
     NodeId,
     identity::{
-        authority::{Authority, Existing, NODE_VALIDITY, write_joined},
+        authority::{Authority, Existing, Holder, NODE_VALIDITY, write_joined},
         enrol::{Fingerprint, JoinToken, POD_TOKEN},
     },
 };
 
-use crate::enrol;
+use crate::{config::Role, enrol};
 
 /// Environment variable for a token, since every user of a machine can read the command line.
 pub(super) const TOKEN_VARIABLE: &str = "TIDEWATER_JOIN_TOKEN";
@@ -42,6 +42,9 @@ pub(super) enum Command {
         /// Additional host name or IP address for the certificate; may be repeated
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
+        /// Roles that the node may take under cluster.role_limits
+        #[arg(long, value_name = "ROLE,…", value_delimiter = ',', conflicts_with = "join")]
+        roles: Vec<Role>,
         /// Overwrite existing files, to renew a certificate
         #[arg(long)]
         replace: bool,
@@ -72,7 +75,7 @@ pub(super) fn execute(command: Command) -> anyhow::Result<()> {
             );
             Ok(())
         }
-        Command::Node { dir, id, hosts, replace, join, token, pod_token, ca } => {
+        Command::Node { dir, id, hosts, roles, replace, join, token, pod_token, ca } => {
             let existing = if replace { Existing::Replace } else { Existing::Keep };
             let (cert, key) = match join {
                 Some(address) => {
@@ -84,7 +87,8 @@ pub(super) fn execute(command: Command) -> anyhow::Result<()> {
                 }
                 None => {
                     let authority = load(&dir)?;
-                    let issued = authority.issue(&id, &hosts, SystemTime::now(), NODE_VALIDITY)?;
+                    let roles = (!roles.is_empty()).then(|| Role::set(roles.into_iter()));
+                    let issued = authority.issue(Holder { node: &id, roles }, &hosts, SystemTime::now(), NODE_VALIDITY)?;
                     issued.write(&dir, existing)?
                 }
             };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use wire::identity::authority::{Authority, NODE_VALIDITY};
+use wire::identity::authority::{Authority, Holder, NODE_VALIDITY};
 
 use super::{FILES, Keys, Layout, new_secret};
 use crate::{
@@ -34,11 +34,13 @@ pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
     draft.default_to("cluster.control", format!("{id}@{advertise}"));
     draft.default_to("cluster.advertise", &advertise);
     add_listeners(&mut draft, &given, &advertise);
+    draft.default_to("cluster.role_limits", true);
     draft.default_to("auth.token_secret", new_secret());
     draft.default_to("room.shop_key", new_secret());
     layout.prepare(&draft, false)?;
     let authority = Authority::create(SystemTime::now())?;
-    let issued = authority.issue(&id, &[], SystemTime::now(), NODE_VALIDITY)?;
+    let holder = Holder { node: &id, roles: Some(Role::set(given.node.roles.iter().copied())) };
+    let issued = authority.issue(holder, &[], SystemTime::now(), NODE_VALIDITY)?;
     let (ca, ca_key) = (authority.cert_pem(), authority.key_pem());
     layout.write(
         draft,

@@ -38,15 +38,21 @@ impl Roles {
 
     /// The names of the roles in the set, as the configuration writes them.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        [
-            (Roles::CONTROL, "control"),
-            (Roles::ORIGIN, "origin"),
-            (Roles::EDGE, "edge"),
-            (Roles::TRANSCODE, "transcode"),
-        ]
-        .into_iter()
-        .filter_map(move |(role, name)| self.has(role).then_some(name))
+        Self::NAMES.into_iter().filter_map(move |(role, name)| self.has(role).then_some(name))
     }
+
+    /// The roles with these names; unknown ones are ignored.
+    pub fn named<'a>(names: impl Iterator<Item = &'a str>) -> Roles {
+        let role = |name| Self::NAMES.into_iter().find(|(_, known)| *known == name);
+        names.filter_map(role).fold(Roles::default(), |all, (role, _)| all.with(role))
+    }
+
+    const NAMES: [(Roles, &'static str); 4] = [
+        (Roles::CONTROL, "control"),
+        (Roles::ORIGIN, "origin"),
+        (Roles::EDGE, "edge"),
+        (Roles::TRANSCODE, "transcode"),
+    ];
 }
 
 impl fmt::Debug for Roles {

@@ -35,6 +35,12 @@ impl RecordKind {
     pub const CHAT: Self = Self(8);
     /// The likes of a room whose chat has no members.
     pub const LIKES: Self = Self(9);
+
+    /// Whether its values are URLs with the credentials of other servers, which only origins need.
+    #[must_use]
+    pub const fn has_secrets(self) -> bool {
+        matches!(self, Self::TARGET | Self::SOURCE)
+    }
 }
 
 /// The value of a record, opaque to the control plane.

@@ -63,6 +63,9 @@ pub enum Refusal {
     /// A join token opens nothing.
     #[error(transparent)]
     JoinToken(#[from] JoinTokenError),
+    /// The sender's roles do not permit the request. Since 0.3.0.
+    #[error("{0}")]
+    Forbidden(String),
 }
 
 /// Faults of a join token.
@@ -117,7 +120,8 @@ impl Refusal {
             | Refusal::WrongNode { .. }
             | Refusal::Invalid(_)
             | Refusal::Conflict(_)
-            | Refusal::JoinToken(_) => false,
+            | Refusal::JoinToken(_)
+            | Refusal::Forbidden(_) => false,
         }
     }
 }

@@ -108,4 +108,11 @@ pub enum WatchEvent {
         /// The facts.
         sheet: FactSheet,
     },
+    /// As [`WatchEvent::NodeGone`], for a node that an operator has removed. A resync brings all of them. Since 0.3.0.
+    NodeRemoved {
+        /// The log index up to which the sender knew.
+        revision: u64,
+        /// The node.
+        id: NodeId,
+    },
 }

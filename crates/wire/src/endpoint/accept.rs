@@ -18,12 +18,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Peer, Shared, certified_node, dispatch, read, read_hello, refuse};
+use super::{Greeting, Peer, Shared, certified_node, dispatch, read, read_hello, refuse};
 use crate::{
     Error, NodeId, StreamKind,
     egress::Egress,
     error::CloseCode,
-    hello::Hello,
     stream::{Receiver, Sender},
 };
 
@@ -120,8 +119,8 @@ async fn accept(
         Ok(exchanged) => exchanged,
         Err(_) => Err(Error::TimedOut { what: "hello", after }),
     };
-    let (hello, version, slot) = exchanged.inspect_err(|error| refuse(&connection, error))?;
-    Ok((Peer::new(hello, version, false, connection, egress), slot))
+    let (greeting, slot) = exchanged.inspect_err(|error| refuse(&connection, error))?;
+    Ok((Peer::new(greeting, false, connection, egress, Arc::clone(&shared.roster)), slot))
 }
 
 /// The accepting half of the hello: reads the dialler's, then says its own.
@@ -129,8 +128,8 @@ async fn exchange_hello(
     shared: &Arc<Shared>,
     connection: &Connection,
     egress: &Arc<Egress>,
-) -> Result<(Hello, u16, ConnectionPermit), Error> {
-    let certified = certified_node(connection)?;
+) -> Result<(Greeting, ConnectionPermit), Error> {
+    let (certified, roles) = certified_node(connection)?;
     let slot = ConnectionPermit::take(shared, &certified)?;
     let opened = connection.accept_bi().await.map_err(|error| Error::from_connection(&error))?;
     let (mut sender, mut receiver) =
@@ -144,7 +143,7 @@ async fn exchange_hello(
     shared.membership.check(&frame)?;
     sender.write_message(&(&ours, shared.membership.lineage())).await?;
     sender.finish();
-    Ok((hello, version, slot))
+    Ok((Greeting { hello, version, roles }, slot))
 }
 
 /// A connection's place under the limits; given back when dropped.

@@ -150,6 +150,10 @@ async fn serve(
     if kind != StreamKind::Control && !shared.membership.admits(peer.version()) {
         return refuse(&shared, sender, receiver, ResetCode::UnknownKind, "older_release");
     }
+    // A control stream stays open to a removed node, to carry the reason.
+    if kind != StreamKind::Control && peer.authorize(&kind).is_err() {
+        return reset(sender, receiver, ResetCode::Forbidden);
+    }
     let service = read(&shared.services).of(kind);
     let Some(service) = service else {
         tracing::debug!(%kind, "no service for the stream");
@@ -161,11 +165,15 @@ async fn serve(
 fn refuse(
     shared: &Shared,
     sender: Option<Sender>,
-    mut receiver: Receiver,
+    receiver: Receiver,
     code: ResetCode,
     reason: &'static str,
 ) {
     shared.metrics.streams_refused.with_label_values(&[reason]).inc();
+    reset(sender, receiver, code);
+}
+
+fn reset(sender: Option<Sender>, mut receiver: Receiver, code: ResetCode) {
     receiver.stop(code);
     if let Some(mut sender) = sender {
         sender.reset(code);

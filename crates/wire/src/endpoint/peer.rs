@@ -2,21 +2,23 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, Once, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
 use quinn::Connection;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{DIALLER_KEEP_ALIVE, LinkStats, stats::Rates};
+use super::{DIALLER_KEEP_ALIVE, LinkStats, Roster, stats::Rates};
 use crate::{
     Error, NodeId, StreamKind,
+    control::Roles,
     egress::{Egress, Flow},
     envelope::Label,
     error::{CloseCode, MAX_REASON_BYTES},
     hello::Hello,
+    permissions::{Denied, Guarded},
     stream::{Receiver, Sender},
 };
 
@@ -26,27 +28,74 @@ pub const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// keep-alives alone, it would take seconds to repeat a challenge that is lost.
 const PADDING_BYTES: usize = 4096;
 
+/// What the handshake and the hellos have established about a peer.
+pub(super) struct Greeting {
+    pub(super) hello: Hello,
+    pub(super) version: u16,
+    /// The roles in its certificate.
+    pub(super) roles: Option<Roles>,
+}
+
 /// Another node, over one connection. The connection lasts until either side closes it or is not
 /// heard from; a new one is a new `Peer`.
 #[derive(Debug)]
 pub struct Peer {
     hello: Hello,
     version: u16,
+    certified_roles: Option<Roles>,
     is_dialled: bool,
     connection: Connection,
     egress: Arc<Egress>,
     rates: Mutex<Rates>,
+    roster: Arc<Roster>,
+    first_denial: Once,
+    connected_at: Instant,
 }
 
 impl Peer {
     pub(super) fn new(
-        hello: Hello,
-        version: u16,
+        Greeting { hello, version, roles }: Greeting,
         is_dialled: bool,
         connection: Connection,
         egress: Arc<Egress>,
+        roster: Arc<Roster>,
     ) -> Self {
-        Self { hello, version, is_dialled, connection, egress, rates: Mutex::default() }
+        Self {
+            hello,
+            version,
+            certified_roles: roles,
+            is_dialled,
+            connection,
+            egress,
+            rates: Mutex::default(),
+            roster,
+            first_denial: Once::new(),
+            connected_at: Instant::now(),
+        }
+    }
+
+    /// Checks that it may send `request`. Denials are counted, and the first of a connection is logged.
+    ///
+    /// # Errors
+    /// The reason why it may not.
+    pub fn authorize(&self, request: &impl Guarded) -> Result<(), Denied> {
+        self.roster.authorize(self.node(), self.certified_roles, request).inspect_err(|denied| {
+            let (node, address) = (self.node(), self.address());
+            let log = || tracing::warn!(%node, %address, %denied, "request of a node denied");
+            self.first_denial.call_once(log);
+        })
+    }
+
+    /// The roles in its certificate, if that names any.
+    #[must_use]
+    pub fn certified_roles(&self) -> Option<Roles> {
+        self.certified_roles
+    }
+
+    /// The roles to which it is limited; none if there are no limits by role.
+    #[must_use]
+    pub fn permitted_roles(&self) -> Option<Roles> {
+        self.roster.roles(self.node(), self.certified_roles)
     }
 
     /// Its node id, by its certificate.
@@ -141,6 +190,10 @@ impl Peer {
         let before = received();
         sleep(self.response_time()).await;
         received() > before && !self.is_closed()
+    }
+
+    pub(super) fn connected_at(&self) -> Instant {
+        self.connected_at
     }
 
     pub(super) fn received_bytes(&self) -> u64 {

@@ -69,14 +69,22 @@ impl PeerSet {
     }
 
     pub(crate) fn stats(&self) -> Vec<LinkStats> {
-        let peers: Vec<_> = self.peers().values().cloned().collect();
-        peers.iter().map(|peer| peer.stats()).collect()
+        self.all().iter().map(|peer| peer.stats()).collect()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
+        self.peers().values().cloned().collect()
+    }
+
+    pub(crate) fn accepted(&self, node: &NodeId) -> Option<Arc<Peer>> {
+        let is_wanted = |peer: &&Arc<Peer>| !peer.is_dialled() && peer.node() == node;
+        // The connection of a former process of the node stays until it times out.
+        self.peers().values().filter(is_wanted).max_by_key(|peer| peer.connected_at()).cloned()
     }
 
     pub(crate) fn received_bytes(&self) -> HashMap<NodeId, u64> {
-        let peers: Vec<_> = self.peers().values().cloned().collect();
         let mut sums = HashMap::new();
-        for peer in peers {
+        for peer in self.all() {
             *sums.entry(peer.node().clone()).or_default() += peer.received_bytes();
         }
         sums

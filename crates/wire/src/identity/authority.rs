@@ -18,8 +18,8 @@ use rcgen::{
 };
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::{Identity, IdentityError, PemSource, enrol::VerifiedKey, read_pem};
-use crate::NodeId;
+use super::{Identity, IdentityError, PemSource, ROLES_PREFIX, enrol::VerifiedKey, read_pem};
+use crate::{NodeId, control::Roles};
 
 /// Lifetime of a CA.
 pub const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * DAY_SECONDS);
@@ -30,6 +30,21 @@ pub(super) const BACKDATED: Duration = Duration::from_secs(DAY_SECONDS);
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 /// Bytes of a serial number: under the 20 of RFC 5280 section 4.1.2.2, too random to repeat.
 const SERIAL_BYTES: usize = 16;
+
+/// The node that a certificate is for.
+#[derive(Debug, Clone, Copy)]
+pub struct Holder<'a> {
+    /// Its ID.
+    pub node: &'a NodeId,
+    /// The roles that it may take. Without any, it keeps those with which the cluster knows it.
+    pub roles: Option<Roles>,
+}
+
+impl<'a> From<&'a NodeId> for Holder<'a> {
+    fn from(node: &'a NodeId) -> Self {
+        Self { node, roles: None }
+    }
+}
 
 /// A CA that can issue certificates.
 pub struct Authority {
@@ -94,41 +109,42 @@ impl Authority {
         self.key.serialize_pem()
     }
 
-    /// Issues the certificate of `node`, valid for `validity` from `now`, for use as server and as
+    /// Issues the certificate of `holder`, valid for `validity` from `now`, for use as server and as
     /// client. `hosts` are further names or addresses in it, for tools that dial by those.
     ///
     /// # Errors
     /// [`IdentityError::Issue`] if a host is no name, or no certificate can be made.
-    pub fn issue(
+    pub fn issue<'a>(
         &self,
-        node: &NodeId,
+        holder: impl Into<Holder<'a>>,
         hosts: &[String],
         now: SystemTime,
         validity: Duration,
     ) -> Result<Issued, IdentityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| cannot_issue(&e))?;
-        let cert_pem = self.sign(node, hosts, &key, now, validity)?;
-        Ok(Issued { node: node.clone(), cert_pem, key_pem: key.serialize_pem() })
+        let holder = holder.into();
+        let cert_pem = self.sign(holder, hosts, &key, now, validity)?;
+        Ok(Issued { node: holder.node.clone(), cert_pem, key_pem: key.serialize_pem() })
     }
 
     /// As [`Authority::issue`] for a key that the node made itself: the certificate, PEM.
     ///
     /// # Errors
     /// As [`Authority::issue`].
-    pub fn certify(
+    pub fn certify<'a>(
         &self,
-        node: &NodeId,
+        holder: impl Into<Holder<'a>>,
         hosts: &[String],
         key: &VerifiedKey,
         now: SystemTime,
         validity: Duration,
     ) -> Result<String, IdentityError> {
-        self.sign(node, hosts, &key.0, now, validity)
+        self.sign(holder.into(), hosts, &key.0, now, validity)
     }
 
     fn sign(
         &self,
-        node: &NodeId,
+        Holder { node, roles }: Holder<'_>,
         hosts: &[String],
         key: &impl PublicKeyData,
         now: SystemTime,
@@ -136,6 +152,10 @@ impl Authority {
     ) -> Result<String, IdentityError> {
         let mut params = CertificateParams::default();
         params.distinguished_name = named(node.as_str());
+        if let Some(roles) = roles {
+            let unit = format!("{ROLES_PREFIX}{}", Vec::from_iter(roles.names()).join(","));
+            params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
+        }
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
@@ -155,13 +175,13 @@ impl Authority {
         Ok(cert.pem())
     }
 
-    /// Issues a certificate for `node` and makes it an identity at once, without files: for a whole
+    /// Issues a certificate for `holder` and makes it an identity at once, without files: for a whole
     /// cluster in one process, and for tests.
     ///
     /// # Errors
     /// As [`Authority::issue`].
-    pub fn identity(&self, node: &NodeId) -> Result<Identity, IdentityError> {
-        let issued = self.issue(node, &[], SystemTime::now(), NODE_VALIDITY)?;
+    pub fn identity<'a>(&self, holder: impl Into<Holder<'a>>) -> Result<Identity, IdentityError> {
+        let issued = self.issue(holder, &[], SystemTime::now(), NODE_VALIDITY)?;
         issued.identity(&self.cert_pem)
     }
 

@@ -18,7 +18,7 @@ use http::{HeaderMap, StatusCode};
 use ledger::{Action, NAME, Place, Record, Source, Task};
 use recording::identity;
 use wire::NodeId;
-use wire::control::{FACTS_SINCE, NodeState, NodeStatus};
+use wire::control::{FACTS_SINCE, NodeState, NodeStatus, Roles};
 
 use super::node_id;
 use crate::v1::require_finished;
@@ -167,12 +167,16 @@ async fn begin(
     if record.holder().is_some_and(|holder| holder != node) && !is_named {
         require_finished(facts)?;
     }
-    let Some(versions) = state.client.nodes().borrow().get(node).map(|row| row.spec.versions)
+    let Some(spec) = state.client.nodes().borrow().get(node).map(|row| row.spec.clone())
     else {
         return Err(Problem::not_found(format!("node {node} is not in the cluster"))
             .with_code("unknown_node"));
     };
-    if versions.control < FACTS_SINCE {
+    if state.config.borrow().cluster.role_limits && !spec.roles.has(Roles::CONTROL) {
+        let why = format!("{node} is not a control node, which cluster.role_limits requires");
+        return Err(conflict(why));
+    }
+    if spec.versions.control < FACTS_SINCE {
         return Err(conflict(format!("node {node} runs an older release; upgrade it first")));
     }
     if !is_running(state, node) {

@@ -10,9 +10,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cluster::facts::{Facts, RESTORE, Restore, Setting, Source};
-use config::shared::{KEYS, Key};
+use config::shared::{KEYS, Key, ROLE_LIMITS};
 use http::HeaderMap;
-use wire::control::ReportGroup;
+use wire::control::{ReportGroup, Roles};
 
 use crate::v1::{ApiResult, Routes, control, json, recordings, require_finished, router};
 use crate::{AdminState, audit::Subject, guard::Principal, problem::Problem, view};
@@ -53,6 +53,9 @@ async fn set_cluster_config(
     require_finished(&facts)?;
     let config = state.config.borrow().clone();
     let values = config.check_settings(&facts, &new.settings).map_err(Problem::unprocessable)?;
+    if values.iter().any(|(key, value)| key.name == ROLE_LIMITS && value == "true") {
+        check_role_limits(&state, &facts)?;
+    }
     let (mut changes, mut result) = (Vec::new(), Ok(()));
     for (key, value) in values {
         let setting = facts.setting(key.name).ok().flatten().unwrap_or_default();
@@ -77,6 +80,26 @@ async fn set_cluster_config(
         Ok(()) => (subject, cluster_config(State(state)).await).into_response(),
         Err(problem) => (subject, problem).into_response(),
     })
+}
+
+/// Refuses limits by role that a node would ignore, or that would close the ledger.
+fn check_role_limits(state: &AdminState, facts: &Facts) -> ApiResult<()> {
+    let conflict = |why: String| Problem::new(http::StatusCode::CONFLICT, why);
+    if !facts.is_upgraded() {
+        let why = format!("{ROLE_LIMITS} requires: tidewater cluster upgrade finish");
+        return Err(conflict(why).with_code("upgrade_not_finished"));
+    }
+    let holder = super::ledger::record(facts).and_then(|record| record.holder().cloned());
+    let table = state.client.nodes().borrow().clone();
+    let row = holder.and_then(|holder| table.get(&holder));
+    match row.filter(|row| !row.spec.roles.has(Roles::CONTROL)) {
+        None => Ok(()),
+        Some(row) => Err(conflict(format!(
+            "{ROLE_LIMITS} requires the ledger on a control node, but it is on {}; run tidewater \
+             cluster ledger move first",
+            row.spec.id
+        ))),
+    }
 }
 
 /// Confirm settings that were restored from a backup, so that recordings and events expire again.

@@ -53,6 +53,12 @@ pub fn key_of(secret: &str, roles: Option<Roles>) -> String {
     roles.map_or_else(|| secret.to_owned(), |roles| format!("{secret}:{}", roles.0))
 }
 
+/// The roles that a result of [`key_of`] covers.
+#[must_use]
+pub fn roles_of(key: &str) -> Option<Roles> {
+    key.rsplit_once(':')?.1.parse().ok().map(Roles)
+}
+
 /// SHA-256 of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint(pub(super) [u8; 32]);
