@@ -14,6 +14,7 @@ mod conditions;
 mod denylist;
 mod facts;
 mod heartbeat;
+mod join_tokens;
 mod keys;
 mod lag;
 pub(crate) mod link;
@@ -368,6 +369,12 @@ impl Client {
         &self.shared.spec.id
     }
 
+    /// The control node that this one takes for the leader.
+    #[must_use]
+    pub fn leader(&self) -> NodeId {
+        self.shared.link.target(Recipient::Leader).0
+    }
+
     /// Region of this node.
     #[must_use]
     pub fn region(&self) -> &Region {
@@ -452,44 +459,6 @@ impl Client {
     pub async fn check_key(&self, room: &RoomId, key: &str) -> Result<bool, Error> {
         let request = Request::CheckKey { room: room.clone(), hash: keys::hash(key) };
         self.request_bool(request, "check key").await
-    }
-
-    /// Makes a token with which one new node gets its certificate, within `ttl`: `node` alone, or
-    /// without it any that the cluster does not know. The secret exists only in what this returns.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] if `ttl` is out of range or there are too many; [`Error::TimedOut`].
-    pub async fn create_join_token(
-        &self,
-        node: Option<&NodeId>,
-        roles: Option<wire::control::Roles>,
-        ttl: Duration,
-    ) -> Result<NewKey, Error> {
-        let token = NewKey::random()?;
-        let (id, hash) = (token.id, keys::hash(wire::identity::enrol::key_of(&token.key, roles)));
-        let ttl_s = u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX);
-        let request = Request::CreateJoinToken { id, hash, node: node.cloned(), ttl_s };
-        self.request_done(request, "create join token").await?;
-        Ok(token)
-    }
-
-    /// Uses a join token up for `node` and its public key (DER).
-    ///
-    /// # Errors
-    /// [`Error::Refused`] with `JoinToken` if it opens nothing; [`Error::TimedOut`].
-    pub async fn redeem_join_token(
-        &self,
-        token: &NewKey,
-        node: &NodeId,
-        public_key: &[u8],
-    ) -> Result<(), Error> {
-        let (id, hash) = (token.id, keys::hash(&token.key));
-        let key = keys::hash(public_key);
-        self.request_done(
-            Request::RedeemJoinToken { id, hash, node: node.clone(), key },
-            "redeem join token",
-        )
-        .await
     }
 
     /// The control nodes that did not respond to this node's last heartbeats, with their addresses and the errors.

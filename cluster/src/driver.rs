@@ -9,6 +9,7 @@
 //! Does not answer what needs no leader: locating and watching read the published view.
 
 mod facts;
+pub(crate) mod findings;
 mod io;
 mod leader_transfer;
 mod members;
@@ -20,7 +21,7 @@ mod requests;
 mod tests;
 mod time;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -29,12 +30,14 @@ use wire::{NodeId, RoomId};
 
 use crate::clocks::Clocks;
 use crate::command::{CLOCK_START_UNIX_S, Command, Stamped};
+use crate::identities::Identities;
 use crate::injected_bugs::{Bug, is_injected};
 use crate::leases::Leases;
 use crate::ledger_writes::LedgerWrites;
 use crate::raft::ready::{Fault, on_ready};
 use crate::raft::{Node, TICK_MS};
 use crate::relays::{RelayScheduler, relays_of};
+use crate::reusable_tokens::Redemptions;
 use crate::scheduler::{Scheduler, Subject};
 use crate::state::{Changes, State};
 use crate::storage::{Batch, Disk, Identity, Log, StorageError};
@@ -94,6 +97,11 @@ pub(crate) struct Driver<D: Disk> {
     leases: Leases,
     clocks: Clocks,
     ledger_writes: LedgerWrites,
+    identities: Identities,
+    redemptions: Redemptions,
+    /// Time of the last message of each member, and the start of this leadership.
+    contacts: BTreeMap<u64, Duration>,
+    led_since: Duration,
     /// Raft id of the last other leader, and the time of its last message.
     followed: Option<(u64, Duration)>,
     facts: FactKeeper,
@@ -223,6 +231,10 @@ impl<D: Disk> Driver<D> {
             compaction: Compaction::default(),
             snapshot_bytes,
             published_removals: [0; 3],
+            identities: Identities::default(),
+            redemptions: Redemptions::default(),
+            contacts: BTreeMap::new(),
+            led_since: Duration::ZERO,
             stats: Stats::default(),
         })
     }
@@ -313,6 +325,7 @@ impl<D: Disk> Driver<D> {
             is_leader: self.node.is_leader(),
             voters: self.replica.state.conf().voters.len(),
             voters_reachable: self.node.voters_reachable(),
+            duplicates: self.identities.duplicates(self.last_step.unwrap_or_default()).count(),
             committed: self.node.committed(),
             applied: self.replica.state.revision(),
             entries: log.last() + 1 - log.first(),
@@ -364,8 +377,11 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Notes when the leader, or the one before this node, was last heard.
+    /// Notes when a member was last heard, and the leader or the one before this node.
     fn heard(&mut self, from: u64, now: Now) {
+        if self.replica.state.members().contains_key(&from) {
+            self.contacts.insert(from, now.mono);
+        }
         if self.node.leader() == Some(from)
             || self.followed.is_some_and(|(leader, _)| leader == from)
         {
@@ -414,6 +430,8 @@ impl<D: Disk> Driver<D> {
         self.clocks.clear();
         self.facts = FactKeeper::default();
         self.time = TimeKeeper::default();
+        (self.identities, self.redemptions, self.contacts) = Default::default();
+        self.led_since = now.mono;
         self.replica.receipts.uncommitted.clear();
         if is_leader {
             self.leases.grant_all(now.mono);

@@ -17,6 +17,7 @@ pub struct Metrics {
     term: IntGauge,
     voters: IntGauge,
     voters_reachable: IntGauge,
+    duplicates: IntGauge,
     committed: IntGauge,
     applied: IntGauge,
     apply_lag: IntGauge,
@@ -56,6 +57,7 @@ impl Metrics {
                 "tidewater_raft_voters_reachable",
                 "Voters reachable from this leader, including itself; 0 on other nodes.",
             )?,
+            duplicates: gauge("tidewater_cluster_duplicate_nodes", "Node IDs in use twice.")?,
             committed: gauge("tidewater_raft_commit_index", "Highest log index committed.")?,
             applied: gauge("tidewater_raft_applied_index", "Highest log index applied.")?,
             apply_lag: gauge(
@@ -64,10 +66,7 @@ impl Metrics {
             )?,
             entries: gauge("tidewater_raft_log_entries", "Entries in the log of this node.")?,
             watchers: gauge("tidewater_control_watchers", "Nodes that watch placement here.")?,
-            empty: gauge(
-                "tidewater_control_empty",
-                "1 while the control store belongs to no cluster.",
-            )?,
+            empty: gauge("tidewater_control_empty", "1 while the control store has no cluster.")?,
             room_state_bytes: gauge(
                 "tidewater_control_room_state_bytes",
                 "Size of the records of all rooms; 0 without the control role.",
@@ -125,6 +124,7 @@ impl Metrics {
         self.term.set(signed(now.term));
         self.voters.set(now.voters as i64);
         self.voters_reachable.set(now.voters_reachable as i64);
+        self.duplicates.set(now.duplicates as i64);
         self.committed.set(signed(now.committed));
         self.applied.set(signed(now.applied));
         self.apply_lag.set(signed(now.committed.saturating_sub(now.applied)));
@@ -161,6 +161,7 @@ pub(crate) fn reason(refusal: &wire::control::Refusal) -> &'static str {
         Refusal::Invalid(_) => "invalid",
         Refusal::Conflict(_) => "conflict",
         Refusal::JoinToken(_) => "join_token",
+        Refusal::Forbidden(_) => "forbidden",
     }
 }
 

@@ -9,8 +9,8 @@ use std::sync::mpsc::SyncSender;
 
 use tokio::sync::oneshot;
 use wire::control::{
-    MAX_PAGE, MAX_REQUEST_BYTES, Record, Refusal, Request, RequestFrame, Response, ResponseFrame, Roles,
-    WatchEvent, WatchRequest,
+    MAX_PAGE, MAX_REQUEST_BYTES, Record, Refusal, Request, RequestFrame, Response, ResponseFrame,
+    Roles, WatchEvent, WatchRequest,
 };
 use wire::permissions::Denied;
 use wire::service::Serving;

@@ -72,12 +72,7 @@ impl View {
             inner.rooms = rooms.filter_map(|(room, grant)| Some((room, grant?))).collect();
             inner.relays = published.relays.into_iter().collect();
             inner.records = published.records.into_iter().collect();
-            inner.sources = SourceIndex::default();
-            inner.record_space = RecordSpace::default();
-            for (room, records) in &inner.records {
-                inner.sources.update(room, records);
-                inner.record_space.update(room, &[], records);
-            }
+            inner.index_records();
             let nodes = published.nodes.into_iter();
             inner.nodes = nodes.filter_map(|(id, row)| Some((id, row?))).collect();
             let denylist = published.denylist.into_iter();
@@ -205,6 +200,15 @@ impl View {
 }
 
 impl Inner {
+    fn index_records(&mut self) {
+        self.sources = SourceIndex::default();
+        self.record_space = RecordSpace::default();
+        for (room, records) in &self.records {
+            self.sources.update(room, records);
+            self.record_space.update(room, &[], records);
+        }
+    }
+
     fn value_changed(&mut self, value: Value) {
         self.watches.value_changed(value);
         self.wakers.values().for_each(|waker| waker.notify_one());

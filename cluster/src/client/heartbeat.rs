@@ -282,11 +282,14 @@ async fn register(shared: Arc<Shared>) -> Option<Instant> {
         }
         Err(Error::Refused(Refusal::Removed(_))) => mark_removed(&shared),
         Err(Error::Refused(refusal)) => {
-            tracing::warn!(node = %shared.spec.id, %refusal, "registration rejected");
-            *shared.rejection.lock() = Some(match refusal {
+            let why = match refusal {
                 Refusal::Forbidden(_) => FURTHER_ROLES.to_owned(),
                 other => other.to_string(),
-            });
+            };
+            if shared.rejection.lock().replace(why.clone()).as_ref() != Some(&why) {
+                tracing::warn!(node = %shared.spec.id, refusal = why, "registration rejected");
+            }
+            update_registration(&shared, |registration| registration.is_registered = false);
         }
         Err(error) => tracing::debug!(%error, "registration failed"),
     }

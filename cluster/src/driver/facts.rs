@@ -48,7 +48,7 @@ impl<D: Disk> Driver<D> {
                 }
                 Response::Done
             }
-            _ => Response::Reports(self.facts.reports.groups(self.state())),
+            _ => Response::Reports(self.facts.reports.groups(self.state(), &self.findings(now))),
         };
         out.replies.push((token, Ok(response)));
         Ok(())

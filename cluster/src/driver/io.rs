@@ -165,6 +165,8 @@ pub(crate) struct Stats {
     pub voters: usize,
     /// Voters that answer it, while it leads.
     pub voters_reachable: usize,
+    /// Nodes whose ID a second process uses, while it leads.
+    pub duplicates: usize,
     /// Highest index known to be committed.
     pub committed: u64,
     /// Highest index applied.

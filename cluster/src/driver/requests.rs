@@ -228,13 +228,18 @@ impl<D: Disk> Driver<D> {
                 let applied = self.replica.state.settings().get(&name);
                 Command::Set { value: Some(self.ledger_writes.raise(applied, &value)), name }
             }
-            Request::Set { name, value } => Command::Set { name, value },
+            Request::Set { name, value } => {
+                if value.is_none() {
+                    self.redemptions.note_removal(&name);
+                }
+                Command::Set { name, value }
+            }
             Request::SetRecord { room, kind, id, value, until_unix_s, most } => {
                 Command::SetRecord { room, kind, id, value, until_unix_s, most }
             }
             Request::RemoveNode { node } => Command::RemoveNode { node },
             Request::CreateJoinToken { .. } | Request::RedeemJoinToken { .. } => {
-                self.join_token(request)?
+                self.join_token(now, request)?
             }
             _ => return Err(Refusal::Invalid("not a request for the leader".to_owned())),
         })
@@ -319,11 +324,28 @@ impl<D: Disk> Driver<D> {
             return Err(Refusal::Removed(spec.id));
         }
         self.check_release(&spec)?;
+        self.check_identity(now, &spec)?;
         self.leases.renew(&spec.id, None, now.mono);
         if same {
             return out.respond(token, Response::Done);
         }
         self.propose(now, Command::Register { spec }, Proposer::Client(token))
+    }
+
+    /// Refuses the later of two running processes with one ID.
+    fn check_identity(&mut self, now: Now, spec: &NodeSpec) -> Result<(), Refusal> {
+        let (state, id) = (&self.replica.state, &spec.id);
+        self.identities.retain(|node| state.node(node).is_some());
+        match state.node(id).filter(|_| self.leases.has_heartbeat(id, now.mono)) {
+            Some(row) if !self.identities.may_replace(row.spec.incarnation, spec, now.mono) => {
+                Err(Refusal::Conflict(format!(
+                    "another running process has the ID {id}, and advertises {}; if this disk is \
+                     a copy, run tidewater join --replace with a new token",
+                    row.spec.addr
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The grant of a room whose home can be counted on.
@@ -413,7 +435,13 @@ impl<D: Disk> Driver<D> {
         Ok(Command::Place { room, home, ingest, replaces, msn_floor })
     }
 
-    fn join_token(&self, request: Request) -> Result<Command, Refusal> {
+    fn join_token(&mut self, now: Now, request: Request) -> Result<Command, Refusal> {
+        if let Request::RedeemJoinToken { id, hash, node, .. } = &request
+            && let Some(command) =
+                self.redemptions.redeem(&self.replica.state, (*id, hash), node, now.unix_s())?
+        {
+            return Ok(command);
+        }
         self.all_read(match request {
             Request::CreateJoinToken { id, hash, node, ttl_s } => {
                 Command::CreateJoinToken { id, hash, node, ttl_s }

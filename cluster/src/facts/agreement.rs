@@ -16,6 +16,9 @@ use wire::control::{NodeInfo, NodeReport, NodeState, ReportGroup, ReportedSettin
 use super::{digest, encode, read, setting_name};
 use crate::state::State;
 
+/// Subjects and descriptions of the faults that the leader has found, by node.
+pub(crate) type Findings = BTreeMap<NodeId, Vec<(String, String)>>;
+
 /// Longest value of a setting, in bytes; with the rest of a [`Setting`] it fits the replicated state.
 pub const MAX_VALUE_BYTES: usize = 700;
 /// Nodes that are remembered as having had the value in their files.
@@ -105,20 +108,24 @@ impl Reports {
         Some(self.differing(report))
     }
 
-    /// The reports of the nodes that are not down, and of those that stopped in order.
-    pub(crate) fn groups(&self, state: &State) -> Vec<ReportGroup> {
-        let mut groups: BTreeMap<&NodeReport, Vec<NodeId>> = BTreeMap::new();
+    /// The reports of the nodes that are not down, and of those that stopped in order, with the leader's `findings`.
+    pub(crate) fn groups(&self, state: &State, findings: &Findings) -> Vec<ReportGroup> {
+        let mut groups: BTreeMap<(&NodeReport, &[_]), Vec<NodeId>> = BTreeMap::new();
         for row in state.nodes() {
             if let Some(report) = self.of(row)
                 && (row.state != NodeState::Down || is_stopped(report))
             {
-                groups.entry(report).or_default().push(row.spec.id.clone());
+                let found = findings.get(&row.spec.id).filter(|_| !is_stopped(report));
+                groups
+                    .entry((report, found.map_or(&[], Vec::as_slice)))
+                    .or_default()
+                    .push(row.spec.id.clone());
             }
         }
-        let group = |(report, nodes): (&NodeReport, _)| ReportGroup {
+        let group = |((report, found), nodes): ((&NodeReport, &[_]), _)| ReportGroup {
             nodes,
             differences: self.differing(report),
-            report: report.clone(),
+            report: NodeReport { faults: [&report.faults, found].concat(), ..report.clone() },
         };
         let mut groups: Vec<_> = groups.into_iter().map(group).collect();
         groups.sort_by_key(|ReportGroup { report, differences, .. }| {

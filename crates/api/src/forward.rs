@@ -79,7 +79,9 @@ pub(crate) async fn to_control_node(
             response
         }
         Err(error) if !is_own || !parts.method.is_safe() => {
-            let why = format!("no response from a control node ({error:#}); a change may still take effect");
+            let why = format!(
+                "no response from a control node ({error:#}); a change may still take effect"
+            );
             Problem::unavailable(why).into_response()
         }
         _ => next.run(Request::from_parts(parts, body.into())).await,
@@ -87,7 +89,7 @@ pub(crate) async fn to_control_node(
 }
 
 async fn send(state: &AdminState, call: &Call) -> anyhow::Result<Response> {
-    let peer = state.node_api.control_node(&state.client).await.context("none is reachable")?;
+    let peer = state.node_api.control_node().await.context("none is reachable")?;
     let (mut sender, mut receiver) = peer.open_bi(StreamKind::Api).await?;
     sender.write_message(call).await?;
     sender.finish();
@@ -162,7 +164,9 @@ impl Forwarded {
         let router = self.router.lock().clone();
         let response = match router {
             Some(router) => TowerToHyperService::new(router).call(request).await?,
-            None => Problem::unavailable("the control node is starting or stopping").into_response(),
+            None => {
+                Problem::unavailable("the control node is starting or stopping").into_response()
+            }
         };
         let (parts, body) = response.into_parts();
         let head = Head { status: parts.status.as_u16(), headers: encode(&parts.headers) };

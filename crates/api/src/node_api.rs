@@ -7,6 +7,7 @@ mod checkup;
 mod erasure;
 pub mod links;
 pub mod probe;
+mod survey;
 
 use std::{
     net::SocketAddr,
@@ -88,32 +89,43 @@ pub struct NodeApi {
 
 struct Inner {
     node: NodeId,
+    client: Client,
     links: Links,
     facts: Facts,
     backups: Option<Backups>,
     thumbnails: Option<Arc<Thumbnails>>,
     /// Calls of the API, remembered while this node leads.
     idempotency: Mutex<IdempotencyCache>,
-    survey: links::Survey,
+    survey: survey::Survey,
     sessions: audience::Registry,
     forwarded: Arc<Forwarded>,
 }
 
 impl NodeApi {
-    /// For `node`, which knows `facts` and, if it has the control role, takes `backups`.
+    /// For the node of `client`, which knows `facts` and, if it has the control role, takes `backups`.
     #[must_use]
     pub fn new(
-        node: NodeId,
+        client: Client,
         links: Links,
         facts: Facts,
         backups: Option<Backups>,
         thumbnails: Option<Arc<Thumbnails>>,
     ) -> Self {
         let idempotency = Mutex::default();
-        let survey = links::Survey::new(&links);
+        let survey = survey::Survey::new(&links);
         let (sessions, forwarded) = Default::default();
-        let inner =
-            Inner { node, links, facts, backups, thumbnails, idempotency, survey, sessions, forwarded };
+        let inner = Inner {
+            node: client.node().clone(),
+            client,
+            links,
+            facts,
+            backups,
+            thumbnails,
+            idempotency,
+            survey,
+            sessions,
+            forwarded,
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -128,8 +140,8 @@ impl NodeApi {
     }
 
     /// A connection to a control node of this release: the nearest of those that are connected, or else any.
-    pub(crate) async fn control_node(&self, client: &Client) -> Option<Arc<Peer>> {
-        let (table, links) = (Arc::clone(&client.nodes().borrow()), &self.inner.links);
+    pub(crate) async fn control_node(&self) -> Option<Arc<Peer>> {
+        let (table, links) = (Arc::clone(&self.inner.client.nodes().borrow()), &self.inner.links);
         let rows = table.nodes.values().filter(|row| row.state != NodeState::Down);
         let control: Vec<_> = rows
             .map(|row| &row.spec)
@@ -505,7 +517,12 @@ impl Inner {
                 let (links, total) = self.own_links(to.as_ref(), limit);
                 NodeResponse::LinkReports { links, total }
             }
-            NodeRequest::Checkup { salt } => self.own_checkup(salt).await,
+            NodeRequest::Checkup { salt } => checkup::for_peer(peer, self.own_checkup(salt).await),
+            NodeRequest::Metrics => self.own_metrics().await,
+            NodeRequest::DialBack => self.dial_back(peer.node()).await,
+            NodeRequest::Relayed { to, request } => {
+                checkup::for_peer(peer, self.relay(peer, &to, &request).await)
+            }
             NodeRequest::Sessions(report) => NodeResponse::Sessions(self.sessions.decide(&report)),
             NodeRequest::Kick { room } => self.stop(peer, &room, "ended by the operator").await,
             NodeRequest::Stop { room, why } => self.stop(peer, &room, &clip(&why)).await,

@@ -4,6 +4,7 @@
 
 mod access;
 mod checkup;
+mod fleet;
 pub(crate) mod format;
 mod links;
 mod recordings;
@@ -39,6 +40,7 @@ pub use self::tasks::{
 pub use self::watching::{
     Audio, Broadcast, BroadcastTotals, Broadcasts, Group, Stream, Uplink, Video, Viewers,
 };
+pub use fleet::{JoinTokenInfo, JoinTokens, ScrapeTarget};
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -132,7 +134,8 @@ pub struct Node {
     /// Whether the node was shut down gracefully. Absent if not, or if the leader has changed since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
-    /// Reasons why the node receives no new work: `cpu`, `memory`, `files` or `starved`. Absent if there are none.
+    /// Reasons why the node receives no new work: `cpu`, `memory`, `files`, `starved` or `unreachable`. Absent if
+    /// there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
     /// Whether this node is reachable from the responding node. Absent if it was not probed.
@@ -189,11 +192,16 @@ pub struct NewJoinToken {
     /// The only node that may use the token. By default any new node may.
     #[schema(value_type = Option<format::NodeId>)]
     pub node: Option<String>,
-    /// Lifetime, in seconds.
-    #[schema(minimum = 1, maximum = 604800)]
+    /// Lifetime, in seconds: up to a week, or with `uses` a year.
+    #[schema(minimum = 1, maximum = 31536000)]
     pub ttl_s: u32,
+    /// Makes the token reusable, for this many edges or transcoders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1)]
+    pub uses: Option<u32>,
     /// Roles that the node may request with `tidewater join`, and whose secrets it receives. Requires `cluster.managed`
-    /// and `cluster.ca_key` on the responding node, in which case the default is `edge`.
+    /// and `cluster.ca_key` on the responding node, in which case the default is the present roles of
+    /// `node`, or else `edge`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<NodeRole>,
 }
@@ -230,6 +238,9 @@ pub struct CreatedJoinToken {
     /// `host:port` at which to redeem the token; null if the responding node cannot sign certificates.
     #[schema(required)]
     pub join: Option<String>,
+    /// ID of a reusable token, for revoking it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }
 
 /// A control node to add to the Raft group.

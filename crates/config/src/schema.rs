@@ -40,7 +40,14 @@ pub(super) struct Entry<'a> {
     pub(super) file: Option<&'a std::path::Path>,
     /// Whether it is set and must not be shown.
     pub(super) is_secret: bool,
+    /// Its value.
+    pub(super) value: &'a dyn Inspect,
 }
+
+/// A value of any type.
+pub(super) trait Inspect: std::any::Any + std::fmt::Debug {}
+
+impl<T: std::any::Any + std::fmt::Debug> Inspect for T {}
 
 /// The name of a key: that of its field, or the one given after `as`.
 macro_rules! key_name {
@@ -148,6 +155,7 @@ macro_rules! sections {
                     key: key_name!($section, $field $(, $name)?),
                     file: self.$section.$field.file(),
                     is_secret: self.$section.$field.is_secret(),
+                    value: &self.$section.$field,
                 }),*),*]
             }
         }

@@ -3,9 +3,11 @@
 //! In: the configuration of the node that admits it. Out: keys and values. A control node gets all that are shared,
 //! because it admits further nodes.
 
+use std::any::Any;
+
 use wire::{control::Roles, identity::enrol::SettingValue};
 
-use super::{Config, EventStore, Sources, draft::Draft};
+use super::{Config, EventStore, Role, Secret, Sources, draft::Draft, schema::Entry, shared::Key};
 
 const NONE: Roles = Roles(0);
 const CONTROL: Roles = Roles::CONTROL;
@@ -72,6 +74,14 @@ const RECIPIENTS: &[(&str, Roles)] = &[
 /// Files that change or are large, and that each machine therefore needs its own of.
 const NOT_COPIED: [&str; 3] = ["http.tls.cert", "rtmp.tls.cert", "analytics.mmdb"];
 
+/// Starts and ends of the keys that are copied, but that may then differ between machines.
+const OWN: [&str; 6] =
+    [".listen", "log.", "acme.domains", ".max_connections", "record.spool", "_token_file"];
+
+/// The secrets whose difference rejects valid tokens or orders.
+pub const SIGNING_KEYS: [&str; 4] =
+    ["auth.token_secret", "auth.backup_token_secret", "room.shop_key", "room.backup_shop_key"];
+
 /// What a new node takes over.
 #[derive(Debug)]
 pub struct Shared {
@@ -104,6 +114,35 @@ pub fn for_roles(sources: &Sources, roles: Roles) -> anyhow::Result<Shared> {
     })
 }
 
+/// The values of this node that must be the same on other nodes, by key: none for a secret that is unset, and for a
+/// file its content. [Cluster-wide keys](crate::shared) are compared by the leader instead. Reads files.
+#[must_use]
+pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
+    let roles = Role::set(config.node.roles.iter().copied());
+    let host = config.public.host.as_ref().map(|host| host.trim_matches(['[', ']']));
+    let has_own_host = host.is_some_and(|host| host.parse::<std::net::IpAddr>().is_ok());
+    let is_compared = |key: &str| match config.cluster.managed {
+        true => {
+            recipients(key).0 & roles.0 != 0
+                && !OWN.iter().any(|own| key.starts_with(own) || key.ends_with(own))
+                && !(key == "public.host" && has_own_host)
+                && Key::find(key).is_err()
+        }
+        // A hand-written file need not have more than its roles use.
+        false => SIGNING_KEYS.contains(&key) && recipients(key).0 & roles.0 & !CONTROL.0 != 0,
+    };
+    let value = |entry: &Entry<'_>| match (entry.value as &dyn Any).downcast_ref::<Option<Secret>>()
+    {
+        Some(secret) => secret.as_ref().map(|secret| secret.reveal().into()),
+        None => Some(match entry.file {
+            Some(file) => std::fs::read(file).unwrap_or_default(),
+            None => format!("{:?}", entry.value).into_bytes(),
+        }),
+    };
+    let entries = config.entries().into_iter().filter(|entry| is_compared(entry.key));
+    entries.map(|entry| (entry.key, value(&entry))).collect()
+}
+
 fn recipients(key: &str) -> Roles {
     let found = RECIPIENTS.iter().find(|(prefix, _)| key.starts_with(prefix));
     found.map_or(NONE, |(_, roles)| *roles)
@@ -123,7 +162,10 @@ fn is_portable(config: &Config, key: &str) -> bool {
         "webrtc.listen" => config.webrtc.listen.is_none_or(is_wildcard),
         "acme.listen" => config.acme.listen.is_none_or(is_wildcard),
         "public.host" => {
-            let own = config.cluster.advertise.as_ref().and_then(|own| own.rsplit_once(':'));
+            let listed =
+                config.cluster.control.iter().find(|it| Some(&it.id) == config.node.id.as_ref());
+            let own = config.cluster.advertise.as_deref().or(listed.map(|it| &it.address));
+            let own = own.and_then(|own| own.rsplit_once(':'));
             own.map(|(host, _)| host) != config.public.host.as_ref().map(|host| host.as_str())
         }
         "events.store" => matches!(config.events.store, EventStore::Postgres(_)),

@@ -155,8 +155,9 @@ impl<'de> Deserializer<'de> for Input<'_> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self {
             Self::Text(text) => {
-                let items = text.trim().trim_start_matches('[').trim_end_matches(']').split(',');
-                let items = items.map(|item| item.trim().trim_matches('"'));
+                let items = without_brackets(text.trim())
+                    .split(',')
+                    .map(|item| item.trim().trim_matches('"'));
                 visitor.visit_seq(SeqDeserializer::new(items.filter(|item| !item.is_empty())))
             }
             Self::Toml(toml::Value::Array(items)) => {
@@ -192,6 +193,15 @@ impl<'de> Deserializer<'de> for Input<'_> {
         i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char bytes byte_buf unit unit_struct tuple tuple_struct map struct
         identifier ignored_any
     }
+}
+
+/// A list without the brackets around it. Those of an IPv6 address stay.
+fn without_brackets(list: &str) -> &str {
+    let is_address = |text: &str| text.parse::<std::net::Ipv6Addr>().is_ok();
+    let inner = list.strip_prefix('[');
+    let inner =
+        inner.filter(|rest| !rest.split_once(']').is_some_and(|(first, _)| is_address(first)));
+    inner.map_or(list, |inner| inner.strip_suffix(']').unwrap_or(inner))
 }
 
 impl<'de> IntoDeserializer<'de, Error> for Input<'_> {

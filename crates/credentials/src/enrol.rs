@@ -13,6 +13,7 @@ mod setup;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration, time::SystemTime};
 
 use anyhow::{Context as _, bail, ensure};
+use base::Backoff;
 use bytes::{Buf as _, BytesMut};
 use cluster::{Client, Error as ClusterError, NewKey};
 use rustls_pki_types::ServerName;
@@ -21,7 +22,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
     sync::Semaphore,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::task::AbortOnDropHandle;
@@ -38,15 +39,18 @@ use wire::{
     },
 };
 
-/// Newcomers served at a time; one more is let go at once and counts as a network fault to it.
-const MAX_JOINING_NODES: usize = 16;
+/// Newcomers served at a time; one more is disconnected, and tries again.
+const MAX_JOINING_NODES: usize = 64;
+/// Time for which a newcomer tries again, and its pauses before jitter.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(4));
 /// Time limit for one new node in all.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause after a failed accept, so that a lack of descriptors is no busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub use kubernetes::Pods;
-pub use setup::{Application, set_up};
+pub use setup::{Admitted, Application, set_up};
 
 /// Settings of a node that signs.
 #[derive(Debug, Clone)]
@@ -155,7 +159,7 @@ async fn serve_joining_node(
     }
     let request: Request = read(&mut stream, MAX_JOIN_BYTES).await?;
     let roles = match request.token {
-        enrol::POD_TOKEN => Some(Roles::EDGE),
+        enrol::POD_TOKEN => Some(Roles::EDGE.with(Roles::TRANSCODE)),
         _ => enrol::roles_of(&request.secret),
     };
     let reply = match certify(&authority, signer, client, &request, roles).await {
@@ -187,7 +191,8 @@ async fn certify(
     );
     let key = VerifiedKey::of(&request.csr)?;
     let (node, hosts) = (&request.node, &request.hosts);
-    let cert = authority.certify(Holder { node, roles }, hosts, &key, SystemTime::now(), NODE_VALIDITY)?;
+    let cert =
+        authority.certify(Holder { node, roles }, hosts, &key, SystemTime::now(), NODE_VALIDITY)?;
     let token = match request.token {
         enrol::POD_TOKEN => pod_token(signer, client, request).await?,
         id => NewKey { id, key: request.secret.clone() },
@@ -238,7 +243,7 @@ pub async fn join(
     let pair = NewKeyPair::generate()?;
     let request =
         Request { node, hosts, csr: pair.csr().to_vec(), token: token.id, secret: token.key() };
-    match exchange(address, token, (enrol::JOIN_ALPN, MAX_JOIN_BYTES), &request).await? {
+    match exchange(address, token, (enrol::JOIN_ALPN, MAX_JOIN_BYTES), &request).await?.0 {
         Reply::Certificate { cert, ca } => {
             Ok(Joined { ca_pem: ca, cert_pem: cert, key_pem: pair.key_pem() })
         }
@@ -246,13 +251,34 @@ pub async fn join(
     }
 }
 
-/// Sends `request` to the signing node at `address`, and reads a response of up to `max_bytes`.
+/// Sends `request` to the signing node at `address`, again if that closes the connection. Returns the response and the
+/// node's ID.
 async fn exchange<T: DeserializeOwned>(
+    address: &str,
+    token: &JoinToken,
+    protocol: (&[u8], usize),
+    request: &impl Serialize,
+) -> anyhow::Result<(T, Option<NodeId>)> {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    let (deadline, mut pauses) = (Instant::now() + RETRY_FOR, RETRY_PAUSES);
+    loop {
+        let result = attempt(address, token, protocol, request).await;
+        let cause = result.as_ref().err().and_then(|error| error.downcast_ref::<std::io::Error>());
+        let is_closed = cause
+            .is_some_and(|it| matches!(it.kind(), BrokenPipe | ConnectionReset | UnexpectedEof));
+        if !is_closed || Instant::now() > deadline {
+            return result;
+        }
+        sleep(pauses.next_pause().mul_f64(rand::random_range(0.5..=1.0))).await;
+    }
+}
+
+async fn attempt<T: DeserializeOwned>(
     address: &str,
     token: &JoinToken,
     (protocol, max_bytes): (&[u8], usize),
     request: &impl Serialize,
-) -> anyhow::Result<T> {
+) -> anyhow::Result<(T, Option<NodeId>)> {
     let exchange = async {
         let socket = TcpStream::connect(address).await.with_context(|| {
             format!(
@@ -266,7 +292,10 @@ async fn exchange<T: DeserializeOwned>(
         let tls = connector.connect(name, socket).await;
         let mut stream = tls.with_context(|| format!("cannot trust {address}"))?;
         write(&mut stream, request).await?;
-        read(&mut stream, max_bytes).await.with_context(|| format!("no response from {address}"))
+        let response = read(&mut stream, max_bytes).await;
+        let response = response.with_context(|| format!("no response from {address}"))?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        Ok((response, certificate.and_then(wire::identity::node_of)))
     };
     timeout(JOIN_TIMEOUT, exchange).await.with_context(|| {
         format!(

@@ -129,7 +129,11 @@ pub fn renew_expired(signer: &Signer) -> anyhow::Result<()> {
 }
 
 /// Signs the key of `holder`, which is authenticated. Blocks.
-pub(crate) fn sign(signer: &Signer, holder: Holder<'_>, renewal: &Renewal) -> anyhow::Result<String> {
+pub(crate) fn sign(
+    signer: &Signer,
+    holder: Holder<'_>,
+    renewal: &Renewal,
+) -> anyhow::Result<String> {
     ensure!(
         renewal.hosts.len() <= MAX_JOIN_HOSTS,
         "the certificate has more than {MAX_JOIN_HOSTS} additional names"

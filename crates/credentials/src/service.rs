@@ -45,7 +45,8 @@ impl CertificateService {
             (Request::Renew(renewal), Some(signer), _) => {
                 let (signer, node) = (signer.clone(), from.clone());
                 // Under limits by role, a certificate without roles gets the current ones.
-                let granted = peer.map(|it| it.certified_roles().or(it.permitted_roles().and(roles)));
+                let granted =
+                    peer.map(|it| it.certified_roles().or(it.permitted_roles().and(roles)));
                 let signed = crate::blocking(move || {
                     let roles = granted.unwrap_or_else(|| signer.files.roles());
                     renewal::sign(&signer, Holder { node: &node, roles }, &renewal)

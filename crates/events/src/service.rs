@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use wire::events::{MAX_IN_FLIGHT, MAX_REQUEST_BYTES, Refusal, Request, RequestFrame, Response, ResponseFrame};
+use wire::events::{
+    MAX_IN_FLIGHT, MAX_REQUEST_BYTES, Refusal, Request, RequestFrame, Response, ResponseFrame,
+};
 use wire::service::Serving;
 use wire::version::V0_3;
 use wire::{Peer, Service, Stream, StreamKind};

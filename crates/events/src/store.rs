@@ -138,6 +138,12 @@ impl Store {
         self.shared.guard.note(writes);
     }
 
+    /// The number of its writes that have failed.
+    #[must_use]
+    pub fn failed_writes(&self) -> u64 {
+        self.shared.metrics.failures.get()
+    }
+
     /// The state of its checks, now and whenever that changes.
     #[must_use]
     pub fn progress(&self) -> watch::Receiver<Progress> {

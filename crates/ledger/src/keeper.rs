@@ -17,7 +17,7 @@ use wire::{Links, NodeId, Service};
 
 use crate::record::{Action, NAME, Place, Record, Task, new_id};
 use crate::transfer::{self, CopyService, Staged};
-use crate::{high_water, tasks};
+use crate::{high_water, probe, tasks};
 
 /// Interval at which a store that is closed is inspected again, and an open file is looked for.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -144,7 +144,8 @@ impl Keeper {
             Location::Postgres(_) => self.parts.config.node.data.join(DEFAULT_FILE),
         })
         .await;
-        tokio::join!(self.route(), self.keep(), high_water::follow(cluster, progress));
+        let high_water = high_water::follow(cluster, progress);
+        tokio::join!(self.route(), self.keep(), high_water, probe::run(&self));
     }
 
     /// Closes the store, and leaves the final count of its writes with the cluster.

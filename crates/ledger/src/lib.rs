@@ -12,6 +12,7 @@
 pub mod backups;
 mod high_water;
 mod keeper;
+pub mod probe;
 mod record;
 mod tasks;
 mod transfer;

@@ -15,6 +15,7 @@ pub mod ledger;
 pub(crate) mod membership;
 mod origin_role;
 mod players;
+mod reachability;
 mod readiness;
 mod record;
 pub(crate) mod record_store;
@@ -278,7 +279,7 @@ impl Node {
         let backups = control.as_ref().map(Control::backups);
         let issuer = certificates::service(&plan, config, &client);
         let node_api =
-            NodeApi::new(plan.id.clone(), links.clone(), facts.clone(), backups, thumbnails);
+            NodeApi::new(client.clone(), links.clone(), facts.clone(), backups, thumbnails);
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
         services.extend(ledger.services().into_iter().chain(node_api.services()));
@@ -289,6 +290,7 @@ impl Node {
         services.extend(intermediary);
         endpoint.serve(services)?;
         let mut upkeep = certificates::start(&plan, config, bound, (issuer, links), &metrics)?;
+        upkeep.extend(reachability::watch(&plan, &client, &node_api));
         upkeep.extend(membership::request_vote(&plan, address, control.as_ref(), &client));
         upkeep.extend(
             address::watch_own(&plan, address, &client).into_iter().chain(advertising.flatten()),

@@ -14,8 +14,12 @@ use overload::Admission;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use wire::control::Conditions;
 
 use crate::overload::conditions;
+
+/// Subject of the fault of a node to which no other can connect.
+pub(crate) const REACHABILITY_FAULT: &str = "reachability";
 
 /// Interval at which the figures are taken; heartbeats go more often and repeat them.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +59,11 @@ pub(crate) fn report(client: Client, sources: Sources) -> AbortOnDropHandle<()> 
             if timeout(CONDITIONS_EVERY, every.tick()).await.is_ok() {
                 last = sources.write(&client.load(), last);
             }
-            client.set_conditions(conditions(&sources.admission, sources.upstreams.as_deref()));
+            let mut conditions = conditions(&sources.admission, sources.upstreams.as_deref());
+            if client.faults().iter().any(|(subject, _)| subject == REACHABILITY_FAULT) {
+                conditions = conditions.with(Conditions::UNREACHABLE);
+            }
+            client.set_conditions(conditions);
         }
     }))
 }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::{self, AdminState, open_access_warning},
-    assemble::{Node, Plan, RELOAD_FAULT, STOP_MARGIN},
+    assemble::{Node, Plan, RELOAD_FAULT, STOP_MARGIN, address},
     config::{Config, Role, Sources, types::host_port},
     disk,
     facts::Facts,
@@ -38,8 +38,9 @@ const SECRETS_POLL: Duration = Duration::from_secs(1);
 /// # Errors
 /// What the configuration lacks, what could not be started, or which role has died.
 pub async fn run(sources: Sources) -> anyhow::Result<()> {
-    let config = Config::load(&sources)?;
+    let mut config = Config::load(&sources)?;
     let logs = Logs::start(&config.log)?;
+    address::relocate(&mut config);
     let signals = Signals::listen().context("cannot listen for signals")?;
     for setting in config.open_access() {
         tracing::warn!("open to anyone: {}", open_access_warning(setting));
@@ -210,6 +211,7 @@ pub(crate) async fn reload_on_signal(
                 })
             }
             Ok(mut new) => {
+                address::relocate(&mut new);
                 if sources.dev {
                     // May be a temporary folder, made at the start.
                     new.node.data.clone_from(&last.node.data);

@@ -6,6 +6,7 @@
 pub(crate) mod account;
 pub(crate) mod init;
 pub(crate) mod join;
+mod path;
 pub(crate) mod service;
 pub(crate) mod urls;
 
@@ -29,6 +30,8 @@ const SYSTEM_CONFIG: &str = "/etc/tidewater/node.toml";
 const SYSTEM_DATA: &str = "/var/lib/tidewater/node";
 /// The folder of keys and secrets, beside the configuration.
 const FILES: &str = "node";
+/// Start of the name under which earlier files are kept.
+const REPLACED: &str = "replaced-";
 const HEADER: &str = "# Created by tidewater init or join; you may edit it. All keys: docs/reference/configuration.md\n";
 
 /// The configuration of this machine's node, if there is one and this user can read it.
@@ -121,6 +124,10 @@ impl Layout {
         let is_new = !folder.exists();
         let writable = fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
         writable.with_context(|| format!("cannot write to {}", folder.display()))?;
+        if is_used {
+            let writable = tempfile::tempfile_in(&data);
+            writable.with_context(|| format!("cannot write to {}", data.display()))?;
+        }
         if is_new && self.account.is_some() {
             fs::set_permissions(folder, Permissions::from_mode(0o755))?;
         }
@@ -197,14 +204,28 @@ fn new_id() -> NodeId {
 }
 
 fn move_aside(path: &Path) -> anyhow::Result<()> {
-    if path.exists() {
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(format!(".replaced-{}", base::clock::unix_ms()));
-        fs::rename(path, &aside)
-            .with_context(|| format!("cannot move {} aside", path.display()))?;
-        eprintln!("moved {} to {}", path.display(), aside.display());
+    if !path.exists() {
+        return Ok(());
     }
+    let name = format!("{REPLACED}{}", base::clock::unix_ms());
+    let mut aside = path.with_added_extension(&name);
+    let mut moved = fs::rename(path, &aside);
+    // A mount point cannot be renamed.
+    if moved.is_err() && path.is_dir() {
+        aside = path.join(name);
+        moved = move_contents(path, &aside);
+    }
+    moved.with_context(|| format!("cannot move {} aside", path.display()))?;
+    eprintln!("moved {} to {}", path.display(), aside.display());
     Ok(())
+}
+
+fn move_contents(from: &Path, to: &Path) -> std::io::Result<()> {
+    let names: Vec<_> = fs::read_dir(from)?.flatten().map(|entry| entry.file_name()).collect();
+    fs::create_dir(to)?;
+    let stays = |name: &str| name == "lost+found" || name.starts_with(REPLACED);
+    let mut names = names.iter().filter(|name| !stays(&name.to_string_lossy()));
+    names.try_for_each(|name| fs::rename(from.join(name), to.join(name)))
 }
 
 fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {

@@ -39,6 +39,7 @@ use self::{
     socket::Socket,
     stats::PeerSet,
 };
+pub use crate::link_stats::LinkStats;
 use crate::{
     ClusterId, Error, NodeId, StreamKind,
     control::Roles,
@@ -56,7 +57,6 @@ pub use dispatch::{KIND_TIMEOUT, SERVICE_END_GRACE};
 pub use membership::Membership;
 pub use peer::{OPEN_TIMEOUT, Peer};
 pub use roster::{KnownRoles, RoleLimits, Roster};
-pub use stats::LinkStats;
 pub use transport::{DIALLER_KEEP_ALIVE, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Limits};
 
 /// Time limit for the first response to a dial. The rest has [`HANDSHAKE_TIMEOUT`], because each lost packet of a new
@@ -238,6 +238,17 @@ impl Endpoint {
     /// [`Error::Transport`] if the operating system will not say.
     pub fn local_addr(&self) -> Result<SocketAddr, Error> {
         self.inner.quinn.local_addr().map_err(|error| Error::Transport { why: error.to_string() })
+    }
+
+    /// The address at which it reaches itself, if `node` is this one.
+    pub(crate) fn local_route(&self, node: &NodeId) -> Option<SocketAddr> {
+        if read(&self.inner.shared.hello).node != *node {
+            return None;
+        }
+        let bound = self.local_addr().ok()?;
+        // A wildcard socket of either family takes IPv4.
+        let is_wildcard = bound.ip().is_unspecified();
+        Some(if is_wildcard { (std::net::Ipv4Addr::LOCALHOST, bound.port()).into() } else { bound })
     }
 
     /// This node.

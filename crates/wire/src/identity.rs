@@ -243,7 +243,8 @@ impl Identity {
             });
         }
         let (node, roots, validity) = (node.clone(), Arc::new(roots), info.validity);
-        let inner = Inner { node, roots, chain, key: key_der, roles: info.roles, validity, ca_not_after };
+        let inner =
+            Inner { node, roots, chain, key: key_der, roles: info.roles, validity, ca_not_after };
         let identity = Self { inner: Arc::new(inner) };
         identity.verify(sources)?;
         Ok(identity)
@@ -303,13 +304,21 @@ impl std::fmt::Debug for Identity {
 ///
 /// # Errors
 /// A sentence, if there is no chain, or its first certificate names no node.
-pub(crate) fn node_of_peer(identity: Option<Box<dyn std::any::Any>>) -> Result<(NodeId, Option<Roles>), String> {
+pub(crate) fn node_of_peer(
+    identity: Option<Box<dyn std::any::Any>>,
+) -> Result<(NodeId, Option<Roles>), String> {
     let chain = identity
         .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
         .ok_or("the peer has shown no certificate")?;
     let leaf = chain.first().ok_or("the peer has shown no certificate")?;
     let LeafInfo { node, roles, .. } = LeafInfo::read(leaf)?;
     Ok((node.ok_or("the first DNS name of the peer's certificate is not a node id")?, roles))
+}
+
+/// The node of a certificate.
+#[must_use]
+pub fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
+    LeafInfo::read(certificate).ok()?.node
 }
 
 /// Reasons why certificates or keys cannot be used or made. The text is for the operator.

@@ -41,6 +41,7 @@ pub mod frame;
 pub mod health;
 pub mod hello;
 pub mod identity;
+mod link_stats;
 pub mod links;
 pub mod node_api;
 pub mod permissions;
@@ -57,11 +58,12 @@ pub use base::{
     ClusterId, Epoch, FeedId, Generation, IdError, MAX_RENDITION_BYTES, NodeId, Region, Rendition,
     RoomId, file_version, id, system_certificates, text_file, trace,
 };
-pub use endpoint::{Endpoint, Limits, LinkStats, Peer, metrics, service};
+pub use endpoint::{Endpoint, Limits, Peer, metrics, service};
 pub use error::Error;
 pub use extensible::Extensible;
 pub use hello::Hello;
 pub use identity::{Identity, IdentityFiles};
+pub use link_stats::LinkStats;
 pub use links::Links;
 pub use metrics::Metrics;
 pub use service::{Service, Stream};

@@ -8,6 +8,8 @@
 //! [`Directory`] may name further ones: they are dialled beside the first one, and the first to answer counts.
 //! Certificates prove that it is the node, whatever its address.
 //!
+//! A node reaches itself at the address that it has bound, since its advertised one may be a NAT's, or outdated.
+//!
 //! Time limits of requests follow the measured round trip of their link: see [`Links::within`]. A node whose direct path
 //! has failed is reached through a third one: see [`Links::with_bypasses`].
 
@@ -153,6 +155,7 @@ impl Links {
     /// Those of [`Endpoint::connect`]; the same error again within [`FAILURE_MEMORY`]; [`Error::Full`]
     /// beyond [`MAX_LINKS`]; [`Error::Refused`] for a release that the cluster no longer admits.
     pub async fn get(&self, node: &NodeId, address: SocketAddr) -> Result<Arc<Peer>, Error> {
+        let address = self.endpoint.local_route(node).unwrap_or(address);
         let peer = self.get_or_dial(node, address).await?;
         // Such a node may serve an empty ledger under the name of the ledger's node.
         if !self.endpoint.membership().admits(peer.version()) {
@@ -238,7 +241,8 @@ impl Links {
             Ok(State::Up { peer, .. }) => Arc::clone(peer),
             _ => return,
         };
-        let best = self.address_of(node).await;
+        let best =
+            self.address_of(node).await.filter(|_| self.endpoint.local_route(node).is_none());
         let Some(address) = best.filter(|best| *best != silent.address()) else { return };
         let Ok(moved) = self.connect(node, address).await else { return };
         match &mut *link.state.lock().await {

@@ -172,6 +172,25 @@ pub enum NodeRequest {
         /// Most links in the response; at most [`MAX_LISTED_LINKS`] are returned.
         limit: u16,
     },
+    /// Asks for the text of the node's `/metrics`. Since 0.3.0.
+    Metrics,
+    /// Has the node connect to the sender's advertised address. Since 0.3.0.
+    DialBack,
+    /// Has the node pass a request on to one that accepts no connections. Since 0.3.0.
+    Relayed {
+        /// The recipient.
+        to: NodeId,
+        /// The encoded request: a self-check, links or metrics.
+        request: Bytes,
+    },
+}
+
+impl NodeRequest {
+    /// `request`, to be passed on to `to`.
+    #[must_use]
+    pub fn relayed(to: NodeId, request: &Self) -> Self {
+        Self::Relayed { to, request: postcard::to_stdvec(request).unwrap_or_default().into() }
+    }
 }
 
 /// The response to a [`NodeRequest`].
@@ -292,6 +311,16 @@ pub enum NodeResponse {
         links: Vec<(LinkStats, Option<NodeId>)>,
         /// Their number without the limit.
         total: u32,
+    },
+    /// To [`NodeRequest::Metrics`].
+    Metrics {
+        /// In Prometheus' text format.
+        text: String,
+    },
+    /// To [`NodeRequest::DialBack`].
+    DialledBack {
+        /// Why the sender could not be reached.
+        error: Option<String>,
     },
 }
 

@@ -192,6 +192,8 @@ rules!(NodeRequest, |_sender| {
     LinkReports => ANY,
     Checkup => ANY,
     DialBack => ANY,
+    // The rule for its content applies too.
+    Relayed => ANY,
     Streams => MEDIA,
     Reports => MEDIA,
     TitledRooms => MEDIA,
@@ -306,7 +308,10 @@ mod tests {
         for (node, is_permitted) in [("n1", true), ("n2", false)] {
             let drain = control::Request::Drain { node: id(node), draining: true };
             assert_eq!(permits(&drain, ANY), is_permitted);
-            assert_eq!(permits(&control::Request::RemoveNode { node: id(node) }, ANY), is_permitted);
+            assert_eq!(
+                permits(&control::Request::RemoveNode { node: id(node) }, ANY),
+                is_permitted
+            );
         }
     }
 

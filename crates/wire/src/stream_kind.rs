@@ -150,7 +150,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(22), None);
+        assert_eq!(StreamKind::from_byte(23), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

@@ -87,7 +87,7 @@ impl Cluster {
             self.apply(Command::Set { name, value: Some(value) });
         }
         assert_eq!(self.reports.reconcile(&self.state), [], "one pass settles it");
-        let groups = self.reports.groups(&self.state).into_iter();
+        let groups = self.reports.groups(&self.state, &Findings::new()).into_iter();
         let differing =
             groups.filter(|group| group.differences == [KEY]).flat_map(|group| group.nodes);
         let value = self.setting().map_or("none".to_owned(), |setting| setting.value);

@@ -2,18 +2,20 @@
 //!
 //! In: the configuration in force, metrics and conditions. Out: facts without a verdict; `tidewater doctor` judges them.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use base::Network;
 use cluster::NodeTable;
-use config::{Config, Role};
+use config::Config;
 use futures_util::future::join_all;
 use ring::hmac;
 use tokio::time::{Instant, timeout_at};
 use wire::version::V0_2;
 use wire::{
-    control::NodeInfo,
+    Peer,
+    control::{NodeInfo, Roles},
     identity::enrol::Fingerprint,
     node_api::{NodeRequest, NodeResponse},
 };
@@ -24,6 +26,9 @@ use crate::view::{CertificateExpiry, Checkup, MissingNode, MissingReason, NodeCh
 
 /// Twice the largest buffer of `deploy/sysctl/90-tidewater-proxy.conf`.
 const SHORT_QUEUE_BYTES: u64 = 256 << 10;
+
+/// Stands for the fingerprint of a secret without a value.
+const UNSET: &str = "unset";
 
 impl NodeApi {
     /// The self-checks of the nodes of `table`.
@@ -41,6 +46,7 @@ impl NodeApi {
                 Err(reason) => checkup.missing.push(MissingNode { node, reason }),
             }
         }
+        conceal(&mut checkup.nodes);
         checkup
     }
 
@@ -57,6 +63,30 @@ impl NodeApi {
         };
         serde_json::from_str(&json).map_err(|_| MissingReason::Unreachable)
     }
+}
+
+/// Replaces fingerprints by numbers, since a weak secret could be guessed from its fingerprint.
+fn conceal(nodes: &mut [NodeCheckup]) {
+    let mut numbers: HashMap<String, usize> = HashMap::new();
+    for fingerprint in nodes.iter_mut().flat_map(|node| node.secrets.values_mut()) {
+        if fingerprint != UNSET {
+            let next = numbers.len();
+            *fingerprint = numbers.entry(fingerprint.clone()).or_insert(next).to_string();
+        }
+    }
+}
+
+/// A response for `peer`. One with limited roles gets no fingerprints.
+pub(super) fn for_peer(peer: &Peer, response: NodeResponse) -> NodeResponse {
+    let is_limited = peer.permitted_roles().is_some_and(|roles| !roles.has(Roles::CONTROL));
+    let NodeResponse::Checkup { json } = &response else { return response };
+    if !is_limited {
+        return response;
+    }
+    let report = serde_json::from_str::<NodeCheckup>(json);
+    let json =
+        report.and_then(|it| serde_json::to_string(&NodeCheckup { secrets: [].into(), ..it }));
+    NodeResponse::Checkup { json: json.unwrap_or_default() }
 }
 
 impl Inner {
@@ -116,6 +146,7 @@ impl Process {
                 transport::congestion::effective(wanted.filter(|_| !has_local_proxy)).ok()
             }),
             behind_proxy,
+            role_limits: Some(config.cluster.role_limits),
             short_queues: has_local_proxy.then(has_short_queues),
             requests_bbr: wanted.map(|wanted| wanted.is_some()),
             disk_free_bytes: gauge("tidewater_disk_free_bytes"),
@@ -151,18 +182,11 @@ fn is_loopback(network: &Network) -> bool {
         || (contains(Ipv6Addr::LOCALHOST.into()) && !contains(Ipv6Addr::UNSPECIFIED.into()))
 }
 
-/// Of the shared secrets that this node uses. Only those with a minimum length, which cannot be guessed from it.
+/// Of the values that must be the same on all nodes that have them. Blocks.
 fn fingerprints(config: &Config, salt: u64) -> impl Iterator<Item = (String, String)> {
-    let (is_origin, is_edge) = (config.has(Role::Origin), config.has(Role::Edge));
-    let secrets = [
-        ("auth.token_secret", &config.auth.token_secret, is_origin || is_edge),
-        ("auth.backup_token_secret", &config.auth.backup_token_secret, is_origin || is_edge),
-        ("room.shop_key", &config.room.shop_key, is_origin),
-        ("room.backup_shop_key", &config.room.backup_shop_key, is_origin),
-    ];
-    secrets.into_iter().filter(|(.., is_used)| *is_used).map(move |(key, secret, _)| {
-        let fingerprint = secret.as_ref().map_or("unset".to_owned(), |secret| {
-            let key = hmac::Key::new(hmac::HMAC_SHA256, secret.reveal().as_bytes());
+    config::sharing::compared(config).into_iter().map(move |(key, value)| {
+        let fingerprint = value.map_or(UNSET.to_owned(), |value| {
+            let key = hmac::Key::new(hmac::HMAC_SHA256, &value);
             let tag = hmac::sign(&key, format!("tidewater checkup {salt}").as_bytes());
             tag.as_ref()[..4].iter().map(|byte| format!("{byte:02x}")).collect()
         });

@@ -7,60 +7,25 @@ use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use cluster::NodeTable;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
-use tokio::{
-    sync::Semaphore,
-    task::JoinSet,
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 use wire::version::{V0_2, V0_3};
 use wire::{
     LinkStats, NodeId,
-    control::{NodeInfo, NodeState, Roles},
+    control::{NodeInfo, Roles},
     node_api::{MAX_LISTED_LINKS, NodeRequest, NodeResponse},
 };
 
-use super::{Inner, NodeApi, RESPONSE_TIMEOUT, exchange};
+use super::{Inner, NodeApi};
 use crate::view::{Link, Links, MissingNode, MissingReason};
 
-/// Nodes that are asked at a time; further ones wait.
-const MAX_REQUESTS: usize = 256;
 /// Time limit for all nodes together.
 pub(super) const GATHER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after the last call for which its connections stay open: longer than the console's refresh interval.
-const LINGER: Duration = Duration::from_secs(30);
 /// Steps in which queue delay and loss are compared, so that noise does not decide the order.
 const QUEUE_STEP_US: u32 = 25_000;
 const LOSS_STEP_PPM: u32 = 5_000;
 
 /// A link, and its intermediary if it is bypassed.
 type Report = (LinkStats, Option<NodeId>);
-
-/// Resources that all calls share.
-pub(super) struct Survey {
-    /// Connections to nodes that this node has no other use for. They are closed again, because each costs
-    /// keep-alives.
-    connections: wire::Links,
-    closing: Mutex<JoinSet<()>>,
-    requests: Semaphore,
-}
-
-impl Survey {
-    pub(super) fn new(links: &wire::Links) -> Self {
-        let connections = links.separate();
-        Self { connections, closing: Mutex::default(), requests: Semaphore::new(MAX_REQUESTS) }
-    }
-
-    /// Closes the connections [`LINGER`] from now, and not at the time that an earlier call has set.
-    pub(super) fn postpone_closing(&self) {
-        let (mut closing, connections) = (JoinSet::new(), self.connections.clone());
-        closing.spawn(async move {
-            sleep(LINGER).await;
-            connections.clear("links are no longer requested");
-        });
-        *self.closing.lock() = closing;
-    }
-}
 
 impl NodeApi {
     /// The `limit` worst links between the nodes of `table`, or of those from and to `only`.
@@ -90,32 +55,6 @@ impl NodeApi {
         missing.sort_by(|a, b| a.node.cmp(&b.node));
         let links = links.iter().take(limit.into()).map(|(from, link)| link_view(from, link));
         Links { links: links.collect(), total, missing }
-    }
-
-    /// Sends another node the `request` for its wire version, if there is one; to one that is down only if `is_wanted`.
-    pub(super) async fn survey(
-        &self,
-        node: &NodeInfo,
-        is_wanted: bool,
-        request: impl FnOnce(u16) -> Option<NodeRequest>,
-    ) -> Result<NodeResponse, MissingReason> {
-        let (id, addr) = (&node.spec.id, node.spec.addr);
-        if node.state == NodeState::Down && !is_wanted {
-            // Dialling it would delay every call for as long as the node is in the table.
-            return Err(MissingReason::Down);
-        }
-        let Inner { links, survey, .. } = &*self.inner;
-        let _permit = survey.requests.acquire().await;
-        let unreachable = |error| {
-            tracing::debug!(node = %id, %error, "no report from node");
-            MissingReason::Unreachable
-        };
-        let peer = match links.connected(id) {
-            Some(peer) => peer,
-            None => survey.connections.get(id, addr).await.map_err(unreachable)?,
-        };
-        let request = request(peer.version()).ok_or(MissingReason::OlderRelease)?;
-        exchange(&peer, &request, RESPONSE_TIMEOUT).await.map_err(unreachable)
     }
 
     /// The worst links from `node`, and the number of all of them.

@@ -3,12 +3,12 @@
 //! In: requests that the guard let through. Out: what the control plane says; changes go to its leader. A backup is
 //! taken by the leader.
 
+mod join_tokens;
 mod ledger;
+mod monitoring;
 mod settings;
 mod status;
 mod upgrade;
-
-use std::{net::SocketAddr, time::Duration};
 
 use auth::AdminScope::{Cluster, Read};
 use axum::{
@@ -17,15 +17,10 @@ use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
     response::{IntoResponse, Response},
 };
-use config::{Config, Role};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Deserialize;
 use utoipa::IntoParams;
-use wire::{
-    NodeId,
-    control::Roles,
-    identity::enrol::{Fingerprint, Invitation, JoinToken},
-};
+use wire::NodeId;
 
 use super::{
     ApiResult, Page, Routes, control, json, limit, next_page, optional_json, page, router,
@@ -36,13 +31,12 @@ use crate::{
     view::{self, format},
 };
 
-/// Longest life of a join token: a week, as the state machine has it.
-const MAX_JOIN_TTL_S: u32 = 7 * 86_400;
-
 pub(super) fn routes() -> Routes {
     router!("Cluster":
-        status, links, checkup, nodes, transfer_leader, add_member, backup, create_token, remove_node, drain, undo_drain)
+        status, links, checkup, nodes, transfer_leader, add_member, backup, remove_node, drain, undo_drain)
+        .merge(join_tokens::routes())
         .merge(ledger::routes())
+        .merge(monitoring::routes())
         .merge(settings::routes())
         .merge(upgrade::routes())
 }
@@ -172,73 +166,6 @@ async fn add_member(
     tracing::info!(node = %id, %address, raft_id, "control node admitted");
     let admitted = view::Admitted { id: id.to_string(), raft_id };
     Ok((StatusCode::CREATED, Json(admitted)).into_response())
-}
-
-/// Create a single-use join token, which a new node exchanges for its certificate.
-#[utoipa::path(post, path = "/cluster/tokens", security(("bearer" = [Cluster])),
-    params(("Idempotency-Key", Header)), request_body = view::NewJoinToken,
-    responses((status = 201, body = view::CreatedJoinToken)))]
-async fn create_token(
-    State(state): State<AdminState>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> ApiResult<Response> {
-    let new: view::NewJoinToken = json(&headers, &body)?;
-    let node = new.node.as_deref().map(node_id).transpose()?;
-    if !(1..=MAX_JOIN_TTL_S).contains(&new.ttl_s) {
-        return Err(Problem::bad_request(format!(
-            "ttl_s: must be from 1 to {MAX_JOIN_TTL_S} seconds"
-        )));
-    }
-    let config = state.config.borrow().clone();
-    let Some(ca) = config.cluster.ca.clone() else {
-        let why = "this cluster has no CA file (cluster.ca); tidewater dev generates its own \
-                   certificates";
-        return Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"));
-    };
-    // The token carries the fingerprint of the CA that the new node must trust.
-    let read = tokio::task::spawn_blocking(move || Fingerprint::of_file(&ca)).await;
-    let ca = match read {
-        Ok(Ok(ca)) => ca,
-        Ok(Err(error)) => return Err(Problem::unavailable(format!("cluster.ca: {error}"))),
-        Err(_) => return Err(Problem::unavailable("cluster.ca could not be read")),
-    };
-    // Only a node that signs can say where: its own QUIC address, by TCP.
-    let own = state.client.nodes().borrow().get(state.client.node()).map(|row| row.spec.addr);
-    let join = own.filter(|_| config.cluster.ca_key.is_some());
-    let invitation = invitation(&config, join, &new.roles)?;
-    let (ttl, roles) = (Duration::from_secs(u64::from(new.ttl_s)), invitation.map(|it| it.roles));
-    let ::cluster::NewKey { id, key } =
-        control(state.client.create_join_token(node.as_ref(), roles, ttl)).await?;
-    let only = node.as_ref().map(tracing::field::display);
-    let roles = roles.map(tracing::field::debug);
-    tracing::info!(token = %id, node = only, roles, ttl_s = new.ttl_s, "join token created");
-    let token = JoinToken { id, secret: key, ca, invitation }.to_string();
-    let join = join.map(|address| address.to_string());
-    let made = view::CreatedJoinToken { token, ttl_s: new.ttl_s, join };
-    Ok((StatusCode::CREATED, Json(made)).into_response())
-}
-
-/// What a token of this node, which signs at `address`, permits beyond a certificate.
-fn invitation(
-    config: &Config,
-    address: Option<SocketAddr>,
-    roles: &[view::NodeRole],
-) -> ApiResult<Option<Invitation>> {
-    let wanted = Role::set(roles.iter().copied().map(Role::from));
-    match (config.cluster.managed, config.cluster.ca_key.is_some(), address) {
-        (true, true, Some(address)) => Ok(Some(Invitation {
-            roles: if roles.is_empty() { Roles::EDGE } else { wanted },
-            address,
-        })),
-        (true, true, None) => Err(Problem::unavailable("this node has not joined its cluster yet")),
-        _ if roles.is_empty() => Ok(None),
-        _ => {
-            let why =
-                "roles: create the token on a control node with cluster.managed and cluster.ca_key";
-            Err(Problem::new(StatusCode::CONFLICT, why).with_code("not_configured"))
-        }
-    }
 }
 
 /// Remove a node permanently.

@@ -30,8 +30,11 @@ pub struct NodeCheckup {
     pub open_access: Vec<String>,
     /// The node's certificates.
     pub certificates: Vec<CertificateExpiry>,
-    /// Fingerprints of shared secrets and of `cluster.ca`, by key. They are comparable only within one response.
+    /// Fingerprints of shared secrets and settings, and of `cluster.ca`, by key. They are comparable only within one
+    /// response.
     pub secrets: BTreeMap<String, String>,
+    /// Whether `cluster.role_limits` is in force; null for an older release.
+    pub role_limits: Option<bool>,
     /// Maximum number of open files.
     pub file_limit: Option<u64>,
     /// Sum of the configured connection limits.

@@ -28,7 +28,17 @@ pub struct Application {
     pub advertise: Option<SocketAddr>,
 }
 
-/// Joins through the signing node at `address`. Returns the set-up and the node's private key.
+/// The result of joining.
+pub struct Admitted {
+    /// What the cluster has sent.
+    pub setup: Setup,
+    /// The node's private key, PEM.
+    pub key: String,
+    /// The node that has signed.
+    pub signer: Option<NodeId>,
+}
+
+/// Joins through the signing node at `address`.
 ///
 /// # Errors
 /// The address that could not be reached or trusted, or the reason of a refusal.
@@ -36,7 +46,7 @@ pub async fn set_up(
     address: &str,
     token: &JoinToken,
     application: Application,
-) -> anyhow::Result<(Setup, String)> {
+) -> anyhow::Result<Admitted> {
     let Application { node, roles, port, advertise } = application;
     let permitted = token.invitation.map(|invitation| invitation.roles).unwrap_or_default();
     let pair = NewKeyPair::generate()?;
@@ -44,8 +54,10 @@ pub async fn set_up(
     let certificate = Request { node, hosts: Vec::new(), csr, token: token.id, secret };
     let request = SetupRequest { certificate, permitted, roles, port, advertise };
     let protocol = (enrol::SETUP_ALPN, enrol::MAX_SETUP_BYTES);
-    let response: Result<Setup, String> = exchange(address, token, protocol, &request).await?;
-    Ok((response.map_err(|why| anyhow!("{address} refused: {why}"))?, pair.key_pem()))
+    let (response, signer) =
+        exchange::<Result<Setup, String>>(address, token, protocol, &request).await?;
+    let setup = response.map_err(|why| anyhow!("{address} refused: {why}"))?;
+    Ok(Admitted { setup, key: pair.key_pem(), signer })
 }
 
 /// The response to the node that connects `from` there.

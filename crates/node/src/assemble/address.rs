@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    net::{Ipv4Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -22,7 +22,10 @@ use tokio_util::task::AbortOnDropHandle;
 use wire::{NodeId, links::Addresses};
 
 use super::Plan;
-use crate::config::{ControlNode, types::host_port};
+use crate::config::{
+    Config, ControlNode,
+    types::{Host, host_port},
+};
 
 /// Time for the names in `cluster.control` to resolve: in an orchestrator they appear with the nodes.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -287,8 +290,48 @@ async fn advertised(
     }
 }
 
+/// Follows a machine that has started under another address than `init` or `join` detected: replaces that one in the
+/// node's own entry of `cluster.control`, and in `public.host`.
+pub(crate) fn relocate(config: &mut Config) {
+    let cluster = &config.cluster;
+    let is_own = |node: &ControlNode| Some(&node.id) == config.node.id.as_ref();
+    let address = |node: &ControlNode| node.address.parse::<SocketAddr>().ok();
+    let Some(old) = cluster.control.iter().find(|node| is_own(node)).and_then(address) else {
+        return;
+    };
+    if !cluster.managed || cluster.advertise.is_some() || is_local(old.ip()) {
+        return;
+    }
+    let mut others = cluster.control.iter().filter(|node| !is_own(node)).filter_map(address);
+    let bound = Some(cluster.listen.ip()).filter(|ip| !ip.is_unspecified());
+    let routed = || others.find_map(|other| route_to(other).ok()).or_else(default_route);
+    let Some(ip) = bound.or_else(routed) else { return };
+    let new = SocketAddr::new(ip, old.port());
+    tracing::info!(%old, %new, "the machine has another address than at its set-up");
+    let moved = |node: &ControlNode| match is_own(node) {
+        true => ControlNode { id: node.id.clone(), address: new.to_string() },
+        false => node.clone(),
+    };
+    config.cluster.control = cluster.control.iter().map(moved).collect();
+    let host = |address: SocketAddr| Host::try_from(address.ip().to_string()).ok();
+    if config.public.host == host(old) {
+        config.public.host = host(new);
+    }
+}
+
+/// Whether `ip` is an address of this machine.
+pub(crate) fn is_local(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_ok()
+}
+
+/// The local address of the default route.
+pub(crate) fn default_route() -> Option<IpAddr> {
+    // Addresses for documentation (RFC 5737, RFC 3849), which only the default routes lead to.
+    ["192.0.2.1:9", "[2001:db8::1]:9"].iter().find_map(|target| route_to(target.parse().ok()?).ok())
+}
+
 /// The local address from which packets to `target` leave. Connecting a UDP socket sends nothing.
-pub(crate) fn route_to(target: SocketAddr) -> std::io::Result<std::net::IpAddr> {
+pub(crate) fn route_to(target: SocketAddr) -> std::io::Result<IpAddr> {
     let any: SocketAddr = match target {
         SocketAddr::V4(_) => ([0, 0, 0, 0], 0).into(),
         SocketAddr::V6(_) => (std::net::Ipv6Addr::UNSPECIFIED, 0).into(),

@@ -1,6 +1,7 @@
 //! The WebRTC port of a node, and the addresses at which clients are told to reach it.
 
-use std::net::SocketAddr;
+use std::collections::HashSet;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -10,14 +11,14 @@ use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Plan, in_use};
+use super::{Plan, address, in_use};
 use crate::config::Config;
 
 /// Interval at which names are resolved again, and the time limit for each.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Addresses in an answer; further ones only delay a client's checks.
-const MAX_ADDRESSES: usize = 8;
+/// Addresses in an answer. Behind NAT, the node's own may be any of those of a name that all edges share.
+const MAX_ADDRESSES: usize = 32;
 
 /// Opens the port if the node has one. Returns it, and the task that follows the advertised names. `own` is the
 /// node's address in the cluster.
@@ -76,16 +77,26 @@ async fn advertise(port: &Port, hosts: &[(String, u16)], known: &mut Vec<SocketA
     let (mut addresses, mut is_complete) = (Vec::new(), true);
     for (host, number) in hosts {
         match timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), *number))).await {
-            Ok(Ok(found)) => addresses.extend(found),
+            Ok(Ok(found)) => addresses.extend(of_this_node(found.collect(), address::is_local)),
             _ => is_complete = false,
         }
     }
-    addresses.extend(known.iter().filter(|_| !is_complete));
+    if !is_complete {
+        addresses.splice(..0, known.iter().copied());
+    }
     // An IPv4 socket receives nothing at the IPv6 addresses of its host.
     addresses.retain(|address| address.is_ipv4() || port.local_addr().is_ipv6());
-    addresses.sort();
-    addresses.dedup();
-    addresses.truncate(MAX_ADDRESSES);
+    // The order stays, since ffmpeg tries only the first candidate.
+    let mut seen = HashSet::new();
+    addresses.retain(|address| seen.insert(*address));
+    if addresses.len() > MAX_ADDRESSES {
+        tracing::warn!(
+            ?hosts,
+            "too many addresses for WebRTC; set webrtc.advertise to this node's"
+        );
+        // The last is the node's address in the cluster.
+        addresses.drain(MAX_ADDRESSES - 1..addresses.len() - 1);
+    }
     if port.advertise(&addresses) == 0 {
         tracing::warn!(
             ?hosts,
@@ -95,4 +106,25 @@ async fn advertise(port: &Port, hosts: &[(String, u16)], known: &mut Vec<SocketA
         tracing::info!(address = %port.local_addr(), advertised = ?addresses, "listening for WebRTC");
     }
     *known = addresses;
+}
+
+/// The addresses of a name that may lead to this node: in each family its own, or if a NAT hides that, all.
+fn of_this_node(mut found: Vec<SocketAddr>, is_local: impl Fn(IpAddr) -> bool) -> Vec<SocketAddr> {
+    found.sort();
+    let own: Vec<_> = found.iter().copied().filter(|address| is_local(address.ip())).collect();
+    found.retain(|it| own.contains(it) || own.iter().all(|own| own.is_ipv4() != it.is_ipv4()));
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_address_replaces_the_others_of_its_family() {
+        let all =
+            ["203.0.113.1:1", "203.0.113.2:1", "[2001:db8::1]:1"].map(|it| it.parse().unwrap());
+        assert_eq!(of_this_node(all.into(), |ip| ip == all[1].ip()), all[1..]);
+        assert_eq!(of_this_node(all.into(), |_| false), all);
+    }
 }

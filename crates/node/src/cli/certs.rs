@@ -87,8 +87,13 @@ pub(super) fn execute(command: Command) -> anyhow::Result<()> {
                 }
                 None => {
                     let authority = load(&dir)?;
-                    let roles = (!roles.is_empty()).then(|| Role::set(roles.into_iter()));
-                    let issued = authority.issue(Holder { node: &id, roles }, &hosts, SystemTime::now(), NODE_VALIDITY)?;
+                    let roles = (!roles.is_empty()).then(|| Role::set(roles));
+                    let issued = authority.issue(
+                        Holder { node: &id, roles },
+                        &hosts,
+                        SystemTime::now(),
+                        NODE_VALIDITY,
+                    )?;
                     issued.write(&dir, existing)?
                 }
             };

@@ -34,6 +34,11 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_BACKUP_BYTES: usize = wire::control::MAX_SNAPSHOT_BYTES;
 
+/// A call that the node's roles do not permit with its own token.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct RoleForbidden(String);
+
 /// A node's `admin.listen` or `api.listen`.
 pub(super) struct Client {
     url: HttpUrl,
@@ -250,6 +255,9 @@ impl Client {
                      command, or run as a user who can read the node's --config)",
                     problem.detail
                 )
+            }
+            Ok(problem) if problem.code == "role_forbidden" => {
+                Err(RoleForbidden(problem.detail).into())
             }
             Ok(problem) => bail!("{}", problem.detail),
             Err(_) => bail!(

@@ -5,6 +5,7 @@ mod ledger;
 mod links;
 mod settings;
 mod status;
+mod token;
 mod upgrade;
 
 use std::{
@@ -14,15 +15,12 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
-use wire::{ClusterId, NodeId, identity::enrol::JoinToken};
+use wire::{ClusterId, NodeId};
 
 use super::{Ask, client::Client, disaster, room};
 use crate::{
-    admin::view::{self, Admitted, CreatedJoinToken, NewJoinToken, NewLeader, NewMember},
-    config::{
-        Role, Sources,
-        types::{duration, show},
-    },
+    admin::view::{self, Admitted, NewLeader, NewMember},
+    config::{Sources, types::duration},
 };
 
 /// Interval of checks of a drain.
@@ -92,20 +90,8 @@ pub(super) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Create a single-use join token for a new node, and print the command that uses it
-    Token {
-        /// Roles that the node may request with tidewater join [default: edge]
-        #[arg(long, value_name = "ROLE,…", value_delimiter = ',', value_parser = role)]
-        roles: Vec<view::NodeRole>,
-        /// Restrict the token to this node, new or existing; by default, it is valid for any new node
-        #[arg(long, value_name = "ID", value_parser = NodeId::new)]
-        node: Option<NodeId>,
-        /// Token lifetime, at most one week
-        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
-        ttl: Duration,
-        #[command(flatten)]
-        ask: Ask,
-    },
+    /// Create a join token for a new node, and print the command that uses it
+    Token(token::Args),
     /// Show and change cluster-wide settings
     #[command(subcommand)]
     Config(settings::Command),
@@ -212,7 +198,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             }
             drained(&client, &node, timeout, &ask)
         }
-        Command::Token { roles, node, ttl, ask } => token(roles, node.as_ref(), ttl, &ask, sources),
+        Command::Token(args) => token::execute(args, sources),
         Command::Backup { file, ask } => backup(&file, &ask, sources),
         Command::Restore { file, node } => disaster::restore(&file, &node, sources),
         Command::Recover { sole_survivor: _, node } => disaster::recover(&node, sources),
@@ -317,38 +303,6 @@ fn publishers(client: &Client, node: &NodeId) -> anyhow::Result<u64> {
     let rooms = room::all(client)?;
     let here = rooms.iter().filter(|room| room.ingest.as_deref() == Some(node.as_str()));
     Ok(here.filter(|room| room.state == Some(view::RoomState::Live)).count() as u64)
-}
-
-fn role(text: &str) -> Result<view::NodeRole, String> {
-    let name = text.trim().parse::<Role>()?.name();
-    serde_json::from_value(name.into()).map_err(|error| error.to_string())
-}
-
-fn token(
-    roles: Vec<view::NodeRole>,
-    node: Option<&NodeId>,
-    ttl: Duration,
-    ask: &Ask,
-    sources: Sources,
-) -> anyhow::Result<()> {
-    let ttl_s = u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX);
-    let body = NewJoinToken { node: node.map(ToString::to_string), ttl_s, roles };
-    let made: CreatedJoinToken =
-        Client::new(ask, sources)?.post("/api/v1/cluster/tokens", &body)?;
-    let id = node.map_or("ID", NodeId::as_str);
-    let at = made.join.as_deref().unwrap_or("HOST:PORT-OF-A-NODE-WITH-cluster.ca_key");
-    let token = &made.token;
-    let command = match token.parse::<JoinToken>().ok().and_then(|token| token.invitation) {
-        Some(_) => {
-            format!("join {token}{}", node.map(|id| format!(" --id {id}")).unwrap_or_default())
-        }
-        None => format!("certs node {id} --join {at} --token {token}"),
-    };
-    let text = format!(
-        "{token}\n\nValid for one use within {}. On the new node:\n  tidewater {command}",
-        show(ttl)
-    );
-    done(ask, &made, &text)
 }
 
 fn backup(file: &std::path::Path, ask: &Ask, sources: Sources) -> anyhow::Result<()> {

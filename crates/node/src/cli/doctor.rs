@@ -6,7 +6,11 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use wire::RoomId;
 
-use super::{Ask, client::Client, table::printable};
+use super::{
+    Ask,
+    client::{Client, RoleForbidden},
+    table::printable,
+};
 use crate::{
     admin::view::{Checkup, Cluster, CreatedKey, RoomOpened},
     config::Sources,
@@ -17,6 +21,8 @@ use crate::{
 const TEST_ROOM: &str = "doctor/test";
 /// Lifetime of the test stream's key and token, in case this command is interrupted.
 const TEST_LIFETIME_S: u64 = 600;
+
+const AS_OPERATOR: &str = "run tidewater doctor on a control node, or with its admin token";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -61,6 +67,9 @@ fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
     findings.extend(stores(client, &status));
     if !args.no_stream {
         findings.extend(test_stream(client, args, &status, &checkup).unwrap_or_else(|error| {
+            if error.is::<RoleForbidden>() {
+                return vec![Check::Stream.warning("playback was not checked", AS_OPERATOR)];
+            }
             let remedy = "correct the other errors; an API token needs the scopes keys and rooms";
             vec![Check::Stream.error(format!("cannot create a test room: {error:#}"), remedy)]
         }));
@@ -92,9 +101,14 @@ fn stores(client: &Client, status: &Cluster) -> Vec<Finding> {
     let ledger = ("ledger", "/api/v1/events?limit=1", "see tidewater cluster ledger status");
     let recordings =
         ("recording store", "/api/v1/recordings?limit=1", "see docs/operate/recording-stores.md");
-    let stores = [ledger].into_iter().chain(status.recordings.as_ref().map(|_| recordings));
+    // A ledger that takes no writes is an error already.
+    let mut faults = status.nodes.iter().flat_map(|node| &node.faults);
+    let ledger = Some(ledger).filter(|_| faults.all(|fault| fault.subject != ledger::probe::NAME));
+    let stores = ledger.into_iter().chain(status.recordings.as_ref().map(|_| recordings));
     let check = |(name, path, remedy)| match client.get::<Value>(path) {
         Ok(_) => Check::Stores.ok(format!("the {name} responds")),
+        Err(error) if error.is::<RoleForbidden>() => Check::Stores
+            .warning(format!("the {name} and the nodes' secrets were not checked"), AS_OPERATOR),
         Err(error) => Check::Stores.error(format!("cannot read the {name}: {error:#}"), remedy),
     };
     stores.map(check).collect()

@@ -70,9 +70,9 @@ pub(super) struct JoinArgs {
     /// DNS name of this edge alone, in addition to the cluster's
     #[arg(long, value_name = "NAME")]
     domain: Option<Domain>,
-    /// Address of a control node, instead of the one in the token
-    #[arg(long, value_name = "HOST:PORT")]
-    via: Option<String>,
+    /// Addresses of control nodes to try, instead of the one in the token
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    via: Vec<String>,
     /// Move the configuration and data of an existing node aside, and join anew
     #[arg(long)]
     replace: bool,

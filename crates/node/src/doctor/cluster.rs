@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Check, Finding, Status, pass};
 use crate::admin::view::{Cluster, Links, Node};
+use crate::load::REACHABILITY_FAULT;
 
 /// Loss on a link from which viewers notice delays.
 const LOSSY_PPM: u32 = 50_000;
@@ -120,7 +121,7 @@ fn of_node(node: &Node) -> Vec<Finding> {
                 .warning(message, "see tidewater cluster config diff, and correct its file"),
         );
     }
-    for condition in &node.conditions {
+    for condition in node.conditions.iter().filter(|condition| *condition != "unreachable") {
         let remedy = "add nodes or capacity; see \"Overload\" in docs/operate/capacity.md";
         findings.push(Check::Limits.warning(format!("it refuses new work ({condition})"), remedy));
     }
@@ -134,6 +135,9 @@ fn of_node(node: &Node) -> Vec<Finding> {
             }
             "address" | "config" | crate::assemble::RELOAD_FAULT => {
                 (Check::Settings, "see \"Cluster state\" in docs/runbook.md")
+            }
+            ::cluster::VOTE_FAULT | ::cluster::IDENTITY_FAULT | REACHABILITY_FAULT => {
+                (Check::Nodes, "see docs/operate/fleets.md")
             }
             subject if subject == ledger::backups::NAME => {
                 (Check::Backups, "see \"Backups\" in docs/operate/cluster-state.md")

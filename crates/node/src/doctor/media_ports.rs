@@ -3,7 +3,7 @@
 //! Failures are warnings: this machine's network may block UDP, and the cluster works without these ports.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -43,9 +43,10 @@ pub(super) async fn srt(host: Option<&str>, checkup: &Checkup) -> Vec<Finding> {
     findings
 }
 
-/// Plays the video of the test stream from the WHEP endpoint `url`.
-pub(super) async fn whep(client: &HttpClient, url: &str) -> Finding {
-    match play(client, url).await {
+/// Plays the video of the test stream from the WHEP endpoint `url`. Viewers of a cluster that `is_public` cannot use
+/// private addresses, though this machine may.
+pub(super) async fn whep(client: &HttpClient, url: &str, is_public: bool) -> Finding {
+    match play(client, url, is_public).await {
         Ok(true) => Check::Stream.ok("played over WebRTC"),
         Ok(false) => Check::Stream.ok("redirects WebRTC viewers to another edge"),
         Err(error) => Check::Stream.warning(
@@ -56,7 +57,7 @@ pub(super) async fn whep(client: &HttpClient, url: &str) -> Finding {
 }
 
 /// Returns false for a redirect.
-async fn play(client: &HttpClient, url: &str) -> anyhow::Result<bool> {
+async fn play(client: &HttpClient, url: &str, is_public: bool) -> anyhow::Result<bool> {
     let (offered, offer) = Player::offer(&[Kind::Video]);
     let request = http::Request::post(url).header(http::header::CONTENT_TYPE, "application/sdp");
     let response = client.fetch(request.body(Bytes::from(offer).into())?, MAX_ANSWER_BYTES).await?;
@@ -64,10 +65,35 @@ async fn play(client: &HttpClient, url: &str) -> anyhow::Result<bool> {
         return Ok(false);
     }
     ensure!(response.status().is_success(), "status {}", response.status().as_u16());
-    let mut player = offered.accept(&String::from_utf8_lossy(response.body())).await?;
+    let answer = String::from_utf8_lossy(response.body());
+    let lines =
+        answer.split_inclusive('\n').filter(|line| !is_public || !is_private_candidate(line));
+    let mut player = offered.accept(&String::from_iter(lines)).await?;
     let played = timeout(PLAY_TIMEOUT, player.next()).await;
     let servers = Vec::from_iter(player.servers().iter().map(SocketAddr::to_string)).join(", ");
     player.close();
     played.ok().with_context(|| format!("no media from {servers}"))??;
     Ok(true)
+}
+
+fn is_private_candidate(line: &str) -> bool {
+    let address = line.strip_prefix("a=candidate:").and_then(|fields| fields.split(' ').nth(4));
+    address.and_then(|address| address.parse().ok()).is_some_and(is_private)
+}
+
+/// Whether the host of `url` has an address that is not private.
+pub(super) async fn is_public(url: &http::Uri) -> bool {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let mut addresses = tokio::net::lookup_host((host, 0)).await.into_iter().flatten();
+    addresses.any(|address| !is_private(address.ip()))
+}
+
+fn is_private(ip: IpAddr) -> bool {
+    match ip {
+        // With the shared address space of RFC 6598.
+        IpAddr::V4(ip) => {
+            ip.is_private() || ip.is_loopback() || matches!(ip.octets(), [100, 64..128, ..])
+        }
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback(),
+    }
 }

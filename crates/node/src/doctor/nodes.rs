@@ -6,6 +6,8 @@ use credentials::renewal::CA_WARN_BEFORE;
 
 use super::{Check, Finding, split_remedy};
 use crate::admin::view::{CertificateExpiry, Checkup, Cluster, MissingReason, NodeCheckup};
+use crate::assemble::membership::VOTER_WITHOUT_ROLE;
+use crate::config::sharing::SIGNING_KEYS;
 
 const DAY_S: u64 = 86_400;
 /// Time before the expiry of a certificate from files from which that is a warning. Certbot renews at 30 days.
@@ -52,6 +54,12 @@ pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<
     }
     findings.dedup();
     findings.extend(secrets(&checkup.nodes));
+    // No warning: scripts that expect a clean result must pass after an upgrade.
+    if cluster.nodes.len() > 1 && checkup.nodes.iter().any(|it| it.role_limits == Some(false)) {
+        findings.push(Check::Limits.ok(
+            "every node can administer the cluster; see \"Limits by role\" in docs/operate/fleets.md",
+        ));
+    }
     if !is_isolated {
         findings.extend(backups(cluster, &checkup.nodes, now_s));
     }
@@ -73,6 +81,7 @@ fn conditions(cluster: &Cluster, node: &NodeCheckup) -> Vec<Finding> {
         faults.clone().any(|fault| fault.detail == **text)
             || text.contains("differs from the cluster")
             || text.starts_with("the direct path to")
+            || text.ends_with(VOTER_WITHOUT_ROLE)
     };
     for warning in node.warnings.iter().filter(|text| !is_known(text)) {
         let (message, remedy) = split_remedy(warning, READ_THE_LOG);
@@ -168,7 +177,7 @@ fn proxy(node: &NodeCheckup) -> Option<Finding> {
     Some(Check::Limits.ok(format!("{message} 90-tidewater-proxy.conf in /etc/sysctl.d")))
 }
 
-/// Secrets that differ between the nodes that use them.
+/// Secrets and settings that differ between the nodes that use them.
 fn secrets(nodes: &[NodeCheckup]) -> Vec<Finding> {
     let mut groups: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
     for node in nodes {
@@ -181,7 +190,16 @@ fn secrets(nodes: &[NodeCheckup]) -> Vec<Finding> {
         let groups: Vec<_> =
             values.values().map(|nodes| format!("({})", nodes.join(", "))).collect();
         let message = format!("{key} differs between {}", groups.join(" and "));
-        Check::Settings.error(message, "set the same value on all nodes, or finish its rotation")
+        let decides_access = SIGNING_KEYS.contains(&key)
+            || ["cluster.ca", "hooks.", "auth.", "admin."]
+                .iter()
+                .any(|start| key.starts_with(start));
+        match decides_access {
+            true => Check::Settings
+                .error(message, "set the same value on all nodes, or finish its rotation"),
+            false => Check::Settings
+                .warning(message, "set the same value on all nodes, and restart them"),
+        }
     };
     differing.map(finding).collect()
 }

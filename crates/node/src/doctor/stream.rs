@@ -170,7 +170,7 @@ impl Test {
         };
         let url = format!("{base}/whep/{}{}", self.room, self.query);
         let webrtc = match has_webrtc && finding.status == Status::Ok {
-            true => Some(media_ports::whep(&client, &url).await),
+            true => Some(media_ports::whep(&client, &url, self.is_public().await).await),
             false => None,
         };
         [finding]
@@ -178,6 +178,11 @@ impl Test {
             .chain(webrtc)
             .map(|finding| Finding { node: node.clone(), ..finding })
             .collect()
+    }
+
+    async fn is_public(&self) -> bool {
+        let Some(url) = self.base.as_ref().and_then(|base| base.parse().ok()) else { return false };
+        media_ports::is_public(&url).await
     }
 
     /// Fetches the newest segment, once the playlist lists one. `last` describes the latest attempt.

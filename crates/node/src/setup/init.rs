@@ -10,12 +10,9 @@ use wire::identity::authority::{Authority, Holder, NODE_VALIDITY};
 
 use super::{FILES, Keys, Layout, new_secret};
 use crate::{
-    assemble::address::route_to,
+    assemble::address::default_route,
     config::{Config, Role, draft::Draft},
 };
-
-/// Addresses for documentation (RFC 5737, RFC 3849), which only the default routes lead to. Nothing is sent to them.
-const ELSEWHERE: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
 /// Writes a new node with the settings of `draft`. After an error there is none.
 ///
@@ -32,7 +29,6 @@ pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
     let own = SocketAddr::new(own_ip(*given.cluster.listen), given.cluster.listen.port());
     let advertise = given.cluster.advertise.as_ref().map_or(own.to_string(), ToString::to_string);
     draft.default_to("cluster.control", format!("{id}@{advertise}"));
-    draft.default_to("cluster.advertise", &advertise);
     add_listeners(&mut draft, &given, &advertise);
     draft.default_to("cluster.role_limits", true);
     draft.default_to("auth.token_secret", new_secret());
@@ -91,9 +87,8 @@ fn add_listeners(draft: &mut Draft, given: &Config, advertise: &str) {
 
 /// The address of `listen`, or for a wildcard that of the default route.
 fn own_ip(listen: SocketAddr) -> IpAddr {
-    let routed = || ELSEWHERE.iter().find_map(|target| route_to(target.parse().ok()?).ok());
     let bound = Some(listen.ip()).filter(|ip| !ip.is_unspecified());
-    bound.or_else(routed).unwrap_or_else(|| {
+    bound.or_else(default_route).unwrap_or_else(|| {
         eprintln!("warning: this machine has no default route; other nodes can join only if you pass --advertise");
         Ipv4Addr::LOCALHOST.into()
     })

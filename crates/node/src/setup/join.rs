@@ -1,19 +1,20 @@
 //! A further node: its files, from what a control node sends for a join token.
 
-use std::net::ToSocketAddrs as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use anyhow::{Context as _, ensure};
-use credentials::enrol::{self, Application};
+use credentials::enrol::{self, Admitted, Application};
 use wire::identity::enrol::{JoinToken, Setup};
 
-use super::{Keys, Layout, list, move_aside, service};
+use super::{Keys, Layout, list, move_aside, path, service};
+use crate::assemble::address::is_local;
 use crate::config::{Role, acme::Domain, draft::Draft};
 
 /// Options that are not configuration keys.
 #[derive(Debug)]
 pub(crate) struct Options {
-    /// The control node to contact, instead of the token's.
-    pub(crate) via: Option<String>,
+    /// The control nodes to try, instead of the token's.
+    pub(crate) via: Vec<String>,
     /// A name of this edge alone.
     pub(crate) domain: Option<Domain>,
     /// Whether an existing node is moved aside.
@@ -56,15 +57,15 @@ pub(crate) fn create(
         port: listen.port(),
         advertise: advertise.or(Some(listen).filter(|listen| !listen.ip().is_unspecified())),
     };
-    let address = options.via.unwrap_or(invitation.address.to_string());
+    let candidates =
+        if options.via.is_empty() { vec![invitation.address.to_string()] } else { options.via };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (setup, key) = runtime.block_on(enrol::set_up(&address, token, application))?;
-
+    let (setup, key) = runtime.block_on(enrol(&candidates, listen, token, application))?;
     adopt(&mut draft, &setup, options.domain)?;
     if options.replaces {
         service::stop(layout);
-        move_aside(&layout.config)?;
         move_aside(&layout.data(&draft)?)?;
+        move_aside(&layout.config)?;
     }
     layout.write(
         draft,
@@ -72,6 +73,30 @@ pub(crate) fn create(
         given.has(Role::Control),
     )?;
     Ok(setup.notes)
+}
+
+/// Joins through the first of the control nodes that this machine can reach. Returns the set-up and the private key.
+async fn enrol(
+    candidates: &[String],
+    listen: SocketAddr,
+    token: &JoinToken,
+    application: Application,
+) -> anyhow::Result<(Setup, String)> {
+    let address = path::first_reachable(candidates, listen).await?;
+    let Admitted { mut setup, key, signer } =
+        enrol::set_up(&address.to_string(), token, application).await?;
+    // From another network, the address that it advertises may be of no use.
+    let listed = setup.control.iter_mut().find(|(id, _)| Some(id) == signer.as_ref());
+    if let Some((id, listed)) = listed.filter(|(_, listed)| *listed != address)
+        && path::test(*listed, listen).await.is_err()
+    {
+        setup.notes.push(format!(
+            "{id} advertises {listed}, which this machine cannot reach; it uses {address}, and \
+             reaches other such nodes through {id}"
+        ));
+        *listed = address;
+    }
+    Ok((setup, key))
 }
 
 /// Completes `draft` with the cluster's settings and this node's addresses.
@@ -85,7 +110,10 @@ fn adopt(draft: &mut Draft, setup: &Setup, domain: Option<Domain>) -> anyhow::Re
         config.node.id.clone().filter(|_| config.has(Role::Control)).map(|id| (id, setup.address));
     let control = setup.control.iter().cloned().chain(own);
     draft.set("cluster.control", list(control.map(|(id, address)| format!("{id}@{address}"))));
-    draft.default_to("cluster.advertise", setup.address);
+    // An address of this machine is detected again at each start; that of a NAT cannot be.
+    if !is_local(setup.address.ip()) {
+        draft.default_to("cluster.advertise", setup.address);
+    }
     if let Some(domain) = domain {
         draft.set("acme.domains", list(config.acme.domains.iter().chain([&domain])));
         draft.default_to("http.listen", "[::]:443");

@@ -36,6 +36,12 @@ impl Roles {
         self.0 & other.0 == other.0
     }
 
+    /// Whether a node with these roles comes and goes with the load: an edge or a transcoder.
+    #[must_use]
+    pub const fn is_scaled(self) -> bool {
+        !self.has(Roles::CONTROL) && !self.has(Roles::ORIGIN)
+    }
+
     /// The names of the roles in the set, as the configuration writes them.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         Self::NAMES.into_iter().filter_map(move |(role, name)| self.has(role).then_some(name))
@@ -166,6 +172,8 @@ impl Conditions {
     pub const FILES: Self = Self(4);
     /// It is an edge whose links cannot carry all its rooms.
     pub const STARVED: Self = Self(8);
+    /// Other nodes cannot connect to it.
+    pub const UNREACHABLE: Self = Self(16);
 
     /// The conditions of both sets.
     #[must_use]
@@ -179,7 +187,7 @@ impl Conditions {
         self.0 == 0
     }
 
-    /// Whether the node is short of a resource of its own.
+    /// Whether the node is short of a resource of its own, or unreachable.
     #[must_use]
     pub const fn is_overloaded(self) -> bool {
         self.0 & !Self::STARVED.0 != 0
@@ -198,6 +206,7 @@ impl Conditions {
             (Self::MEMORY, "memory"),
             (Self::FILES, "files"),
             (Self::STARVED, "starved"),
+            (Self::UNREACHABLE, "unreachable"),
         ]
         .into_iter()
         .filter_map(move |(condition, name)| (self.0 & condition.0 != 0).then_some(name))

@@ -26,7 +26,9 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer, ServerName, UnixTime};
 use serde::{Deserialize, Serialize};
 
-pub use self::token::{Fingerprint, InvalidJoinToken, Invitation, JoinToken, POD_TOKEN, key_of, roles_of};
+pub use self::token::{
+    Fingerprint, InvalidJoinToken, Invitation, JoinToken, POD_TOKEN, key_of, roles_of,
+};
 use super::{Identity, IdentityError, LeafInfo, PemSource, provider};
 use crate::{
     NodeId,

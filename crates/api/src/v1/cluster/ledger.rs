@@ -167,8 +167,7 @@ async fn begin(
     if record.holder().is_some_and(|holder| holder != node) && !is_named {
         require_finished(facts)?;
     }
-    let Some(spec) = state.client.nodes().borrow().get(node).map(|row| row.spec.clone())
-    else {
+    let Some(spec) = state.client.nodes().borrow().get(node).map(|row| row.spec.clone()) else {
         return Err(Problem::not_found(format!("node {node} is not in the cluster"))
             .with_code("unknown_node"));
     };

@@ -1,6 +1,6 @@
 //! `tidewater cluster status`: leader, voters, the state of each node, and the remedy for members that cannot join.
 
-use cluster::MAX_CLOCK_OFFSET_MS;
+use cluster::{MAX_CLOCK_OFFSET_MS, VOTE_FAULT};
 
 use super::Ask;
 use crate::{
@@ -153,7 +153,8 @@ fn faults(node: &Node) -> impl Iterator<Item = String> {
 
 /// Reasons why a node gets no new work.
 fn conditions(node: &Node) -> impl Iterator<Item = String> {
-    node.conditions.iter().map(|condition| {
+    // An unreachable node reports that as a fault.
+    node.conditions.iter().filter(|condition| *condition != "unreachable").map(|condition| {
         let resource = match condition.as_str() {
             "starved" => {
                 return format!(
@@ -186,7 +187,8 @@ fn voters(cluster: &Cluster) -> String {
     if is_led(cluster) {
         let is_up = |member: &&&Member| {
             let row = cluster.nodes.iter().find(|node| node.id == member.id);
-            row.is_some_and(|node| node.state != "down") && !has_lost_store(member)
+            let votes = |node: &Node| node.faults.iter().all(|fault| fault.subject != VOTE_FAULT);
+            row.is_some_and(|node| node.state != "down" && votes(node)) && !has_lost_store(member)
         };
         let up = voters.iter().filter(is_up).count();
         return format!("{all}, {up} up; {} more may be lost", up.saturating_sub(majority));
