@@ -38,7 +38,7 @@ stage() {
 	END
 
   # Not in share/doc, which minimal systems leave out.
-  install -D -m 644 -t "$prefix/share/tidewater/prometheus" deploy/prometheus/{alerts,prometheus}.yml
+  install -D -m 644 -t "$prefix/share/tidewater/prometheus" deploy/prometheus/{alerts,fleet,prometheus}.yml
   install -D -m 644 -t "$prefix/share/tidewater/alertmanager" deploy/alertmanager/alertmanager.yml
   install -D -m 644 -t "$prefix/share/tidewater/grafana" deploy/grafana/*.json
 

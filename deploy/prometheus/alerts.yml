@@ -339,6 +339,24 @@ groups:
           summary: "The host name of {{ $labels.instance }} no longer resolves to its advertised address."
           action: "Correct the DNS record, or restart the node if its address has changed."
 
+      - alert: TidewaterNodeUnreachable
+        expr: tidewater_cluster_fault{subject="reachability"} == 1
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaternodeunreachable
+          summary: "Other nodes cannot connect to {{ $labels.instance }}."
+          action: "Open its UDP port for the other nodes, or correct cluster.advertise."
+
+      - alert: TidewaterDuplicateNode
+        expr: tidewater_cluster_duplicate_nodes > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterduplicatenode
+          summary: "Two processes use one node ID."
+          action: "Run `tidewater cluster status` for the address of the copy, and `tidewater join --replace` there."
+
       - alert: TidewaterCertificateNotRenewed
         expr: tidewater_cluster_fault{subject="certificate"} == 1
         for: 15m

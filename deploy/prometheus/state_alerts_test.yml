@@ -27,3 +27,16 @@ tests:
           - { labels: 'ALERTS{alertname="TidewaterConfigDiffers",alertstate="firing",instance="e1",severity="ticket"}', value: 1 }
           - { labels: 'ALERTS{alertname="TidewaterBackupFailing",alertstate="firing",instance="o2",severity="ticket",subject="backup"}', value: 1 }
           - { labels: 'ALERTS{alertname="TidewaterReloadFailed",alertstate="firing",instance="o3",severity="ticket",subject="reload"}', value: 1 }
+
+  - name: an unreachable node pages, and a clone opens a ticket
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_cluster_fault{instance="o2",subject="reachability"}', values: "1x10" }
+      - { series: 'tidewater_cluster_fault{instance="o3",subject="reachability"}', values: "1 0x9" }
+      - { series: 'tidewater_cluster_duplicate_nodes{instance="o1"}', values: "1x10" }
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"Tidewater(NodeUnreachable|DuplicateNode)",alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="TidewaterNodeUnreachable",alertstate="firing",instance="o2",severity="page",subject="reachability"}', value: 1 }
+          - { labels: 'ALERTS{alertname="TidewaterDuplicateNode",alertstate="firing",instance="o1",severity="ticket"}', value: 1 }
