@@ -5,5 +5,6 @@ mod dashboards;
 mod deployment;
 mod documents;
 mod kubernetes;
+mod permissions;
 mod rules;
 mod version;

@@ -2,8 +2,11 @@
 
 mod acme;
 mod configurations;
+mod health;
 mod joining;
 mod machine;
 mod manual;
 mod pebble;
+mod privileges;
 mod renewal;
+mod scaling;

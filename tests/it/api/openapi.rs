@@ -271,6 +271,8 @@ async fn call_cluster(api: &mut Caller) -> Result<()> {
         ("PUT cluster/config", json!({"settings": {"hls.window": "9"}})),
         ("GET cluster/config", Value::Null),
         ("POST cluster/config/confirm", Value::Null),
+        ("GET cluster/targets", Value::Null),
+        ("GET cluster/tokens", Value::Null),
         ("GET cluster/upgrade", Value::Null),
         ("POST cluster/upgrade/finish", Value::Null),
         ("POST cluster/recordings/accept", Value::Null),

@@ -159,6 +159,26 @@ impl Machine {
         Ok(())
     }
 
+    /// Starts the node, without waiting for it.
+    pub(super) fn launch(&mut self) -> Result<()> {
+        let (mut program, config) = (in_site(&self.site), self.dir.join("node.toml"));
+        program.arg(binary());
+        self.node = Some(Tidewater::spawn(
+            program,
+            ["run".as_ref(), "--config".as_ref(), config.as_os_str()],
+        )?);
+        Ok(())
+    }
+
+    /// Waits until `/readyz` fails with `words`.
+    pub(super) async fn is_unready(&self, words: &str) -> Result<()> {
+        let found = eventually(words, async || {
+            let response = http::get(self.at(8081), "/readyz").await.ok()?;
+            (response.status == 503 && response.text().contains(words)).then_some(())
+        });
+        found.await.with_context(|| self.log().lines().join("\n"))
+    }
+
     pub(super) async fn kill(&mut self) -> Result<()> {
         match self.node.take() {
             Some(node) => node.kill().await,
