@@ -7,8 +7,8 @@
 //! time ends. So its heartbeats overlap, each on its own stream, and go to all control nodes while the leader is
 //! silent.
 //!
-//! A node that sends but does not receive must lose its rooms. So after a lease without a response of any control node
-//! it sends probes, which renew nothing, until one is answered.
+//! A node that sends but does not receive must lose its rooms. So after a lease without a response of any other
+//! control node it sends probes, which renew nothing, until one is answered.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -66,12 +66,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
     // At most one request that a response calls for. It may take longer than a lease, so heartbeats continue beside it.
     let mut follow_up = JoinSet::new();
     let mut registered_at = Instant::now();
-    let mut last_response = Instant::now();
-    let mut last_received = Instant::now();
+    let mut contact = Contact::new(Instant::now());
     let mut next_connect = Instant::now();
     let mut next_warning = Instant::now();
     loop {
-        let result = tokio::select! {
+        let (result, is_local) = tokio::select! {
             biased;
             Some(ended) = follow_up.join_next() => {
                 registered_at = ended.ok().flatten().unwrap_or(registered_at);
@@ -80,12 +79,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Some(result) = in_flight.next() => result,
             now = every.tick() => {
                 let allowance = shared.link.patience(Duration::ZERO);
-                let silence = last_response.elapsed();
+                let silence = contact.leader.elapsed();
                 let to_all = silence > SEARCH_AFTER || (allowance >= DISTANT && now >= next_connect);
                 if to_all {
                     next_connect = now + CONNECT_EVERY;
                 }
-                let is_receiving = last_received.elapsed() <= LEASE + allowance;
+                let is_receiving = contact.network.elapsed() <= LEASE + allowance;
                 for target in recipients(&shared.link, to_all) {
                     in_flight.send(&shared, target, allowance, is_receiving);
                 }
@@ -113,21 +112,39 @@ pub(super) async fn run(shared: Arc<Shared>) {
             HeartbeatResult::Unknown { sent } if follow_up.is_empty() && sent >= registered_at => {
                 follow_up.spawn(register(Arc::clone(&shared)));
             }
-            HeartbeatResult::Known | HeartbeatResult::Unknown { .. } => {}
             HeartbeatResult::Removed => {
                 follow_up.shutdown().await;
                 mark_removed(&shared);
                 in_flight = InFlight::default();
                 tokio::time::sleep(REMOVED_INTERVAL).await;
             }
-            HeartbeatResult::Received => {
-                last_received = Instant::now();
-                continue;
-            }
-            HeartbeatResult::Failed => continue,
+            _ => {}
         }
-        last_response = Instant::now();
-        last_received = last_response;
+        contact.note(result, is_local, Instant::now());
+    }
+}
+
+/// Times of the last responses.
+struct Contact {
+    /// Of a leader.
+    leader: Instant,
+    /// Of a control node in another process. This node's own responds as the leader until it notices that it receives
+    /// nothing.
+    network: Instant,
+}
+
+impl Contact {
+    fn new(now: Instant) -> Self {
+        Self { leader: now, network: now }
+    }
+
+    fn note(&mut self, result: HeartbeatResult, is_local: bool, now: Instant) {
+        if !matches!(result, HeartbeatResult::Received | HeartbeatResult::Failed) {
+            self.leader = now;
+        }
+        if !is_local && !matches!(result, HeartbeatResult::Failed) {
+            self.network = now;
+        }
     }
 }
 
@@ -143,7 +160,8 @@ fn recipients(link: &ControlLink, to_all: bool) -> Vec<Target> {
 /// Heartbeats that wait for their responses.
 #[derive(Default)]
 struct InFlight {
-    tasks: JoinSet<HeartbeatResult>,
+    /// Each result, and whether the recipient is in this process.
+    tasks: JoinSet<(HeartbeatResult, bool)>,
     recipients: HashMap<task::Id, NodeId>,
 }
 
@@ -169,24 +187,23 @@ impl InFlight {
                 true => send_heartbeat(&shared, target).await,
                 false => send_probe(&shared, target).await,
             };
-            match result {
-                HeartbeatResult::Received if is_local => HeartbeatResult::Failed,
-                result => result,
-            }
+            (result, is_local)
         });
         self.recipients.insert(task.id(), node);
     }
 
     /// The next result; none if no heartbeat waits. Cancel-safe.
-    async fn next(&mut self) -> Option<HeartbeatResult> {
+    async fn next(&mut self) -> Option<(HeartbeatResult, bool)> {
         let ended = self.tasks.join_next_with_id().await?;
-        let (id, result) = ended.unwrap_or_else(|error| (error.id(), HeartbeatResult::Failed));
+        let (id, result) =
+            ended.unwrap_or_else(|error| (error.id(), (HeartbeatResult::Failed, false)));
         self.recipients.remove(&id);
         Some(result)
     }
 }
 
 /// Results of a heartbeat.
+#[derive(Clone, Copy)]
 enum HeartbeatResult {
     Known,
     /// The leader did not know the node. A registration after `sent` has changed that.
@@ -346,4 +363,26 @@ pub(super) fn update_registration(shared: &Shared, change: impl FnOnce(&mut Regi
     });
     let sees_leader = shared.registration.borrow().sees_leader;
     shared.link.metrics.leader_seen.set(i64::from(sees_leader));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_responses_of_other_processes_show_that_the_node_receives() {
+        use HeartbeatResult::{Failed, Known, Received};
+        let start = Instant::now();
+        for (result, is_local, expected) in [
+            (Known, true, (true, false)),
+            (Known, false, (true, true)),
+            (Received, true, (false, false)),
+            (Received, false, (false, true)),
+            (Failed, false, (false, false)),
+        ] {
+            let mut contact = Contact::new(start);
+            contact.note(result, is_local, start + LEASE);
+            assert_eq!((contact.leader > start, contact.network > start), expected);
+        }
+    }
 }
