@@ -35,6 +35,10 @@ const LAST_MESSAGES_MS: u64 = 400;
 /// Time after the home's last heartbeat for which its next one is told that there was no stream: longer than a failover.
 const NO_STREAM_LIFE_MS: u64 = 10_000;
 
+/// Number of subscribers that is reported before the first heartbeat. Only a relay whose home is gone sends a stream
+/// without one. The next home must wait for that relay, which knows the number and may have more of the stream.
+const SUBSCRIBERS_BEFORE_BEAT: u32 = 2;
+
 /// Longest pause between bytes of a stream that is over.
 const LAST_BYTES_TIMEOUT_MS: u64 = 5_000;
 
@@ -153,7 +157,7 @@ impl Receiver {
             feed: None,
             is_started: false,
             last_part_ms: now_ms,
-            subscribers: 1,
+            subscribers: SUBSCRIBERS_BEFORE_BEAT,
             beat_ms: None,
             placed: Epoch(0),
             allowance_ms: 0,

@@ -97,6 +97,13 @@ fn fill(receiver: &mut Receiver, msn: u64) {
 }
 
 #[test]
+fn stream_without_a_heartbeat_counts_the_relay_as_a_donor() {
+    let mut receiver = receiver(Upstream::RegionalRelay);
+    fill(&mut receiver, 10);
+    assert_eq!(receiver.resume(2_000).unwrap().subscribers, 2);
+}
+
+#[test]
 fn resumes_after_the_last_frame() {
     let mut receiver = receiver(Upstream::Home);
     let mut bytes = segment(receiver.target(), 7, 10, 0);
