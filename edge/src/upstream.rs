@@ -229,7 +229,9 @@ impl Upstreams {
         Ok(Arc::clone(&hold.slot).subscription(feed, hold))
     }
 
-    fn is_removed(&self) -> bool {
+    /// Whether this node was removed from the cluster.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
         self.inner.client.registration().borrow().is_removed
     }
 

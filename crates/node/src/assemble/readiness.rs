@@ -48,7 +48,10 @@ fn add_edge_condition(upstreams: Arc<Upstreams>, facts: &Facts) {
             rooms => Some(format!("rooms {state}: {rooms}")),
         }));
     }
-    facts.add_condition(Box::new(move || edge::room::Source::unready(&*upstreams)));
+    // A removal is reported for all roles alike.
+    facts.add_condition(Box::new(move || {
+        edge::room::Source::unready(&*upstreams).filter(|_| !upstreams.is_removed())
+    }));
 }
 
 /// An origin is ready once the words of `room.filter` are in force.
