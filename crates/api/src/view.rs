@@ -200,8 +200,8 @@ pub struct NewJoinToken {
     #[schema(minimum = 1)]
     pub uses: Option<u32>,
     /// Roles that the node may request with `tidewater join`, and whose secrets it receives. Requires `cluster.managed`
-    /// and `cluster.ca_key` on the responding node, in which case the default is the present roles of
-    /// `node`, or else `edge`.
+    /// and `cluster.ca_key` on the responding node, in which case the default is `edge`; a voter named in `node`
+    /// keeps its roles, and with `cluster.role_limits` any node does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<NodeRole>,
 }

@@ -122,14 +122,18 @@ async fn fingerprint(config: &Config) -> ApiResult<Fingerprint> {
     }
 }
 
-/// A node that is set up again keeps its roles, and a voter its vote.
+/// A voter that is set up again keeps its roles and its vote. Under limits by role, other nodes keep theirs too.
 fn default_roles(state: &AdminState, node: Option<&NodeId>) -> Roles {
     let Some(node) = node else { return Roles::EDGE };
     let row = state.client.nodes().borrow().get(node).map(|row| row.spec.roles);
     let roles = row.map_or(Roles::EDGE, |roles| Roles::named(roles.names()));
     let facts = state.client.facts().borrow().clone();
     let is_voter = facts.is_some_and(|facts| facts.voters.iter().any(|(voter, _)| voter == node));
-    if is_voter { roles.with(Roles::CONTROL) } else { roles }
+    match is_voter {
+        true => roles.with(Roles::CONTROL),
+        false if state.config.borrow().cluster.role_limits => roles,
+        false => Roles::EDGE,
+    }
 }
 
 /// What a token of this node, which signs at `address`, permits beyond a certificate.

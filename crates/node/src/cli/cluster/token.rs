@@ -18,10 +18,11 @@ const PATH: &str = "/api/v1/cluster/tokens";
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Args {
-    /// Roles that the node may request with tidewater join [default: those of --node, or edge]
+    /// Roles that the node may request with tidewater join; see --node [default: edge]
     #[arg(long, value_name = "ROLE,…", value_delimiter = ',', value_parser = role)]
     roles: Vec<NodeRole>,
-    /// Restrict the token to this node, new or existing; by default, it is valid for any new node
+    /// Restrict the token to this node, new or existing; by default, it is valid for any new node.
+    /// Without --roles, a voter keeps its roles, and under limits by role any existing node does
     #[arg(long, value_name = "ID", value_parser = NodeId::new)]
     node: Option<NodeId>,
     /// Token lifetime: at most one week, or with --uses one year
