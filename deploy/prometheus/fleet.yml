@@ -17,6 +17,8 @@ scrape_configs:
       - url: http://127.0.0.1:8081/api/v1/cluster/targets
         refresh_interval: 15s
         authorization:
+          # Prometheus 2.42 applies no default type here.
+          type: Bearer
           credentials_file: /etc/prometheus/tidewater.token
     relabel_configs:
       # Alerts and dashboards tell clusters apart by this label.
