@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use testkit::{addr, eventually, http};
+use testkit::{addr, eventually, http, tool};
 use tokio::process::Child;
 
 use super::machine::{Machine, Site, text};
@@ -189,8 +189,12 @@ async fn clone_of_a_disk_is_refused() -> Result<()> {
 #[ignore = "needs user namespaces"]
 async fn ledger_that_only_reads_is_an_outage() -> Result<()> {
     let fleet = Fleet::start().await?;
-    let ledger = rusqlite::Connection::open(fleet.n1.dir.join("data/events.db"))?;
-    ledger.execute_batch("BEGIN IMMEDIATE")?;
+    let hold_lock = "import sqlite3, sys, time
+ledger = sqlite3.connect(sys.argv[1])
+ledger.execute('BEGIN IMMEDIATE')
+time.sleep(120)";
+    let file = fleet.n1.dir.join("data/events.db");
+    let ledger = tool::start("python3", &["-c", hold_lock, &file.to_string_lossy()])?;
     let signs = Signs {
         doctor: "stores n1: the ledger takes no writes",
         status: Some("n1: the ledger takes no writes"),
