@@ -12,7 +12,8 @@ use std::time::Duration;
 use base::Backoff;
 use tokio::time::{Instant, sleep};
 use wire::control::{
-    Denial, DenialTarget, MAX_RESPONSE_BYTES, NodeInfo, NodeState, WATCH_PROGRESS_MS, WatchEvent,
+    Denial, DenialTarget, MAX_RESPONSE_BYTES, NodeInfo, NodeState, Roles, WATCH_PROGRESS_MS,
+    WatchEvent,
 };
 use wire::version::V0_3;
 use wire::{NodeId, RoomId, StreamKind};
@@ -66,7 +67,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
             backoff.reset();
         }
         tracing::debug!(node = %target.0, error = %ended, "watch lost");
-        shared.link.note_table(&shared.nodes.borrow());
         shared.link.note_failure(&target, String::new());
         sleep(jittered(backoff.next_pause())).await;
     }
@@ -254,6 +254,7 @@ impl<'a> Session<'a> {
             return;
         }
         self.shared.nodes.send_replace(Arc::new(NodeTable { revision, ..table }));
+        self.shared.link.note_table(&self.shared.nodes.borrow());
         if !self.is_older {
             let endpoint = self.shared.link.links().endpoint();
             endpoint.change_removed(|removed| *removed = std::mem::take(&mut self.removed));
@@ -261,6 +262,9 @@ impl<'a> Session<'a> {
     }
 
     fn change_node(&mut self, revision: u64, id: NodeId, row: Option<NodeInfo>, is_removed: bool) {
+        let has_control_role = |row: &NodeInfo| row.spec.roles.has(Roles::CONTROL);
+        let is_control =
+            row.iter().chain(self.shared.nodes.borrow().get(&id)).any(has_control_role);
         let apply = |table: &mut NodeTable| {
             table.revision = table.revision.max(revision);
             table.nodes.remove(&id);
@@ -275,6 +279,9 @@ impl<'a> Session<'a> {
             mark(&mut self.removed);
         } else if revision >= self.shared.nodes.borrow().revision {
             self.shared.nodes.send_modify(|known| apply(Arc::make_mut(known)));
+            if is_control {
+                self.shared.link.note_table(&self.shared.nodes.borrow());
+            }
             let endpoint = self.shared.link.links().endpoint();
             if endpoint.roster().is_removed(&id) != is_removed {
                 endpoint.change_removed(mark);

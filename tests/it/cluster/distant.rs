@@ -7,9 +7,10 @@ use futures_util::future::try_join_all;
 use netlab::{ANY, Conditions};
 use serde_json::Value;
 use testkit::publisher::Publisher;
-use testkit::{eventually, hls, http, present};
+use testkit::{eventually, flv, hls, http, present};
+use tokio::time::Instant;
 
-use crate::fixtures::crowd::{home, keep_pushing};
+use crate::fixtures::crowd::{home, keep_pushing, settle_at};
 use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::wan;
 
@@ -159,6 +160,36 @@ async fn room_moves_to_a_distant_origin_with_its_segments() -> Result<()> {
         })
         .await?;
     }
+    pushing.abort();
+    Ok(())
+}
+
+/// The edge's watch at that node continues, so only the node table can lead it to the next leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn edge_leaves_its_only_listed_voter_when_that_does_not_receive() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    let [o1, o2, _, e1] = &places;
+    e1.listing(&[o1])?;
+    let wan = wan::between(&places, |_, _| 150)?;
+    let nodes = try_join_all(places.iter().map(Place::start)).await?;
+    formed(o1, places.len()).await?;
+    let lead = async || o1.json(&["cluster", "transfer-leader", "o1"]).await.ok();
+    eventually("the leader has changed", lead).await?;
+    let pushing = keep_pushing(Publisher::connect(o2.at(1935), "live", "a").await?);
+    let started = Instant::now();
+    settle_at(o1, "live/a").await?;
+    let mut viewer = flv::Viewer::when_live(e1.at(8080), "/live/a.flv").await?;
+    let published_ms = || started.elapsed().as_millis() as u32;
+    let settled_ms = published_ms() + 2000;
+    viewer.watch(|seen| seen.last_ms >= settled_ms).await?;
+
+    wan.network.set(ANY, "o1", Conditions::CUT);
+    let cut_ms = published_ms();
+    ensure!(!viewer.watch(|seen| seen.last_ms >= cut_ms + 1000).await?.ended);
+    println!("video continues after {} ms", published_ms() - cut_ms);
+    ensure!(!nodes[3].log().has(&["no leader reachable"]), "the edge asked no other voter");
     pushing.abort();
     Ok(())
 }
