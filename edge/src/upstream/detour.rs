@@ -115,7 +115,8 @@ fn observe_downlink(inner: &Arc<Inner>, before: Rates) {
             matches!(*slot.phase.borrow(), Phase::Serving(_)) && !slot.is_on_detour.load(Ordering::Relaxed)
         };
         let turns = &edge.slow_detours.turns;
-        let is_full = downlink::is_full(edge.links.endpoint(), &before, |more| turns.set(more)).await;
+        let allow = |more: usize| turns.set(more.min(edge.rooms.len()));
+        let is_full = downlink::is_full(edge.links.endpoint(), &before, allow).await;
         if is_full && edge.rooms.iter().any(|slot| is_direct(&slot)) {
             warn!("the downlink of this edge is full; detours are paused; add capacity or another edge");
             edge.slow_detours.avoid_all(edge.client.node().clone());

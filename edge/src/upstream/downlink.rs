@@ -13,6 +13,8 @@ use wire::{Endpoint, NodeId};
 /// Interval and number of the comparisons.
 const CHECK_INTERVAL: Duration = Duration::from_millis(400);
 const CHECKS: u32 = 8;
+/// Further comparisons once all detours may begin.
+const REVIEW_CHECKS: u32 = 12;
 /// Comparisons in a row that must show a full downlink. A detour that is slow to begin, or a busy host, looks the same
 /// for a moment, and a wrong verdict leaves rooms suspended for minutes.
 const CONFIRMATIONS: u32 = 3;
@@ -49,35 +51,64 @@ impl<'a> Meter<'a> {
     }
 }
 
-/// Observes a detour that has just begun. While detours are too few for a verdict, `allow` is told how many more may begin.
+/// Observes a detour that has just begun, and those that follow it. `allow` is told how many more may begin.
 pub(super) async fn is_full(endpoint: &Endpoint, before: &Rates, allow: impl Fn(usize)) -> bool {
-    let (meter, mut observation) = (Meter::start(endpoint), Observation::default());
+    let (mut meter, mut observation) = (Meter::start(endpoint), Observation::default());
     loop {
         sleep(CHECK_INTERVAL).await;
-        if let Some(is_full) = observation.add(verdict(before, &meter.rates())) {
-            return is_full;
+        let after = meter.rates();
+        tracing::debug!(?before, ?after, "rates with a detour");
+        match observation.add(verdict(before, &after)) {
+            Step::Allow(turns) => allow(turns),
+            Step::Review => {
+                meter = Meter::start(endpoint);
+                allow(usize::MAX);
+            }
+            Step::End { is_full } => return is_full,
         }
-        // Their number doubles, after each has had two comparisons to show.
-        let is_due = observation.full_in_a_row == 0 && observation.checks % 2 == 0;
-        allow(if is_due { 1 << (observation.checks / 2 - 1) } else { 0 });
     }
 }
 
 #[derive(Debug, Default)]
 struct Observation {
+    /// Comparisons since the start, or since the review began.
     checks: u32,
     full_in_a_row: u32,
+    is_review: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    /// So many more detours may begin.
+    Allow(usize),
+    /// All may begin, and are compared with the same rates as the first. A burst after a pause looks like spare
+    /// capacity, and a later observation would start from rates that include the detours.
+    Review,
+    End {
+        is_full: bool,
+    },
 }
 
 impl Observation {
-    /// Takes the verdict of one comparison. Returns the final one once there is one.
-    fn add(&mut self, verdict: Option<bool>) -> Option<bool> {
+    /// Takes the verdict of one comparison.
+    fn add(&mut self, verdict: Option<bool>) -> Step {
         self.checks += 1;
         self.full_in_a_row = if verdict == Some(true) { self.full_in_a_row + 1 } else { 0 };
         match verdict {
-            Some(true) => (self.full_in_a_row >= CONFIRMATIONS).then_some(true),
-            Some(false) => Some(false),
-            None => (self.checks >= CHECKS).then_some(false),
+            Some(true) if self.full_in_a_row >= CONFIRMATIONS => Step::End { is_full: true },
+            Some(true) => Step::Allow(0),
+            _ if self.is_review && self.checks >= REVIEW_CHECKS => Step::End { is_full: false },
+            _ if self.is_review => Step::Allow(usize::MAX),
+            // Their number doubles, after each has had two comparisons to show.
+            None if self.checks < CHECKS => Step::Allow(if self.checks.is_multiple_of(2) {
+                1 << (self.checks / 2 - 1)
+            } else {
+                0
+            }),
+            _ => {
+                *self = Self { is_review: true, ..Self::default() };
+                Step::Review
+            }
         }
     }
 }
@@ -120,17 +151,28 @@ mod tests {
         }
     }
 
+    /// The result for these rates of the home and the detours; the last ones continue.
+    fn is_found_full(after: &[(f64, f64)]) -> bool {
+        let mut observation = Observation::default();
+        let mut all = after.iter().chain(after.last().into_iter().cycle());
+        let step = |&(home, detour)| match observation
+            .add(verdict(&rates(100.0, 0.0), &rates(home, detour)))
+        {
+            Step::End { is_full } => Some(is_full),
+            Step::Allow(_) | Step::Review => None,
+        };
+        all.find_map(step).unwrap()
+    }
+
     #[test]
     fn slow_start_of_a_detour_is_not_a_full_downlink() {
-        let observe = |after: &[(f64, f64)]| {
-            let mut observation = Observation::default();
-            let verdicts = after.iter().map(|&(home, detour)| rates(home, detour));
-            verdicts
-                .map(|after| verdict(&rates(100.0, 0.0), &after))
-                .find_map(|it| observation.add(it))
-        };
-        assert_eq!(observe(&[(30.0, 60.0), (40.0, 90.0), (50.0, 140.0)]), Some(false));
-        assert_eq!(observe(&[(55.0, 48.0); 3]), Some(true));
-        assert_eq!(observe(&[(92.0, 8.0); 8]), Some(false));
+        assert!(!is_found_full(&[(30.0, 60.0), (40.0, 90.0), (50.0, 140.0)]));
+        assert!(is_found_full(&[(55.0, 48.0)]));
+        assert!(!is_found_full(&[(92.0, 8.0)]));
+    }
+
+    #[test]
+    fn burst_after_a_pause_does_not_hide_a_full_downlink() {
+        assert!(is_found_full(&[(95.0, 56.0), (55.0, 48.0)]));
     }
 }
