@@ -116,6 +116,8 @@ pub(crate) struct Shared {
     is_clock_checked: tokio::sync::watch::Sender<bool>,
     /// See [`Client::suspect`].
     suspected: tokio::sync::watch::Sender<Option<NodeId>>,
+    /// The last control node that did not respond to a heartbeat while another one led.
+    unresponsive: tokio::sync::watch::Sender<Option<NodeId>>,
 }
 
 impl Shared {
@@ -210,6 +212,7 @@ impl Client {
             last_contact: parking_lot::Mutex::new(Instant::now()),
             is_clock_checked: tokio::sync::watch::Sender::default(),
             suspected: tokio::sync::watch::Sender::default(),
+            unresponsive: tokio::sync::watch::Sender::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(heartbeat::run(Arc::clone(&shared)));

@@ -267,6 +267,9 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
             Err(error) => {
                 tracing::debug!(node = %target.0, %error, "heartbeat failed");
                 link.note_unreachable(&target, &error);
+                if link.knows_leader() {
+                    shared.unresponsive.send_replace(Some(target.0));
+                }
                 return HeartbeatResult::Failed;
             }
         }

@@ -168,6 +168,11 @@ impl ControlLink {
         self.at(turn, &state.unlisted).clone()
     }
 
+    /// Whether a control node is taken for the leader, and has not failed since.
+    pub(super) fn knows_leader(&self) -> bool {
+        self.state.lock().leader.is_some()
+    }
+
     /// All known control nodes.
     pub(super) fn targets(&self) -> Vec<Target> {
         self.control.iter().chain(&self.state.lock().unlisted).cloned().collect()

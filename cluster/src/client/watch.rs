@@ -103,6 +103,8 @@ enum WatchError {
     Silent,
     #[error("the control node lags behind the leader")]
     Lagging,
+    #[error("the control node does not respond to requests")]
+    Unresponsive,
 }
 
 impl<'a> Session<'a> {
@@ -146,6 +148,7 @@ impl<'a> Session<'a> {
         self.is_older = version < V0_3;
         let mut polling = std::pin::pin!(compat::poll_sources(shared, target, version));
         let mut suspected = self.shared.suspected.subscribe();
+        let mut unresponsive = self.shared.unresponsive.subscribe();
         let (mut heard, mut limit) = (Instant::now(), SILENCE);
         while !self.is_lagging() && !self.lag.is_stalled(self.allowance()) {
             let left = limit.saturating_sub(heard.elapsed());
@@ -154,6 +157,12 @@ impl<'a> Session<'a> {
                 Ok(()) = suspected.changed() => {
                     if suspected.borrow().as_ref() == Some(&target.0) {
                         limit = SUSPECT_SILENCE;
+                    }
+                }
+                // One that only sends keeps reporting, but learns of no failover.
+                Ok(()) = unresponsive.changed() => {
+                    if unresponsive.borrow().as_ref() == Some(&target.0) {
+                        return WatchError::Unresponsive;
                     }
                 }
                 () = self.shared.rooms.wake.notified() => {
