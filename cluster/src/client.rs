@@ -378,6 +378,12 @@ impl Client {
         self.shared.link.target(Recipient::Leader).0
     }
 
+    /// The number that tells this process from earlier ones of its node.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.shared.spec.incarnation
+    }
+
     /// Region of this node.
     #[must_use]
     pub fn region(&self) -> &Region {
@@ -594,6 +600,22 @@ impl Client {
         match self.shared.link.request(request, Recipient::Leader).await? {
             Response::Member { raft_id } => Ok(raft_id),
             _ => Err(Error::Unexpected { request: "add member" }),
+        }
+    }
+
+    /// Lists a node that the cluster has forgotten again, without roles, so that it can be removed.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] under a leader of an older release; [`Error::TimedOut`].
+    pub async fn recall_node(&self, node: &NodeId) -> Result<(), Error> {
+        self.refresh_facts().await?;
+        let leader = self.nodes().borrow().get(&self.leader()).map(|row| row.spec.versions.control);
+        if leader.is_none_or(|version| version < wire::version::V0_3) {
+            return Err(Refusal::Conflict("the leader runs an older release".to_owned()).into());
+        }
+        match self.request_done(Request::Recall { node: node.clone() }, "recall node").await {
+            Err(Error::Refused(Refusal::Removed(_))) => Ok(()),
+            result => result,
         }
     }
 

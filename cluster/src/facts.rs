@@ -25,6 +25,8 @@ const VERSION: u32 = 1;
 pub const UPGRADE: &str = "upgrade";
 /// Name of the [`Restore`].
 pub const RESTORE: &str = "restore";
+/// Name of the [`Restart`].
+pub const RESTART: &str = "restart";
 /// Name of the [`Baseline`].
 const BASELINE: &str = "baseline";
 /// The control version that `cluster upgrade finish` requires of all nodes.
@@ -35,6 +37,15 @@ pub const CURRENT_LEVEL: u16 = level_of(Release::CURRENT);
 pub struct Upgrade {
     /// Nodes below this wire and control version are refused.
     pub level: u16,
+}
+
+/// The last request that a node restart. As a fact, it also reaches nodes that accept no connections.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restart {
+    /// The node.
+    pub node: NodeId,
+    /// The process that is to end.
+    pub incarnation: u64,
 }
 
 /// The release whose behaviour the cluster keeps unless `compat.release` is set.

@@ -50,7 +50,9 @@ pub(crate) struct Redemptions(BTreeMap<String, Option<u32>>);
 
 impl Redemptions {
     /// Notes the removal of a setting, so that a concurrent use does not write a revoked token again.
-    pub(crate) fn note_removal(&mut self, name: &str) {
+    pub(crate) fn note_removal(&mut self, state: &State, name: &str) {
+        // A token that has left the state never returns.
+        self.0.retain(|known, _| state.settings().contains_key(known));
         if name.starts_with(PREFIX) {
             self.0.insert(name.to_owned(), None);
         }

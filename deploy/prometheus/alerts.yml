@@ -50,6 +50,15 @@ groups:
           summary: "{{ $labels.instance }} is rejecting or shedding work for lack of {{ $labels.resource }}."
           action: "Add a node, or raise this node's limit."
 
+      - alert: TidewaterBandwidthShort
+        expr: tidewater_edge_bandwidth_usage_ratio > 0.8
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterbandwidthshort
+          summary: "The viewers of {{ $labels.instance }} use most of its bandwidth."
+          action: "Add an edge in its region."
+
       - alert: TidewaterDiskFilling
         expr: >-
           tidewater_disk_free_bytes / tidewater_disk_size_bytes < 0.15
@@ -101,7 +110,7 @@ groups:
           action: "Run `tidewater cluster status` for the cause and the remedy."
 
       - alert: TidewaterConfigDiffers
-        expr: tidewater_cluster_config_differences > 0 or tidewater_cluster_fault{subject="config"} == 1
+        expr: tidewater_cluster_config_differences > 0 or tidewater_cluster_fault{subject=~"config|settings"} == 1
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -119,7 +128,7 @@ groups:
           action: "Run `tidewater cluster status` for the cause. Correct it before the node restarts."
 
       - alert: TidewaterBackupFailing
-        expr: tidewater_cluster_fault{subject="backup"} == 1
+        expr: tidewater_cluster_fault{subject=~"backup|ledger-copy"} == 1
         for: 15m
         labels: { severity: ticket }
         annotations:

@@ -40,3 +40,18 @@ tests:
         exp_samples:
           - { labels: 'ALERTS{alertname="TidewaterNodeUnreachable",alertstate="firing",instance="o2",severity="page",subject="reachability"}', value: 1 }
           - { labels: 'ALERTS{alertname="TidewaterDuplicateNode",alertstate="firing",instance="o1",severity="ticket"}', value: 1 }
+
+  - name: lasting lack of bandwidth, a pending restart and a failing copy open tickets
+    interval: 1m
+    input_series:
+      - { series: 'tidewater_edge_bandwidth_usage_ratio{instance="e1"}', values: "0.85x20" }
+      - { series: 'tidewater_edge_bandwidth_usage_ratio{instance="e2"}', values: "0.85x5 0.5x15" }
+      - { series: 'tidewater_cluster_fault{instance="o1",subject="settings"}', values: "1x20" }
+      - { series: 'tidewater_cluster_fault{instance="o2",subject="ledger-copy"}', values: "1x20" }
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"Tidewater(BandwidthShort|ConfigDiffers|BackupFailing)",alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="TidewaterBandwidthShort",alertstate="firing",instance="e1",severity="ticket"}', value: 1 }
+          - { labels: 'ALERTS{alertname="TidewaterConfigDiffers",alertstate="firing",instance="o1",severity="ticket",subject="settings"}', value: 1 }
+          - { labels: 'ALERTS{alertname="TidewaterBackupFailing",alertstate="firing",instance="o2",severity="ticket",subject="ledger-copy"}', value: 1 }

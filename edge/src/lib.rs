@@ -78,6 +78,7 @@ pub struct Edge {
 #[derive(Debug, Clone)]
 pub struct Usage {
     metrics: Arc<Metrics>,
+    bandwidth: Option<(Arc<session::bandwidth::Bandwidth>, Arc<session::seats::Seats>)>,
 }
 
 impl Usage {
@@ -91,6 +92,21 @@ impl Usage {
     #[must_use]
     pub fn sent_bytes(&self) -> u64 {
         self.metrics.protocols().map(|(_, sent)| sent.get()).sum()
+    }
+
+    /// Updates the forecast for `node.bandwidth`; to be called several times a second. `to_nodes` returns the bytes that
+    /// the process has sent to other nodes.
+    pub fn sample_bandwidth(&self, to_nodes: impl FnOnce() -> u64) {
+        let Some((bandwidth, seats)) = &self.bandwidth else { return };
+        let sent = [self.sent_bytes(), to_nodes()];
+        bandwidth.sample(tokio::time::Instant::now(), sent, &seats.recent());
+        self.metrics.bandwidth_usage.set(bandwidth.usage());
+    }
+
+    /// Whether new viewers should use other edges for lack of bandwidth.
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        self.bandwidth.as_ref().is_some_and(|(bandwidth, _)| bandwidth.is_crowded())
     }
 }
 
@@ -203,7 +219,9 @@ impl Edge {
     /// A handle to ask how busy this edge is by.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        Usage { metrics: Arc::clone(&self.metrics) }
+        let with_seats = |bandwidth| (bandwidth, Arc::clone(&self.sessions.seats));
+        let bandwidth = self.sessions.bandwidth.clone().map(with_seats);
+        Usage { metrics: Arc::clone(&self.metrics), bandwidth }
     }
 
     /// A handle to count and drop its rooms and viewers.

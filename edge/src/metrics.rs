@@ -45,6 +45,8 @@ pub(crate) struct Metrics {
     /// The largest media lag of any live room: wall clock minus the program date-time of the end of
     /// the newest part. It contains the clock difference between this node and the room's home.
     pub(crate) media_lag_seconds: Gauge,
+    /// Forecast share of `node.bandwidth`.
+    pub(crate) bandwidth_usage: Gauge,
     /// FLV rooms that jumped over a segment whose bytes did not come.
     pub(crate) flv_jumps: IntCounter,
     /// Connections open now, FLV and WebSocket ones included.
@@ -124,6 +126,10 @@ impl Metrics {
             stream: PushMetrics::stream(registry)?,
             wake_seconds,
             media_lag_seconds: registry.add(media_lag_seconds)?,
+            bandwidth_usage: registry.add(Gauge::new(
+                "tidewater_edge_bandwidth_usage_ratio",
+                "Share of node.bandwidth that the admitted viewers will use; 0 without that key.",
+            )?)?,
             flv_jumps: registry.counter(
                 "tidewater_edge_flv_jumps_total",
                 "Times a room's FLV stream skipped a missing segment.",

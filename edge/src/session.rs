@@ -7,6 +7,7 @@
 //! redirect a viewer in between: `Sessions::authorize` checks the credentials, and the `Viewer` that it returns
 //! connects (`connected`), or requests a playlist or a recording (`polling`).
 
+pub(crate) mod bandwidth;
 mod connected;
 mod content;
 mod credentials;
@@ -36,6 +37,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::room::registry::Rooms;
 use crate::room::{Viewing, counting};
+use bandwidth::Bandwidth;
 pub(crate) use connected::AUTO;
 pub use connected::{SessionEnd, ViewerSession};
 pub(crate) use content::Content;
@@ -78,6 +80,8 @@ pub struct Sessions {
     pub(crate) rooms: Arc<Rooms>,
     metrics: Arc<Metrics>,
     pub(crate) seats: Arc<Seats>,
+    /// None without `node.bandwidth`.
+    pub(crate) bandwidth: Option<Arc<Bandwidth>>,
     webhooks: PlaybackHooks,
     limits: Arc<SessionLimits>,
     /// Free viewer connections, on any port.
@@ -101,6 +105,7 @@ impl Sessions {
             rooms: Arc::clone(rooms),
             metrics: Arc::clone(metrics),
             seats: Seats::new(config.admission.clone()),
+            bandwidth: Bandwidth::new(*config.settings.node.bandwidth),
             webhooks: PlaybackHooks::new(
                 config.hooks.clone(),
                 config.settings.hooks.on_play_skips_segments_and_chat,
@@ -192,6 +197,11 @@ impl Sessions {
             Some(right) => Err(AuthError::NotAllowed(right)),
             None => Ok(viewer),
         }
+    }
+
+    /// Whether new viewers should use another edge for lack of bandwidth.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.bandwidth.as_ref().is_some_and(|bandwidth| bandwidth.is_crowded())
     }
 
     /// Whether the room admits guests.

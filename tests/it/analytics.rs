@@ -3,7 +3,7 @@
 mod engines;
 mod export;
 mod health;
-mod mmdb;
+pub(crate) mod mmdb;
 mod reports;
 mod viewers;
 mod watch_time;

@@ -1,6 +1,7 @@
 //! Clusters of separate processes: membership, failover, long links and overload.
 
 mod addresses;
+mod bandwidth;
 mod changes_of_home;
 mod clocks;
 mod cuts;

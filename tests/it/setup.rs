@@ -10,3 +10,4 @@ mod pebble;
 mod privileges;
 mod renewal;
 mod scaling;
+mod settings;

@@ -230,7 +230,7 @@ impl<D: Disk> Driver<D> {
             }
             Request::Set { name, value } => {
                 if value.is_none() {
-                    self.redemptions.note_removal(&name);
+                    self.redemptions.note_removal(&self.replica.state, &name);
                 }
                 Command::Set { name, value }
             }
@@ -238,10 +238,28 @@ impl<D: Disk> Driver<D> {
                 Command::SetRecord { room, kind, id, value, until_unix_s, most }
             }
             Request::RemoveNode { node } => Command::RemoveNode { node },
+            Request::Recall { node } => Command::Register { spec: self.recalled(node)? },
             Request::CreateJoinToken { .. } | Request::RedeemJoinToken { .. } => {
                 self.join_token(now, request)?
             }
             _ => return Err(Refusal::Invalid("not a request for the leader".to_owned())),
+        })
+    }
+
+    /// The row for a node that the cluster may have forgotten. The versions are this leader's, so that they hold back
+    /// nothing.
+    fn recalled(&self, node: NodeId) -> Result<NodeSpec, Refusal> {
+        if let Some(known) = self.state().node(&node) {
+            return Ok(known.spec.clone());
+        }
+        let leader = self.state().member_route(self.node.raft_id());
+        let own = leader.and_then(|(id, _)| self.state().node(&id));
+        let own = own.ok_or_else(|| Refusal::Unavailable("the leader is starting".to_owned()))?;
+        Ok(NodeSpec {
+            id: node,
+            roles: Roles::default(),
+            viewer_urls: Vec::new(),
+            ..own.spec.clone()
         })
     }
 

@@ -4,10 +4,11 @@
 //! get no new clients. Placement is not here: the home and its epoch come from the control plane.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use config::Config;
+use credentials::settings::Distributor;
 use parking_lot::RwLock;
 use telemetry::Metrics;
 use tokio::sync::watch;
@@ -38,6 +39,8 @@ pub struct Facts {
     warnings: Arc<RwLock<Vec<Warnings>>>,
     process: Arc<OnceLock<Process>>,
     srt: Arc<OnceLock<SocketAddr>>,
+    /// Weak, because it holds the connections whose services hold this.
+    distributor: Arc<OnceLock<Weak<Distributor>>>,
 }
 
 impl Facts {
@@ -49,6 +52,15 @@ impl Facts {
     /// Sets the address of this process's SRT listener.
     pub fn set_srt(&self, address: SocketAddr) {
         self.srt.get_or_init(|| address);
+    }
+
+    /// Sets this process's part in the distribution of settings.
+    pub fn set_distributor(&self, distributor: &Arc<Distributor>) {
+        self.distributor.get_or_init(|| Arc::downgrade(distributor));
+    }
+
+    pub(crate) fn distributor(&self) -> Option<Arc<Distributor>> {
+        self.distributor.get()?.upgrade()
     }
 
     pub(crate) fn srt(&self) -> Option<SocketAddr> {

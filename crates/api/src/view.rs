@@ -31,7 +31,7 @@ pub use self::records::{RecordUsage, RoomRecord, RoomRecords, RoomUsage};
 pub use self::sanctions::{ChatKey, ChatState, Penalty, Sanction, Sanctions};
 pub use self::state::{
     ClusterConfig, ClusterSetting, FileValue, Ledger, LedgerLoss, LedgerMove, LedgerRestore,
-    LedgerTask, NewClusterConfig, NodeFault, RecordingStore, Upgrade,
+    LedgerTask, NewClusterConfig, NodeFault, RecordingStore, Renewal, Upgrade,
 };
 pub use self::tasks::{
     NewSource, NewTarget, NewTranscoding, Rendition, Source, Target, Targets, TaskState,
@@ -134,8 +134,8 @@ pub struct Node {
     /// Whether the node was shut down gracefully. Absent if not, or if the leader has changed since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
-    /// Reasons why the node receives no new work: `cpu`, `memory`, `files`, `starved` or `unreachable`. Absent if
-    /// there are none.
+    /// Reasons why the node receives no new work: `cpu`, `memory`, `files`, `starved`, `unreachable`, `bandwidth`
+    /// or `certificate`. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
     /// Whether this node is reachable from the responding node. Absent if it was not probed.

@@ -96,6 +96,12 @@ pub struct Polls {
 }
 
 impl Tracker {
+    /// The location of an address; none without a database.
+    #[must_use]
+    pub fn locate(&self, address: std::net::IpAddr) -> Option<wire::events::Location> {
+        Some(self.config.locator.as_ref()?.locate(address))
+    }
+
     /// A tracker without viewers. It needs [`Self::run`].
     ///
     /// # Errors
@@ -329,12 +335,7 @@ impl Tracker {
             protocol,
             user: Id::clip(user.unwrap_or_default()),
             client_info: ClientInfo::new(self.config.region.clone(), client, address),
-            location: self
-                .config
-                .locator
-                .as_ref()
-                .map(|locator| locator.locate(address))
-                .unwrap_or_default(),
+            location: self.locate(address).unwrap_or_default(),
             watched_ms: 0,
             since_ms: self.now_ms(),
             until_ms: self.now_ms(),

@@ -236,7 +236,45 @@ impl FromStr for Distance {
     }
 }
 
+/// One entry of `route.locations`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocationRule {
+    /// Empty for any.
+    country: String,
+    /// Empty for any.
+    province: String,
+    region: Region,
+}
+
+impl FromStr for LocationRule {
+    type Err = String;
+
+    fn from_str(entry: &str) -> Result<Self, String> {
+        let wrong = || {
+            format!("{entry:?}; expected COUNTRY=region or COUNTRY/Province=region, such as DE=eu")
+        };
+        let (place, region) = entry.split_once('=').ok_or_else(wrong)?;
+        let (country, province) = place.split_once('/').unwrap_or((place, ""));
+        let country = match (country.trim(), province) {
+            ("*", "") => "",
+            (code, _) if code.len() == 2 && code.bytes().all(|it| it.is_ascii_alphabetic()) => code,
+            _ => return Err(wrong()),
+        };
+        let region = Region::new(region.trim()).map_err(|e| format!("{entry:?}: {e}"))?;
+        Ok(Self { country: country.to_owned(), province: province.trim().to_owned(), region })
+    }
+}
+
 impl Route {
+    /// The region of a viewer at this location.
+    #[must_use]
+    pub fn region_of(&self, country: &str, province: &str) -> Option<&Region> {
+        let fits = |rule: &str, actual: &str| rule.is_empty() || rule.eq_ignore_ascii_case(actual);
+        let rules = self.locations.iter();
+        let rules = rules.filter(|it| fits(&it.country, country) && fits(&it.province, province));
+        rules.min_by_key(|it| (it.country.is_empty(), it.province.is_empty())).map(|it| &it.region)
+    }
+
     /// Distances between regions.
     #[must_use]
     pub fn distances(&self) -> Distances {

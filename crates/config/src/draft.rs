@@ -9,7 +9,7 @@ use wire::identity::enrol::SettingValue;
 
 use super::{
     Config, Problems, Sources, keys,
-    layers::FILE_SUFFIX,
+    layers::{FILE_SUFFIX, Layers},
     schema::Key,
     sections::SECTIONS,
     types::{Kind, List},
@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Largest file whose content is copied.
-const MAX_COPIED_BYTES: u64 = 5 << 20;
+pub(super) const MAX_COPIED_BYTES: u64 = 5 << 20;
 
 /// Values by key.
 #[derive(Debug, Clone, Default)]
@@ -39,8 +39,15 @@ impl Draft {
     /// Invalid values, or a file that cannot be copied.
     pub fn of(sources: &Sources, copies: impl Fn(&str) -> bool) -> anyhow::Result<Self> {
         Config::read(sources.layers()?)?;
+        Self::of_layers(&sources.layers()?, copies)
+    }
+
+    pub(super) fn of_layers(
+        layers: &Layers,
+        copies: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<Self> {
         let mut draft = Self::default();
-        for (key, value, base) in sources.layers()?.given() {
+        for (key, value, base) in layers.given() {
             let path = value.read::<Option<PathBuf>>().ok().flatten().map(|path| base.join(path));
             let value = match (key.kind, path) {
                 (Kind::File, Some(path)) if copies(key.name) => {
@@ -158,7 +165,7 @@ fn find(name: &str) -> Option<&'static Key> {
     keys().find(|key| key.name == name)
 }
 
-fn copy(key: &Key, path: &Path) -> anyhow::Result<Vec<u8>> {
+pub(super) fn copy(key: &Key, path: &Path) -> anyhow::Result<Vec<u8>> {
     let read = || match std::fs::metadata(path)?.len() {
         ..=MAX_COPIED_BYTES => std::fs::read(path),
         _ => Err(std::io::Error::other("it is larger than 5 MiB")),
@@ -167,7 +174,7 @@ fn copy(key: &Key, path: &Path) -> anyhow::Result<Vec<u8>> {
 }
 
 /// A valid value as a configuration file has it.
-fn portable(key: &Key, value: &Value) -> SettingValue {
+pub(super) fn portable(key: &Key, value: &Value) -> SettingValue {
     let text = value.read::<String>().unwrap_or_default();
     SettingValue::Toml(match (key.kind, value) {
         (Kind::Secret, _) => return SettingValue::Secret(text),

@@ -124,6 +124,12 @@ impl Layers {
         self.values.get(name).map(|(_, place)| place)
     }
 
+    /// The value of `node.data`, if it is valid.
+    pub(super) fn data_folder(&self) -> Option<PathBuf> {
+        let (value, place) = self.values.get("node.data")?;
+        Some(self.base(place).join(value.read::<PathBuf>().ok()?))
+    }
+
     /// Adds a problem.
     pub(super) fn report(&mut self, place: Place, what: String) {
         self.problems.push(Problem { place, what });

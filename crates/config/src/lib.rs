@@ -1,6 +1,6 @@
 //! The configuration of a node, composed for all roles and checked as a whole.
 //!
-//! In: built-in defaults < file < `TIDEWATER_SECTION__KEY` environment < `--set section.key=value`.
+//! In: built-in defaults < file < [`distributed`] < `TIDEWATER_SECTION__KEY` environment < `--set section.key=value`.
 //! Out: one [`Config`] that every role's own settings are taken from, or all [`Problems`] at once,
 //! each with its file and line. Sections of roles a node lacks are checked and then ignored.
 //!
@@ -9,6 +9,7 @@
 
 pub mod acme;
 mod analytics;
+pub mod distributed;
 mod domain;
 pub mod draft;
 mod layers;
@@ -69,9 +70,19 @@ pub struct Sources {
 
 impl Sources {
     fn layers(&self) -> Result<Layers, Problems> {
+        let layers = self.layers_with(None)?;
+        let data = layers.data_folder().filter(|_| self.file.is_some() && !self.dev);
+        let store = data.map(|data| distributed::Store::new(&data));
+        match store.and_then(|store| Some(store.file(store.current()?))) {
+            Some(file) => self.layers_with(Some(&file)),
+            None => Ok(layers),
+        }
+    }
+
+    fn layers_with(&self, distributed: Option<&Path>) -> Result<Layers, Problems> {
         let working_dir = std::env::current_dir().unwrap_or_default();
         let mut layers = Layers::new(if self.dev { DEV_DEFAULTS } else { &[] }, working_dir);
-        if let Some(path) = &self.file {
+        for path in self.file.as_deref().into_iter().chain(distributed) {
             match read_file(path) {
                 Ok(text) => layers.add_file(path, &text),
                 Err(error) => {
@@ -109,7 +120,11 @@ impl Config {
     /// # Errors
     /// All its problems.
     pub fn load(sources: &Sources) -> Result<Self, Problems> {
-        let mut config = Self::read(sources.layers()?)?;
+        Self::checked(sources.layers()?)
+    }
+
+    fn checked(layers: Layers) -> Result<Self, Problems> {
+        let mut config = Self::read(layers)?;
         config.use_acme();
         let problems = rules::check(&config);
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
@@ -130,6 +145,7 @@ impl Config {
             matches!(place, Place::File { path, .. } if self.secret_files.contains(path))
                 && self.places[**key] != **place
                 && !key.contains("backup")
+                && !self.has_distributed(key)
         };
         let problem = |(key, place): (&&str, &Place)| Problem {
             place: place.clone(),

@@ -13,14 +13,15 @@ use super::{
     acme::Domain,
     domain::{
         CompatRelease, CongestionControl, ControlNode, Distance, EventStore, HookEvent,
-        HookFallback, HookFormat, LogFormat, PageProtocol, PublishPolicy, ReviewFallback, Role,
+        HookFallback, HookFormat, LocationRule, LogFormat, PageProtocol, PublishPolicy,
+        ReviewFallback, Role,
     },
     layers::{Layers, Places, Problems},
     record::{App, AppRetention, AppVisibility, RecordMode, RecordStore, RecordVisibility},
     schema::{Entry, Key, Section, key_name, sections},
     types::{
-        ByteSize, DurationMs, Host, HostPort, List, Listen, Number, OptionalListen, Secret,
-        Setting, Url,
+        BitRate, ByteSize, DurationMs, Host, HostPort, List, Listen, Number, OptionalListen,
+        Secret, Setting, Url,
     },
     value::Value,
 };
@@ -46,6 +47,9 @@ sections! {
         /// Rejects new publishers, rooms and viewers while this node is short of CPU, memory or file descriptors, and
         /// sheds excess load. See [overload](../operate/capacity.md#overload).
         overload_protection: bool = "true",
+        /// Outgoing bandwidth of this machine, such as `1Gbit/s`. An edge that nears it sends new viewers to other
+        /// edges. See [bandwidth](../operate/capacity.md#bandwidth).
+        bandwidth: BitRate = "",
     }
 
     /// Addresses and certificates that nodes use to discover and authenticate each other. All nodes must have the same
@@ -270,6 +274,9 @@ sections! {
         /// Distances between regions, such as `eu/us=80`. They are symmetric and may use any unit, such as round-trip
         /// time in milliseconds. Unlisted pairs count as the farthest.
         distances: List<Distance> = "",
+        /// Regions of viewers by their location in `analytics.mmdb`, such as `DE=eu`, `US/California=us-west` or `*=eu`.
+        /// The most specific entry applies; without one, the region of the requested edge.
+        locations: List<LocationRule> = "",
         /// Redirects a viewer to the best edge for the room if the requested edge is not among the best three. The
         /// redirect uses status 302 and adds `via=` to the query.
         redirect: bool = "false",
@@ -551,6 +558,9 @@ sections! {
         interval: DurationMs<0, { 30 * DAY }> = "0s",
         /// Number of backups of each kind to keep.
         keep: Number<1, 10_000> = "14",
+        /// Shortest interval at which a control node [copies](../operate/cluster-state.md#copies-of-the-ledger) a SQLite
+        /// ledger that is on another node; `0s` disables that. `init` sets `5m`.
+        copy_interval: DurationMs<0, DAY> = "0s",
     }
 
     /// Watch time, location and quality of experience (QoE) of viewers: see [analytics](../play/analytics.md). Used by

@@ -125,7 +125,8 @@ impl Key {
     /// If it is not cluster-wide; names the nearest that is.
     pub fn find(name: &str) -> Result<&'static Self, String> {
         KEYS.iter().find(|key| key.name == name).ok_or_else(|| {
-            let hint = nearest(name, KEYS.iter().map(|key| key.name));
+            let is_shared = |name: &&str| super::sharing::recipients(name).0 != 0;
+            let hint = nearest(name, super::keys().map(|key| key.name).filter(is_shared));
             let hint = hint.map_or("cluster config get lists them".to_owned(), |key| {
                 format!("did you mean {key}?")
             });
@@ -248,10 +249,7 @@ impl Config {
         for (name, text) in new {
             let key = Key::find(name)?;
             if key.mode == Mode::Compared {
-                return Err(format!(
-                    "{name} must be changed in the files of all nodes; see also cluster ledger \
-                     and cluster recordings"
-                ));
+                return Err(format!("{name} follows the ledger; use cluster ledger move"));
             }
             config.assign(name, text)?;
             if key.value(&config) != (key.text)(&config) {

@@ -143,7 +143,7 @@ pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
     entries.map(|entry| (entry.key, value(&entry))).collect()
 }
 
-fn recipients(key: &str) -> Roles {
+pub(super) fn recipients(key: &str) -> Roles {
     let found = RECIPIENTS.iter().find(|(prefix, _)| key.starts_with(prefix));
     found.map_or(NONE, |(_, roles)| *roles)
 }

@@ -83,6 +83,7 @@ plain_settings! {
     HostPort: "host:port",
     Option<HostPort>: "host:port",
     Option<Url>: "URL",
+    BitRate: "bit rate",
     Listen: "address:port",
     OptionalListen: "address:port or `off`",
 }
@@ -209,6 +210,28 @@ impl<'de, const MIN: u64> Deserialize<'de> for ByteSize<MIN> {
 impl<const MIN: u64> Setting for ByteSize<MIN> {
     fn accepts() -> String {
         format!("size, at least {}MiB", MIN >> 20)
+    }
+}
+
+/// A bit rate with its unit, in bits per second; 0 if it is unset.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct BitRate(u64);
+
+transparent!(BitRate => u64);
+
+impl<'de> Deserialize<'de> for BitRate {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let form = WithUnit { what: "a bit rate", examples: ["1Gbit/s", "500Mbit/s"] };
+        let text = deserializer.deserialize_any(form)?;
+        let bps = split_unit(&text).and_then(|(number, unit)| {
+            let (prefix, rest) = unit.split_at_checked(1)?;
+            let power = "kmg".find(&prefix.to_ascii_lowercase())? as i32 + 1;
+            // A capital B would be bytes.
+            ["bit/s", "bit", "bps", "b/s"].contains(&rest).then(|| number * 1000_f64.powi(power))
+        });
+        let wrong =
+            || D::Error::custom(format!("is {text:?}; write it as \"1Gbit/s\" or \"500Mbit/s\""));
+        bps.or(text.is_empty().then_some(0.0)).map(|bps| Self(bps as u64)).ok_or_else(wrong)
     }
 }
 
@@ -547,6 +570,18 @@ mod tests {
 
     fn read<T: Setting>(text: &str) -> Result<T, String> {
         Value::Text(text.to_owned()).read::<T>().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn bit_rates_are_in_bits() {
+        for (text, bps) in
+            [("", 0), ("1Gbit/s", 1_000_000_000), ("2.5 Mbps", 2_500_000), ("800kbit", 800_000)]
+        {
+            assert_eq!(read::<BitRate>(text).map(|rate| *rate), Ok(bps));
+        }
+        for text in ["100", "1GB/s", "1MBps", "fast", "-1Mbit/s", "1é"] {
+            assert!(read::<BitRate>(text).is_err(), "{text}");
+        }
     }
 
     #[test]

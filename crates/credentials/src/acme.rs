@@ -3,6 +3,9 @@
 //! Nodes with the same names share one certificate, because CAs limit duplicates. Each keeps a copy in its data folder
 //! and requests a newer one from the control nodes, of which the first that can orders it ([`Orders`]). The CA's
 //! challenge may reach any node behind the name, which looks the response up there ([`challenge`]).
+//!
+//! A certificate is renewed when a third of its time is left, when the CA advises it, or when an operator has raised
+//! the generation of all certificates.
 
 pub mod challenge;
 mod client;
@@ -16,9 +19,12 @@ use std::{
 
 use anyhow::Context as _;
 use base::{Backoff, private_file};
+use cluster::{Client, facts::Facts};
 use config::Config;
 use futures_util::future::join_all;
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject as _};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::watch, time::Instant};
 use tokio_rustls::rustls::{client::verify_server_name, server::ParsedCertificate};
 use wire::{
     credentials::{Request, Response, Subject},
@@ -35,23 +41,41 @@ pub const NOT_ISSUED: &str = "no certificate";
 
 /// Longest time between two checks, since the clock may jump.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
+/// Longest interval at which a node asks whether its certificate has been replaced early.
+const ASK_EVERY: Duration = Duration::from_secs(3600);
 /// Pauses between requests while a certificate is missing or due.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
 /// First line of a file whose certificate was issued for other names, and is served until its successor arrives.
 const INTERIM: &str = "Interim copy of an earlier certificate\n";
+/// Start of the first line of a file that has a generation.
+const GENERATION: &str = "Generation ";
+
+/// The fact: certificates of a lower generation are due.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Wanted {
+    generation: u32,
+}
 
 /// A certificate of the CA with its key.
 #[derive(Clone)]
 struct Issued {
     pem: String,
     validity: Validity,
+    generation: u32,
 }
 
 impl Issued {
     fn parse(pem: String) -> Option<Self> {
         let validity = Validity::of_issued(pem.as_bytes()).filter(|_| !pem.starts_with(INTERIM))?;
-        Some(Self { validity, pem })
+        let generation =
+            pem.lines().next()?.strip_prefix(GENERATION).and_then(|it| it.parse().ok());
+        Some(Self { validity, generation: generation.unwrap_or(0), pem })
+    }
+
+    /// Greater for a successor.
+    fn rank(&self) -> (u32, SystemTime) {
+        (self.generation, self.validity.not_after)
     }
 
     /// Blocks.
@@ -113,74 +137,163 @@ fn best_in(folder: &Path, subject: &Subject) -> Option<Issued> {
     files
         .filter_map(|file| Issued::read(&file.path()))
         .filter(|issued| issued.is_valid() && covered(issued) > 0)
-        .max_by_key(|issued| (covered(issued), issued.validity.not_after))
+        .max_by_key(|issued| (covered(issued), issued.rank()))
 }
 
-/// Keeps the certificate of `subject` in `file` current. Never returns.
-pub async fn run(nodes: Arc<ControlNodes>, subject: Subject, file: PathBuf) {
-    let mut pauses = PAUSES;
+/// Keeps the certificate of `subject` in `file` current, and `coverage` up to date. Never returns.
+pub async fn run(
+    nodes: Arc<ControlNodes>,
+    subject: Subject,
+    file: PathBuf,
+    coverage: watch::Sender<Coverage>,
+) {
+    let (mut pauses, mut asked, mut facts) = (PAUSES, None::<Instant>, nodes.client.facts());
     loop {
-        let own = Issued::load(&file).await;
-        let remaining = own.as_ref().map(Issued::until_renewal).unwrap_or_default();
+        let (own, generation) = (Issued::load(&file).await, wanted_generation(&nodes.client));
+        coverage.send_replace(match own.as_ref().filter(|own| own.is_valid()) {
+            Some(_) => Coverage::All,
+            None if has_interim(&file).await => Coverage::Some,
+            None => Coverage::None,
+        });
+        let current = own.as_ref().filter(|own| own.generation >= generation);
+        let remaining = current.map(Issued::until_renewal).unwrap_or_default();
+        let interval = current.map_or(ASK_EVERY, |it| ASK_EVERY.min(it.validity.lifetime() / 20));
+        let until_asking =
+            asked.map(|at| interval.saturating_sub(at.elapsed())).unwrap_or_default();
+        let rest = remaining.min(until_asking).min(CHECK_EVERY);
         if !remaining.is_zero() {
             nodes.client.report_fault(NAME, None);
+        }
+        if !rest.is_zero() {
             pauses.reset();
-            tokio::time::sleep(remaining.min(CHECK_EVERY)).await;
+            let _ = tokio::time::timeout(rest, facts.changed()).await;
             continue;
         }
-        let stored = match fetch(&nodes, &subject, own.as_ref()).await {
-            Ok(Some(newer)) => store(&file, newer.pem).await.map(|()| true),
-            Ok(None) => Ok(false),
-            Err(error) => Err(error),
-        };
-        match stored {
-            Ok(true) => continue,
-            Ok(false) => {}
-            Err(error) => {
-                let state = if own.is_some() { "cannot renew the certificate" } else { NOT_ISSUED };
-                let fault = format!("{state} for {}: {error:#}", subject.domains.join(", "));
-                nodes.client.report_fault(NAME, Some(&fault));
+        let error = match fetch(&nodes, &subject, own.as_ref(), generation).await {
+            Ok(Fetched::Newer(newer)) => match store(&file, newer.pem).await {
+                Ok(()) => continue,
+                Err(error) => Some(error),
+            },
+            Ok(Fetched::Current) if !remaining.is_zero() => {
+                asked = Some(Instant::now());
+                continue;
             }
+            Ok(Fetched::Current | Fetched::Pending) => None,
+            Err(error) => Some(error),
+        };
+        if let Some(error) = error.filter(|_| remaining.is_zero()) {
+            let state = if own.is_some() { "cannot renew the certificate" } else { NOT_ISSUED };
+            let fault = format!("{state} for {}: {error:#}", subject.domains.join(", "));
+            nodes.client.report_fault(NAME, Some(&fault));
+        }
+        if *coverage.borrow() == Coverage::None {
+            borrow(&nodes, &subject, &file).await;
         }
         tokio::time::sleep(pauses.next_pause()).await;
     }
 }
 
-/// A certificate that outlasts `own`; none while it is being ordered, or while the cluster is not known.
+/// The names of a node for which it has a valid certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Coverage {
+    /// Clients cannot connect.
+    None,
+    /// It serves a certificate that was issued for other names.
+    Some,
+    /// All is well.
+    All,
+}
+
+async fn has_interim(file: &Path) -> bool {
+    let text = tokio::fs::read_to_string(file).await.unwrap_or_default();
+    let interim = text.strip_prefix(INTERIM).and_then(|pem| Issued::parse(pem.to_owned()));
+    interim.is_some_and(|interim| interim.is_valid())
+}
+
+/// Serves a certificate of the control nodes that covers some of the names, such as the cluster's, if there is one.
+async fn borrow(nodes: &ControlNodes, subject: &Subject, file: &Path) {
+    let request = Request::PublicCertificate { subject: subject.clone(), order: false };
+    for target in nodes.targets() {
+        if let Response::Pem(pem) = nodes.request(&target, request.clone()).await
+            && pem.starts_with(INTERIM)
+            && store(file, pem).await.is_ok()
+        {
+            return;
+        }
+    }
+}
+
+enum Fetched {
+    Newer(Issued),
+    /// The control nodes have nothing newer, and see no need for it.
+    Current,
+    /// An order is under way, or the cluster is not known.
+    Pending,
+}
+
 async fn fetch(
     nodes: &ControlNodes,
     subject: &Subject,
     own: Option<&Issued>,
-) -> anyhow::Result<Option<Issued>> {
+    generation: u32,
+) -> anyhow::Result<Fetched> {
     let request = |order| Request::PublicCertificate { subject: subject.clone(), order };
-    let newer = |pem| {
-        let outlasts =
-            |new: &Issued| own.is_none_or(|own| own.validity.not_after < new.validity.not_after);
-        Issued::parse(pem).filter(outlasts)
-    };
+    let is_newer = |new: &Issued| own.is_none_or(|own| own.rank() < new.rank());
     let targets = nodes.targets();
     let known = join_all(targets.iter().map(|target| nodes.request(target, request(false)))).await;
-    let is_ordering = known.contains(&Response::Ordering);
-    let known = known.into_iter().filter_map(|response| match response {
-        Response::Pem(pem) => newer(pem),
+    let issued = |response: &Response| match response {
+        Response::Pem(pem) => Issued::parse(pem.clone()),
         _ => None,
-    });
-    let newest = known.max_by_key(|issued| issued.validity.not_after);
-    if newest.is_some() || is_ordering {
-        return Ok(newest);
+    };
+    if let Some(newest) = known.iter().filter_map(issued).filter(is_newer).max_by_key(Issued::rank)
+    {
+        return Ok(Fetched::Newer(newest));
     }
+    if known.contains(&Response::Ordering) {
+        return Ok(Fetched::Pending);
+    }
+    // While the certificate is current, only a node that has it can tell whether the CA advises a renewal.
+    let is_due = own.is_none_or(|own| own.generation < generation || own.until_renewal().is_zero());
+    let has_own = |known: &Response| issued(known).map(|it| it.rank()) == own.map(Issued::rank);
+    let able = targets.iter().zip(&known).filter(|(_, known)| is_due || has_own(known));
     let mut failure = None;
-    for target in &targets {
+    for (target, _) in able {
         match nodes.request(target, request(true)).await {
-            Response::Pem(pem) => return Ok(newer(pem)),
-            Response::Ordering => return Ok(None),
+            Response::Pem(pem) => {
+                return Ok(Issued::parse(pem)
+                    .filter(is_newer)
+                    .map_or(Fetched::Current, Fetched::Newer));
+            }
+            Response::Ordering => return Ok(Fetched::Pending),
             Response::Failed(why) => {
                 failure = failure.or(Some(anyhow::anyhow!("{}: {why}", target.0)));
             }
-            Response::Absent | Response::KeyAuthorization(_) => {}
+            _ => {}
         }
     }
-    failure.map_or(Ok(None), Err)
+    failure.map_or(Ok(if targets.is_empty() { Fetched::Pending } else { Fetched::Current }), Err)
+}
+
+/// Makes all certificates due. Returns the generation of their successors.
+///
+/// # Errors
+/// Those of the control plane.
+pub async fn renew_all(client: &Client, facts: &Facts) -> Result<u32, cluster::Error> {
+    // A time, so that it also rises after the cluster is restored from a backup.
+    let last = facts.get::<Wanted>(NAME).ok().flatten().unwrap_or_default().generation;
+    let generation = u32::try_from(base::clock::unix_s()).unwrap_or(0).max(last.saturating_add(1));
+    client.swap_fact(facts, NAME, &Wanted { generation }).await.map(|()| generation)
+}
+
+pub(crate) fn wanted_generation(client: &Client) -> u32 {
+    let facts = client.facts().borrow().clone();
+    facts.and_then(|facts| facts.get::<Wanted>(NAME).ok()?).unwrap_or_default().generation
+}
+
+/// The generation of the node's certificate, if it has one of the CA. Blocks.
+#[must_use]
+pub fn generation(config: &Config) -> Option<u32> {
+    Some(Issued::read(&config.acme_file(&config.acme_subject()?))?.generation)
 }
 
 async fn store(file: &Path, pem: String) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Requests for certificates to the control nodes.
+//! Requests for certificates and settings to the control nodes.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -9,11 +9,14 @@ use wire::version::V0_2;
 use wire::{
     Links, NodeId, StreamKind,
     control::{NodeState, Roles},
-    credentials::{MAX_MESSAGE_BYTES, Request, Response},
+    credentials::{MAX_MESSAGE_BYTES, MAX_SETTINGS_BYTES, Request, Response},
 };
 
 /// Time limit for a request on a LAN.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The same for one that carries settings.
+pub(crate) const SETTINGS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A control node and its address.
 pub(crate) type Target = (NodeId, SocketAddr);
@@ -48,15 +51,22 @@ impl ControlNodes {
         if node == self.client.node() {
             return self.local.request(request).await;
         }
+        let (limit, max_bytes) = match request {
+            Request::Settings { .. } | Request::StoreSettings { .. } => {
+                (SETTINGS_TIMEOUT, MAX_SETTINGS_BYTES)
+            }
+            _ => (TIMEOUT, MAX_MESSAGE_BYTES),
+        };
         let exchange = async {
             let peer = self.links.get(node, *address).await?;
             ensure!(peer.version() >= V0_2, "it runs an older release");
             let (mut sender, mut receiver) = peer.open_bi(StreamKind::Credentials).await?;
+            sender.set_timeout(limit);
             sender.write_message(&request).await?;
             sender.finish();
-            Ok(receiver.read_response(MAX_MESSAGE_BYTES, TIMEOUT).await?)
+            Ok(receiver.read_response(max_bytes, limit).await?)
         };
-        let response = self.links.within(node, TIMEOUT, exchange).await;
+        let response = self.links.within(node, limit, exchange).await;
         let response = response.unwrap_or_else(|error| Err(error.into()));
         response.unwrap_or_else(|error| Response::Failed(format!("no response: {error}")))
     }

@@ -1,22 +1,23 @@
-//! This node's responses to requests for certificates, those of other nodes and its own.
+//! This node's responses to requests for certificates and settings, those of other nodes and its own.
 
 use std::sync::Arc;
 
 use cluster::Client;
+use config::distributed::Store;
 use futures_util::future::BoxFuture;
 use wire::{
     Peer, Service, Stream, StreamKind,
     control::Roles,
-    credentials::{MAX_MESSAGE_BYTES, Request, Response},
+    credentials::{MAX_MESSAGE_BYTES, MAX_SETTINGS_BYTES, Request, Response},
     identity::authority::Holder,
     service::Serving,
 };
 
 use crate::{
-    acme::Orders,
-    control_nodes::{Local, TIMEOUT},
+    acme::{Orders, wanted_generation},
+    control_nodes::{Local, SETTINGS_TIMEOUT, TIMEOUT},
     enrol::Signer,
-    renewal,
+    renewal, settings,
 };
 
 /// What this node can issue.
@@ -27,6 +28,8 @@ pub struct CertificateService {
     pub signer: Option<Signer>,
     /// Present if it has the control role.
     pub orders: Option<Arc<Orders>>,
+    /// Its versions of the distributed settings, if it has the control role.
+    pub settings: Option<Store>,
 }
 
 impl CertificateService {
@@ -58,13 +61,23 @@ impl CertificateService {
                 Response::Failed("a transcoder has no public listener".to_owned())
             }
             (Request::PublicCertificate { subject, order }, _, Some(orders)) => {
-                orders.certificate(subject, order).await
+                orders.certificate(subject, order, wanted_generation(&self.client)).await
             }
             (Request::Challenge { token }, _, Some(orders)) => orders
                 .key_authorization(&token)
                 .map_or(Response::Absent, Response::KeyAuthorization),
-            _ => Response::Absent,
+            (request, ..) => {
+                let Some(store) = self.settings.clone() else { return Response::Absent };
+                let roles = peer.and_then(Peer::permitted_roles).or(roles).unwrap_or_default();
+                let response = crate::blocking(move || settings::respond(&store, roles, request));
+                response.await.unwrap_or_else(|error| Response::Failed(format!("{error:#}")))
+            }
         }
+    }
+
+    fn is_control(&self, peer: &Peer) -> bool {
+        let table = self.client.nodes().borrow().clone();
+        table.get(peer.node()).is_some_and(|row| row.spec.roles.has(Roles::CONTROL))
     }
 }
 
@@ -83,7 +96,11 @@ impl Service for CertificateService {
         Box::pin(async move {
             let served = async {
                 let (mut sender, mut receiver) = stream.both()?;
-                let request = receiver.read_response(MAX_MESSAGE_BYTES, TIMEOUT).await?;
+                let request = match self.is_control(&peer) {
+                    true => receiver.read_response(MAX_SETTINGS_BYTES, SETTINGS_TIMEOUT).await?,
+                    false => receiver.read_response(MAX_MESSAGE_BYTES, TIMEOUT).await?,
+                };
+                sender.set_timeout(SETTINGS_TIMEOUT);
                 sender.write_message(&self.respond(Some(&peer), request).await).await?;
                 sender.finish();
                 Ok::<(), wire::Error>(())

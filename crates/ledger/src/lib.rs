@@ -10,6 +10,7 @@
 //! recognised. A task first seals the store in the store itself, so a node with stale facts cannot write to it either.
 
 pub mod backups;
+pub mod copies;
 mod high_water;
 mod keeper;
 pub mod probe;

@@ -1,7 +1,8 @@
-//! Sealing a SQLite ledger for a task, sending it to its next node, and putting files in place.
+//! Sealing a SQLite ledger for a task, sending it to another node, and putting files in place.
 //!
 //! On a stream of the kind `LedgerCopy`: one [`Request`]; then [`Reply::Working`] every second until the copy is made,
-//! [`Reply::Sealed`] or [`Reply::Failed`]; then the copy in frames.
+//! [`Reply::Sealed`] or [`Reply::Failed`]; then the copy in frames. On one of the kind `LedgerBackup` the request is
+//! the ledger's ID, and nothing is sealed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
+use wire::control::Roles;
 use wire::service::Serving;
-use wire::{NodeId, Peer, Sender, Service, Stream, StreamKind};
+use wire::{Links, NodeId, Peer, Sender, Service, Stream, StreamKind};
 
 use crate::record::Record;
 use crate::{Keeper, high_water};
@@ -23,6 +25,8 @@ use crate::{Keeper, high_water};
 const STAGED: &str = ".staged-";
 /// Size of a frame of the copy.
 const FRAME_BYTES: usize = 256 << 10;
+/// Pause after each frame of a backup, which must not crowd out media: 10 Mbit/s.
+const BACKUP_PAUSE: Duration = Duration::from_millis(200);
 /// Longest request or reply.
 const MAX_MESSAGE_BYTES: usize = 4096;
 /// Silence after which the other node is given up.
@@ -127,13 +131,32 @@ pub(crate) async fn seal_at(
     holder: &NodeId,
     copy: Option<&Staged>,
 ) -> Result<u64, String> {
+    let request = Request { generation: record.generation, wants_copy: copy.is_some() };
+    let peer = connect(keeper, &keeper.parts.links, holder).await?;
+    receive(&peer, StreamKind::LedgerCopy, &request, copy).await
+}
+
+pub(crate) async fn connect(
+    keeper: &Keeper,
+    links: &Links,
+    holder: &NodeId,
+) -> Result<Arc<Peer>, String> {
     let address = keeper.parts.cluster.nodes().borrow().get(holder).map(|row| row.spec.addr);
     let address = address.ok_or_else(|| format!("{holder} is not in the cluster"))?;
+    links.get(holder, address).await.map_err(|error| format!("cannot reach {holder}: {error}"))
+}
+
+/// Sends `request` and receives the `copy`. Returns the number of writes in the reply.
+pub(crate) async fn receive(
+    peer: &Peer,
+    kind: StreamKind,
+    request: &(impl Serialize + Sync),
+    copy: Option<&Staged>,
+) -> Result<u64, String> {
+    let holder = peer.node();
     let lost = |error: wire::Error| format!("cannot reach {holder}: {error}");
-    let peer = keeper.parts.links.get(holder, address).await.map_err(lost)?;
-    let (mut sender, mut receiver) = peer.open_bi(StreamKind::LedgerCopy).await.map_err(lost)?;
-    let request = Request { generation: record.generation, wants_copy: copy.is_some() };
-    sender.write_message(&request).await.map_err(lost)?;
+    let (mut sender, mut receiver) = peer.open_bi(kind).await.map_err(lost)?;
+    sender.write_message(request).await.map_err(lost)?;
     let (writes, mut left) = loop {
         match receiver.read_response(MAX_MESSAGE_BYTES, PATIENCE).await.map_err(lost)? {
             Reply::Working => {}
@@ -169,12 +192,12 @@ pub(crate) async fn set_aside(file: &Path, reason: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Serves the node that the cluster's record names for a task.
+/// Serves the node that the cluster's record names for a task, and control nodes that keep a copy.
 pub(crate) struct CopyService(pub(crate) Arc<Keeper>);
 
 impl Service for CopyService {
     fn kinds(&self) -> &'static [StreamKind] {
-        &[StreamKind::LedgerCopy]
+        &[StreamKind::LedgerCopy, StreamKind::LedgerBackup]
     }
 
     fn serve(self: Arc<Self>, peer: Arc<Peer>, stream: Stream) -> Serving {
@@ -188,28 +211,37 @@ impl Service for CopyService {
 
 impl CopyService {
     async fn respond(&self, peer: &NodeId, stream: Stream) -> Result<(), String> {
+        let kind = stream.kind;
         let (mut sender, mut receiver) = stream.both().map_err(text)?;
         sender.set_timeout(PATIENCE);
+        if kind == StreamKind::LedgerBackup {
+            let id: String =
+                receiver.read_response(MAX_MESSAGE_BYTES, PATIENCE).await.map_err(text)?;
+            return reply(&mut sender, self.prepare_backup(peer, &id), BACKUP_PAUSE).await;
+        }
         let request: Request =
             receiver.read_response(MAX_MESSAGE_BYTES, PATIENCE).await.map_err(text)?;
-        let mut prepared = std::pin::pin!(self.prepare(peer, &request));
-        let prepared = loop {
-            tokio::select! {
-                prepared = &mut prepared => break prepared,
-                () = sleep(WORKING_EVERY) => sender.write_message(&Reply::Working).await.map_err(text)?,
-            }
-        };
-        match prepared {
-            Ok((sealed, copy)) => {
-                sender.write_message(&sealed).await.map_err(text)?;
-                if let Some(copy) = copy {
-                    send(&mut sender, &copy.0).await?;
-                }
-            }
-            Err(why) => sender.write_message(&Reply::Failed(why)).await.map_err(text)?,
+        reply(&mut sender, self.prepare(peer, &request), Duration::ZERO).await
+    }
+
+    async fn prepare_backup(
+        &self,
+        peer: &NodeId,
+        id: &str,
+    ) -> Result<(Reply, Option<Staged>), String> {
+        let keeper = &self.0;
+        let row = keeper.parts.cluster.nodes().borrow().get(peer).map(|row| row.spec.roles);
+        if !row.is_some_and(|roles| roles.has(Roles::CONTROL)) {
+            return Err(format!("{peer} is not a control node"));
         }
-        sender.finish();
-        Ok(())
+        let is_open = *keeper.is_open().borrow() == Some(true);
+        let record = keeper
+            .record()
+            .filter(|it| is_open && it.id == id && it.holder() == Some(keeper.node()));
+        let file = keeper.file(&record.ok_or("the ledger is not open on its node")?);
+        let copy = Staged::beside(&file, &format!("for-{peer}-{}", base::clock::unix_ms()));
+        let bytes = copy.copy_from(&file).await?;
+        Ok((Reply::Sealed { writes: 0, bytes }, Some(copy)))
     }
 
     async fn prepare(
@@ -235,7 +267,29 @@ impl CopyService {
     }
 }
 
-async fn send(sender: &mut Sender, file: &Path) -> Result<(), String> {
+/// Sends what is `prepared`, with a `pause` after each frame.
+async fn reply(
+    sender: &mut Sender,
+    prepared: impl Future<Output = Result<(Reply, Option<Staged>), String>>,
+    pause: Duration,
+) -> Result<(), String> {
+    let mut prepared = std::pin::pin!(prepared);
+    let prepared = loop {
+        tokio::select! {
+            prepared = &mut prepared => break prepared,
+            () = sleep(WORKING_EVERY) => sender.write_message(&Reply::Working).await.map_err(text)?,
+        }
+    };
+    let (reply, copy) = prepared.unwrap_or_else(|why| (Reply::Failed(why), None));
+    sender.write_message(&reply).await.map_err(text)?;
+    if let Some(copy) = copy {
+        send(sender, &copy.0, pause).await?;
+    }
+    sender.finish();
+    Ok(())
+}
+
+async fn send(sender: &mut Sender, file: &Path, pause: Duration) -> Result<(), String> {
     let mut file = File::open(file).await.map_err(text)?;
     loop {
         let mut frame = BytesMut::with_capacity(FRAME_BYTES);
@@ -243,6 +297,9 @@ async fn send(sender: &mut Sender, file: &Path) -> Result<(), String> {
             return Ok(());
         }
         sender.write_frame(frame.freeze()).await.map_err(text)?;
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
     }
 }
 

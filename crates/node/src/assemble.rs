@@ -61,6 +61,7 @@ use wire::{
 use self::address::Directory;
 use self::analytics::Analytics;
 use config::listeners::{certificate, in_use};
+use credentials::{control_nodes::ControlNodes, settings::Distributor};
 
 use self::ledger::Ledger;
 use self::stores::Stores;
@@ -111,6 +112,8 @@ pub struct Plan {
     pub webrtc: Option<rtc::Port>,
     /// Whether it is a node of `tidewater dev`, which remembers no cluster and may share stores with another.
     pub is_dev: bool,
+    /// The sources of its configuration, if it takes distributed settings.
+    pub sources: Option<config::Sources>,
 }
 
 impl Plan {
@@ -204,6 +207,7 @@ pub struct Node {
     stores: Stores,
     /// Issue and renew certificates, request a vote, and check the node's own address.
     upkeep: Vec<AbortOnDropHandle<()>>,
+    distributor: Option<Arc<Distributor>>,
     /// Tells the control plane how busy the node is.
     load: AbortOnDropHandle<()>,
     /// Tell the edge and the origin that the node is drained.
@@ -270,7 +274,8 @@ impl Node {
         let origin = origin_role::start(&plan, config, parts).await?;
         let origin = origin.inspect(|origin| facts.add_origin(origin.rooms()));
         origin.iter().filter_map(Origin::srt_addr).for_each(|address| facts.set_srt(address));
-        let stores = Stores::new(&plan, own, origin.as_ref(), control.as_ref(), parts, facts)?;
+        let stores =
+            Stores::new(&plan, own.clone(), origin.as_ref(), control.as_ref(), parts, facts)?;
         let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts)?;
@@ -289,7 +294,21 @@ impl Node {
         services.push(Arc::clone(&issuer) as _);
         services.extend(intermediary);
         endpoint.serve(services)?;
-        let mut upkeep = certificates::start(&plan, config, bound, (issuer, links), &metrics)?;
+        let control_nodes = Arc::new(ControlNodes { client: client.clone(), links, local: issuer });
+        let (covered, coverage) = watch::channel(credentials::acme::Coverage::All);
+        let mut upkeep =
+            certificates::start(&plan, config, bound, &control_nodes, covered, &metrics)?;
+        // Its certificate may be for RTMPS alone.
+        let coverage = (edge.is_some() && !config.is_set("http.tls.cert")).then_some(coverage);
+        if let Some(coverage) = coverage.clone() {
+            certificates::add_condition(coverage, client.clone(), rules.compat.clone(), facts);
+        }
+        let distributor =
+            plan.sources.clone().map(|sources| Distributor::new(control_nodes, sources, own));
+        if let Some(distributor) = distributor.clone() {
+            facts.set_distributor(&distributor);
+            upkeep.push(AbortOnDropHandle::new(tokio::spawn(distributor.run())));
+        }
         upkeep.extend(reachability::watch(&plan, &client, &node_api));
         upkeep.extend(membership::request_vote(&plan, address, control.as_ref(), &client));
         upkeep.extend(
@@ -302,7 +321,7 @@ impl Node {
             &endpoint,
             roles,
         );
-        let load = report_load(roles, transcoder, &client, admission);
+        let load = report_load(roles, transcoder, coverage, (&client, &endpoint), admission);
         let drains = readiness::follow_drains(&plan.id, &client, roles.0, roles.1);
         readiness::add_conditions(&plan, control.as_ref(), &client, facts);
         membership::add_conditions(&plan, config, &endpoint, control.as_ref(), &client, facts);
@@ -333,6 +352,7 @@ impl Node {
             settings: settings.subscribe(),
             stores,
             upkeep,
+            distributor,
             load,
             drains,
             drain_delay: *config.http.drain_delay,
@@ -399,6 +419,10 @@ impl Node {
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    pub(crate) fn distributor(&self) -> Option<&Distributor> {
+        self.distributor.as_deref()
     }
 
     /// Its handle on gifts and events.
@@ -620,7 +644,8 @@ fn bypass(links: Links, config: &Config, facts: &Facts) -> (Links, Option<Arc<dy
 fn report_load(
     (origin, edge): (Option<&Origin>, Option<&(Edge, Arc<Upstreams>)>),
     transcoder: Option<Arc<transcode::Worker>>,
-    client: &Client,
+    coverage: Option<watch::Receiver<credentials::acme::Coverage>>,
+    (client, endpoint): (&Client, &Endpoint),
     admission: &Admission,
 ) -> AbortOnDropHandle<()> {
     let sources = load::Sources {
@@ -628,6 +653,8 @@ fn report_load(
         edge: edge.map(|(edge, _)| edge.usage()),
         upstreams: edge.map(|(_, upstreams)| Arc::clone(upstreams)),
         transcoder,
+        coverage,
+        endpoint: endpoint.clone(),
         admission: admission.clone(),
     };
     load::report(client.clone(), sources)

@@ -20,6 +20,7 @@ mod recording;
 mod records;
 #[cfg(test)]
 mod reference;
+mod rollout;
 mod room;
 mod setup;
 mod shell;
@@ -230,7 +231,7 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::Key(command) => key::execute(command, sources),
         Command::Events(command) => events::execute(command, sources),
         Command::Token(command) => token::execute(command, sources),
-        Command::Certs(command) => certs::execute(command),
+        Command::Certs(command) => certs::execute(command, sources),
         Command::Shell(command) => shell::execute(&command),
     }
 }

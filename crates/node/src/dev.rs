@@ -356,6 +356,7 @@ fn plan(config: &Config, id: &str, roles: &[Role], authority: &Authority) -> any
         push_port: None,
         webrtc: None,
         is_dev: true,
+        sources: None,
         id,
     })
 }

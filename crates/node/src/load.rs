@@ -10,8 +10,10 @@ use std::{
 };
 
 use cluster::{Client, LoadCell};
+use credentials::acme::Coverage;
 use overload::Admission;
 use rustix::time::{ClockId, clock_gettime};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::control::Conditions;
@@ -38,6 +40,10 @@ pub(crate) struct Sources {
     pub(crate) upstreams: Option<Arc<edge::upstream::Upstreams>>,
     /// The ffmpeg processes, if the node is a transcoder.
     pub(crate) transcoder: Option<Arc<transcode::Worker>>,
+    /// The names for which the edge has a certificate, if it gets that from a CA.
+    pub(crate) coverage: Option<watch::Receiver<Coverage>>,
+    /// The connections to other nodes, which share the edge's bandwidth.
+    pub(crate) endpoint: wire::Endpoint,
     /// The resources that the process is short of.
     pub(crate) admission: Admission,
 }
@@ -62,6 +68,15 @@ pub(crate) fn report(client: Client, sources: Sources) -> AbortOnDropHandle<()> 
             let mut conditions = conditions(&sources.admission, sources.upstreams.as_deref());
             if client.faults().iter().any(|(subject, _)| subject == REACHABILITY_FAULT) {
                 conditions = conditions.with(Conditions::UNREACHABLE);
+            }
+            if sources.coverage.as_ref().is_some_and(|it| *it.borrow() != Coverage::All) {
+                conditions = conditions.with(Conditions::CERTIFICATE);
+            }
+            if let Some(edge) = &sources.edge {
+                edge.sample_bandwidth(|| sources.endpoint.sent_bytes());
+                if edge.is_crowded() {
+                    conditions = conditions.with(Conditions::BANDWIDTH);
+                }
             }
             client.set_conditions(conditions);
         }

@@ -1,16 +1,39 @@
-//! Whether a process was started after one that stopped in order, so that alerts can tell a planned restart
-//! from a crash.
+//! Planned restarts: those that an operator requests through the cluster, and how alerts tell any from a crash.
 //!
-//! In: the data folder. Out: a mark in it, left by a process that was told to stop and taken by the next one.
-//! A crash leaves none, and neither does a folder that is lost with its container.
+//! A process that was told to stop leaves a mark in the data folder, which the next one takes. A crash leaves none, and
+//! neither does a folder that is lost with its container.
 
-use std::{io, path::Path};
+use std::{io, os::unix::process::CommandExt as _, path::Path, process::Command};
 
+use cluster::facts::{RESTART, Restart};
 use meter::Meter as _;
 use prometheus::Registry;
 
 /// The file that is the mark, in the data folder.
 const MARK: &str = "stopped";
+
+/// Resolves when an operator requests a restart of this process.
+pub(crate) async fn requested(client: &cluster::Client) {
+    let own = Restart { node: client.node().clone(), incarnation: client.incarnation() };
+    let mut facts = client.facts();
+    let is_requested = |facts: &cluster::facts::Facts| facts.get(RESTART) == Ok(Some(own.clone()));
+    if facts.wait_for(|facts| facts.as_deref().is_some_and(is_requested)).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Replaces this process by a new one with the same arguments and process ID, so that no service manager is needed.
+/// Returns only if that fails.
+pub(crate) fn execute_again() -> io::Error {
+    // A package upgrade may have unlinked the file; a restart must not change the release.
+    let program = std::env::current_exe().ok().filter(|program| program.exists());
+    let mut arguments = std::env::args_os();
+    telemetry::stderr::flush();
+    Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()))
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments)
+        .exec()
+}
 
 /// Takes the mark and shows as a metric whether there was one.
 ///

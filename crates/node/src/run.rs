@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin::{self, AdminState, open_access_warning},
     assemble::{Node, Plan, RELOAD_FAULT, STOP_MARGIN, address},
-    config::{Config, Role, Sources, types::host_port},
+    config::{Config, Role, Sources, distributed::Store, types::host_port},
     disk,
     facts::Facts,
     overload, restart,
@@ -33,15 +33,28 @@ const READY_WAIT: Duration = Duration::from_secs(10);
 /// Interval at which the files of secrets are checked for changes.
 const SECRETS_POLL: Duration = Duration::from_secs(1);
 
-/// Runs until a signal or a failure.
+/// What follows the end of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Next {
+    Exit,
+    Restart,
+}
+
+/// Runs until a signal, a failure or the request for a restart.
 ///
 /// # Errors
 /// What the configuration lacks, what could not be started, or which role has died.
 pub async fn run(sources: Sources) -> anyhow::Result<()> {
+    run_once(sources).await.map(drop)
+}
+
+pub(crate) async fn run_once(sources: Sources) -> anyhow::Result<Next> {
     let mut config = Config::load(&sources)?;
     let logs = Logs::start(&config.log)?;
     address::relocate(&mut config);
-    let signals = Signals::listen().context("cannot listen for signals")?;
+    let received = Signals::listen().context("cannot listen for signals")?;
+    let signals = Signals { stop: received.stop.child_token(), ..received.clone() };
+    let distributed = Store::new(&config.node.data);
     for setting in config.open_access() {
         tracing::warn!("open to anyone: {}", open_access_warning(setting));
     }
@@ -52,10 +65,12 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
 
     let started = tokio::select! {
         biased;
-        started = Running::start(config, &sources, &signals) => started?,
+        started = Running::start(config, &sources, &signals) => {
+            started.inspect_err(|_| advise_on_failed_start(&distributed))?
+        }
         () = signals.stop.cancelled() => {
             tracing::info!("stopped while starting");
-            return Ok(());
+            return Ok(Next::Exit);
         }
     };
     let failure = tokio::select! {
@@ -63,8 +78,13 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
         failure = started.node.failed() => Some(failure),
         () = reload_on_signal(&signals, &sources, &started.live, &logs, slice::from_ref(&started.node)) => None,
         () = notify_ready(&started.facts) => None,
+        () = restart::requested(started.node.client()) => None,
     };
-    let _ = sd_notify::notify(false, &[NotifyState::Stopping]);
+    if failure.is_some() || received.stop.is_cancelled() {
+        let _ = sd_notify::notify(false, &[NotifyState::Stopping]);
+    } else {
+        tracing::info!("restarting at the operator's request");
+    }
     signals.stop.cancel();
     let data = started.live.borrow().node.data.clone();
     started.stop().await;
@@ -75,8 +95,19 @@ pub async fn run(sources: Sources) -> anyhow::Result<()> {
             // The data folder may hang.
             let _ = tokio::time::timeout(STOP_MARGIN, noted).await;
             tracing::info!("stopped");
-            Ok(())
+            Ok(if received.stop.is_cancelled() { Next::Exit } else { Next::Restart })
         }
+    }
+}
+
+/// A node that does not start cannot learn that a setting was corrected.
+fn advise_on_failed_start(distributed: &Store) {
+    if distributed.current().is_some() {
+        tracing::warn!(
+            file = %distributed.pointer().display(),
+            "if a cluster-wide setting prevents the start, correct it with cluster config set, and \
+             delete this file"
+        );
     }
 }
 
@@ -177,8 +208,8 @@ async fn changed(files: &[PathBuf], seen: &mut Option<FileVersion>) {
     }
 }
 
-/// Reads the configuration again at each SIGHUP and each change of a secret's file, and applies what can be. `nodes`
-/// report a failure until a reload succeeds. Never returns.
+/// Reads the configuration again at each SIGHUP, and each change of a secret's file or of the distributed settings, and
+/// applies what can be. `nodes` report a failure until a reload succeeds. Never returns.
 pub(crate) async fn reload_on_signal(
     signals: &Signals,
     sources: &Sources,
@@ -187,10 +218,18 @@ pub(crate) async fn reload_on_signal(
     nodes: &[Node],
 ) {
     let mut reloads = signals.reloads.clone();
+    let distributor = nodes.first().and_then(Node::distributor);
+    let mut adopted =
+        distributor.map_or_else(|| watch::channel(Default::default()).1, |it| it.adopted());
+    // One may have been adopted during the start.
+    if adopted.borrow().version.is_some() {
+        adopted.mark_changed();
+    }
     let (mut last, mut seen) = (Config::clone(&live.borrow()), None);
     loop {
         tokio::select! {
             Ok(()) = reloads.changed() => {}
+            Ok(()) = adopted.changed() => {}
             () = changed(&last.secret_files, &mut seen) => {}
         }
         let owned = sources.clone();
@@ -312,6 +351,7 @@ fn plan(config: &Config, sources: &Sources) -> anyhow::Result<Plan> {
         push_port: None,
         webrtc: None,
         is_dev: false,
+        sources: Some(sources.clone()),
         id,
     })
 }

@@ -446,6 +446,11 @@ pub enum Request {
         /// Most rooms to return, at most [`MAX_PAGE`].
         limit: u16,
     },
+    /// Lists a node that is not in the table, without roles, so that it can be removed. Leader only, since 0.3.0.
+    Recall {
+        /// The node.
+        node: NodeId,
+    },
 }
 
 /// Result of an [`Request::Probe`].

@@ -1,12 +1,16 @@
-//! Requests of a node for certificates, sent to a control node.
+//! Requests of a node for certificates and settings, sent to a control node.
 //!
 //! A stream of `StreamKind::Credentials` carries one [`Request`] and its [`Response`]. The requester is the node that
 //! TLS has authenticated.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 /// Longest message.
 pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
+/// Longest message with settings, which contain files.
+pub const MAX_SETTINGS_BYTES: usize = 16 << 20;
 
 /// A request to a control node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +28,18 @@ pub enum Request {
     Challenge {
         /// The token in the URL.
         token: String,
+    },
+    /// The distributed settings for the requester's roles, as [`Response::Settings`]. Since 0.3.0.
+    Settings {
+        /// Their version.
+        version: u64,
+    },
+    /// Stores settings that are about to be announced. The response is [`Response::Stored`]. Since 0.3.0.
+    StoreSettings {
+        /// Their version.
+        version: u64,
+        /// The values, by key.
+        values: BTreeMap<String, SettingValue>,
     },
 }
 
@@ -60,10 +76,34 @@ pub enum Response {
     Absent,
     /// The reason for a failure, for the operator.
     Failed(String),
+    /// Values by key.
+    Settings(BTreeMap<String, SettingValue>),
+    /// The settings are on the node's disk.
+    Stored,
 }
 
 impl std::fmt::Debug for Response {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Response").field(&std::mem::discriminant(self)).finish()
+    }
+}
+
+/// The value of a configuration key, apart from the machine that it was written on.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SettingValue {
+    /// A TOML value.
+    Toml(String),
+    /// A secret, which is kept in a file of its own.
+    Secret(String),
+    /// The content of the file that the key names.
+    File(Vec<u8>),
+}
+
+impl std::fmt::Debug for SettingValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Toml(text) => f.write_str(text),
+            Self::Secret(_) | Self::File(_) => f.write_str("(hidden)"),
+        }
     }
 }

@@ -275,6 +275,13 @@ impl Endpoint {
         self.inner.shared.peers.received_bytes()
     }
 
+    /// Bytes that it has sent to other nodes on the current connections. The sum falls when one ends.
+    #[must_use]
+    pub fn sent_bytes(&self) -> u64 {
+        let (peers, own) = (self.inner.shared.peers.all(), self.node());
+        peers.iter().filter(|peer| *peer.node() != own).map(|peer| peer.sent_bytes()).sum()
+    }
+
     /// The cluster this node is in, once that is known.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {

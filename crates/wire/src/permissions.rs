@@ -124,6 +124,7 @@ rules!(StreamKind, |_sender| {
     EncodeOpus => ORIGIN,
     Raft => CONTROL,
     LedgerCopy => CONTROL,
+    LedgerBackup => CONTROL,
 });
 
 rules!(control::Request, |sender| {
@@ -174,6 +175,7 @@ rules!(control::Request, |sender| {
     Remove => CONTROL,
     RecordUsage => CONTROL,
     AddMember => CONTROL,
+    Recall => CONTROL,
     Adopt => CONTROL,
     TransferLeader => CONTROL,
     CreateJoinToken => CONTROL,
@@ -248,6 +250,8 @@ rules!(credentials::Request, |_sender| {
     Renew => ANY,
     PublicCertificate => MEDIA,
     Challenge => MEDIA,
+    Settings => ANY,
+    StoreSettings => CONTROL,
 });
 
 fn is_erasure(event: &events::Event) -> bool {

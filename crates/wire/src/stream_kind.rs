@@ -28,6 +28,7 @@
 /// | 20 Bypass | dialler | both | a request to forward a path to a third node, for as long as the stream is open |
 /// | 21 Padding | dialler | one | bytes that are not read, after a change of path |
 /// | 22 Api | any | both | a call of the HTTP API to a control node, and its response |
+/// | 23 LedgerBackup | control node | both | the ID of the SQLite ledger, then a copy of it while it stays open |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -55,11 +56,12 @@ pub enum StreamKind {
     Bypass = 20,
     Padding = 21,
     Api = 22,
+    LedgerBackup = 23,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -83,6 +85,7 @@ impl StreamKind {
         Self::Bypass,
         Self::Padding,
         Self::Api,
+        Self::LedgerBackup,
     ];
 
     /// The byte on the wire.
@@ -130,6 +133,7 @@ impl StreamKind {
             Self::Bypass => "bypass",
             Self::Padding => "padding",
             Self::Api => "api",
+            Self::LedgerBackup => "ledger_backup",
         }
     }
 }
@@ -150,7 +154,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(23), None);
+        assert_eq!(StreamKind::from_byte(24), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

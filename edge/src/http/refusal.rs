@@ -12,8 +12,6 @@ use crate::session::ViewError;
 
 /// Range of `Retry-After` under overload: viewers that were refused together must not return together.
 const RETRY_AFTER_S: std::ops::RangeInclusive<u64> = 3..=8;
-/// Redirects after which a viewer is refused: edges learn of each other's state with a delay.
-const MAX_REDIRECTS: usize = 2;
 
 /// Refuses a viewer of `room`, or redirects it.
 pub(crate) async fn refuse(
@@ -26,8 +24,8 @@ pub(crate) async fn refuse(
     if matches!(error, ViewError::Overloaded(Overloaded(Resource::Files))) {
         caller.conn.dismiss();
     }
-    if matches!(error, ViewError::Overloaded(_) | ViewError::Starved(_))
-        && let Some(redirect) = redirect(app, caller, path, room)
+    if matches!(error, ViewError::Overloaded(_) | ViewError::Starved(_) | ViewError::NoBandwidth)
+        && let Some(redirect) = route::to_spare_edge(app, caller, path, room)
     {
         error.count(&app.metrics);
         return redirect;
@@ -50,16 +48,4 @@ pub(super) fn response(error: &ViewError) -> Reply {
         (_, StatusCode::NOT_FOUND) => reply::not_found(&detail),
         (_, status) => reply::problem(status, NO_STORE, &detail),
     }
-}
-
-fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId) -> Option<Reply> {
-    let (own, router) = (app.config.node.as_deref()?, app.config.router.as_ref()?);
-    let visited: Vec<_> = route::visited(caller.query).chain([own]).collect();
-    if visited.len() > MAX_REDIRECTS {
-        return None;
-    }
-    let offers = app.rooms.route(room, None).into_iter();
-    let mut others = offers.filter(|offer| !visited.contains(&offer.node.as_str()));
-    let url = others.find_map(|offer| offer.url.filter(|_| router.has_capacity(&offer.node)))?;
-    route::redirect_to(StatusCode::TEMPORARY_REDIRECT, &url, path, caller.query, own)
 }

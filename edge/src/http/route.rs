@@ -24,6 +24,8 @@ use crate::room::Offer;
 
 /// Marks a redirected viewer, which is not redirected again: two edges may know different loads.
 const VIA: &str = "via";
+/// Redirects after which a viewer is served or refused: edges learn of each other's state with a delay.
+const MAX_REDIRECTS: usize = 2;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 #[derive(Serialize)]
@@ -59,7 +61,7 @@ pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     };
     let here =
         app.proxies.base_url(caller.conn.peer().ip(), caller.headers, app.config.tls.is_some());
-    let offers = app.rooms.route(room, region.as_ref());
+    let offers = app.rooms.route(room, region.as_ref().or(region_of(app, caller)));
     let place = |offer: &Offer| {
         let url = offer.url.as_deref().unwrap_or(&here).trim_end_matches('/').to_owned();
         (offer.node.to_string(), offer.region.to_string(), url)
@@ -82,28 +84,64 @@ pub(crate) fn answer(app: &App, caller: &Caller<'_>, room: &RoomId) -> Reply {
     reply::ok(JSON, NO_STORE, Body::full(text))
 }
 
-/// Sends a viewer that starts here to a better edge, if redirects are on and there is one.
+/// The region of a viewer by `route.locations`.
+pub(crate) fn region_of<'a>(app: &'a App, caller: &Caller<'_>) -> Option<&'a Region> {
+    let route = Some(&app.config.settings.route).filter(|route| !route.locations.is_empty())?;
+    let location = app.config.audience.as_ref()?.locate(caller.peer.ip())?;
+    route.region_of(location.country.as_str(), location.province.as_str())
+}
+
+/// Sends a viewer that starts here to another edge: if this one is crowded, or if redirects are on and there is a
+/// better one.
 pub(crate) fn redirect(app: &App, caller: &Caller<'_>, path: &str, room: &RoomId) -> Option<Reply> {
+    if app.sessions.is_crowded() {
+        return to_spare_edge(app, caller, path, room);
+    }
     let query = Query::new(caller.query);
     if !app.config.settings.route.redirect || query.get(VIA).is_some() {
         return None;
     }
-    let offers = app.rooms.route(room, None);
-    let own = app.config.node.as_deref();
-    if offers.iter().any(|offer| Some(offer.node.as_str()) == own) {
+    let (region, own) = (region_of(app, caller), app.config.node.as_deref());
+    let offers = app.rooms.route(room, region);
+    let best = offers.first()?;
+    // With few edges all are offered, also distant ones.
+    let is_near = |offer: &&Offer| region.is_none() || offer.region == best.region;
+    if offers.iter().filter(is_near).any(|offer| Some(offer.node.as_str()) == own) {
         return None;
     }
-    let url = offers.first()?.url.as_deref()?;
-    redirect_to(StatusCode::FOUND, url, path, caller.query, own.unwrap_or("edge"))
+    redirect_to(StatusCode::FOUND, best.url.as_deref()?, path, caller.query, own.unwrap_or("edge"))
+}
+
+/// The base URL of the best other edge that has capacity, and that has not sent this viewer here.
+pub(crate) fn spare_edge(app: &App, caller: &Caller<'_>, room: &RoomId) -> Option<String> {
+    let (own, router) = (app.config.node.as_deref()?, app.config.router.as_ref()?);
+    let visited: Vec<_> = visited(caller.query).chain([own]).collect();
+    if visited.len() > MAX_REDIRECTS {
+        return None;
+    }
+    let offers = app.rooms.route(room, region_of(app, caller)).into_iter();
+    let mut others = offers.filter(|offer| !visited.contains(&offer.node.as_str()));
+    others.find_map(|offer| offer.url.filter(|_| router.has_capacity(&offer.node)))
+}
+
+/// A redirect to [`spare_edge`].
+pub(crate) fn to_spare_edge(
+    app: &App,
+    caller: &Caller<'_>,
+    path: &str,
+    room: &RoomId,
+) -> Option<Reply> {
+    let (url, own) = (spare_edge(app, caller, room)?, app.config.node.as_deref()?);
+    redirect_to(StatusCode::TEMPORARY_REDIRECT, &url, path, caller.query, own)
 }
 
 /// The edges that have redirected the request with this query.
-pub(crate) fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
+fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
     Query::new(query).pairs().filter_map(|(name, edge)| edge.filter(|_| name == VIA))
 }
 
 /// A redirect by the edge `own` to the same path and query below `url`.
-pub(crate) fn redirect_to(
+fn redirect_to(
     status: StatusCode,
     url: &str,
     path: &str,

@@ -132,11 +132,12 @@ impl Viewer<'_> {
         let deadline = Instant::now() + FIRST_HOLD;
         while Instant::now() < deadline {
             let room = self.open().await?;
+            let share = self.reserve_bandwidth(&room)?;
             let presence = Presence::new(&room, self.audience(), &sessions.metrics);
             let prepared = pin!(room.hold(deadline, prepare(room.clone())));
             match self.unless_starved(&room, prepared).await? {
                 Ok(Ok(Some(prepared))) => {
-                    return Ok((presence, sessions.seats.take(ticket), prepared));
+                    return Ok((presence, sessions.seats.take(ticket, share), prepared));
                 }
                 Ok(Ok(None)) | Err(Missed::Retired) => sleep(AGAIN_AFTER).await,
                 Ok(Err(error)) => return Err(error),

@@ -62,6 +62,9 @@ pub enum ViewError {
     /// The link to this edge has no capacity for the feed.
     #[error("the link to this edge has no capacity for {0}; use another edge or try again later")]
     Starved(FeedId),
+    /// This edge's viewers use all of `node.bandwidth`.
+    #[error("this edge has no bandwidth for another viewer; use another edge or try again later")]
+    NoBandwidth,
 }
 
 impl ViewError {
@@ -87,6 +90,7 @@ impl ViewError {
             Self::AddressLimit
             | Self::Unavailable { .. }
             | Self::Overloaded(_)
+            | Self::NoBandwidth
             | Self::Starved(_) => 503,
             Self::Loop => 508,
         }
@@ -104,7 +108,7 @@ impl ViewError {
             Self::Invalid(_) | Self::Loop => Refusal::BadRequest,
             Self::NoStream(_) => Refusal::UnknownRoom,
             Self::Unavailable { .. } => Refusal::Unavailable,
-            Self::Overloaded(_) => Refusal::Overloaded,
+            Self::Overloaded(_) | Self::NoBandwidth => Refusal::Overloaded,
             Self::Starved(_) => Refusal::Starved,
             Self::Unplayable(_) => Refusal::Unplayable,
         });

@@ -71,10 +71,11 @@ impl Viewer<'_> {
         self.sessions.rooms.demand(feed).await;
         let began = Instant::now();
         let room = self.open().await?;
+        let share = if has_seat { None } else { self.reserve_bandwidth(&room)? };
         self.sessions.webhooks.poll(self.play()).await?;
         self.limit(Step::Look).await?;
         if let Some(ticket) = ticket {
-            seats.begin_session(ticket, &last.seat, key);
+            seats.begin_session(seats.take(ticket, share), &last.seat, key);
         }
         Ok((room, began))
     }

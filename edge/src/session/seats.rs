@@ -18,6 +18,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::RoomId;
 
+use super::bandwidth::{Reservation, SETTLED};
+
 /// Seconds without a playlist request after which an HLS session is over.
 const SESSION_IDLE_S: u64 = 30;
 /// Seconds without one after which it causes no load, so that shedding it gains nothing.
@@ -32,6 +34,8 @@ const MAX_SEATS: usize = 1_000_000;
 pub(crate) struct Seat {
     admission: Admission,
     since: Instant,
+    /// The bit rate of its room when it arrived; 0 if that does not count.
+    bps: u64,
     /// Last second of the session, counted from [`Seats::started`].
     until_s: AtomicU64,
     is_shed: AtomicBool,
@@ -78,11 +82,12 @@ impl Seats {
     }
 
     /// Seats a viewer until the seat is dropped.
-    pub(crate) fn take(&self, ticket: Ticket) -> Arc<Seat> {
+    pub(crate) fn take(&self, ticket: Ticket, share: Option<Reservation>) -> Arc<Seat> {
         ticket.begin();
         let seat = Arc::new(Seat {
             admission: self.admission.clone(),
             since: Instant::now(),
+            bps: share.map_or(0, Reservation::settle),
             until_s: AtomicU64::new(u64::MAX),
             is_shed: AtomicBool::new(false),
         });
@@ -99,8 +104,7 @@ impl Seats {
     }
 
     /// Begins an HLS session.
-    pub(crate) fn begin_session(&self, ticket: Ticket, on: &ConnectionSession, key: u64) {
-        let seat = self.take(ticket);
+    pub(crate) fn begin_session(&self, seat: Arc<Seat>, on: &ConnectionSession, key: u64) {
         seat.until_s.store(self.now_s() + SESSION_IDLE_S, Relaxed);
         self.remember(key, &seat);
         *on.lock() = Some((key, seat));
@@ -143,6 +147,17 @@ impl Seats {
             .filter_map(Weak::upgrade)
             .filter(|seat| seat.is_active(now_s))
             .count()
+    }
+
+    /// The age and bit rate of the active viewers that the measured bandwidth does not fully show yet.
+    pub(crate) fn recent(&self) -> Vec<(Duration, u64)> {
+        let (now, now_s, all) = (Instant::now(), self.now_s(), self.all.lock());
+        let newest = all.iter().rev().filter_map(Weak::upgrade);
+        let recent = newest.take_while(|seat| now - seat.since < SETTLED);
+        recent
+            .filter(|seat| seat.is_active(now_s))
+            .map(|seat| (now - seat.since, seat.bps))
+            .collect()
     }
 
     /// Sheds up to `count` of the newest viewers that are not older than `max_age`; returns how many.
@@ -189,7 +204,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_session_continues_on_new_connections_until_it_is_idle() {
         let (seats, [first, second, other]) = (Seats::new(Admission::default()), connections());
-        seats.begin_session(Ticket::default(), &first, 1);
+        seats.begin_session(seats.take(Ticket::default(), None), &first, 1);
         assert!(!seats.continue_connection(&second, 1) && !seats.continue_session(&other, 2));
         for _ in 0..3 {
             advance(Duration::from_secs(SESSION_IDLE_S)).await;
@@ -204,12 +219,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn newest_viewers_are_shed() {
         let (seats, [old, new]) = (Seats::new(Admission::default()), connections());
-        let old_flv = seats.take(Ticket::default());
-        seats.begin_session(Ticket::default(), &old, 1);
+        let old_flv = seats.take(Ticket::default(), None);
+        seats.begin_session(seats.take(Ticket::default(), None), &old, 1);
         advance(Duration::from_secs(ACTIVE_S)).await;
-        seats.begin_session(Ticket::default(), &new, 1);
-        let new_flv = seats.take(Ticket::default());
-        drop(seats.take(Ticket::default()));
+        seats.begin_session(seats.take(Ticket::default(), None), &new, 1);
+        let new_flv = seats.take(Ticket::default(), None);
+        drop(seats.take(Ticket::default(), None));
         assert_eq!(seats.shed(1, Duration::MAX), 1);
         assert!(new_flv.is_shed() && seats.continue_connection(&new, 1));
         assert_eq!(seats.shed(9, Duration::from_secs(5)), 1);

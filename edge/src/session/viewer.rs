@@ -7,16 +7,21 @@ use std::time::Duration;
 use audience::shared_hash;
 use auth::{AuthError, Capability, Claims};
 use media::playlist::query;
+use media::track::Tracks;
 use overload::{Ticket, Work};
 use wire::events::ClientKind;
 use wire::sessions::{Claim, Step};
 
+use super::bandwidth::Reservation;
 use super::{Sessions, ViewError, ViewRequest, limit};
 use crate::query::Query;
 use crate::room::{OpenError, Room, Viewing};
 
 /// Interval at which a waiting viewer checks whether its room is starved.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Bit rates that are assumed for audio alone, and for a stream without a whole segment yet.
+const AUDIO_BPS: u64 = 192_000;
+const UNMEASURED_BPS: u64 = 2_000_000;
 
 /// A client whose credentials allow it to watch.
 pub(crate) struct Viewer<'a> {
@@ -101,6 +106,19 @@ impl<'a> Viewer<'a> {
             return Err(self.starved(&room));
         }
         Ok(self.sessions.config.admission.admit(Work::Viewer).await?)
+    }
+
+    /// Reserves the bandwidth for a new viewer of `room`.
+    pub(super) fn reserve_bandwidth(&self, room: &Room) -> Result<Option<Reservation>, ViewError> {
+        let Some(bandwidth) = &self.sessions.bandwidth else { return Ok(None) };
+        // A room that has just opened here has published nothing yet.
+        let manifest = room.feed().announced();
+        let bps = match (room.tracks(), manifest.header().average_bandwidth_bps) {
+            (Tracks::Audio, bps) => bps.min(AUDIO_BPS),
+            (_, 0) => UNMEASURED_BPS,
+            (_, bps) => bps,
+        };
+        bandwidth.reserve(bps).map(Some).ok_or(ViewError::NoBandwidth)
     }
 
     /// Opens the room, if it has a stream.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// Zero bytes between the tree and the records.
 const SEPARATOR: usize = 16;
 
-pub(super) fn database(lower_half: &Value, upper_half: &Value) -> Vec<u8> {
+pub(crate) fn database(lower_half: &Value, upper_half: &Value) -> Vec<u8> {
     let (lower, upper) = (encode(lower_half), encode(upper_half));
     let pointer = |offset: usize| ((1 + SEPARATOR + offset) as u32).to_be_bytes();
     let metadata = encode(&json!({

@@ -57,7 +57,7 @@ impl Site {
             r#"#!/bin/sh
 case "$*" in
   init*|join*) exec {program} "$@" --dir {folder} --id {id} {listeners} --set http.drain_delay=0s {options} ;;
-  *--config*|certs*|check-config*) exec {program} "$@" ;;
+  *--config*|"certs init"*|"certs node"*|check-config*) exec {program} "$@" ;;
   *) exec {program} "$@" --config {folder}/node.toml ;;
 esac
 "#

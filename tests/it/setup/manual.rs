@@ -102,6 +102,27 @@ async fn five_commands_make_three_nodes_with_https_that_survive_the_first() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs user namespaces"]
+async fn secret_rotates_by_three_commands() -> Result<()> {
+    let site = Site::new()?;
+    let (mut n1, mut e2) = (site.machine("n1", "")?, site.machine("e2", "")?);
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    e2.join(&n1, "edge").await?;
+    let token = async || text(&n1.json("tidewater token create live/a").await?["token"]);
+    let old = token().await?;
+    for (step, is_old_valid) in guide("Rotate a secret")?.iter().zip([true, true, false]) {
+        n1.run(step).await?;
+        for (token, is_valid) in [(&token().await?, true), (&old, is_old_valid)] {
+            let path = format!("/live/a/main.m3u8?token={token}");
+            let status = async || Some(http::get(e2.at(8443), &path).await.ok()?.status);
+            eventually(step, async || ((status().await? == 404) == is_valid).then_some(())).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn secrets_rotate_without_a_restart() -> Result<()> {
     let site = Site::new()?;
     let (mut n1, mut e2) = (site.machine("n1", "")?, site.machine("e2", "")?);
@@ -119,7 +140,7 @@ async fn secrets_rotate_without_a_restart() -> Result<()> {
         }
         anyhow::Ok(())
     };
-    let steps = guide("Rotate a secret")?;
+    let steps = guide("In the files")?;
     let run = async |machine: &Machine, step: &str| {
         machine.run(&format!("NEW={}\n{step}", "n".repeat(32))).await
     };
@@ -173,7 +194,7 @@ async fn cluster_is_recovered_and_restored() -> Result<()> {
     n1.voters(3).await?;
     let push = text(&n1.json("tidewater key create live/main").await?["push_url"])?;
     let is_old =
-        |warnings: Vec<String>| warnings.iter().any(|warning| warning.starts_with("backups"));
+        |warnings: Vec<String>| warnings.iter().any(|warning| warning.contains("no backup of"));
     ensure!(is_old(n2.findings("--no-stream", "warning").await?));
     n1.run(&operations("Backup")?.replace("$(date +%F)", "2026-11-22")).await?;
     ensure!(!is_old(n2.findings("--no-stream", "warning").await?));

@@ -10,8 +10,37 @@ use tokio::process::Child;
 
 use super::machine::{CHALLENGE_PORT, Site, in_site};
 
+/// Serves pebble's directory with renewal information, which Debian's version lacks. The first certificate is due.
+const ADVISOR: &str = r#"
+import http.server, json, ssl, sys, urllib.request
+ip, folder = sys.argv[1:]
+urllib.request.getproxies = dict
+trust = ssl.create_default_context(cafile=f"{folder}/ca.pem")
+directory = json.load(urllib.request.urlopen(f"https://{ip}:14000/dir", context=trust))
+directory["renewalInfo"] = f"https://{ip}:14001/ari"
+asked = []
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path != "/dir":
+            asked.append(self.path)
+        year = 2001 if asked[:1] == [self.path] else 2999
+        window = {"start": f"{year}-01-01T00:00:00Z", "end": f"{year}-01-02T00:00:00Z"}
+        body = json.dumps(directory if self.path == "/dir" else {"suggestedWindow": window}).encode()
+        self.send_response(200)
+        self.send_header("Retry-After", "21600")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+server = http.server.HTTPServer((ip, 14001), Handler)
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+tls.load_cert_chain(f"{folder}/ca1.pem", f"{folder}/ca1.key")
+server.socket = tls.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
+"#;
+
 pub(super) struct Pebble {
     _process: Child,
+    ip: String,
     /// The options with which `init` uses it.
     pub(super) options: String,
 }
@@ -52,6 +81,15 @@ impl Pebble {
             root.await.context("pebble is needed: run make setup")?.0,
         )?;
         let options = format!("--set acme.directory=https://{ip}:14000/dir --set acme.ca={ca}");
-        Ok(Self { _process: process, options })
+        Ok(Self { _process: process, ip, options })
+    }
+
+    /// Starts [`ADVISOR`]. Returns it, and the options with which `init` uses it.
+    pub(super) async fn advising_one_renewal(&self, site: &Site) -> Result<(Child, String)> {
+        let folder = site.path("pebble").display().to_string();
+        let advisor = tool::start("python3", &["-c", ADVISOR, &self.ip, &folder])?;
+        let connect = async || tokio::net::TcpStream::connect((&*self.ip, 14001)).await.ok();
+        eventually("the advisor listens", connect).await?;
+        Ok((advisor, self.options.replace(":14000/", ":14001/")))
     }
 }

@@ -29,8 +29,8 @@ async fn set_values_take_effect_on_running_nodes_and_outlast_restarts() -> Resul
     for (setting, words) in [
         ("hls.part=1500ms", "must not be longer than hls.segment"),
         ("hls.prat=1s", "did you mean hls.part"),
-        ("http.listen=127.0.0.1:1", "not a cluster-wide setting"),
-        ("record.store=file", "in the files of all nodes"),
+        ("node.region=us", "not a cluster-wide setting"),
+        ("record.store=file", "only on a control node"),
         ("record.retention=30", "expected a duration"),
     ] {
         cluster.refuses("e1", &["cluster", "config", "set", setting], words).await?;

@@ -91,7 +91,9 @@ pub(super) fn for_peer(peer: &Peer, response: NodeResponse) -> NodeResponse {
 
 impl Inner {
     pub(super) async fn own_checkup(&self, salt: u64) -> NodeResponse {
-        let facts = self.facts.clone();
+        let (facts, incarnation) = (self.facts.clone(), self.client.incarnation());
+        let settings = facts.distributor().map(|it| it.adopted().borrow().clone());
+        let settings = settings.unwrap_or_default();
         let report = tokio::task::spawn_blocking(move || {
             let report = facts.process()?.read(salt);
             let srt_listen = facts.srt().map(|address| address.to_string());
@@ -99,6 +101,10 @@ impl Inner {
                 not_ready: facts.not_ready(),
                 warnings: facts.warnings(),
                 srt_listen,
+                incarnation: Some(format!("{incarnation:x}")),
+                settings_version: settings.version.map(|version| format!("{version:x}")),
+                settings_error: settings.error,
+                restart_keys: settings.restart_keys.into_iter().map(str::to_owned).collect(),
                 ..report
             };
             serde_json::to_string(&report).ok()
@@ -134,9 +140,16 @@ impl Process {
             config.http.trusted_proxies.iter().chain(config.http.proxy_protocol.iter()).peekable();
         let behind_proxy = wanted.is_some() && proxies.peek().is_some();
         let has_local_proxy = behind_proxy && proxies.any(is_loopback);
+        let (copy, copied) = ledger::copies::newest(&config.node.data).unzip();
+        let copied = copied.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
         NodeCheckup {
+            ledger_copy: copy.map(|path| path.display().to_string()),
+            ledger_copy_unix_s: copied.map(|time| time.as_secs()),
+            backs_up_to_bucket: !config.backup.interval.is_zero()
+                && matches!(config.record.store, config::RecordStore::S3 { .. }),
             open_access: config.open_access().into_iter().map(str::to_owned).collect(),
             certificates: certificates.collect(),
+            certificate_generation: credentials::acme::generation(&config),
             secrets: fingerprints(&config, salt).chain(trusted_cas(&config)).collect(),
             file_limit: gauge("process_max_fds"),
             max_connections: config.max_connections(),

@@ -3,6 +3,7 @@
 //! In: requests that the guard let through. Out: what the control plane says; changes go to its leader. A backup is
 //! taken by the leader.
 
+mod distribution;
 mod join_tokens;
 mod ledger;
 mod monitoring;
@@ -34,6 +35,7 @@ use crate::{
 pub(super) fn routes() -> Routes {
     router!("Cluster":
         status, links, checkup, nodes, transfer_leader, add_member, backup, remove_node, drain, undo_drain)
+        .merge(distribution::routes())
         .merge(join_tokens::routes())
         .merge(ledger::routes())
         .merge(monitoring::routes())
@@ -101,12 +103,27 @@ async fn links(
     Ok(Json(state.node_api.links(&table, only.as_ref(), limit).await))
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct CheckupQuery {
+    /// Check only this node.
+    #[param(value_type = Option<format::NodeId>)]
+    node: Option<String>,
+}
+
 /// Get each node's self-check: readiness, certificates, limits and backups. `tidewater doctor` evaluates it.
-#[utoipa::path(get, path = "/cluster/checkup", security(("bearer" = [Read])),
+#[utoipa::path(get, path = "/cluster/checkup", security(("bearer" = [Read])), params(CheckupQuery),
     responses((status = 200, body = view::Checkup)))]
-async fn checkup(State(state): State<AdminState>) -> Json<view::Checkup> {
-    let table = state.client.nodes().borrow().clone();
-    Json(state.node_api.checkup(&table).await)
+async fn checkup(
+    State(state): State<AdminState>,
+    query: Result<Query<CheckupQuery>, QueryRejection>,
+) -> ApiResult<Json<view::Checkup>> {
+    let query = query.map_err(|e| Problem::bad_request(e.body_text()))?;
+    let mut table = ::cluster::NodeTable::clone(&state.client.nodes().borrow());
+    if let Some(only) = query.node.as_deref().map(node_id).transpose()? {
+        table.nodes.retain(|id, _| *id == only);
+    }
+    Ok(Json(state.node_api.checkup(&table).await))
 }
 
 /// List nodes with their roles, state and load.
@@ -168,14 +185,26 @@ async fn add_member(
     Ok((StatusCode::CREATED, Json(admitted)).into_response())
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct RemoveQuery {
+    /// Also bar an ID that the cluster does not know, as that of a node that has been down for over an hour.
+    #[serde(default)]
+    force: bool,
+}
+
 /// Remove a node permanently.
 #[utoipa::path(delete, path = "/cluster/nodes/{id}", security(("bearer" = [Cluster])),
-    params(("id" = format::NodeId, Path)), responses((status = 204)))]
+    params(("id" = format::NodeId, Path), RemoveQuery), responses((status = 204)))]
 async fn remove_node(
     State(state): State<AdminState>,
     Path(id): Path<String>,
+    query: Result<Query<RemoveQuery>, QueryRejection>,
 ) -> ApiResult<StatusCode> {
     let id = node_id(&id)?;
+    if query.map_err(|e| Problem::bad_request(e.body_text()))?.force {
+        control(state.client.recall_node(&id)).await?;
+    }
     control(state.client.remove_node(&id)).await?;
     tracing::info!(node = %id, "node removed");
     ledger::warn_if_holder(&state, &id);

@@ -30,11 +30,27 @@ pub struct NodeCheckup {
     pub open_access: Vec<String>,
     /// The node's certificates.
     pub certificates: Vec<CertificateExpiry>,
+    /// The last requested renewal that the node's certificate of the ACME CA has had; null without such a certificate.
+    pub certificate_generation: Option<u32>,
     /// Fingerprints of shared secrets and settings, and of `cluster.ca`, by key. They are comparable only within one
     /// response.
     pub secrets: BTreeMap<String, String>,
     /// Whether `cluster.role_limits` is in force; null for an older release.
     pub role_limits: Option<bool>,
+    /// A text that changes with each start of the node; null for an older release.
+    pub incarnation: Option<String>,
+    /// Version of the distributed settings that the node has.
+    pub settings_version: Option<String>,
+    /// Why the node lacks the cluster's version of them.
+    pub settings_error: Option<String>,
+    /// Distributed keys that take effect with the node's next start.
+    pub restart_keys: Vec<String>,
+    /// Path of the node's copy of a SQLite ledger on another node.
+    pub ledger_copy: Option<String>,
+    /// Time of that copy, in seconds since 1970.
+    pub ledger_copy_unix_s: Option<u64>,
+    /// Whether the node's scheduled backups go to a bucket.
+    pub backs_up_to_bucket: bool,
     /// Maximum number of open files.
     pub file_limit: Option<u64>,
     /// Sum of the configured connection limits.

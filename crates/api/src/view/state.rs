@@ -12,6 +12,9 @@ use super::format;
 pub struct ClusterConfig {
     /// The settings that a running node uses or that have a value.
     pub settings: Vec<ClusterSetting>,
+    /// Version of the distributed settings; a node has them once its self-check names it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// A cluster-wide setting.
@@ -43,11 +46,17 @@ pub struct FileValue {
 }
 
 /// New values of cluster-wide settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewClusterConfig {
     /// Values by configuration key, in the syntax of `--set`. Other keys are unchanged.
     pub settings: BTreeMap<String, String>,
+    /// For keys that name a file, such as `room.filter`: its content in Base64, up to 5 MiB.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, String>,
+    /// Distributed keys for which each node's own configuration applies again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unset: Vec<String>,
 }
 
 /// The ledger of gifts, counters and events.
@@ -154,4 +163,11 @@ pub struct NodeFault {
     pub subject: String,
     /// Description and remedy. The wording may change.
     pub detail: String,
+}
+
+/// A renewal of the certificates of the ACME CA.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Renewal {
+    /// A node has its new certificate once the `certificate_generation` in its self-check has reached this.
+    pub generation: u32,
 }

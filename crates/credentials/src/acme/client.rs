@@ -1,22 +1,27 @@
-//! One order at the CA: instant-acme over our HTTP client.
+//! Requests to the CA: instant-acme over our HTTP client.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use config::Config;
 use http_body_util::{BodyExt as _, Full};
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, Identifier,
-    NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier, ChallengeType,
+    Error, Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use transport::{
     http_client::{HttpClient, MAX_RESPONSE_BYTES},
     outbound::Outbound,
 };
 use wire::credentials::Subject;
 
-use super::{Issued, store};
+use super::{GENERATION, Issued, store};
 
 /// Time limit of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,6 +34,7 @@ const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 pub(super) async fn order(
     config: &Config,
     subject: &Subject,
+    generation: u32,
     publish: impl Fn(String, String),
 ) -> anyhow::Result<Issued> {
     let names: Vec<_> = subject.domains.iter().cloned().map(Identifier::Dns).collect();
@@ -60,7 +66,22 @@ pub(super) async fn order(
     }
     let key = order.finalize().await?;
     let chain = order.poll_certificate(&POLLING).await?;
-    Issued::parse(format!("{}\n{key}", chain.trim_end())).context("the CA returned no certificate")
+    let pem = format!("{GENERATION}{generation}\n{}\n{key}", chain.trim_end());
+    Issued::parse(pem).context("the CA returned no certificate")
+}
+
+/// A random time in the CA's window for the renewal of `issued`, and how long that holds (RFC 9773 section 4.2).
+pub(super) async fn renewal_time(
+    config: &Config,
+    subject: &Subject,
+    issued: &Issued,
+) -> anyhow::Result<(SystemTime, Duration)> {
+    let certificate = CertificateDer::from_pem_slice(issued.pem.as_bytes())?;
+    let id = CertificateIdentifier::try_from(&certificate).map_err(anyhow::Error::msg)?;
+    let (info, valid) = account(config, subject, true).await?.renewal_info(&id).await?;
+    let [start, end] =
+        [info.suggested_window.start, info.suggested_window.end].map(SystemTime::from);
+    Ok((start + end.duration_since(start)?.mul_f64(rand::random()), valid))
 }
 
 /// The CA's reason for the first failed challenge.

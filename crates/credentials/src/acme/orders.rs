@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use base::Backoff;
@@ -16,7 +16,8 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::credentials::{Response, Subject};
 
-use super::{Issued, client, store};
+use super::{INTERIM, Issued, best_in, client, store};
+use crate::blocking;
 
 /// Most subjects; requests for further ones fail.
 const MAX_SUBJECTS: usize = 4096;
@@ -24,6 +25,10 @@ const MAX_SUBJECTS: usize = 4096;
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
 /// Pauses after failures. Let's Encrypt allows five failed validations an hour.
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(120), Duration::from_secs(3600));
+/// Bounds of the time for which renewal information counts, whatever its `Retry-After` (RFC 9773 section 4.3.2).
+const ADVICE_VALID: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(86_400));
+/// Pause after the CA has given none (RFC 9773 section 4.3.3).
+const ADVICE_RETRY: Duration = Duration::from_secs(6 * 3600);
 
 /// The certificates that a control node orders and keeps.
 pub struct Orders {
@@ -40,6 +45,26 @@ struct State {
     paused: Option<(Instant, String)>,
     /// The last certificate, in case it could not be written.
     issued: Option<Issued>,
+    /// The generation of the last order.
+    generation: u32,
+    advice: Option<Advice>,
+    asking: Option<AbortOnDropHandle<()>>,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        let (task, paused, issued, advice, asking) = Default::default();
+        Self { task, pauses: PAUSES, paused, issued, generation: 0, advice, asking }
+    }
+}
+
+/// The CA's renewal information on a certificate (RFC 9773).
+#[derive(Clone, Copy)]
+struct Advice {
+    /// The rank of the certificate.
+    of: (u32, SystemTime),
+    renew_at: Option<SystemTime>,
+    expires: Instant,
 }
 
 impl Orders {
@@ -53,32 +78,82 @@ impl Orders {
         self.challenges.lock().values().find_map(|tokens| tokens.get(token).cloned())
     }
 
-    /// The certificate of `subject`. With `order`, one that is missing or due is ordered instead.
-    pub(crate) async fn certificate(self: &Arc<Self>, subject: Subject, order: bool) -> Response {
-        let stored = Issued::load(&self.config.acme_file(&subject)).await;
-        let mut states = self.states.lock();
-        let state = states.get(&subject);
-        let known = stored.into_iter().chain(state.and_then(|state| state.issued.clone()));
-        let known = known.max_by_key(|issued| issued.validity.not_after);
-        let is_ordering = state.is_some_and(|state| state.task.is_some());
+    /// The certificate of `subject`. With `order`, one that is missing, due or below `generation` is ordered instead.
+    pub(crate) async fn certificate(
+        self: &Arc<Self>,
+        subject: Subject,
+        order: bool,
+        generation: u32,
+    ) -> Response {
+        let file = self.config.acme_file(&subject);
+        let remembered = self.states.lock().get(&subject).and_then(|state| state.issued.clone());
+        let known =
+            Issued::load(&file).await.into_iter().chain(remembered).max_by_key(Issued::rank);
+        let is_ordering = self.states.lock().get(&subject).is_some_and(|it| it.task.is_some());
         match known {
-            Some(known) if !known.until_renewal().is_zero() => return Response::Pem(known.pem),
             // A node without any certificate needs the old one while its successor is ordered.
-            Some(known) if !order => return Response::Pem(known.pem),
-            _ if is_ordering => return Response::Ordering,
-            _ if !order => return Response::Absent,
-            _ => {}
+            Some(known) if !order => Response::Pem(known.pem),
+            _ if is_ordering => Response::Ordering,
+            None if !order => {
+                let interim =
+                    blocking(move || Ok(file.parent().and_then(|it| best_in(it, &subject))));
+                let interim = interim.await.ok().flatten();
+                interim.map_or(Response::Absent, |it| Response::Pem(format!("{INTERIM}{}", it.pem)))
+            }
+            Some(known)
+                if known.generation >= generation
+                    && !known.until_renewal().is_zero()
+                    && !self.is_advised(&subject, &known) =>
+            {
+                Response::Pem(known.pem)
+            }
+            known => self.begin(subject, generation.max(known.map_or(0, |it| it.generation))),
         }
-        if let Err(why) = self.check(&subject, state.is_some() || states.len() < MAX_SUBJECTS) {
+    }
+
+    /// Whether the CA advises to renew `known` now, by its last response. Asks it again when that has expired.
+    fn is_advised(self: &Arc<Self>, subject: &Subject, known: &Issued) -> bool {
+        let mut states = self.states.lock();
+        let state = states.entry(subject.clone()).or_default();
+        let advice = state.advice.filter(|advice| advice.of == known.rank());
+        let renew_at = advice.and_then(|advice| advice.renew_at);
+        if advice.is_none_or(|advice| Instant::now() >= advice.expires) {
+            let expires = Instant::now() + ADVICE_RETRY;
+            state.advice = Some(Advice { of: known.rank(), renew_at, expires });
+            let task = Arc::clone(self).ask(subject.clone(), known.clone());
+            state.asking = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+        }
+        renew_at.is_some_and(|renew_at| renew_at <= SystemTime::now())
+    }
+
+    async fn ask(self: Arc<Self>, subject: Subject, known: Issued) {
+        match client::renewal_time(&self.config, &subject, &known).await {
+            Ok((renew_at, valid)) => {
+                let expires = Instant::now() + valid.clamp(ADVICE_VALID.0, ADVICE_VALID.1);
+                let advice = Advice { of: known.rank(), renew_at: Some(renew_at), expires };
+                self.states.lock().entry(subject).or_default().advice = Some(advice);
+            }
+            Err(error) => tracing::debug!(error = format!("{error:#}"), "no renewal information"),
+        }
+    }
+
+    fn begin(self: &Arc<Self>, subject: Subject, generation: u32) -> Response {
+        let mut states = self.states.lock();
+        let has_room = states.contains_key(&subject) || states.len() < MAX_SUBJECTS;
+        if let Err(why) = self.check(&subject, has_room) {
             return Response::Failed(why);
         }
-        let new = State { task: None, pauses: PAUSES, paused: None, issued: None };
-        let state = states.entry(subject.clone()).or_insert(new);
-        if let Some((_, why)) = state.paused.as_ref().filter(|(until, _)| Instant::now() < *until) {
+        let state = states.entry(subject.clone()).or_default();
+        // An operator's request ends a pause.
+        let is_paused = |(until, _): &&_| Instant::now() < *until && generation <= state.generation;
+        if let Some((_, why)) = state.paused.as_ref().filter(is_paused) {
             return Response::Failed(why.clone());
         }
-        let task = Self::order(Arc::downgrade(self), self.config.clone(), subject);
-        state.task = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+        if state.task.is_none() {
+            let task = Self::order(Arc::downgrade(self), self.config.clone(), subject, generation);
+            (state.task, state.generation) =
+                (Some(AbortOnDropHandle::new(tokio::spawn(task))), generation);
+        }
         Response::Ordering
     }
 
@@ -92,7 +167,7 @@ impl Orders {
         subject.domains.iter().try_for_each(|name| name.parse::<Domain>().map(drop))
     }
 
-    async fn order(orders: Weak<Self>, config: Config, subject: Subject) {
+    async fn order(orders: Weak<Self>, config: Config, subject: Subject, generation: u32) {
         let names = subject.domains.join(",");
         tracing::info!(names, directory = subject.directory, "ordering a certificate");
         let publish = |token, key_authorization| {
@@ -101,7 +176,8 @@ impl Orders {
                 challenges.entry(subject.clone()).or_default().insert(token, key_authorization);
             }
         };
-        let ordered = timeout(ORDER_TIMEOUT, client::order(&config, &subject, publish)).await;
+        let ordered =
+            timeout(ORDER_TIMEOUT, client::order(&config, &subject, generation, publish)).await;
         let ordered = ordered
             .unwrap_or_else(|_| Err(anyhow::anyhow!("the CA did not finish the order in time")));
         if let Ok(issued) = &ordered
@@ -117,7 +193,8 @@ impl Orders {
             Ok(issued) => {
                 tracing::info!(names, "certificate issued");
                 // By a clock that is far ahead, every certificate is due at once.
-                let pause = issued.validity.lifetime() / 3;
+                let is_due = issued.until_renewal().is_zero();
+                let pause = issued.validity.lifetime() / if is_due { 3 } else { 30 };
                 (state.issued, state.pauses) = (Some(issued), PAUSES);
                 (pause, "a new certificate is already due for renewal; check the clock".to_owned())
             }

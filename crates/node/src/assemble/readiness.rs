@@ -25,7 +25,12 @@ pub(super) fn add_role_conditions(
     edge: Option<&(Edge, Arc<Upstreams>)>,
     facts: &Facts,
 ) {
-    if let Some((_, upstreams)) = edge {
+    if let Some((edge, upstreams)) = edge {
+        let usage = edge.usage();
+        facts.add_warning(Box::new(move || {
+            let warning = "viewers use most of node.bandwidth; add an edge";
+            usage.is_crowded().then(|| warning.to_owned())
+        }));
         add_edge_condition(Arc::clone(upstreams), facts);
     }
     if let Some(origin) = origin {

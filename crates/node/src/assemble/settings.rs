@@ -18,16 +18,18 @@ const NAME: &str = "config";
 /// Subject of the fault of a configuration that could not be reloaded.
 pub(crate) const RELOAD_FAULT: &str = "reload";
 /// Subjects of all faults; the labels of their metric.
-const SUBJECTS: [&str; 12] = [
+const SUBJECTS: [&str; 14] = [
     NAME,
     RELOAD_FAULT,
     super::address::NAME,
     crate::load::REACHABILITY_FAULT,
     credentials::acme::NAME,
     credentials::renewal::NAME,
+    credentials::settings::NAME,
     ledger::NAME,
     ledger::probe::NAME,
     ledger::backups::NAME,
+    ledger::copies::NAME,
     recording::identity::NAME,
     recording::coverage::NAME,
     recording::identity::HEALTH,

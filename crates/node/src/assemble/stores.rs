@@ -88,6 +88,7 @@ impl Stores {
         };
         let control = control.map(|(backups, health)| ControlRole { backups, health, on_backup });
         self.tasks.spawn(follower.run(file));
+        self.tasks.spawn(ledger::copies::run(Arc::clone(&keeper)));
         self.tasks.spawn(ledger::backups::run(Arc::clone(&keeper), control));
         self.tasks.spawn(keeper.run());
         self.tasks.extend(verifier.map(Verifier::run));

@@ -1,7 +1,7 @@
 //! `tidewater certs …`: the cluster's CA and the certificates of its nodes.
 //!
-//! Works on files alone, but for `node --join`, which asks a node that signs. How certificates look is
-//! the wire crate's business.
+//! Works on files alone, but for `node --join` and `renew`, which ask the cluster. How certificates look is the wire
+//! crate's business.
 
 use std::{
     path::{Path, PathBuf},
@@ -18,7 +18,11 @@ use wire::{
     },
 };
 
-use crate::{config::Role, enrol};
+use super::{Ask, rollout::Rollout};
+use crate::{
+    config::{Role, Sources},
+    enrol,
+};
 
 /// Environment variable for a token, since every user of a machine can read the command line.
 pub(super) const TOKEN_VARIABLE: &str = "TIDEWATER_JOIN_TOKEN";
@@ -61,10 +65,20 @@ pub(super) enum Command {
         #[arg(long, value_name = "FILE")]
         ca: Option<PathBuf>,
     },
+    /// Replace the cluster's HTTPS certificates from the ACME CA and their keys now, as after the loss of an edge
+    Renew {
+        #[command(flatten)]
+        ask: Ask,
+    },
 }
 
-pub(super) fn execute(command: Command) -> anyhow::Result<()> {
+pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
     match command {
+        Command::Renew { ask } => {
+            let nodes = Rollout { ask: &ask, sources }.renew_certificates()?;
+            let text = format!("new certificates on {}", nodes.join(", "));
+            super::cluster::done(&ask, &serde_json::json!({ "renewed": nodes }), &text)
+        }
         Command::Init { dir } => {
             let (cert, key) = Authority::create(SystemTime::now())?.write(&dir)?;
             println!("{}  for every node", cert.display());

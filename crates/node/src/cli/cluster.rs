@@ -17,7 +17,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
 use wire::{ClusterId, NodeId};
 
-use super::{Ask, client::Client, disaster, room};
+use super::{Ask, client::Client, disaster, rollout::Rollout, room};
 use crate::{
     admin::view::{self, Admitted, NewLeader, NewMember},
     config::{Sources, types::duration},
@@ -61,6 +61,9 @@ pub(super) enum Command {
         /// Node ID
         #[arg(value_parser = NodeId::new)]
         node: NodeId,
+        /// Also bar an ID that the cluster does not know, as that of a node that has been down for over an hour
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         ask: Ask,
     },
@@ -87,6 +90,14 @@ pub(super) enum Command {
         /// Maximum time to wait for the rooms to move
         #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
         timeout: Duration,
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Restart nodes one at a time, each after its rooms and viewers have moved. Encoders at an origin must reconnect
+    Restart {
+        /// Node IDs; by default, the nodes that must restart for cluster-wide settings
+        #[arg(value_name = "NODE", value_parser = NodeId::new)]
+        nodes: Vec<NodeId>,
         #[command(flatten)]
         ask: Ask,
     },
@@ -157,10 +168,11 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Status { ask } => status::show(&ask, sources),
         Command::Links { node, limit, ask } => links::show(node.as_ref(), limit, &ask, sources),
         Command::Add { node, address, ask } => add(&node, address, &ask, sources),
-        Command::Remove { node, ask } => {
+        Command::Remove { node, force, ask } => {
             let client = Client::new(&ask, sources)?;
             let has_ledger = ledger::is_holder(&client, &node);
-            client.delete(&format!("/api/v1/cluster/nodes/{node}"))?;
+            let query = if force { "?force=true" } else { "" };
+            client.delete(&format!("/api/v1/cluster/nodes/{node}{query}"))?;
             if has_ledger {
                 ledger::warn(&node, ledger::REMOVED);
             }
@@ -170,6 +182,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             );
             done(&ask, &serde_json::json!({ "removed": node }), &text)
         }
+        Command::Restart { nodes, ask } => restart(&nodes, &ask, sources),
         Command::TransferLeader { node, ask } => {
             let client = Client::new(&ask, sources)?;
             let body = NewLeader { to: node.as_ref().map(ToString::to_string) };
@@ -230,6 +243,17 @@ pub(super) fn done(ask: &Ask, json: &impl serde::Serialize, text: &str) -> anyho
 }
 
 /// Admits a control node, and says what keeps it from joining if it cannot.
+fn restart(nodes: &[NodeId], ask: &Ask, sources: Sources) -> anyhow::Result<()> {
+    let rollout = Rollout { ask, sources };
+    let named = Vec::from_iter(nodes.iter().map(ToString::to_string));
+    let nodes = rollout.restart(if named.is_empty() { rollout.pending()? } else { named })?;
+    let text = match nodes.join(", ") {
+        none if none.is_empty() => "no node needs a restart".to_owned(),
+        names => format!("restarted {names}"),
+    };
+    done(ask, &serde_json::json!({ "restarted": nodes }), &text)
+}
+
 fn add(node: &NodeId, address: String, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
     let client = Client::new(ask, sources)?;
     let body = NewMember { id: node.to_string(), address };

@@ -58,13 +58,16 @@ pub(super) fn dev(args: DevArgs, sources: Sources) -> anyhow::Result<()> {
 
 /// Runs one node until a signal or a failure.
 pub(super) fn run(sources: Sources) -> anyhow::Result<()> {
-    block_on(run::run(sources))
+    match block_on(run::run_once(sources))? {
+        run::Next::Exit => Ok(()),
+        run::Next::Restart => Err(crate::restart::execute_again()).context("cannot restart"),
+    }
 }
 
 /// Runs `work` on threads of its own. What is left on them when it returns, as after a failed start, is
 /// given [`LEFTOVER_TIME`] and then abandoned: a thread that waits must not keep the process, its ports
 /// and its data folder.
-fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start threads")?;
     let done = runtime.block_on(work);

@@ -121,7 +121,10 @@ fn of_node(node: &Node) -> Vec<Finding> {
                 .warning(message, "see tidewater cluster config diff, and correct its file"),
         );
     }
-    for condition in node.conditions.iter().filter(|condition| *condition != "unreachable") {
+    // The node reports these itself.
+    let has_own_report =
+        |it: &&String| ["unreachable", "certificate", "bandwidth"].contains(&&***it);
+    for condition in node.conditions.iter().filter(|it| !has_own_report(it)) {
         let remedy = "add nodes or capacity; see \"Overload\" in docs/operate/capacity.md";
         findings.push(Check::Limits.warning(format!("it refuses new work ({condition})"), remedy));
     }
@@ -133,7 +136,7 @@ fn of_node(node: &Node) -> Vec<Finding> {
             "certificate" => {
                 (Check::Certificates, "see \"Node certificates\" in docs/operate/production.md")
             }
-            "address" | "config" | crate::assemble::RELOAD_FAULT => {
+            "address" | "config" | credentials::settings::NAME | crate::assemble::RELOAD_FAULT => {
                 (Check::Settings, "see \"Cluster state\" in docs/runbook.md")
             }
             ::cluster::VOTE_FAULT | ::cluster::IDENTITY_FAULT | REACHABILITY_FAULT => {

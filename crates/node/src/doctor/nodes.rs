@@ -62,6 +62,7 @@ pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<
     }
     if !is_isolated {
         findings.extend(backups(cluster, &checkup.nodes, now_s));
+        findings.extend(ledger_copy(cluster, &checkup.nodes, now_s));
     }
     findings
 }
@@ -202,6 +203,29 @@ fn secrets(nodes: &[NodeCheckup]) -> Vec<Finding> {
         }
     };
     differing.map(finding).collect()
+}
+
+/// Whether a backup of a SQLite ledger survives its machine, in a cluster that does.
+fn ledger_copy(cluster: &Cluster, nodes: &[NodeCheckup], now_s: u64) -> Option<Finding> {
+    let holder = cluster.ledger.as_ref()?.node.as_deref()?;
+    let others = nodes.iter().filter(|node| node.node != holder);
+    let copies =
+        others.filter_map(|it| Some((it.ledger_copy_unix_s?, &it.node, it.ledger_copy.as_ref()?)));
+    let newest = copies.max().map(|(time, node, path)| (now_s.saturating_sub(time), node, path));
+    if let Some((age_s, node, path)) = newest.filter(|(age_s, ..)| *age_s <= BACKUP_AGE_S) {
+        let minutes = age_s / 60;
+        return Some(
+            Check::Backups
+                .ok(format!("{node} has a copy of the ledger, {minutes} minutes old: {path}")),
+        );
+    }
+    let is_safe = nodes.iter().any(|node| node.node == holder && node.backs_up_to_bucket);
+    (cluster.members.len() > 1 && !is_safe).then(|| {
+        Check::Backups.warning(
+            format!("no other node has a recent copy of the ledger on {holder}"),
+            "tidewater cluster config set backup.copy_interval=5m --restart",
+        )
+    })
 }
 
 fn backups(cluster: &Cluster, nodes: &[NodeCheckup], now_s: u64) -> Vec<Finding> {

@@ -31,6 +31,7 @@ pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
     draft.default_to("cluster.control", format!("{id}@{advertise}"));
     add_listeners(&mut draft, &given, &advertise);
     draft.default_to("cluster.role_limits", true);
+    draft.default_to("backup.copy_interval", "5m");
     draft.default_to("auth.token_secret", new_secret());
     draft.default_to("room.shop_key", new_secret());
     layout.prepare(&draft, false)?;

@@ -174,11 +174,21 @@ impl Conditions {
     pub const STARVED: Self = Self(8);
     /// Other nodes cannot connect to it.
     pub const UNREACHABLE: Self = Self(16);
+    /// It is an edge whose viewers use most of `node.bandwidth`.
+    pub const BANDWIDTH: Self = Self(32);
+    /// It is an edge that lacks a valid certificate for some of its names.
+    pub const CERTIFICATE: Self = Self(64);
 
     /// The conditions of both sets.
     #[must_use]
     pub const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+
+    /// Whether all conditions of `other` are in this set.
+    #[must_use]
+    pub const fn has(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
     }
 
     /// Whether there is no condition.
@@ -207,6 +217,8 @@ impl Conditions {
             (Self::FILES, "files"),
             (Self::STARVED, "starved"),
             (Self::UNREACHABLE, "unreachable"),
+            (Self::BANDWIDTH, "bandwidth"),
+            (Self::CERTIFICATE, "certificate"),
         ]
         .into_iter()
         .filter_map(move |(condition, name)| (self.0 & condition.0 != 0).then_some(name))

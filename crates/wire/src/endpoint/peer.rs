@@ -200,6 +200,10 @@ impl Peer {
         self.connection.stats().udp_rx.bytes
     }
 
+    pub(crate) fn sent_bytes(&self) -> u64 {
+        self.connection.stats().udp_tx.bytes
+    }
+
     /// Adds a subscription to the connection's scheduler, with one viewer until it reports them.
     #[must_use]
     pub fn flow(&self) -> Flow {

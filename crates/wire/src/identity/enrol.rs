@@ -30,6 +30,7 @@ pub use self::token::{
     Fingerprint, InvalidJoinToken, Invitation, JoinToken, POD_TOKEN, key_of, roles_of,
 };
 use super::{Identity, IdentityError, LeafInfo, PemSource, provider};
+pub use crate::credentials::SettingValue;
 use crate::{
     NodeId,
     control::{KeyId, Roles},
@@ -121,26 +122,6 @@ pub struct Setup {
 impl std::fmt::Debug for Setup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Setup").field("address", &self.address).finish_non_exhaustive()
-    }
-}
-
-/// The value of a configuration key, apart from the machine that it was written on.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SettingValue {
-    /// A TOML value.
-    Toml(String),
-    /// A secret, which is kept in a file of its own.
-    Secret(String),
-    /// The content of the file that the key names.
-    File(Vec<u8>),
-}
-
-impl std::fmt::Debug for SettingValue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Toml(text) => f.write_str(text),
-            Self::Secret(_) | Self::File(_) => f.write_str("(hidden)"),
-        }
     }
 }
 

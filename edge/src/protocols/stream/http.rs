@@ -19,7 +19,7 @@ use transport::websocket::{self, frame};
 use super::conversation::{CLOSE_BASE, Conversation};
 use super::{Parts, message};
 use crate::http::reply::{self, NO_STORE, Reply};
-use crate::http::{App, Caller};
+use crate::http::{App, Caller, route};
 use crate::metrics::{Refusal, RequestKind};
 use crate::protocols::push::cursor::Cursor;
 use crate::protocols::push::switch::{Rung, Switcher};
@@ -60,7 +60,7 @@ pub(crate) async fn answer(
         app.refuse(Refusal::Unauthorized);
         return reply::foreign();
     }
-    let offers = app.rooms.route(room, None).into_iter();
+    let offers = app.rooms.route(room, route::region_of(app, caller)).into_iter();
     let others = offers.filter(|offer| Some(offer.node.as_str()) != app.config.node.as_deref());
     let hello = message::hello(&Vec::from_iter(others.filter_map(|offer| offer.url)));
     let head = [push::upgrade_head(&accept), hello].concat();
@@ -91,6 +91,10 @@ async fn admit(
         .sessions
         .authorize(caller.view(Protocol::STREAM, room.clone().into()), Content::Live)
         .await?;
+    // Browsers follow no redirect of a WebSocket; the player takes an edge of the greeting.
+    if app.sessions.is_crowded() && route::spare_edge(app, caller, room).is_some() {
+        return Err(ViewError::NoBandwidth);
+    }
     let query = Query::new(caller.query);
     let number = |name| query.number(name).map_err(ViewError::Invalid);
     let (from_ms, bps) = (number("from")?, number("bps")?.filter(|_| query.get("q").is_none()));

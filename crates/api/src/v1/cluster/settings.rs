@@ -6,19 +6,27 @@ use auth::AdminScope::{Cluster, Read};
 use axum::{
     Extension, Json,
     body::Bytes,
-    extract::State,
+    extract::{DefaultBodyLimit, State},
     response::{IntoResponse, Response},
 };
 use cluster::facts::{Facts, RESTORE, Restore, Setting, Source};
 use config::shared::{KEYS, Key, ROLE_LIMITS};
+use credentials::settings::Distributor;
 use http::HeaderMap;
 use wire::control::{ReportGroup, Roles};
 
+use super::distribution;
 use crate::v1::{ApiResult, Routes, control, json, recordings, require_finished, router};
 use crate::{AdminState, audit::Subject, guard::Principal, problem::Problem, view};
 
+/// Largest request: one file of 5 MiB in Base64.
+const MAX_BODY_BYTES: usize = 8 << 20;
+
 pub(super) fn routes() -> Routes {
-    router!("Cluster": cluster_config, set_cluster_config, confirm_cluster_config)
+    let with_files = router!("Cluster": cluster_config, set_cluster_config);
+    with_files
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .merge(router!("Cluster": confirm_cluster_config))
 }
 
 /// List the cluster-wide settings, and the nodes whose configuration differs from them.
@@ -31,10 +39,15 @@ async fn cluster_config(State(state): State<AdminState>) -> ApiResult<Json<view:
     let settings = KEYS.iter().map(|key| setting_view(key, &facts, &groups));
     let mut settings = settings.collect::<ApiResult<Vec<_>>>()?;
     settings.retain(|setting| setting.value.is_some() || !setting.files.is_empty());
-    Ok(Json(view::ClusterConfig { settings }))
+    let mut distributed = distribution::settings(&state, &facts).await?;
+    distributed.retain(|new| settings.iter().all(|known| known.key != new.key));
+    settings.extend(distributed);
+    let version = Distributor::version(&facts).map(|version| format!("{version:x}"));
+    Ok(Json(view::ClusterConfig { settings, version }))
 }
 
-/// Set cluster-wide settings. They take effect on all nodes within seconds, and override the nodes' files.
+/// Set cluster-wide settings. They reach all nodes within seconds, and override the nodes' files. A node's self-check
+/// lists those that need a restart.
 #[utoipa::path(put, path = "/cluster/config", security(("bearer" = [Cluster])),
     request_body = view::NewClusterConfig, responses((status = 200, body = view::ClusterConfig)))]
 async fn set_cluster_config(
@@ -43,7 +56,8 @@ async fn set_cluster_config(
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult<Response> {
-    let new: view::NewClusterConfig = json(&headers, &body)?;
+    let mut new: view::NewClusterConfig = json(&headers, &body)?;
+    let distributed = distribution::take_changes(&mut new)?;
     if let Some(facts) =
         state.client.facts().borrow().as_ref().filter(|facts| facts.source == Source::OlderLeader)
     {
@@ -56,7 +70,13 @@ async fn set_cluster_config(
     if values.iter().any(|(key, value)| key.name == ROLE_LIMITS && value == "true") {
         check_role_limits(&state, &facts)?;
     }
-    let (mut changes, mut result) = (Vec::new(), Ok(()));
+    // Their values may be secrets.
+    let (mut changes, mut result) =
+        (Vec::from_iter(distributed.iter().map(|it| it.0.clone())), Ok(()));
+    if !distributed.is_empty() {
+        distribution::distribute(&state, &facts, distributed).await?;
+        tracing::info!(keys = changes.join(","), "cluster-wide settings distributed");
+    }
     for (key, value) in values {
         let setting = facts.setting(key.name).ok().flatten().unwrap_or_default();
         let before = setting.value.clone();

@@ -1,6 +1,7 @@
 //! `tidewater cluster config`: cluster-wide settings.
 
 use anyhow::Context as _;
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::Subcommand;
 
 use super::{Ask, done};
@@ -9,9 +10,14 @@ use crate::{
     cli::{
         client::Client,
         recording::{self, retention::Preview},
+        rollout::Rollout,
         table::{or_dash, table},
     },
-    config::{Sources, shared::Key},
+    config::{
+        Sources,
+        distributed::{self, Input},
+        shared::Key,
+    },
 };
 
 const PATH: &str = "/api/v1/cluster/config";
@@ -25,13 +31,28 @@ pub(in crate::cli) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Change settings on all nodes; a value overrides the configuration files until they are all changed to agree
+    /// Change settings and secrets on all nodes; the values override the configuration files
     Set {
-        /// Settings as KEY=VALUE, such as record.retention=90d, or one KEY followed by its VALUE
+        /// Settings as KEY=VALUE, such as record.retention=90d, or one KEY followed by its VALUE. Files are read on this
+        /// machine, as for room.filter=words.txt or hooks.secret_file=secret.txt
         #[arg(value_name = "KEY=VALUE", required = true)]
         values: Vec<String>,
+        /// Restart the nodes that need it for these settings, one at a time
+        #[arg(long)]
+        restart: bool,
         #[command(flatten)]
         preview: Preview,
+        #[command(flatten)]
+        ask: Ask,
+    },
+    /// Let each node's configuration file decide these keys again
+    Unset {
+        /// Keys, such as hooks.url
+        #[arg(value_name = "KEY", required = true)]
+        keys: Vec<String>,
+        /// Restart the nodes that need it, one at a time
+        #[arg(long)]
+        restart: bool,
         #[command(flatten)]
         ask: Ask,
     },
@@ -50,36 +71,46 @@ pub(in crate::cli) enum Command {
 pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> {
     let (Command::Get { ask, .. }
     | Command::Set { ask, .. }
+    | Command::Unset { ask, .. }
     | Command::Diff { ask }
     | Command::Confirm { ask }) = &command;
-    let client = Client::new(ask, sources)?;
+    let client = Client::new(ask, sources.clone())?;
+    let rollout = Rollout { ask, sources };
     match &command {
         Command::Get { key: None, .. } => {
             let config: ClusterConfig = client.get(PATH)?;
             done(ask, &config, &values(&config))
         }
         Command::Get { key: Some(key), .. } => {
-            Key::find(key).map_err(anyhow::Error::msg)?;
+            let is_distributed = distributed::is_distributed(key);
+            if !is_distributed {
+                Key::find(key).map_err(anyhow::Error::msg)?;
+            }
             let setting = client
                 .get::<ClusterConfig>(PATH)?
                 .settings
                 .into_iter()
                 .find(|setting| setting.key == *key);
-            let setting = setting.with_context(|| format!("no running node uses {key}"))?;
+            let setting = setting.with_context(|| match is_distributed {
+                true => format!("{key} is not set for the cluster; each node's file decides"),
+                false => format!("no running node uses {key}"),
+            })?;
             let value = setting.value.as_ref();
             let value = value.with_context(|| {
                 format!("the nodes have not agreed on {key} yet; see cluster config diff")
             })?;
             done(ask, &setting, value)
         }
-        Command::Set { values: arguments, preview, .. } => {
-            let new = NewClusterConfig { settings: pairs(arguments)?.into_iter().collect() };
+        Command::Set { values: arguments, preview, restart, .. } => {
+            let new = request(arguments)?;
             if !preview.allows(&client, retention_query(&new).as_deref(), ask.json)? {
                 return Ok(());
             }
-            let mut config: ClusterConfig = client.put(PATH, &new)?;
-            config.settings.retain(|setting| new.settings.contains_key(&setting.key));
-            done(ask, &config, &values(&config))
+            change(&client, &rollout, &new, *restart)
+        }
+        Command::Unset { keys, restart, .. } => {
+            let new = NewClusterConfig { unset: keys.clone(), ..NewClusterConfig::default() };
+            change(&client, &rollout, &new, *restart)
         }
         Command::Confirm { .. } => {
             let config: ClusterConfig =
@@ -91,6 +122,36 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
             config.settings.retain(|setting| !setting.files.is_empty());
             done(ask, &config, &differences(&config))
         }
+    }
+}
+
+fn request(arguments: &[String]) -> anyhow::Result<NewClusterConfig> {
+    let mut new = NewClusterConfig::default();
+    for (name, text) in pairs(arguments)? {
+        match Input::of_argument(&name, &text)? {
+            (key, Input::Text(text)) => drop(new.settings.insert(key, text)),
+            (key, Input::File(bytes)) => drop(new.files.insert(key, BASE64_STANDARD.encode(bytes))),
+            (key, Input::Unset) => new.unset.push(key),
+        }
+    }
+    Ok(new)
+}
+
+/// Sends `new`, and waits until the nodes have its distributed keys.
+fn change(
+    client: &Client,
+    rollout: &Rollout<'_>,
+    new: &NewClusterConfig,
+    restart: bool,
+) -> anyhow::Result<()> {
+    let keys = Vec::from_iter(new.settings.keys().chain(new.files.keys()).chain(&new.unset));
+    let mut config: ClusterConfig = client.put(PATH, new)?;
+    config.settings.retain(|setting| keys.contains(&&setting.key));
+    let text = if new.unset.is_empty() { values(&config) } else { "unset".to_owned() };
+    done(rollout.ask, &config, &text)?;
+    match config.version.filter(|_| keys.iter().any(|key| distributed::is_distributed(key))) {
+        Some(version) => rollout.apply(&version, restart),
+        None => Ok(()),
     }
 }
 

@@ -153,13 +153,19 @@ fn faults(node: &Node) -> impl Iterator<Item = String> {
 
 /// Reasons why a node gets no new work.
 fn conditions(node: &Node) -> impl Iterator<Item = String> {
-    // An unreachable node reports that as a fault.
-    node.conditions.iter().filter(|condition| *condition != "unreachable").map(|condition| {
+    let is_fault = |condition: &str| ["unreachable", "certificate"].contains(&condition);
+    node.conditions.iter().filter(move |condition| !is_fault(condition)).map(|condition| {
         let resource = match condition.as_str() {
             "starved" => {
                 return format!(
                     "{}: starved, its links lack capacity for all its rooms; new viewers are sent \
                      to other edges",
+                    node.id
+                );
+            }
+            "bandwidth" => {
+                return format!(
+                    "{}: short of bandwidth; new viewers are sent to other edges",
                     node.id
                 );
             }
