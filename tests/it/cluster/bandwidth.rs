@@ -8,6 +8,7 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::analytics::mmdb;
 use crate::cluster::regional_relays::metric;
@@ -25,11 +26,21 @@ async fn route(edge: &Place, headers: &[(&str, &str)]) -> Option<Vec<String>> {
 }
 
 /// Connects as a player does, which follows redirects. None if it is refused.
-async fn join(mut edge: SocketAddr) -> Result<Option<(SocketAddr, flv::Viewer)>> {
+async fn join(mut edge: SocketAddr) -> Result<Option<(SocketAddr, AbortOnDropHandle<()>)>> {
     let mut path = "/live/a.flv".to_owned();
     loop {
         let head = match flv::Viewer::connect(edge, &path).await {
-            Ok(viewer) => return Ok(Some((edge, viewer))),
+            Ok(mut viewer) => {
+                let watch = async move {
+                    let mut frames = 0;
+                    while let Ok(seen) = viewer.watch(|seen| seen.video > frames).await
+                        && !seen.ended
+                    {
+                        frames = seen.video;
+                    }
+                };
+                return Ok(Some((edge, AbortOnDropHandle::new(tokio::spawn(watch)))));
+            }
             Err(error) => error.to_string(),
         };
         let Some(url) = head.lines().find_map(|line| line.strip_prefix("location: http://")) else {
@@ -42,7 +53,7 @@ async fn join(mut edge: SocketAddr) -> Result<Option<(SocketAddr, flv::Viewer)>>
 }
 
 /// `count` viewers within ten seconds.
-async fn crowd(edge: &Place, count: u32) -> Result<Vec<(SocketAddr, flv::Viewer)>> {
+async fn crowd(edge: &Place, count: u32) -> Result<Vec<(SocketAddr, AbortOnDropHandle<()>)>> {
     let viewers = try_join_all((0..count).map(async |number| {
         tokio::time::sleep(Duration::from_secs(10) * number / count).await;
         join(edge.at(8080)).await
