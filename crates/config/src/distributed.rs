@@ -71,7 +71,7 @@ impl Input {
 /// Whether `name` is a key that is distributed. The other [cluster-wide keys](crate::shared) are facts.
 #[must_use]
 pub fn is_distributed(name: &str) -> bool {
-    find(name).is_ok()
+    keys().any(|key| key.name == name) && find(name).is_ok()
 }
 
 fn find(name: &str) -> anyhow::Result<&'static Key> {
@@ -81,7 +81,7 @@ fn find(name: &str) -> anyhow::Result<&'static Key> {
         bail!("{name:?} is not a cluster-wide setting{hint}");
     };
     let is_store = ["record.store", shared::LEDGER_ENGINE].contains(&name);
-    ensure!(is_store || shared::Key::find(name).is_err(), "{name} can be changed, but not unset");
+    ensure!(is_store || shared::Key::named(name).is_none(), "{name} can be changed, but not unset");
     ensure!(
         sharing::recipients(name) != Roles::default(),
         "{name} is not a cluster-wide setting; set it in each node's file"
@@ -375,7 +375,7 @@ mod tests {
     fn each_key_that_join_copies_can_be_changed_for_the_cluster() {
         let copied = keys().filter(|key| sharing::recipients(key.name) != Roles::default());
         let is_fact =
-            |name| shared::Key::find(name).is_ok_and(|it| it.mode != shared::Mode::Compared);
+            |name| shared::Key::named(name).is_some_and(|it| it.mode != shared::Mode::Compared);
         let others = copied.map(|key| key.name).filter(|it| !is_distributed(it) && !is_fact(it));
         // `cluster ledger move` changes that one.
         assert_eq!(Vec::from_iter(others), [shared::LEDGER_NODE]);

@@ -119,12 +119,16 @@ pub const KEYS: &[Key] = {
 };
 
 impl Key {
-    /// The key of this name.
+    pub(super) fn named(name: &str) -> Option<&'static Self> {
+        KEYS.iter().find(|key| key.name == name)
+    }
+
+    /// The key of this name, as an operator has typed it. The error is costly: it compares the name with all keys.
     ///
     /// # Errors
     /// If it is not cluster-wide; names the nearest that is.
     pub fn find(name: &str) -> Result<&'static Self, String> {
-        KEYS.iter().find(|key| key.name == name).ok_or_else(|| {
+        Self::named(name).ok_or_else(|| {
             let is_shared = |name: &&str| super::sharing::recipients(name).0 != 0;
             let hint = nearest(name, super::keys().map(|key| key.name).filter(is_shared));
             let hint = hint.map_or("cluster config get lists them".to_owned(), |key| {

@@ -126,7 +126,7 @@ pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
             recipients(key).0 & roles.0 != 0
                 && !OWN.iter().any(|own| key.starts_with(own) || key.ends_with(own))
                 && !(key == "public.host" && has_own_host)
-                && Key::find(key).is_err()
+                && Key::named(key).is_none()
         }
         // A hand-written file need not have more than its roles use.
         false => SIGNING_KEYS.contains(&key) && recipients(key).0 & roles.0 & !CONTROL.0 != 0,

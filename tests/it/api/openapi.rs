@@ -315,9 +315,10 @@ async fn responses_hold_only_documented_fields() -> Result<()> {
     let problem = serde_json::from_slice(&http::get(ready.admin, "/api/v1/none").await?.body)?;
     check(&api.document, &api.document["components"]["schemas"]["Problem"], &problem)?;
 
-    // These need a second origin, a second control node, a CA in files, a lost ledger, PostgreSQL or Object Lock.
+    // These need a second origin, a second control node, a CA, a lost ledger, PostgreSQL or Object Lock.
     let need_a_cluster = [
         "delete_rooms_app_name_recordings_broadcast",
+        "post_cluster_certificates_renew",
         "post_cluster_ledger_accept_loss",
         "post_cluster_ledger_migrate",
         "post_cluster_members",
