@@ -428,11 +428,9 @@ impl Store {
             if !frames.is_empty() {
                 return Read::Frames(frames);
             }
-            let newer = self
-                .segments
-                .back()
-                .is_some_and(|s| s.open.msn > cursor.msn && !s.frames.is_empty());
-            return if newer { Read::Stalled } else { Read::Waiting };
+            // The newest is empty for a moment, because its entry arrives before its first frame.
+            let mut later = self.segments.iter().rev().take_while(|s| s.open.msn > cursor.msn);
+            return if later.any(|s| !s.frames.is_empty()) { Read::Stalled } else { Read::Waiting };
         }
     }
 

@@ -184,6 +184,18 @@ fn segments_are_published_in_order() {
 }
 
 #[test]
+fn cursor_stays_stalled_while_a_new_segment_awaits_its_first_frame() {
+    let feed = feed();
+    feed.apply(vec![open(10, 1, 0), part(10, 1, 4, 4 * FRAME), close(10)]).unwrap();
+    feed.apply(vec![open(11, 2, 4 * FRAME), part(11, 2, 1, 5 * FRAME), close(11)]).unwrap();
+    let mut cursor = Cursor::at(Msn(10), 0);
+    assert_eq!(feed.read(&mut cursor, 8), Read::Waiting);
+    feed.push(Msn(11), 0, frame(4 * FRAME, true)).unwrap();
+    feed.apply(vec![open(12, 3, 5 * FRAME)]).unwrap();
+    assert_eq!(feed.read(&mut cursor, 8), Read::Stalled);
+}
+
+#[test]
 fn skip_does_not_repeat_frames_of_the_previous_home() {
     let feed = feed();
     feed.apply(vec![open(10, 1, 0), part(10, 1, 2, 2 * FRAME), close(10), open(11, 2, 2 * FRAME)])
