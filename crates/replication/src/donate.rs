@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use media::feed::Feed;
+use media::feed::{Feed, SegmentFrames};
 use media::manifest::{Entry, Manifest, Msn, encode};
 use tracing::debug;
 use wire::egress::Traffic;
@@ -44,10 +44,20 @@ impl Donations {
         Self { holders, stopper }
     }
 
-    /// The feed that has most.
+    /// The feed that reaches furthest.
     fn feed(&self, id: &FeedId) -> Option<Feed> {
         let feeds = self.holders.iter().filter_map(|holder| holder(id));
         feeds.max_by_key(|feed| feed.manifest().head())
+    }
+
+    /// The most frames that any role has of a segment. An edge that follows the new home is ahead of the room that this
+    /// node has given up, but may lack its past.
+    fn frames(&self, fetch: &Fetch) -> Option<SegmentFrames> {
+        let feeds = self.holders.iter().filter_map(|holder| holder(&fetch.feed));
+        feeds
+            .filter_map(|feed| feed.segment_frames(Msn(fetch.msn), fetch.first_frame))
+            .filter(|segment| segment.epoch.0 == fetch.epoch.0)
+            .max_by_key(|segment| segment.frames.len())
     }
 
     async fn answer(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), Error> {
@@ -86,11 +96,7 @@ impl Donations {
     }
 
     async fn segment(&self, fetch: Fetch, sender: &mut Sender) -> Result<(), Error> {
-        let found = self
-            .feed(&fetch.feed)
-            .and_then(|feed| feed.segment_frames(Msn(fetch.msn), fetch.first_frame))
-            .filter(|segment| segment.epoch.0 == fetch.epoch.0);
-        let Some(segment) = found else {
+        let Some(segment) = self.frames(&fetch) else {
             sender.write_message(&Donated::Gone).await?;
             return Ok(());
         };
@@ -138,4 +144,60 @@ pub fn donated_manifest(encoded: &[Bytes]) -> Result<Option<Manifest>, Error> {
         manifest.apply(&entry).map_err(media::feed::Error::from)?;
     }
     Ok(Some(manifest))
+}
+
+#[cfg(test)]
+mod tests {
+    use media::feed::Limits;
+    use media::frame::Frame;
+    use media::manifest::{Config, Epoch, Header, PartEnd, PartNumber, SegmentOpen, TrackTimes};
+    use media::track::TrackId;
+
+    use super::*;
+
+    /// Has `frames` of segment 1, and lists `parts` of them.
+    fn holder(frames: u64, parts: u32) -> Holder {
+        let (epoch, msn, at) = (Epoch(1), Msn(1), TrackTimes::default());
+        let header = Header {
+            epoch,
+            generation: 1,
+            render_version: 1,
+            constants: None,
+            bandwidth_bps: 1,
+            average_bandwidth_bps: 1,
+            frame_rate_milli: None,
+        };
+        let feed = Feed::new(header, Limits::default());
+        let open = SegmentOpen {
+            msn,
+            epoch,
+            config: 1,
+            discontinuity: false,
+            pdt_ms: 0,
+            first_part: PartNumber(1),
+            start: at,
+        };
+        feed.apply(vec![Entry::Config(Config { id: 1, tracks: Vec::new() }), Entry::Open(open)])
+            .unwrap();
+        for dts in 0..frames {
+            let frame =
+                Frame { track: TrackId::Video, dts, cts: 0, key: true, payload: "x".into() };
+            feed.push_next(msn, frame).unwrap();
+        }
+        for frames_end in 1..=parts {
+            let part = PartNumber(frames_end.into());
+            let end = PartEnd { msn, part, frames_end, duration: 1, independent: true, end: at };
+            feed.apply(vec![Entry::Part(end)]).unwrap();
+        }
+        Box::new(move |_| Some(feed.clone()))
+    }
+
+    #[test]
+    fn segment_comes_from_the_role_that_has_most_of_it() {
+        let donations = Donations::new(vec![holder(5, 1), holder(2, 2)], None);
+        let feed = FeedId::from("live/a".parse::<RoomId>().unwrap());
+        assert_eq!(donations.feed(&feed).unwrap().frames_of(Msn(1)), 2);
+        let fetch = Fetch { feed, epoch: wire::Epoch(1), msn: 1, first_frame: 0 };
+        assert_eq!(donations.frames(&fetch).unwrap().frames.len(), 5);
+    }
 }
