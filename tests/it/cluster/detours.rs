@@ -1,5 +1,7 @@
 //! An edge whose path to the home is cut or too slow, while another edge has a good one.
 
+use std::cell::Cell;
+
 use anyhow::{Context, Result, ensure};
 use netlab::{ANY, Conditions};
 use testkit::publisher::Publisher;
@@ -119,15 +121,26 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     watch(top, 3).await?;
 
     wan.network.set(ANY, "e1", NARROW);
-    let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
-    eventually("the edge notices", is_noticed).await?;
-    relays(e2, 0.0).await?;
-    warns(e1, "suspended for lack of link capacity").await?;
-    ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
-    // Frames that the viewer has buffered meanwhile say nothing, so it must reach media that is published later.
-    let settled_ms = started.elapsed().as_millis() as u32 + 10_000;
-    let seen = top.watch(|seen| seen.last_ms >= settled_ms).await?;
-    ensure!(!seen.ended && seen.largest_gap_ms < 500, "{seen:?}");
+    let settled_ms = Cell::new(u32::MAX);
+    let notice = async {
+        let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
+        eventually("the edge notices", is_noticed).await?;
+        relays(e2, 0.0).await?;
+        warns(e1, "suspended for lack of link capacity").await?;
+        ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
+        settled_ms.set(started.elapsed().as_millis() as u32 + 10_000);
+        Ok(())
+    };
+    // A viewer that stopped reading meanwhile would be moved forward.
+    let play = async {
+        while top.seen().last_ms < settled_ms.get() {
+            watch(top, 1).await?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(notice, play)?;
+    let seen = top.seen();
+    ensure!(seen.largest_gap_ms < 500, "{seen:?}");
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
