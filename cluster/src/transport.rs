@@ -5,6 +5,8 @@
 //! broken link drops, as Raft expects of a network. A snapshot has a stream of its own, since it may
 //! take seconds, and its end is reported to Raft, which waits for that.
 //!
+//! Nothing is sent on a connection that receives nothing, so a leader that only sends is replaced like a dead one.
+//!
 //! Followers stay connected to each other, although they exchange nothing. So a cut between them is reported and
 //! bypassed before an election depends on it.
 //!
@@ -214,6 +216,10 @@ impl Transport {
         true
     }
 
+    fn is_silent(&self, raft_id: u64) -> bool {
+        self.route(raft_id).is_some_and(|(node, _)| self.links.is_silent(&node))
+    }
+
     fn frame(&self, message: &Message) -> Option<RaftFrame> {
         let cluster = self.inner.lock().identity?.cluster;
         let bytes = message.write_to_bytes().ok()?;
@@ -253,6 +259,11 @@ async fn run_queue(transport: Weak<Transport>, raft_id: u64, mut queue: mpsc::Re
                 continue;
             }
         };
+        if transport.is_silent(raft_id) {
+            transport.metrics.messages_dropped.inc();
+            transport.push_input(Input::Unreachable { raft_id });
+            continue;
+        }
         if stream.is_none() {
             stream = transport.open(raft_id).await;
         }

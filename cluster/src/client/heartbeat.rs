@@ -7,8 +7,8 @@
 //! time ends. So its heartbeats overlap, each on its own stream, and go to all control nodes while the leader is
 //! silent.
 //!
-//! A node that sends but does not receive must lose its rooms. So after a lease without a response of any other
-//! control node it sends probes, which renew nothing, until one is answered.
+//! A node that sends but does not receive must lose its rooms. So on a connection that has fallen silent it sends
+//! probes, which renew nothing.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -66,11 +66,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
     // At most one request that a response calls for. It may take longer than a lease, so heartbeats continue beside it.
     let mut follow_up = JoinSet::new();
     let mut registered_at = Instant::now();
-    let mut contact = Contact::new(Instant::now());
+    let mut leader_seen = Instant::now();
     let mut next_connect = Instant::now();
     let mut next_warning = Instant::now();
     loop {
-        let (result, is_local) = tokio::select! {
+        let result = tokio::select! {
             biased;
             Some(ended) = follow_up.join_next() => {
                 registered_at = ended.ok().flatten().unwrap_or(registered_at);
@@ -79,14 +79,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Some(result) = in_flight.next() => result,
             now = every.tick() => {
                 let allowance = shared.link.patience(Duration::ZERO);
-                let silence = contact.leader.elapsed();
+                let silence = leader_seen.elapsed();
                 let to_all = silence > SEARCH_AFTER || (allowance >= DISTANT && now >= next_connect);
                 if to_all {
                     next_connect = now + CONNECT_EVERY;
                 }
-                let is_receiving = contact.network.elapsed() <= LEASE + allowance;
                 for target in recipients(&shared.link, to_all) {
-                    in_flight.send(&shared, target, allowance, is_receiving);
+                    in_flight.send(&shared, target, allowance);
                 }
                 if silence > LEASE + allowance {
                     update_registration(&shared, |registration| registration.sees_leader = false);
@@ -120,30 +119,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
             _ => {}
         }
-        contact.note(result, is_local, Instant::now());
-    }
-}
-
-/// Times of the last responses.
-struct Contact {
-    /// Of a leader.
-    leader: Instant,
-    /// Of a control node in another process. This node's own responds as the leader until it notices that it receives
-    /// nothing.
-    network: Instant,
-}
-
-impl Contact {
-    fn new(now: Instant) -> Self {
-        Self { leader: now, network: now }
-    }
-
-    fn note(&mut self, result: HeartbeatResult, is_local: bool, now: Instant) {
         if !matches!(result, HeartbeatResult::Received | HeartbeatResult::Failed) {
-            self.leader = now;
-        }
-        if !is_local && !matches!(result, HeartbeatResult::Failed) {
-            self.network = now;
+            leader_seen = Instant::now();
         }
     }
 }
@@ -160,43 +137,33 @@ fn recipients(link: &ControlLink, to_all: bool) -> Vec<Target> {
 /// Heartbeats that wait for their responses.
 #[derive(Default)]
 struct InFlight {
-    /// Each result, and whether the recipient is in this process.
-    tasks: JoinSet<(HeartbeatResult, bool)>,
+    tasks: JoinSet<HeartbeatResult>,
     recipients: HashMap<task::Id, NodeId>,
 }
 
 impl InFlight {
     /// Sends a heartbeat or a probe, unless more wait at `target` than its round trips explain: on a LAN that is one,
     /// so that a slow leader receives no additional load.
-    fn send(
-        &mut self,
-        shared: &Arc<Shared>,
-        target: Target,
-        allowance: Duration,
-        is_receiving: bool,
-    ) {
+    fn send(&mut self, shared: &Arc<Shared>, target: Target, allowance: Duration) {
+        let is_silent = shared.link.links().is_silent(&target.0);
         let waiting = self.recipients.values().filter(|node| **node == target.0).count();
         if waiting as u128 > allowance.as_millis() / HEARTBEAT_EVERY.as_millis() {
             return;
         }
         let (shared, node) = (Arc::clone(shared), target.0.clone());
         let task = self.tasks.spawn(async move {
-            // A control node in this process decides whether it leads without the network.
-            let is_local = shared.link.local(&target.0).is_some();
-            let result = match is_receiving || is_local {
-                true => send_heartbeat(&shared, target).await,
-                false => send_probe(&shared, target).await,
-            };
-            (result, is_local)
+            match is_silent {
+                true => send_probe(&shared, target).await,
+                false => send_heartbeat(&shared, target).await,
+            }
         });
         self.recipients.insert(task.id(), node);
     }
 
     /// The next result; none if no heartbeat waits. Cancel-safe.
-    async fn next(&mut self) -> Option<(HeartbeatResult, bool)> {
+    async fn next(&mut self) -> Option<HeartbeatResult> {
         let ended = self.tasks.join_next_with_id().await?;
-        let (id, result) =
-            ended.unwrap_or_else(|error| (error.id(), (HeartbeatResult::Failed, false)));
+        let (id, result) = ended.unwrap_or_else(|error| (error.id(), HeartbeatResult::Failed));
         self.recipients.remove(&id);
         Some(result)
     }
@@ -220,7 +187,15 @@ async fn send_probe(shared: &Shared, target: Target) -> HeartbeatResult {
     let Err(error) = shared.link.attempt(&target, Request::Probe).await else {
         return HeartbeatResult::Received;
     };
-    shared.link.note_unreachable(&target, &error);
+    note_failure(shared, target, &error)
+}
+
+fn note_failure(shared: &Shared, target: Target, error: &wire::Error) -> HeartbeatResult {
+    tracing::debug!(node = %target.0, %error, "heartbeat failed");
+    shared.link.note_unreachable(&target, error);
+    if shared.link.knows_leader() {
+        shared.unresponsive.send_replace(Some(target.0));
+    }
     HeartbeatResult::Failed
 }
 
@@ -264,14 +239,7 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
             }
             // The leader is there but cannot answer now.
             Ok(_) => return HeartbeatResult::Received,
-            Err(error) => {
-                tracing::debug!(node = %target.0, %error, "heartbeat failed");
-                link.note_unreachable(&target, &error);
-                if link.knows_leader() {
-                    shared.unresponsive.send_replace(Some(target.0));
-                }
-                return HeartbeatResult::Failed;
-            }
+            Err(error) => return note_failure(shared, target, &error),
         }
     }
     HeartbeatResult::Failed
@@ -366,26 +334,4 @@ pub(super) fn update_registration(shared: &Shared, change: impl FnOnce(&mut Regi
     });
     let sees_leader = shared.registration.borrow().sees_leader;
     shared.link.metrics.leader_seen.set(i64::from(sees_leader));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_responses_of_other_processes_show_that_the_node_receives() {
-        use HeartbeatResult::{Failed, Known, Received};
-        let start = Instant::now();
-        for (result, is_local, expected) in [
-            (Known, true, (true, false)),
-            (Known, false, (true, true)),
-            (Received, true, (false, false)),
-            (Received, false, (false, true)),
-            (Failed, false, (false, false)),
-        ] {
-            let mut contact = Contact::new(start);
-            contact.note(result, is_local, start + LEASE);
-            assert_eq!((contact.leader > start, contact.network > start), expected);
-        }
-    }
 }

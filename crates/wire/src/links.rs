@@ -214,6 +214,13 @@ impl Links {
         peer.filter(|peer| !peer.is_closed())
     }
 
+    /// Whether the connection to `node` has stopped receiving. It may still deliver, so a sender of heartbeats must
+    /// withhold them: otherwise a node that only sends would keep its leadership and its rooms.
+    #[must_use]
+    pub fn is_silent(&self, node: &NodeId) -> bool {
+        self.connected(node).is_some_and(|peer| peer.is_silent())
+    }
+
     /// [`Peer::patience`] of the connection to `node`; `base` if there is none.
     #[must_use]
     pub fn patience(&self, node: &NodeId, base: Duration) -> Duration {

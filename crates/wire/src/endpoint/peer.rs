@@ -50,6 +50,15 @@ pub struct Peer {
     roster: Arc<Roster>,
     first_denial: Once,
     connected_at: Instant,
+    silence: Mutex<Silence>,
+}
+
+/// The time without a packet, as of the last check.
+#[derive(Debug, Default)]
+struct Silence {
+    datagrams: u64,
+    checked_at: Option<Instant>,
+    length: Duration,
 }
 
 impl Peer {
@@ -71,6 +80,7 @@ impl Peer {
             roster,
             first_denial: Once::new(),
             connected_at: Instant::now(),
+            silence: Mutex::default(),
         }
     }
 
@@ -190,6 +200,20 @@ impl Peer {
         let before = received();
         sleep(self.response_time()).await;
         received() > before && !self.is_closed()
+    }
+
+    /// Whether no packet has arrived from a dialled peer for [`Peer::response_time`]. It is for callers that check
+    /// several times a second: a longer interval counts as short, because it may be a pause of this process.
+    pub(crate) fn is_silent(&self) -> bool {
+        let (datagrams, now) = (self.connection.stats().udp_rx.datagrams, Instant::now());
+        let limit = self.response_time();
+        let mut silence = self.silence.lock().unwrap_or_else(PoisonError::into_inner);
+        let length = match silence.checked_at.filter(|_| silence.datagrams >= datagrams) {
+            Some(at) => silence.length + (now - at).min(DIALLER_KEEP_ALIVE),
+            None => Duration::ZERO,
+        };
+        *silence = Silence { datagrams, checked_at: Some(now), length };
+        length > limit
     }
 
     pub(super) fn connected_at(&self) -> Instant {

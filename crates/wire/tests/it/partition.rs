@@ -66,6 +66,30 @@ fn endpoint(
 }
 
 #[tokio::test(start_paused = true)]
+async fn link_that_only_sends_is_silent() {
+    let (pair, home) = (Pair::start(Conditions::round_trip_ms(150), 0), node_id("o1"));
+    pair.links.get(&home, ORIGIN).await.unwrap();
+    let checks = async |count| {
+        let mut found = Vec::new();
+        for _ in 0..count {
+            sleep(Duration::from_millis(100)).await;
+            found.push(pair.links.is_silent(&home));
+        }
+        found
+    };
+    assert!(!checks(100).await.contains(&true), "an idle link");
+    pair.sockets.network.set("o1", "e1", Conditions::CUT);
+    assert!(checks(13).await[12]);
+    pair.set(Conditions::round_trip_ms(150));
+    assert!(!checks(10).await[9]);
+
+    pair.sockets.network.set("o1", "e1", Conditions::CUT);
+    checks(1).await;
+    sleep(Duration::from_secs(3)).await;
+    assert!(!pair.links.is_silent(&home), "a pause of the caller");
+}
+
+#[tokio::test(start_paused = true)]
 async fn partitioned_link_is_restored() {
     for seed in 0..5 {
         let (pair, home) = (Pair::start(ERRATIC, seed), node_id("o1"));
