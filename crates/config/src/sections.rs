@@ -64,6 +64,9 @@ sections! {
         advertise: Option<HostPort> = "",
         /// Control nodes, each as `id@host:port`; must be the same on all nodes. Default: only this node.
         control: List<ControlNode> = "",
+        /// Second addresses of nodes, for those [in other networks](../operate/fleets.md#addresses), each as
+        /// `id@host:port`.
+        public_addresses: List<ControlNode> = "" [reload],
         /// CA certificate of the cluster.
         ca: Option<PathBuf> = "",
         /// Certificate of this node.

@@ -22,6 +22,7 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("node.", NONE),
     ("cluster.hub_edges", CONTROL),
     ("cluster.role_limits", ALL),
+    ("cluster.public_addresses", ALL),
     ("cluster.", NONE),
     ("rtmp.tls.cert", NONE),
     ("rtmp.tls.key", NONE),

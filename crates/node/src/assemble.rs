@@ -246,11 +246,11 @@ impl Node {
         let spec = spec(&plan, &own, address);
         let (control, client) =
             membership::join(&plan, &own, spec, voters.clone(), &links, &metrics)?;
-        directory.follow(client.nodes());
         // The nodes of `dev` share the folder of `record.store = "file"`.
         let objects = record_store::store(config, &metrics.registry)?;
         let config = &own.effective(client.facts().borrow().as_deref()).config;
         let settings = watch::Sender::new(Arc::new(config.clone()));
+        directory.follow(client.nodes(), settings.subscribe());
         let ledger =
             Ledger::start(&plan, &own, &voters, &client, &links, objects.clone(), &metrics)?;
         let rules = Rules::new(&plan, config, &client, &metrics)?;

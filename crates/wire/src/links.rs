@@ -52,6 +52,11 @@ pub trait Directory: Send + Sync {
     /// The addresses a node may have now, best first. Answers within a fraction of a second.
     fn addresses<'a>(&'a self, node: &'a NodeId) -> Addresses<'a>;
 
+    /// The addresses at which it is reached from other networks. They are valid beside the others, and dialled last.
+    fn public_addresses<'a>(&'a self, _node: &'a NodeId) -> Addresses<'a> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// The nodes that may serve as intermediaries.
     fn nodes(&self) -> Vec<NodeId> {
         Vec::new()
@@ -243,15 +248,33 @@ impl Links {
     /// Looks for a node that has stopped answering at the address that the directory has for it now. Without this, the
     /// connection to a node that crashed and came back elsewhere is used until it times out.
     pub async fn look_again(&self, node: &NodeId) {
-        let Ok(link) = self.link(node) else { return };
+        self.look_elsewhere(node, None).await;
+    }
+
+    /// A connection to the `bypassed` address may also move to or from a public one.
+    async fn look_elsewhere(&self, node: &NodeId, bypassed: Option<SocketAddr>) {
+        let directory =
+            self.directory.as_ref().filter(|_| self.endpoint.local_route(node).is_none());
+        let (Ok(link), Some(directory)) = (self.link(node), directory) else { return };
         let silent = match link.state.try_lock().as_deref() {
             Ok(State::Up { peer, .. }) => Arc::clone(peer),
             _ => return,
         };
-        let best =
-            self.address_of(node).await.filter(|_| self.endpoint.local_route(node).is_none());
-        let Some(address) = best.filter(|best| *best != silent.address()) else { return };
-        let Ok(moved) = self.connect(node, address).await else { return };
+        let mut public = directory.public_addresses(node).await;
+        if bypassed != Some(silent.address()) {
+            if public.contains(&silent.address()) {
+                return;
+            }
+            public.clear();
+        }
+        let best = self.address_of(node).await;
+        let mut others = best.into_iter().chain(public).filter(|it| *it != silent.address());
+        let (moved, address) = loop {
+            let Some(address) = others.next() else { return };
+            if let Ok(moved) = self.connect(node, address).await {
+                break (moved, address);
+            }
+        };
         match &mut *link.state.lock().await {
             State::Up { peer, known } if Arc::ptr_eq(peer, &silent) => {
                 silent.close(CloseCode::Replaced, "the node has moved to another address");
@@ -295,6 +318,8 @@ impl Links {
                 let mut found = directory.addresses(node).await;
                 found.retain(|found| *found != address);
                 found.truncate(MAX_OTHERS);
+                let public = directory.public_addresses(node).await;
+                found.extend(public.into_iter().filter(|it| *it != address).take(MAX_OTHERS));
                 found.reverse();
                 others = Some(found);
             }

@@ -60,6 +60,33 @@ async fn reusable_token_takes_no_name_and_ends_with_its_revocation() -> Result<(
     edges[1].refuses(&format!("tidewater join {token}"), "unknown to this cluster").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
+async fn nodes_of_other_networks_are_reached_at_their_public_addresses() -> Result<()> {
+    let site = Site::new()?;
+    let private = |id| site.machine(id, &format!("--advertise {}", addr::fresh()));
+    let (mut n1, mut o2, mut e3) = (private("n1")?, private("o2")?, private("e3")?);
+    let urls = n1.json("tidewater init --public").await?;
+    n1.start().await?;
+    let public = format!("n1@{},o2@{}", n1.at(7400), o2.at(7400));
+    n1.run(&format!("tidewater cluster config set cluster.public_addresses={public}")).await?;
+    o2.run(&format!("tidewater join {} --via {}", n1.token("--roles origin").await?, n1.at(7400)))
+        .await?;
+    o2.start().await?;
+    let printed = n1.run("tidewater cluster token --uses 9").await?;
+    e3.run(printed.lines().last().unwrap_or_default()).await?;
+    e3.start().await?;
+
+    let push = text(&urls["push_url"])?;
+    let push =
+        format!("rtmp://{}/live/{}", o2.at(1935), push.rsplit('/').next().unwrap_or_default());
+    let _encoder = n1.stream(&push, &format!("http://{}/live/main.m3u8", e3.at(8443))).await?;
+    let to_origin = o2.at(7400).to_string();
+    ensure!(e3.log().has(&["node connected", &to_origin, "dialled"]), "{:?}", e3.log().lines());
+    ensure!(e3.gauge("tidewater_wire_bypasses").await == Some(0.0));
+    Ok(())
+}
+
 /// The instances for which `query` has a sample, sorted.
 async fn instances(prometheus: SocketAddr, query: &str) -> Option<Vec<String>> {
     let response = http::get(prometheus, &format!("/api/v1/query?query={query}")).await.ok()?;

@@ -15,6 +15,7 @@ use cluster::{Client, NodeTable};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
+    net::lookup_host,
     sync::watch,
     time::{Instant, timeout},
 };
@@ -42,11 +43,12 @@ const OWN_CHECK_EVERY: Duration = Duration::from_secs(15);
 pub(super) const NAME: &str = "address";
 
 /// Further addresses of nodes, for when the given one fails: for those of `cluster.control` the ones their names
-/// resolve to now, then the address in the node table.
+/// resolve to now, then the address in the node table, then those of `cluster.public_addresses`.
 #[derive(Default)]
 pub(super) struct Directory {
     names: HashMap<NodeId, Arc<Name>>,
     nodes: OnceLock<watch::Receiver<Arc<NodeTable>>>,
+    settings: OnceLock<watch::Receiver<Arc<Config>>>,
 }
 
 /// A configured `host:port` and what it last resolved to.
@@ -68,12 +70,16 @@ impl Directory {
             let name = Name { text: node.address.clone(), last: Mutex::default() };
             (node.id.clone(), Arc::new(name))
         };
-        Self { names: control.iter().map(name).collect(), nodes: OnceLock::new() }
+        Self { names: control.iter().map(name).collect(), ..Self::default() }
     }
 
-    /// Takes addresses from this table, too. The first one given stays.
-    pub(super) fn follow(&self, nodes: watch::Receiver<Arc<NodeTable>>) {
-        let _ = self.nodes.set(nodes);
+    /// Takes addresses from this table and these settings, too. The first ones given stay.
+    pub(super) fn follow(
+        &self,
+        nodes: watch::Receiver<Arc<NodeTable>>,
+        settings: watch::Receiver<Arc<Config>>,
+    ) {
+        let _ = (self.nodes.set(nodes), self.settings.set(settings));
     }
 }
 
@@ -89,6 +95,14 @@ impl wire::links::Directory for Directory {
             found.extend(listed.filter(|listed| !found.contains(listed)));
             found
         })
+    }
+
+    fn public_addresses<'a>(&'a self, node: &'a NodeId) -> Addresses<'a> {
+        let config = self.settings.get().map(|settings| Arc::clone(&settings.borrow()));
+        let listed = config.iter().flat_map(|config| config.cluster.public_addresses.iter());
+        let resolve = |it: &ControlNode| timeout(LOOKUP_TIME, lookup_host(it.address.clone()));
+        let lookups = join_all(listed.filter(|it| it.id == *node).map(resolve));
+        Box::pin(async { lookups.await.into_iter().flatten().flatten().flatten().collect() })
     }
 
     fn nodes(&self) -> Vec<NodeId> {
@@ -113,7 +127,7 @@ impl Name {
             let asked = Arc::clone(name);
             // Goes on when the dial does not wait any longer; the resolver ends it.
             let lookup = tokio::spawn(async move {
-                if let Ok(found) = tokio::net::lookup_host(&asked.text).await {
+                if let Ok(found) = lookup_host(&asked.text).await {
                     asked.last.lock().found = found.collect();
                 }
             });
@@ -166,8 +180,7 @@ pub(super) fn watch_own(
     Some(AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
             tokio::time::sleep(OWN_CHECK_EVERY).await;
-            let found: Vec<_> =
-                tokio::net::lookup_host(&name).await.into_iter().flatten().collect();
+            let found: Vec<_> = lookup_host(&name).await.into_iter().flatten().collect();
             let other =
                 found.iter().find(|address| !address.ip().is_loopback() && !found.contains(&own));
             let fault = other.map(|other| {
@@ -243,7 +256,7 @@ async fn resolve(name: &str, bound: SocketAddr) -> anyhow::Result<SocketAddr> {
 }
 
 async fn lookup(name: &str, bound: SocketAddr) -> anyhow::Result<SocketAddr> {
-    let found = tokio::net::lookup_host(name).await.context("cannot resolve the name")?;
+    let found = lookup_host(name).await.context("cannot resolve the name")?;
     best(found, bound).context("the name has no address")
 }
 

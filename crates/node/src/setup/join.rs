@@ -92,7 +92,7 @@ async fn enrol(
     {
         setup.notes.push(format!(
             "{id} advertises {listed}, which this machine cannot reach; it uses {address}, and \
-             reaches other such nodes through {id}"
+             reaches nodes that cluster.public_addresses does not list through {id}"
         ));
         *listed = address;
     }

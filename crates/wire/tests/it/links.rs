@@ -110,6 +110,32 @@ async fn silent_node_is_found_by_the_directory() {
     assert!(!second.is_closed(), "a node that is only slow keeps its connection");
 }
 
+/// A node's private and public address.
+struct Dual(SocketAddr, SocketAddr);
+
+impl Directory for Dual {
+    fn addresses<'a>(&'a self, _: &'a NodeId) -> Addresses<'a> {
+        Box::pin(async { vec![self.0] })
+    }
+
+    fn public_addresses<'a>(&'a self, _: &'a NodeId) -> Addresses<'a> {
+        Box::pin(async { vec![self.1] })
+    }
+}
+
+#[tokio::test]
+async fn slow_node_keeps_its_connection_at_either_address() {
+    let cluster = Cluster::new();
+    let (private, public, edge) = (cluster.node("o1"), cluster.node("o1"), cluster.node("e1"));
+    for address in [private.address, public.address] {
+        let directory = Arc::new(Dual(private.address, public.address));
+        let links = Links::with_directory(edge.endpoint.clone(), directory);
+        let peer = within(links.get(&private.id, address)).await.unwrap();
+        within(links.look_again(&private.id)).await;
+        assert!(!peer.is_closed());
+    }
+}
+
 #[tokio::test]
 async fn stale_address_does_not_end_a_connection() {
     let cluster = Cluster::new();

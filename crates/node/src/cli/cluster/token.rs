@@ -6,7 +6,9 @@ use wire::{NodeId, control::KeyId, identity::enrol::JoinToken};
 
 use super::done;
 use crate::{
-    admin::view::{Cluster, CreatedJoinToken, JoinTokenInfo, JoinTokens, NewJoinToken, NodeRole},
+    admin::view::{
+        Cluster, ClusterConfig, CreatedJoinToken, JoinTokenInfo, JoinTokens, NewJoinToken, NodeRole,
+    },
     cli::{Ask, client::Client, table::table},
     config::{
         Role, Sources,
@@ -93,10 +95,23 @@ fn create(client: &Client, Args { roles, node, ttl, uses, ask, .. }: Args) -> an
 fn via(client: &Client) -> String {
     let nodes = client.get::<Cluster>("/api/v1/cluster").map(|it| it.nodes).unwrap_or_default();
     let control = nodes.iter().filter(|node| node.roles.iter().any(|role| role == "control"));
-    match &Vec::from_iter(control.map(|node| node.address.as_str()))[..] {
+    let (public, mut addresses) = (public_addresses(client).unwrap_or_default(), Vec::new());
+    for node in control {
+        let own = |entry: &&String| entry.split('@').next() == Some(&node.id);
+        addresses.push(node.address.as_str());
+        addresses.extend(public.iter().filter(own).filter_map(|entry| entry.split('@').nth(1)));
+    }
+    match &addresses[..] {
         [] | [_] => String::new(),
         addresses => format!(" --via '{}'", addresses.join(",")),
     }
+}
+
+/// The cluster's value of `cluster.public_addresses`.
+fn public_addresses(client: &Client) -> Option<Vec<String>> {
+    let settings = client.get::<ClusterConfig>("/api/v1/cluster/config").ok()?.settings;
+    let setting = settings.into_iter().find(|it| it.key == "cluster.public_addresses")?;
+    serde_json::from_str(&setting.value?).ok()
 }
 
 fn role(text: &str) -> Result<NodeRole, String> {

@@ -145,7 +145,8 @@ impl Monitor {
         if self.looked_at.elapsed() >= LOOK_INTERVAL {
             self.looked_at = Instant::now();
             let (links, node) = (bypasses.direct_links(), self.target.node.clone());
-            self.chores.spawn(async move { links.look_again(&node).await });
+            let bypassed = Some(self.target.address);
+            self.chores.spawn(async move { links.look_elsewhere(&node, bypassed).await });
         }
     }
 
