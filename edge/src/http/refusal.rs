@@ -24,9 +24,15 @@ pub(crate) async fn refuse(
     if matches!(error, ViewError::Overloaded(Overloaded(Resource::Files))) {
         caller.conn.dismiss();
     }
-    if matches!(error, ViewError::Overloaded(_) | ViewError::Starved(_) | ViewError::NoBandwidth)
-        && let Some(redirect) = route::to_spare_edge(app, caller, path, room)
-    {
+    let spare = || route::to_spare_edge(app, caller, path, room);
+    let redirect = match error {
+        ViewError::Overloaded(_) | ViewError::Starved(_) => spare(),
+        ViewError::NoBandwidth => {
+            spare().or_else(|| route::to_crowded_edge(app, caller, path, room))
+        }
+        _ => None,
+    };
+    if let Some(redirect) = redirect {
         error.count(&app.metrics);
         return redirect;
     }

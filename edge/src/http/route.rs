@@ -136,6 +136,24 @@ pub(crate) fn to_spare_edge(
 }
 
 /// The edges that have redirected the request with this query.
+/// A redirect to any other edge, also back to the one that has sent this viewer. A crowded edge still admits viewers,
+/// and it has sent them here for a moment after this one was crowded too.
+pub(crate) fn to_crowded_edge(
+    app: &App,
+    caller: &Caller<'_>,
+    path: &str,
+    room: &RoomId,
+) -> Option<Reply> {
+    let own = app.config.node.as_deref()?;
+    if visited(caller.query).count() >= MAX_REDIRECTS {
+        return None;
+    }
+    let sender = visited(caller.query).find_map(|id| app.rooms.offer(room, &id.parse().ok()?));
+    let offers = sender.into_iter().chain(app.rooms.route(room, region_of(app, caller)));
+    let url = offers.filter(|offer| offer.node.as_str() != own).find_map(|offer| offer.url)?;
+    redirect_to(StatusCode::TEMPORARY_REDIRECT, &url, path, caller.query, own)
+}
+
 fn visited(query: Option<&str>) -> impl Iterator<Item = &str> {
     Query::new(query).pairs().filter_map(|(name, edge)| edge.filter(|_| name == VIA))
 }

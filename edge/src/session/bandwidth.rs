@@ -2,7 +2,7 @@
 //!
 //! A measurement alone lags behind a crowd that arrives within seconds, and the sum of the viewers' bit rates ignores
 //! renditions, replays and relays. So the forecast is a moving average of the bytes sent, plus the part of each recent
-//! viewer's bit rate that this average does not show yet.
+//! viewer's bit rate that this average does not show yet. The burst with which a viewer fills its buffer is left out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Time constant of the average. The burst with which a viewer starts must hardly move it.
+/// Time constant of the average.
 const SMOOTHING: Duration = Duration::from_secs(20);
+/// Media that a viewer may get ahead of real time at its start, as three HLS segments, and the time that this takes.
+const BURST: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(15));
 /// Age from which a viewer is in the average.
 pub(super) const SETTLED: Duration = Duration::from_secs(80);
 /// Bytes on the wire for each byte of media: headers of TCP, IP and TLS.
@@ -41,6 +43,8 @@ struct State {
     unseen_bps: f64,
     /// Of viewers that are admitted and have no seat yet.
     reserved_bps: f64,
+    /// Bits above the forecast that recent viewers' bursts still explain.
+    burst_bits: f64,
     is_crowded: bool,
 }
 
@@ -68,9 +72,13 @@ impl Bandwidth {
         let Some((before, earlier)) = last.filter(|(before, _)| *before < now) else { return };
         let bytes = sent[0].saturating_sub(earlier[0]) + sent[1].saturating_sub(earlier[1]);
         let bps = bytes as f64 * 8.0 * OVERHEAD / (now - before).as_secs_f64();
-        let follow = |old: f64, time| bps + (old - bps) * decay(now - before, time);
-        state.average_bps = follow(state.average_bps, SMOOTHING);
-        state.current_bps = follow(state.current_bps, Duration::from_secs(1));
+        let (elapsed, seconds) = (now - before, (now - before).as_secs_f64());
+        let follow = |old: f64, new: f64, time| new + (old - new) * decay(elapsed, time);
+        state.current_bps = follow(state.current_bps, bps, Duration::from_secs(1));
+        let excess_bps = (state.current_bps - state.forecast_bps()).max(0.0);
+        let burst_bits = state.burst_bits.min(excess_bps * seconds);
+        state.burst_bits = (state.burst_bits - burst_bits) * decay(elapsed, BURST.1);
+        state.average_bps = follow(state.average_bps, bps - burst_bits / seconds, SMOOTHING);
     }
 
     /// The share of the bandwidth that the admitted viewers will use.
@@ -107,7 +115,9 @@ impl State {
 impl Reservation {
     /// The viewer has its seat. Returns its bit rate.
     pub(crate) fn settle(self) -> u64 {
-        self.of.state.lock().unseen_bps += self.bps * OVERHEAD;
+        let mut state = self.of.state.lock();
+        state.unseen_bps += self.bps * OVERHEAD;
+        state.burst_bits += self.bps * OVERHEAD * BURST.0.as_secs_f64();
         self.bps as u64
     }
 }
@@ -130,10 +140,11 @@ mod tests {
     const VIEWER: u64 = 2_000_000;
     const TICK: Duration = Duration::from_millis(250);
 
-    /// An edge whose viewers get `share` of their bit rate, after a burst of two seconds.
+    /// An edge whose viewers get `share` of their bit rate, after a burst of `burst_s`.
     struct Model {
         bandwidth: Arc<Bandwidth>,
         share: f64,
+        burst_s: f64,
         now: Instant,
         sent: u64,
         joined: Vec<Instant>,
@@ -142,12 +153,19 @@ mod tests {
     impl Model {
         fn new(share: f64) -> Self {
             let bandwidth = Bandwidth::new(LIMIT).unwrap();
-            Self { bandwidth, share, now: Instant::now(), sent: 0, joined: Vec::new() }
+            Self {
+                bandwidth,
+                share,
+                burst_s: 2.0,
+                now: Instant::now(),
+                sent: 0,
+                joined: Vec::new(),
+            }
         }
 
         fn join(&mut self) -> bool {
             let Some(reservation) = self.bandwidth.reserve(VIEWER) else { return false };
-            self.sent += (reservation.settle() as f64 * self.share * 2.0 / 8.0) as u64;
+            self.sent += (reservation.settle() as f64 * self.share * self.burst_s / 8.0) as u64;
             self.joined.push(self.now);
             true
         }
@@ -167,16 +185,19 @@ mod tests {
 
     #[test]
     fn crowd_of_one_and_a_half_uplinks_fits_two_edges() {
-        let (mut first, mut second) = (Model::new(1.0), Model::new(1.0));
-        for viewer in 0..750 {
-            let edge = if first.bandwidth.is_crowded() { &mut second } else { &mut first };
-            assert!(edge.join(), "viewer {viewer}");
-            if viewer % 19 == 0 {
-                first.tick();
-                second.tick();
+        for burst_s in [0.0, 2.0, 6.0] {
+            let [mut first, mut second] = [(); 2].map(|()| Model { burst_s, ..Model::new(1.0) });
+            for viewer in 0..750 {
+                let is_sent_on = first.bandwidth.is_crowded() && !second.bandwidth.is_crowded();
+                let edge = if is_sent_on { &mut second } else { &mut first };
+                assert!(edge.join(), "viewer {viewer}, burst of {burst_s} s");
+                if viewer % 19 == 0 {
+                    first.tick();
+                    second.tick();
+                }
             }
+            assert!(first.load().max(second.load()) < 0.85, "{}", first.load());
         }
-        assert!(first.load().max(second.load()) < 0.85, "{}", second.load());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(crate) struct Seat {
     admission: Admission,
     since: Instant,
     /// The bit rate of its room when it arrived; 0 if that does not count.
-    bps: u64,
+    bps: AtomicU64,
     /// Last second of the session, counted from [`Seats::started`].
     until_s: AtomicU64,
     is_shed: AtomicBool,
@@ -52,6 +52,9 @@ pub(crate) struct Seats {
     /// Oldest first.
     all: Mutex<Vec<Weak<Seat>>>,
     sessions: DashMap<u64, Arc<Seat>>,
+    /// Arrival and bit rate of HLS viewers whose key a later one has taken, as with a shared token. Their requests
+    /// cannot be told apart, so they count as staying.
+    displaced: Mutex<Vec<(Instant, u64)>>,
     keys: RandomState,
 }
 
@@ -77,8 +80,8 @@ impl Seat {
 
 impl Seats {
     pub(crate) fn new(admission: Admission) -> Arc<Self> {
-        let (all, sessions, keys) = Default::default();
-        Arc::new(Self { admission, started: Instant::now(), all, sessions, keys })
+        let (all, sessions, displaced, keys) = Default::default();
+        Arc::new(Self { admission, started: Instant::now(), all, sessions, displaced, keys })
     }
 
     /// Seats a viewer until the seat is dropped.
@@ -87,7 +90,7 @@ impl Seats {
         let seat = Arc::new(Seat {
             admission: self.admission.clone(),
             since: Instant::now(),
-            bps: share.map_or(0, Reservation::settle),
+            bps: share.map_or(0, Reservation::settle).into(),
             until_s: AtomicU64::new(u64::MAX),
             is_shed: AtomicBool::new(false),
         });
@@ -154,10 +157,11 @@ impl Seats {
         let (now, now_s, all) = (Instant::now(), self.now_s(), self.all.lock());
         let newest = all.iter().rev().filter_map(Weak::upgrade);
         let recent = newest.take_while(|seat| now - seat.since < SETTLED);
-        recent
-            .filter(|seat| seat.is_active(now_s))
-            .map(|seat| (now - seat.since, seat.bps))
-            .collect()
+        let active = recent.filter(|seat| seat.is_active(now_s));
+        let mut displaced = self.displaced.lock();
+        displaced.retain(|(since, _)| now - *since < SETTLED);
+        let all = active.map(|seat| (seat.since, seat.bps.load(Relaxed)));
+        all.chain(displaced.iter().copied()).map(|(since, bps)| (now - since, bps)).collect()
     }
 
     /// Sheds up to `count` of the newest viewers that are not older than `max_age`; returns how many.
@@ -181,8 +185,15 @@ impl Seats {
     }
 
     fn remember(&self, key: u64, seat: &Arc<Seat>) {
-        if self.sessions.len() < MAX_SESSIONS {
-            self.sessions.insert(key, Arc::clone(seat));
+        if self.sessions.len() < MAX_SESSIONS
+            && let Some(other) = self.sessions.insert(key, Arc::clone(seat))
+            && other.is_active(self.now_s())
+            && let bps @ 1.. = other.bps.swap(0, Relaxed)
+        {
+            let mut displaced = self.displaced.lock();
+            if displaced.len() < MAX_SEATS {
+                displaced.push((other.since, bps));
+            }
         }
     }
 
@@ -196,6 +207,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+    use crate::session::bandwidth::Bandwidth;
 
     fn connections<const N: usize>() -> [ConnectionSession; N] {
         std::array::from_fn(|_| Mutex::default())
@@ -214,6 +226,19 @@ mod tests {
         advance(Duration::from_secs(SESSION_IDLE_S + 1)).await;
         assert!(!seats.continue_session(&second, 1));
         assert_eq!(seats.count(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn viewers_with_one_key_each_count_for_bandwidth() {
+        let (seats, bandwidth) = (Seats::new(Admission::default()), Bandwidth::new(1000).unwrap());
+        let kept = ConnectionSession::default();
+        for on in [Some(&kept), None, None] {
+            let seat = seats.take(Ticket::default(), bandwidth.reserve(10));
+            seats.begin_session(seat, on.unwrap_or(&ConnectionSession::default()), 1);
+        }
+        assert_eq!(seats.recent().iter().map(|(_, bps)| bps).sum::<u64>(), 30);
+        advance(SETTLED).await;
+        assert!(seats.recent().is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -92,6 +92,16 @@ async fn crowd_is_spread_and_then_refused() -> Result<()> {
     ensure!(http::get(e1.at(8081), "/readyz").await?.text().contains("node.bandwidth"));
     ensure!(o1.command(&["cluster", "status"]).await?.1.contains("e1: short of bandwidth"));
 
+    let mut admitted = Vec::new();
+    let refusal = loop {
+        match flv::Viewer::connect(e2.at(8080), "/live/a.flv?via=e1").await {
+            Ok(viewer) => admitted.push(viewer),
+            Err(error) => break error.to_string(),
+        }
+    };
+    ensure!(refusal.contains(&format!("{}/live/a.flv?via=e1&via=e2", e1.at(8080))), "{refusal}");
+
+    drop(admitted);
     viewers.retain(|(at, _)| *at == e1.at(8080));
     eventually("only e2 is offered", async || route(e1, &[]).await.filter(|it| *it == ["e2"]))
         .await?;

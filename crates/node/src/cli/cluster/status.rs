@@ -165,7 +165,7 @@ fn conditions(node: &Node) -> impl Iterator<Item = String> {
             }
             "bandwidth" => {
                 return format!(
-                    "{}: short of bandwidth; new viewers are sent to other edges",
+                    "{}: short of bandwidth; new viewers are sent to other edges, or refused",
                     node.id
                 );
             }
