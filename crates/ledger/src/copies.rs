@@ -69,7 +69,24 @@ async fn update(keeper: &Keeper, holder: &NodeId, id: &str) -> Result<(), String
     let received = transfer::receive(&peer, StreamKind::LedgerBackup, &id, Some(&staged)).await;
     links.clear("the ledger is copied");
     received?;
-    tokio::fs::rename(&staged.0, &file).await.map_err(text)
+    tokio::fs::rename(&staged.0, &file).await.map_err(text)?;
+    tokio::task::spawn_blocking(move || retire_others(&file)).await.map_err(text)?.map_err(text)
+}
+
+/// Renames the copies of former ledgers, so that `ledger-copy-*.db` names one file. Blocks.
+fn retire_others(current: &Path) -> std::io::Result<()> {
+    for other in all(current.parent().unwrap_or(current)).filter(|it| it.path() != current) {
+        let name = format!("former-{}", other.file_name().display());
+        std::fs::rename(other.path(), current.with_file_name(name))?;
+    }
+    Ok(())
+}
+
+fn all(data: &Path) -> impl Iterator<Item = std::fs::DirEntry> {
+    std::fs::read_dir(data).into_iter().flatten().flatten().filter(|entry| {
+        entry.file_name().to_string_lossy().starts_with(PREFIX)
+            && entry.path().extension().is_some_and(|it| it == "db")
+    })
 }
 
 fn interval(shortest: Duration, bytes: u64) -> Duration {
@@ -79,17 +96,23 @@ fn interval(shortest: Duration, bytes: u64) -> Duration {
 /// The newest copy in a data folder, and its time. Blocks.
 #[must_use]
 pub fn newest(data: &Path) -> Option<(PathBuf, SystemTime)> {
-    let files = std::fs::read_dir(data).ok()?.flatten().filter(|entry| {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        name.starts_with(PREFIX) && entry.path().extension().is_some_and(|it| it == "db")
-    });
-    let dated = files.filter_map(|it| Some((it.path(), it.metadata().ok()?.modified().ok()?)));
+    let dated = all(data).filter_map(|it| Some((it.path(), it.metadata().ok()?.modified().ok()?)));
     dated.max_by_key(|(_, time)| *time)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn copies_of_former_ledgers_stay_under_another_name() {
+        let data = tempfile::tempdir().unwrap();
+        let [old, new] = ["a", "b"].map(|id| data.path().join(format!("{PREFIX}{id}.db")));
+        std::fs::write(&old, "old").and(std::fs::write(&new, "new")).unwrap();
+        retire_others(&new).unwrap();
+        assert_eq!(Vec::from_iter(all(data.path()).map(|it| it.path())), [new]);
+        assert_eq!(std::fs::read(data.path().join("former-ledger-copy-a.db")).unwrap(), b"old");
+    }
 
     #[test]
     fn large_ledgers_are_copied_less_often_but_daily() {

@@ -25,7 +25,7 @@ pub(super) const DRAINED: &str = "Draining does not move it: gifts, counters and
                                   cluster ledger move NODE";
 /// Consequence of removing it.
 pub(super) const REMOVED: &str = "Gifts, counters and history are unavailable now. Stop the node, copy its events.db with tidewater events backup, \
-     and on another node run: tidewater cluster ledger restore FILE";
+     and on another node run: tidewater cluster ledger restore FILE. If the machine is lost, doctor names a copy";
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
