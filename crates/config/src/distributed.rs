@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     fmt::Write as _,
     fs, io,
-    net::SocketAddr,
+    net::{SocketAddr, ToSocketAddrs as _},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -279,6 +279,22 @@ fn file_name(content: &[u8]) -> String {
 }
 
 impl Config {
+    /// Checks that `hooks.url` may be called. Resolves its name.
+    ///
+    /// # Errors
+    /// If all its addresses are private, and those are not allowed.
+    pub fn check_webhook_address(&self) -> anyhow::Result<()> {
+        let url = self.hooks.url.as_ref().filter(|_| !self.hooks.allow_private);
+        let Some(uri) = url.and_then(|url| url.uri().ok()) else { return Ok(()) };
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let found = Vec::from_iter((host, 0).to_socket_addrs().into_iter().flatten());
+        ensure!(
+            found.is_empty() || found.iter().any(|it| transport::outbound::is_public(it.ip())),
+            "hooks.url: {host} is a private address; also set hooks.allow_private=true"
+        );
+        Ok(())
+    }
+
     /// Whether the value of `key` is a distributed one.
     #[must_use]
     pub fn has_distributed(&self, key: &str) -> bool {

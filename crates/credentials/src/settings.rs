@@ -4,7 +4,7 @@
 //! the voters, and then writes only its number as a fact. Each node fetches the part of it that its roles need.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use base::Backoff;
@@ -33,6 +33,8 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_
 #[derive(Debug, Serialize, Deserialize)]
 struct Announcement {
     id: u64,
+    #[serde(default)]
+    unix_ms: u64,
 }
 
 /// The settings that a node has adopted.
@@ -65,6 +67,7 @@ pub struct Distributor {
     store: Store,
     /// The configuration with which the process has started, and its version.
     started: (Config, Option<u64>),
+    started_at: Instant,
     adopted: watch::Sender<Adopted>,
 }
 
@@ -75,13 +78,29 @@ impl Distributor {
         let store = Store::new(&config.node.data);
         let version = store.current();
         let adopted = watch::Sender::new(Adopted { version, ..Adopted::default() });
-        Arc::new(Self { nodes, sources, store, started: (config, version), adopted })
+        let (started, started_at) = ((config, version), Instant::now());
+        Arc::new(Self { nodes, sources, store, started, started_at, adopted })
     }
 
     /// What this node has adopted. After a change, its configuration must be loaded again.
     #[must_use]
     pub fn adopted(&self) -> watch::Receiver<Adopted> {
         self.adopted.subscribe()
+    }
+
+    /// Resolves when the node needs a restart for settings that were changed before its start. No rolling restart has
+    /// included it, and it would admit clients by the old rules.
+    pub async fn started_outdated(&self) {
+        let is_outdated = |adopted: &Adopted| {
+            let facts = self.nodes.client.facts().borrow().clone();
+            let announced = facts.and_then(|facts| facts.get::<Announcement>(NAME).ok().flatten());
+            let age = |it: Announcement| base::clock::unix_ms().saturating_sub(it.unix_ms);
+            let age = announced.filter(|it| Some(it.id) == adopted.version).map(age);
+            !adopted.restart_keys.is_empty()
+                && age.is_some_and(|ms| Duration::from_millis(ms) > self.started_at.elapsed())
+        };
+        // The sender is a field of this.
+        let _ = self.adopted().wait_for(is_outdated).await;
     }
 
     /// The cluster's version. Settings from a backup do not count: they may bring back a secret that was retired.
@@ -184,6 +203,7 @@ impl Distributor {
             return Err(ChangeError::Invalid(anyhow!(why)));
         }
         let mut values = self.values(facts).await.map_err(ChangeError::Unavailable)?;
+        let has_hooks = changes.iter().any(|(key, _)| key.starts_with("hooks."));
         for (key, input) in changes {
             distributed::change(&mut values, &key, input).map_err(ChangeError::Invalid)?;
         }
@@ -192,7 +212,8 @@ impl Distributor {
         let (this, own) = (Arc::clone(self), values.clone());
         let checked = blocking(move || {
             this.store.write(version, &own)?;
-            Ok(this.store.check(&this.sources, version))
+            let config = this.store.check(&this.sources, version);
+            Ok(config.and_then(|it| if has_hooks { it.check_webhook_address() } else { Ok(()) }))
         });
         checked.await.map_err(ChangeError::Unavailable)?.map_err(ChangeError::Invalid)?;
         self.replicate(facts, version, values).await.map_err(ChangeError::Unavailable)?;
@@ -223,7 +244,8 @@ impl Distributor {
     /// # Errors
     /// Those of the control plane.
     pub async fn announce(&self, facts: &Facts, version: u64) -> Result<(), cluster::Error> {
-        self.nodes.client.swap_fact(facts, NAME, &Announcement { id: version }).await
+        let announcement = Announcement { id: version, unix_ms: base::clock::unix_ms() };
+        self.nodes.client.swap_fact(facts, NAME, &announcement).await
     }
 }
 

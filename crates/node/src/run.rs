@@ -11,7 +11,9 @@ use credentials::{
     acme,
     enrol::{Pods, Signer},
     renewal,
+    settings::Distributor,
 };
+use futures_util::future::OptionFuture;
 use sd_notify::NotifyState;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -79,11 +81,12 @@ pub(crate) async fn run_once(sources: Sources) -> anyhow::Result<Next> {
         () = reload_on_signal(&signals, &sources, &started.live, &logs, slice::from_ref(&started.node)) => None,
         () = notify_ready(&started.facts) => None,
         () = restart::requested(started.node.client()) => None,
+        Some(()) = OptionFuture::from(started.node.distributor().map(Distributor::started_outdated)) => None,
     };
     if failure.is_some() || received.stop.is_cancelled() {
         let _ = sd_notify::notify(false, &[NotifyState::Stopping]);
     } else {
-        tracing::info!("restarting at the operator's request");
+        tracing::info!("restarting at the operator's request, or for settings that it has missed");
     }
     signals.stop.cancel();
     let data = started.live.borrow().node.data.clone();

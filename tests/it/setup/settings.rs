@@ -37,6 +37,8 @@ async fn webhook_that_is_set_once_decides_at_every_origin() -> Result<()> {
 
     let hook = format!("hooks.url=http://{backend}/ hooks.allow_private=true");
     n1.refuses(&format!("{SET} {hook} auth.token_secret=short"), "auth.token_secret").await?;
+    let private = format!("hooks.url=http://{backend}/ hooks.secret_file=secret");
+    n1.refuses(&format!("{SET} {private}"), "hooks.allow_private=true").await?;
     let all = format!("{hook} hooks.secret_file=secret room.filter=words room.shop_key={shop_key}");
     let (is_ok, out, progress) = n1.attempt(&format!("{SET} {all}")).await?;
     ensure!(is_ok && progress.contains("restart: e3, n1, o2"), "{progress}");
@@ -91,6 +93,24 @@ async fn secret_reaches_a_node_that_was_down_after_its_author_is_lost() -> Resul
     ensure!(n2.admin_status(&old).await == Some(401));
     ensure!(n3.admin_status(&"a".repeat(32)).await == Some(200));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
+async fn node_that_was_down_restarts_for_the_settings_that_it_has_missed() -> Result<()> {
+    let site = Site::new()?;
+    let [mut n1, _, _, mut e4] = machines(&site)?;
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    e4.join(&n1, "edge").await?;
+    e4.kill().await?;
+    n1.run(&format!("{SET} http.max_connections=999 --restart")).await?;
+    e4.launch()?;
+    let has_restarted =
+        async || e4.gauge("tidewater_node_planned_start").await.filter(|it| *it == 1.0);
+    eventually("the edge restarts", has_restarted).await?;
+    let is_quiet = async || n1.findings("--no-stream", "error").await.ok().filter(Vec::is_empty);
+    eventually("no restart is needed", is_quiet).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
