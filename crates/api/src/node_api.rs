@@ -39,6 +39,7 @@ use wire::{
     service::Serving,
 };
 
+pub use self::survey::source_address;
 use crate::IdempotencyCache;
 use crate::facts::Facts;
 use crate::forward::Forwarded;
@@ -519,6 +520,7 @@ impl Inner {
             }
             NodeRequest::Checkup { salt } => checkup::for_peer(peer, self.own_checkup(salt).await),
             NodeRequest::Metrics => self.own_metrics().await,
+            NodeRequest::SourceAddress => survey::source_of(peer),
             NodeRequest::DialBack => self.dial_back(peer.node()).await,
             NodeRequest::Relayed { to, request } => {
                 checkup::for_peer(peer, self.relay(peer, &to, &request).await)

@@ -62,6 +62,9 @@ sections! {
         /// Address at which other nodes reach this node. Default: its entry in `cluster.control`, otherwise the source
         /// address of its connections.
         advertise: Option<HostPort> = "",
+        /// At each start, replaces the host of `cluster.advertise` by the address that a control node sees. `join` turns
+        /// it on behind a NAT.
+        follow_nat: bool = "false",
         /// Control nodes, each as `id@host:port`; must be the same on all nodes. Default: only this node.
         control: List<ControlNode> = "",
         /// Second addresses of nodes, for those [in other networks](../operate/fleets.md#addresses), each as

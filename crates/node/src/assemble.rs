@@ -234,10 +234,13 @@ impl Node {
     ) -> anyhow::Result<Self> {
         let (lock, own) = (lock(&plan.data)?, plan.own(config));
         let transcoder = transcode_role::start(&plan, &own, &metrics).await?;
-        let (endpoint, directory, links) = network(&plan, &metrics)?;
+        let (endpoint, directory, links) = network(&plan, &own, &metrics)?;
         let (links, intermediary) = bypass(links, &own, facts);
         let bound = endpoint.local_addr()?;
-        let (voters, address) = address::find(&plan, bound).await?;
+        let (voters, mut address) = address::find(&plan, bound).await?;
+        if own.cluster.follow_nat && !plan.roles.contains(&Role::Control) {
+            address.set_ip(address::behind_nat(&links, &voters).await.unwrap_or(address.ip()));
+        }
 
         let (webrtc, advertising) = webrtc::start(&plan, &own, address).await?.unzip();
         let audio_worker =
@@ -615,13 +618,14 @@ fn donations(origin: Option<&Origin>, edge: Option<&(Edge, Arc<Upstreams>)>) -> 
 /// The node's endpoint, where it finds other nodes, and its connections to them.
 fn network(
     plan: &Plan,
+    config: &Config,
     metrics: &NodeMetrics,
 ) -> anyhow::Result<(Endpoint, Arc<Directory>, Links)> {
     let endpoint = bind(plan, metrics)?;
     if let Some(files) = plan.files.clone() {
         endpoint.follow(files, IDENTITY_POLL);
     }
-    let directory = Arc::new(Directory::new(&plan.control));
+    let directory = Arc::new(Directory::new(&plan.control, &config.cluster.public_addresses));
     let links = Links::with_directory(endpoint.clone(), Arc::clone(&directory) as _);
     Ok((endpoint, directory, links))
 }

@@ -318,10 +318,11 @@ impl Endpoint {
         }
     }
 
-    /// A connection that `node` has dialled: the only way to a node that accepts none.
+    /// A connection that `node` has dialled: the only way to a node that accepts none. One from its `advertised` host is
+    /// preferred, because a clone connects under the same ID.
     #[must_use]
-    pub fn accepted(&self, node: &NodeId) -> Option<Arc<Peer>> {
-        self.inner.shared.peers.accepted(node)
+    pub fn accepted(&self, node: &NodeId, advertised: SocketAddr) -> Option<Arc<Peer>> {
+        self.inner.shared.peers.accepted(node, advertised.ip())
     }
 
     /// Expiry of the current certificate.

@@ -138,6 +138,12 @@ impl Links {
         Self { links: Arc::default(), ..self.clone() }
     }
 
+    /// The same links, whose dials search for no bypass.
+    #[must_use]
+    pub fn direct(&self) -> Self {
+        Self { dials_directly: true, ..self.clone() }
+    }
+
     /// Each node that is reached through an intermediary, with that intermediary.
     #[must_use]
     pub fn bypasses(&self) -> Vec<(NodeId, NodeId)> {
@@ -151,7 +157,8 @@ impl Links {
     }
 
     /// The connection to `node`, dialled at `address` unless one is up. When placement gives an address for the
-    /// first time, that one is dialled, and replaces the connection if the node answers there.
+    /// first time, that one is dialled, and replaces the connection if the node answers there. A connection to a public
+    /// address stays.
     ///
     /// A dial continues when the future is dropped, so that callers whose time limit is shorter than the handshake
     /// with a distant node find a connection when they retry.
@@ -181,6 +188,7 @@ impl Links {
         match &mut *state {
             State::Up { peer, known } if !peer.is_closed() => {
                 if remember(known, address)
+                    && !self.public_addresses(node).await.contains(&peer.address())
                     && let Ok(moved) = self.connect(node, address).await
                 {
                     peer.close(CloseCode::Replaced, "the node has moved to another address");
@@ -253,14 +261,12 @@ impl Links {
 
     /// A connection to the `bypassed` address may also move to or from a public one.
     async fn look_elsewhere(&self, node: &NodeId, bypassed: Option<SocketAddr>) {
-        let directory =
-            self.directory.as_ref().filter(|_| self.endpoint.local_route(node).is_none());
-        let (Ok(link), Some(directory)) = (self.link(node), directory) else { return };
+        let (Ok(link), None) = (self.link(node), self.endpoint.local_route(node)) else { return };
         let silent = match link.state.try_lock().as_deref() {
             Ok(State::Up { peer, .. }) => Arc::clone(peer),
             _ => return,
         };
-        let mut public = directory.public_addresses(node).await;
+        let mut public = self.public_addresses(node).await;
         if bypassed != Some(silent.address()) {
             if public.contains(&silent.address()) {
                 return;
@@ -293,9 +299,12 @@ impl Links {
         let Some(directory) = &self.directory else {
             return self.connect(node, address).await;
         };
-        let mut dials = JoinSet::new();
+        let (mut dials, public) = (JoinSet::new(), directory.public_addresses(node).await);
         let dial = |dials: &mut JoinSet<_>, to: SocketAddr| {
-            let (links, node) = (self.clone(), node.clone());
+            // From another network, a bypass to the private address could be faster than the public one.
+            let may_bypass = public.is_empty() || public.contains(&to);
+            let (links, node) =
+                (if may_bypass { self.clone() } else { self.direct() }, node.clone());
             dials.spawn(async move { (links.connect(&node, to).await, to) });
         };
         dial(&mut dials, address);
@@ -318,8 +327,7 @@ impl Links {
                 let mut found = directory.addresses(node).await;
                 found.retain(|found| *found != address);
                 found.truncate(MAX_OTHERS);
-                let public = directory.public_addresses(node).await;
-                found.extend(public.into_iter().filter(|it| *it != address).take(MAX_OTHERS));
+                found.extend(public.iter().filter(|it| **it != address).take(MAX_OTHERS));
                 found.reverse();
                 others = Some(found);
             }
@@ -352,6 +360,11 @@ impl Links {
     /// The directory's best address of `node`.
     async fn address_of(&self, node: &NodeId) -> Option<SocketAddr> {
         self.directory.as_ref()?.addresses(node).await.first().copied()
+    }
+
+    async fn public_addresses(&self, node: &NodeId) -> Vec<SocketAddr> {
+        let Some(directory) = &self.directory else { return Vec::new() };
+        directory.public_addresses(node).await
     }
 
     fn connections(&self) -> Vec<Arc<Peer>> {

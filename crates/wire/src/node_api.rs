@@ -183,6 +183,8 @@ pub enum NodeRequest {
         /// The encoded request: a self-check, links or metrics.
         request: Bytes,
     },
+    /// Asks for the address from which the request arrives. Since 0.3.0.
+    SourceAddress,
 }
 
 impl NodeRequest {
@@ -321,6 +323,11 @@ pub enum NodeResponse {
     DialledBack {
         /// Why the sender could not be reached.
         error: Option<String>,
+    },
+    /// To [`NodeRequest::SourceAddress`].
+    SourceAddress {
+        /// None on a bypass.
+        ip: Option<std::net::IpAddr>,
     },
 }
 

@@ -194,6 +194,7 @@ rules!(NodeRequest, |_sender| {
     LinkReports => ANY,
     Checkup => ANY,
     DialBack => ANY,
+    SourceAddress => ANY,
     // The rule for its content applies too.
     Relayed => ANY,
     Streams => MEDIA,

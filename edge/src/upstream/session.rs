@@ -29,6 +29,8 @@ const HOME_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time limit for a regional relay: the home is there as well.
 const RELAY_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for a connection to a relay, before the home is used. The dial continues, for the next attempt.
+const RELAY_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Silence on a subscription after which its connection is checked for signs of life.
 const OVERDUE: Duration = Duration::from_millis(400);
@@ -88,7 +90,14 @@ pub(super) async fn open(
         Route::Detour(_) => (StreamKind::Relay, regional_relay::OPEN_TIMEOUT),
     };
     let role = is_relay.then(|| slot.role.use_relay().ok_or(Error::NotServed)).transpose()?;
-    let peer = inner.links.get(&node, address).await?;
+    let peer = match route {
+        // A relay that is closed, or in another network, saves nothing through a bypass.
+        Route::Relay => {
+            let links = inner.links.direct();
+            links.within(&node, RELAY_DIAL_TIMEOUT, links.get(&node, address)).await??
+        }
+        Route::Home | Route::Detour(_) => inner.links.get(&node, address).await?,
+    };
     let (mut sender, mut receiver) = peer.open_bi(kind).await?;
     let subscription = inner.subscription_id();
     let sink = inner.sinks.register(subscription, node.clone(), feed);

@@ -137,6 +137,28 @@ async fn disk_that_starts_under_another_address_advertises_that() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs user namespaces"]
+async fn new_node_gets_the_address_to_which_a_voter_has_moved() -> Result<()> {
+    let site = Site::new()?;
+    let (mut n1, mut n2) = (site.machine("n1", "")?, site.machine("n2", "")?);
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    n2.join(&n1, "control").await?;
+    let mut n3 = site.machine("n3", "")?;
+    n3.join(&n1, "control").await?;
+    n1.voters(3).await?;
+    let (old, new) = (n2.at(7400).to_string(), format!("{}:7400", addr::fresh()));
+    edit(&mut n2, |file| file.replace(&old, &new)).await?;
+    let status = async || n1.run("tidewater cluster status").await.ok();
+    eventually("the new address", async || status().await.filter(|it| it.contains(&new))).await?;
+    let e4 = site.machine("e4", "")?;
+    e4.run(&format!("tidewater join {}", n1.token("").await?)).await?;
+    let file = fs::read_to_string(e4.dir.join("node.toml"))?;
+    ensure!(file.contains(&format!("n2@{new}")), "{file}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
 async fn voter_counts_only_while_it_votes() -> Result<()> {
     let fleet = Fleet::start().await?;
     let (mut n4, mut n5) = (fleet.site.machine("n4", "")?, fleet.site.machine("n5", "")?);
@@ -183,6 +205,42 @@ async fn clone_of_a_disk_is_refused() -> Result<()> {
     fleet.shows(&fleet.o2, &fleet.n1, signs).await?;
     clone.kill().await?;
     fleet.recovers().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
+async fn clone_of_an_edge_leaves_the_original_blameless() -> Result<()> {
+    let site = Site::new()?;
+    let [mut n1, mut e2, mut clone] =
+        [site.machine("n1", "")?, site.machine("e2", "")?, site.machine("clone", "")?];
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    e2.join(&n1, "edge").await?;
+    let (original, copy, from, to) = (e2.dir.display(), clone.dir.display(), e2.ip, clone.ip);
+    clone
+        .run(&format!("cp -a {original} {copy}; sed -i s/{from}:/{to}:/ {copy}/node.toml"))
+        .await?;
+    clone.launch()?;
+    clone.is_unready("another running process has the ID e2").await?;
+    n1.has_error("nodes e2: a second process uses its ID").await?;
+    let errors = n1.findings("--no-stream", "error").await?;
+    ensure!(errors.len() == 1, "{errors:?}");
+    ensure!(!http::get(clone.at(8081), "/readyz").await?.text().contains("cluster forget"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs user namespaces"]
+async fn edge_behind_a_nat_learns_its_address_at_each_start() -> Result<()> {
+    let site = Site::new()?;
+    let earlier = format!("--advertise {} --set cluster.follow_nat=true", addr::fresh());
+    let (mut n1, mut e2) = (site.machine("n1", "")?, site.machine("e2", &earlier)?);
+    n1.run("tidewater init").await?;
+    n1.start().await?;
+    e2.join(&n1, "edge").await?;
+    let status = n1.run("tidewater cluster status").await?;
+    ensure!(status.contains(&e2.at(7400).to_string()), "{status}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -40,7 +40,7 @@ async fn reusable_token_admits_exactly_its_number_at_once() -> Result<()> {
 #[ignore = "needs user namespaces"]
 async fn reusable_token_takes_no_name_and_ends_with_its_revocation() -> Result<()> {
     let site = Site::new()?;
-    let (mut n1, edges) = (site.machine("n1", "")?, machines(&site, 2)?);
+    let (mut n1, mut edges) = (site.machine("n1", "")?, machines(&site, 3)?);
     n1.run("tidewater init").await?;
     n1.start().await?;
     let created = n1.json("tidewater cluster token --uses 9").await?;
@@ -55,7 +55,10 @@ async fn reusable_token_takes_no_name_and_ends_with_its_revocation() -> Result<(
     let closed = SocketAddr::from((addr::fresh(), 7400));
     edges[0].refuses(&format!("tidewater join {token} --via {closed}"), "token is unused").await?;
     edges[0].run(&format!("tidewater join {token} --via {closed},{}", n1.at(7400))).await?;
-    ensure!(n1.json("tidewater cluster token --list").await?["tokens"][0]["used"] == 1);
+    edges[0].start().await?;
+    let (no_signer, signer) = (edges[0].at(7400), n1.at(7400));
+    edges[2].run(&format!("tidewater join {token} --via {no_signer},{signer}")).await?;
+    ensure!(n1.json("tidewater cluster token --list").await?["tokens"][0]["used"] == 2);
     n1.run(&format!("tidewater cluster token --revoke {id}")).await?;
     edges[1].refuses(&format!("tidewater join {token}"), "unknown to this cluster").await
 }

@@ -3,7 +3,7 @@
 //! An edge need not accept connections. It is reached on one that it has dialled, or else through the leader, to which
 //! every node is connected.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -54,8 +54,12 @@ impl Survey {
         &self,
         spec: &NodeSpec,
     ) -> impl Future<Output = Result<Arc<Peer>, wire::Error>> + use<> {
-        let (connections, closed, spec) =
-            (self.connections.clone(), Arc::clone(&self.closed), spec.clone());
+        // An edge may be closed or in another network. A bypass to it would be reported as a failed path.
+        let connections = match spec.roles.is_scaled() {
+            true => self.connections.direct(),
+            false => self.connections.clone(),
+        };
+        let (closed, spec) = (Arc::clone(&self.closed), spec.clone());
         async move {
             let dialled = connections.get(&spec.id, spec.addr).await;
             let mut closed = closed.lock();
@@ -101,7 +105,7 @@ impl NodeApi {
             MissingReason::Unreachable
         };
         let may_be_closed = spec.roles.is_scaled();
-        let accepted = || links.endpoint().accepted(id).filter(|_| may_be_closed);
+        let accepted = || links.endpoint().accepted(id, spec.addr).filter(|_| may_be_closed);
         let leader = self.leader().filter(|_| may_be_closed && spec.versions.control >= V0_3);
         let peer = match (links.connected(id).or_else(accepted), leader) {
             (Some(peer), _) => peer,
@@ -141,7 +145,7 @@ impl NodeApi {
     /// Has `other` dial this node at its advertised address. Returns the error, if any; none without a response.
     pub async fn dial_back(&self, other: &NodeInfo) -> Option<Result<(), String>> {
         let (id, address) = (&other.spec.id, other.spec.addr);
-        let peer = match self.inner.links.endpoint().accepted(id) {
+        let peer = match self.inner.links.endpoint().accepted(id, address) {
             Some(peer) => peer,
             None => self.inner.links.get(id, address).await.ok()?,
         };
@@ -187,12 +191,26 @@ impl Inner {
             ) if from.authorize(&request).is_ok() => request,
             _ => return refused("the request cannot be relayed"),
         };
-        let Some(peer) = self.links.endpoint().accepted(to) else {
+        let address = self.client.nodes().borrow().get(to).map(|row| row.spec.addr);
+        let Some(peer) = address.and_then(|at| self.links.endpoint().accepted(to, at)) else {
             return refused("the node is not connected");
         };
         let response = exchange(&peer, &request, RESPONSE_TIMEOUT).await;
         response.unwrap_or_else(|error| refused(&error.to_string()))
     }
+}
+
+/// This node's address, as `peer` sees it.
+pub async fn source_address(peer: &Peer) -> Option<IpAddr> {
+    let request = Some(NodeRequest::SourceAddress).filter(|_| peer.version() >= V0_3)?;
+    match exchange(peer, &request, RESPONSE_TIMEOUT).await.ok()? {
+        NodeResponse::SourceAddress { ip } => ip,
+        _ => None,
+    }
+}
+
+pub(super) fn source_of(peer: &Peer) -> NodeResponse {
+    NodeResponse::SourceAddress { ip: peer.direct_address().map(|it| it.ip().to_canonical()) }
 }
 
 fn refused(why: &str) -> NodeResponse {

@@ -16,7 +16,7 @@ use wire::{
 use super::{Signer, certify, exchange};
 
 /// A node that wants to join.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Application {
     /// Its id.
     pub node: NodeId,
@@ -111,8 +111,12 @@ async fn admit(
     let is_control = roles.has(Roles::CONTROL);
     let others = status.members.into_iter().filter(|member| member.node != *node);
     // A node that is being replaced is a member twice.
-    let control: std::collections::BTreeMap<_, _> =
+    let mut control: std::collections::BTreeMap<_, _> =
         others.map(|member| (member.node, member.addr)).collect();
+    // A member keeps the address under which it was added.
+    for spec in status.nodes.into_iter().map(|row| row.info.spec) {
+        control.entry(spec.id).and_modify(|address| *address = spec.addr);
+    }
     Ok(Setup {
         cert,
         ca: authority.cert_pem().to_owned(),

@@ -1,7 +1,7 @@
 //! Addresses of nodes: resolving those of the control nodes, finding the own one, and looking again when they fail.
 //!
-//! In: names from the configuration, the cluster's node table. Out: socket addresses. Asks the resolver and the
-//! routing table, sends nothing.
+//! In: names from the configuration, the cluster's node table. Out: socket addresses. Asks the resolver, the
+//! routing table and, behind a NAT, a control node.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -11,8 +11,9 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use api::node_api::source_address;
 use cluster::{Client, NodeTable};
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{
     net::lookup_host,
@@ -20,7 +21,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
-use wire::{NodeId, links::Addresses};
+use wire::{Links, NodeId, links::Addresses};
 
 use super::Plan;
 use crate::config::{
@@ -37,6 +38,9 @@ const FRESH_FOR: Duration = Duration::from_secs(1);
 /// Longest a dial waits for the resolver. Its answer is kept for the next dial.
 const LOOKUP_TIME: Duration = Duration::from_millis(400);
 
+/// Longest a start waits for a control node to name the address of the NAT.
+const NAT_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// Interval at which the node's own name is resolved again.
 const OWN_CHECK_EVERY: Duration = Duration::from_secs(15);
 /// Subject of the fault of an own name that leads elsewhere.
@@ -49,6 +53,8 @@ pub(super) struct Directory {
     names: HashMap<NodeId, Arc<Name>>,
     nodes: OnceLock<watch::Receiver<Arc<NodeTable>>>,
     settings: OnceLock<watch::Receiver<Arc<Config>>>,
+    /// The public addresses until there are settings.
+    public: Vec<ControlNode>,
 }
 
 /// A configured `host:port` and what it last resolved to.
@@ -65,12 +71,16 @@ struct Lookup {
 }
 
 impl Directory {
-    pub(super) fn new(control: &[ControlNode]) -> Self {
+    pub(super) fn new(control: &[ControlNode], public: &[ControlNode]) -> Self {
         let name = |node: &ControlNode| {
             let name = Name { text: node.address.clone(), last: Mutex::default() };
             (node.id.clone(), Arc::new(name))
         };
-        Self { names: control.iter().map(name).collect(), ..Self::default() }
+        Self {
+            names: control.iter().map(name).collect(),
+            public: public.to_vec(),
+            ..Self::default()
+        }
     }
 
     /// Takes addresses from this table and these settings, too. The first ones given stay.
@@ -99,7 +109,7 @@ impl wire::links::Directory for Directory {
 
     fn public_addresses<'a>(&'a self, node: &'a NodeId) -> Addresses<'a> {
         let config = self.settings.get().map(|settings| Arc::clone(&settings.borrow()));
-        let listed = config.iter().flat_map(|config| config.cluster.public_addresses.iter());
+        let listed = config.as_ref().map_or(&self.public, |it| &it.cluster.public_addresses).iter();
         let resolve = |it: &ControlNode| timeout(LOOKUP_TIME, lookup_host(it.address.clone()));
         let lookups = join_all(listed.filter(|it| it.id == *node).map(resolve));
         Box::pin(async { lookups.await.into_iter().flatten().flatten().flatten().collect() })
@@ -161,6 +171,19 @@ pub(super) async fn find(
         control.push((plan.id.clone(), own));
     }
     Ok((control, own))
+}
+
+/// The address at which the first control node that responds sees this one.
+pub(super) async fn behind_nat(links: &Links, control: &[(NodeId, SocketAddr)]) -> Option<IpAddr> {
+    // These connections are made before the node knows its cluster, so nothing else may use them.
+    let links = &links.separate().direct();
+    let request = async |(node, address): &(NodeId, SocketAddr)| {
+        source_address(&*links.get(node, *address).await.ok()?).await
+    };
+    let responses: FuturesUnordered<_> = control.iter().map(request).collect();
+    let found = timeout(NAT_TIMEOUT, responses.filter_map(std::future::ready).next()).await;
+    links.clear("the address is known");
+    found.ok().flatten()
 }
 
 /// The `host:port` from which this node takes its address, if the host is a name.

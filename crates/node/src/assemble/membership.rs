@@ -130,7 +130,7 @@ pub(super) fn add_conditions(
 ) {
     let (known, registration, id) = (client.facts(), client.registration(), plan.id.clone());
     let (endpoint, health) = (endpoint.clone(), control.map(Control::health));
-    let stranger = endpoint.clone();
+    let (stranger, own) = (endpoint.clone(), client.clone());
     facts.add_condition(Box::new(move || {
         let membership = endpoint.membership();
         let lineage =
@@ -141,7 +141,9 @@ pub(super) fn add_conditions(
                 .is_none()
                 .then(|| format!("{id} has not received the cluster's settings yet"));
         }
-        let lineage = lineage.filter(|_| !registration.borrow().is_removed)?;
+        // A leader that refuses it is of its own cluster.
+        let is_refused = registration.borrow().is_removed || own.rejection().is_some();
+        let lineage = lineage.filter(|_| !is_refused)?;
         match &health {
             Some(health) if health.borrow().is_empty => Some(format!(
                 "{id} will not create a cluster, because {lineage} exists. If one of its control \
@@ -197,5 +199,5 @@ fn lost_ledger(client: &Client, facts: &ClusterFacts) -> Option<String> {
     let (holder, table) = (record.holder()?, client.nodes().borrow().clone());
     let is_lost =
         table.get(holder).map_or(!table.nodes.is_empty(), |row| row.state == NodeState::Down);
-    is_lost.then(|| format!("gifts, counters and history are unavailable: the ledger's node, {holder}, is down or removed"))
+    is_lost.then(|| format!("gifts, counters and history are unavailable: the ledger's node, {holder}, is down or removed; if it is lost, see \"Copies of the ledger\" in docs/operate/cluster-state.md"))
 }

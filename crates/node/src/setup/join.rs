@@ -75,16 +75,18 @@ pub(crate) fn create(
     Ok(setup.notes)
 }
 
-/// Joins through the first of the control nodes that this machine can reach. Returns the set-up and the private key.
+/// Joins through the first of the control nodes that admits this machine. Returns the set-up and the private key.
 async fn enrol(
     candidates: &[String],
     listen: SocketAddr,
     token: &JoinToken,
     application: Application,
 ) -> anyhow::Result<(Setup, String)> {
-    let address = path::first_reachable(candidates, listen).await?;
-    let Admitted { mut setup, key, signer } =
-        enrol::set_up(&address.to_string(), token, application).await?;
+    let attempt = async |address: SocketAddr| {
+        enrol::set_up(&address.to_string(), token, application.clone()).await
+    };
+    let (address, Admitted { mut setup, key, signer }) =
+        path::first_success(candidates, listen, attempt).await?;
     // From another network, the address that it advertises may be of no use.
     let listed = setup.control.iter_mut().find(|(id, _)| Some(id) == signer.as_ref());
     if let Some((id, listed)) = listed.filter(|(_, listed)| *listed != address)
@@ -110,9 +112,12 @@ fn adopt(draft: &mut Draft, setup: &Setup, domain: Option<Domain>) -> anyhow::Re
         config.node.id.clone().filter(|_| config.has(Role::Control)).map(|id| (id, setup.address));
     let control = setup.control.iter().cloned().chain(own);
     draft.set("cluster.control", list(control.map(|(id, address)| format!("{id}@{address}"))));
-    // An address of this machine is detected again at each start; that of a NAT cannot be.
-    if !is_local(setup.address.ip()) {
+    // An address of this machine is detected again at each start.
+    if !is_local(setup.address.ip()) && config.cluster.advertise.is_none() {
         draft.default_to("cluster.advertise", setup.address);
+        if !config.has(Role::Control) {
+            draft.default_to("cluster.follow_nat", true);
+        }
     }
     if let Some(domain) = domain {
         draft.set("acme.domains", list(config.acme.domains.iter().chain([&domain])));

@@ -16,25 +16,31 @@ const HEADER: [u8; 5] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a];
 const ATTEMPTS: u32 = 10;
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(400);
 
-/// The first address of the `candidates`, each a `host:port`, that responds.
+/// Makes an `attempt` at each of the `candidates`, as `host:port`, that responds, until one succeeds. An address may
+/// belong to another machine by now.
 ///
 /// # Errors
-/// If none does.
-pub(super) async fn first_reachable(
+/// Those of the attempts, or that none responds.
+pub(super) async fn first_success<T>(
     candidates: &[String],
     listen: SocketAddr,
-) -> anyhow::Result<SocketAddr> {
-    let mut failures = Vec::new();
+    attempt: impl AsyncFn(SocketAddr) -> anyhow::Result<T>,
+) -> anyhow::Result<(SocketAddr, T)> {
+    let (mut failures, mut errors) = (Vec::new(), Vec::new());
     for candidate in candidates {
         let addresses = lookup_host(candidate).await;
         let addresses = addresses.map_err(|error| failures.push(format!("{candidate} ({error})")));
         for address in addresses.into_iter().flatten() {
             match test(address, listen).await {
-                Ok(()) => return Ok(address),
+                Ok(()) => match attempt(address).await {
+                    Ok(result) => return Ok((address, result)),
+                    Err(error) => errors.push(format!("{error:#}")),
+                },
                 Err(error) => failures.push(format!("{address}/udp ({error})")),
             }
         }
     }
+    anyhow::ensure!(errors.is_empty(), "{}", errors.join("\n"));
     anyhow::bail!(
         "cannot reach {}; the token is unused. Open that port for UDP and TCP, on a path with an \
          MTU of at least 1280; from another network, pass a control node's public address with --via",

@@ -144,7 +144,8 @@ impl Peer {
     }
 
     /// Its address, unless its packets come through an intermediary.
-    pub(crate) fn direct_address(&self) -> Option<SocketAddr> {
+    #[must_use]
+    pub fn direct_address(&self) -> Option<SocketAddr> {
         Some(self.connection.remote_address()).filter(|address| Label::of(*address).is_none())
     }
 

@@ -36,10 +36,11 @@ impl PeerSet {
         self.peers().values().cloned().collect()
     }
 
-    pub(crate) fn accepted(&self, node: &NodeId) -> Option<Arc<Peer>> {
+    pub(crate) fn accepted(&self, node: &NodeId, host: std::net::IpAddr) -> Option<Arc<Peer>> {
         let is_wanted = |peer: &&Arc<Peer>| !peer.is_dialled() && peer.node() == node;
         // The connection of a former process of the node stays until it times out.
-        self.peers().values().filter(is_wanted).max_by_key(|peer| peer.connected_at()).cloned()
+        let rank = |peer: &&Arc<Peer>| (peer.address().ip() == host, peer.connected_at());
+        self.peers().values().filter(is_wanted).max_by_key(rank).cloned()
     }
 
     pub(crate) fn received_bytes(&self) -> HashMap<NodeId, u64> {

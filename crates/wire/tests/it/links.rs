@@ -124,7 +124,7 @@ impl Directory for Dual {
 }
 
 #[tokio::test]
-async fn slow_node_keeps_its_connection_at_either_address() {
+async fn connection_stays_at_either_address_of_a_node() {
     let cluster = Cluster::new();
     let (private, public, edge) = (cluster.node("o1"), cluster.node("o1"), cluster.node("e1"));
     for address in [private.address, public.address] {
@@ -132,6 +132,7 @@ async fn slow_node_keeps_its_connection_at_either_address() {
         let links = Links::with_directory(edge.endpoint.clone(), directory);
         let peer = within(links.get(&private.id, address)).await.unwrap();
         within(links.look_again(&private.id)).await;
+        within(links.get(&private.id, private.address)).await.unwrap();
         assert!(!peer.is_closed());
     }
 }

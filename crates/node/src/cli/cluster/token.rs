@@ -58,6 +58,7 @@ fn list(client: &Client, ask: &Ask) -> anyhow::Result<()> {
     let row = |token: &JoinTokenInfo| {
         let left = match token.expires_unix_s.saturating_sub(now_s) {
             0 => "expired".to_owned(),
+            left_s @ 864_000.. => format!("{}d", left_s.div_ceil(86_400)),
             left_s => show(Duration::from_secs(left_s.next_multiple_of(60))),
         };
         [token.id.clone(), token.roles.join(","), format!("{} of {}", token.used, token.uses), left]
