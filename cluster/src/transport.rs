@@ -10,6 +10,9 @@
 //! Followers stay connected to each other, although they exchange nothing. So a cut between them is reported and
 //! bypassed before an election depends on it.
 //!
+//! A member whose address fails is dialled where its frames come from. It cannot register a new address while the
+//! quorum depends on it.
+//!
 //! A frame is refused unless it names this cluster and this member; raft ids are never reused, so
 //! what is meant for a former member is not taken by a present one.
 
@@ -51,6 +54,8 @@ pub(crate) struct Transport {
     this: Weak<Transport>,
     runtime: Handle,
     links: Links,
+    /// Connections to the sources of frames. In `links`, they would hide a wrong address from the health checks.
+    fallback: Links,
     calls: SyncSender<Call>,
     metrics: Metrics,
     inner: Mutex<Inner>,
@@ -60,8 +65,9 @@ pub(crate) struct Transport {
 struct Inner {
     identity: Option<Identity>,
     queues: HashMap<u64, mpsc::Sender<Message>>,
-    /// Addresses of members by the replicated state; else the source of their frames.
+    /// Addresses of members by the replicated state.
     routes: BTreeMap<u64, Route>,
+    /// The source of each member's latest frame.
     learned: BTreeMap<u64, Route>,
     tasks: JoinSet<()>,
 }
@@ -73,8 +79,16 @@ impl Transport {
         calls: SyncSender<Call>,
         metrics: Metrics,
     ) -> Arc<Self> {
-        let inner = Mutex::default();
-        Arc::new_cyclic(|this| Self { this: this.clone(), runtime, links, calls, metrics, inner })
+        let (inner, fallback) = (Mutex::default(), links.separate().direct());
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            runtime,
+            links,
+            fallback,
+            calls,
+            metrics,
+            inner,
+        })
     }
 
     /// Whose messages these are from now on.
@@ -172,8 +186,10 @@ impl Transport {
         if !mine || known.is_some_and(|(node, _)| node != peer.node()) {
             return false;
         }
-        if known.is_none() && !inner.learned.contains_key(&frame.from) {
-            inner.learned.insert(frame.from, (peer.node().clone(), peer.address()));
+        let learned = inner.learned.entry(frame.from);
+        let (node, source) = learned.or_insert_with(|| (peer.node().clone(), peer.address()));
+        if node == peer.node() {
+            *source = peer.direct_address().unwrap_or(*source);
         }
         true
     }
@@ -189,10 +205,21 @@ impl Transport {
         inner.routes.get(&raft_id).or_else(|| inner.learned.get(&raft_id)).cloned()
     }
 
+    /// The source of a member's frames, unless that is `listed`.
+    fn other_address(&self, raft_id: u64, node: &NodeId, listed: SocketAddr) -> Option<SocketAddr> {
+        let inner = self.inner.lock();
+        let (sender, source) = inner.learned.get(&raft_id)?;
+        (sender == node && *source != listed).then_some(*source)
+    }
+
     async fn open(&self, raft_id: u64) -> Option<Sender> {
         let (node, addr) = self.route(raft_id)?;
         let opened = async {
-            let peer = self.links.get(&node, addr).await?;
+            let dialled = self.links.get(&node, addr).await;
+            let peer = match (dialled, self.other_address(raft_id, &node, addr)) {
+                (Err(_), Some(source)) => self.fallback.get(&node, source).await?,
+                (dialled, _) => dialled.inspect(|_| self.fallback.forget(&node))?,
+            };
             peer.open_bi(StreamKind::Raft).await
         };
         match opened.await {
@@ -217,7 +244,15 @@ impl Transport {
     }
 
     fn is_silent(&self, raft_id: u64) -> bool {
-        self.route(raft_id).is_some_and(|(node, _)| self.links.is_silent(&node))
+        let route = self.route(raft_id);
+        route.is_some_and(|(node, _)| self.links.is_silent(&node) || self.fallback.is_silent(&node))
+    }
+
+    /// Whether a member that was reached at the source of its frames is connected at its listed address again.
+    fn is_back(&self, raft_id: u64) -> bool {
+        let is_on = |links: &Links, node| links.connected(node).is_some();
+        let Some((node, _)) = &self.route(raft_id) else { return false };
+        is_on(&self.fallback, node) && is_on(&self.links, node)
     }
 
     fn frame(&self, message: &Message) -> Option<RaftFrame> {
@@ -259,6 +294,9 @@ async fn run_queue(transport: Weak<Transport>, raft_id: u64, mut queue: mpsc::Re
                 continue;
             }
         };
+        if transport.is_back(raft_id) {
+            stream = transport.open(raft_id).await;
+        }
         if transport.is_silent(raft_id) {
             transport.metrics.messages_dropped.inc();
             transport.push_input(Input::Unreachable { raft_id });

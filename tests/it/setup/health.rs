@@ -143,9 +143,8 @@ async fn new_node_gets_the_address_to_which_a_voter_has_moved() -> Result<()> {
     n1.run("tidewater init").await?;
     n1.start().await?;
     n2.join(&n1, "control").await?;
-    let mut n3 = site.machine("n3", "")?;
-    n3.join(&n1, "control").await?;
-    n1.voters(3).await?;
+    // The quorum needs the voter that moves.
+    n1.voters(2).await?;
     let (old, new) = (n2.at(7400).to_string(), format!("{}:7400", addr::fresh()));
     edit(&mut n2, |file| file.replace(&old, &new)).await?;
     let status = async || n1.run("tidewater cluster status").await.ok();
