@@ -3,6 +3,7 @@
 //! In: packets, and requests to sessions' URLs. Out: each to the inbox of its session, found by the user name of a STUN
 //! request, or else by an address that the session has verified.
 
+mod reflexive;
 mod tcp;
 pub(crate) mod udp;
 
@@ -22,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use wire::RoomId;
 use wire::webrtc::{Change, Response};
 
+use self::reflexive::Reflexive;
 use self::udp::Udp;
 use crate::{Direction, Error, crypto};
 
@@ -77,6 +79,8 @@ struct Routes {
     by_user: RwLock<HashMap<String, Inbox>>,
     by_address: RwLock<HashMap<SocketAddr, Inbox>>,
     by_secret: RwLock<HashMap<String, (RoomId, Inbox)>>,
+    /// Receives the STUN packets of no session.
+    reflexive: Reflexive,
 }
 
 /// A session's entries in the port's tables. They are removed when it is dropped.
@@ -137,6 +141,12 @@ impl Port {
         let usable = candidates.len() / 2;
         *self.0.candidates.write() = candidates;
         usable
+    }
+
+    /// This port's address as the media port of another node at `other` sees it. None if there is no response within
+    /// two seconds, or if `other` leads back to this port.
+    pub async fn address_seen_by(&self, other: SocketAddr) -> Option<IpAddr> {
+        self.0.routes.reflexive.request(&self.0.udp, other).await
     }
 
     /// Adds a session for a client at `from`, unless too many are connecting. `packets` is the size of its inbox.

@@ -40,14 +40,36 @@ pub(super) async fn start(
     let port = opened.with_context(|| in_use("webrtc.listen", &listen))?;
     let (hosts, mut known) = (hosts(config, port.local_addr(), own), Vec::new());
     advertise(&port, &hosts, &mut known).await;
-    let followed = port.clone();
-    let task = tokio::spawn(async move {
-        loop {
-            sleep(RESOLVE_INTERVAL).await;
-            advertise(&followed, &hosts, &mut known).await;
+    let task = follow(port.clone(), hosts, inherited_host(config, port.local_addr()), known);
+    Ok(Some((port, Some(AbortOnDropHandle::new(tokio::spawn(task))))))
+}
+
+/// Keeps the port's addresses up to date. The one that `inherited` sees goes before that host.
+async fn follow(
+    port: Port,
+    hosts: Vec<(String, u16)>,
+    inherited: Option<SocketAddr>,
+    mut known: Vec<SocketAddr>,
+) {
+    let mut public = None;
+    loop {
+        let mut hosts = hosts.clone();
+        if let Some(other) = inherited {
+            public = port.address_seen_by(other).await.or(public);
+            let at = hosts.iter().position(|(host, _)| host.parse() == Ok(other.ip())).unwrap_or(0);
+            hosts.splice(at..at, public.map(|ip| (ip.to_string(), other.port())));
         }
-    });
-    Ok(Some((port, Some(AbortOnDropHandle::new(task)))))
+        advertise(&port, &hosts, &mut known).await;
+        sleep(RESOLVE_INTERVAL).await;
+    }
+}
+
+/// The media port at `public.host`, if that is an IP address which `join` may have copied from another machine.
+fn inherited_host(config: &Config, listen: SocketAddr) -> Option<SocketAddr> {
+    let is_detected = config.webrtc.advertise.is_empty() && listen.ip().is_unspecified();
+    let ip: IpAddr = config.public.host.as_ref()?.trim_matches(['[', ']']).parse().ok()?;
+    (config.cluster.managed && is_detected && !address::is_local(ip))
+        .then(|| SocketAddr::new(ip, listen.port()))
 }
 
 /// An address that does not lead here costs a client nothing but a check, so the default names all likely ones.

@@ -94,6 +94,8 @@ pub(super) async fn read(udp: Arc<Udp>, routes: Arc<Routes>) {
                     let packet =
                         Packet { bytes: bytes.to_vec(), from, way: Way::Udp(meta.dst_ip), at };
                     let _ = inbox.try_send(Input::Packet(packet));
+                } else if let Some(response) = routes.reflexive.receive(bytes, from) {
+                    udp.try_send(from, meta.dst_ip, &response, response.len());
                 }
             }
         }
