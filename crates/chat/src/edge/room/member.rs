@@ -220,8 +220,11 @@ impl Member {
         if self.closing.is_some_and(|closing| ctx.now >= closing.until) {
             return Some(CloseReason::Left);
         }
-        if self.blocked_since.is_some_and(|since| ctx.now - since >= MAX_LAG) {
-            return Some(CloseReason::Slow);
+        // Its socket may have drained while the shard was late.
+        if self.blocked_since.is_some_and(|since| ctx.now - since >= MAX_LAG)
+            && let Some(reason) = self.flush(ctx)
+        {
+            return Some(reason);
         }
         let now_s = ctx.room.shared.now_unix_ms() / 1000;
         if self.permissions.until_s.is_some_and(|until| now_s > until) {

@@ -93,12 +93,18 @@ impl MemberSocket {
         Pin::new(&mut self.io).poll_read(cx, buffer)
     }
 
+    /// Pending only if the socket is full. tokio's own also is when the shard has used up its budget.
     fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
+        match self.io.try_write_vectored(slices) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                Pin::new(&mut self.io).poll_write_vectored(cx, slices)
+            }
+            written => Poll::Ready(written),
+        }
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> bool {
@@ -253,5 +259,16 @@ mod tests {
         assert!(!socket.can_withdraw_last(&out), "it is encrypted");
         out.push_back(pong);
         assert!(socket.can_withdraw_last(&out));
+    }
+
+    #[tokio::test]
+    async fn busy_shard_does_not_take_a_socket_for_full() {
+        let (mut socket, _peer) = wss().await;
+        while tokio::task::coop::has_budget_remaining() {
+            tokio::task::coop::consume_budget().await;
+        }
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        let written = socket.poll_write(&mut cx, &[IoSlice::new(b"tick")]);
+        assert!(matches!(written, Poll::Ready(Ok(4))), "{written:?}");
     }
 }
