@@ -139,7 +139,12 @@ async fn prometheus_follows_the_fleet_with_one_read_only_token() -> Result<()> {
         eventually(query, is_met).await
     };
     has("tidewater_control_state_age_seconds", &["closed", "n1", "n2", "open"]).await?;
-    has("tidewater_raft_is_leader%3E0", &["n1"]).await?;
+    // Either voter may lead: a pause or a slow disk moves the leadership.
+    let shows_leader = async || {
+        let leader = text(&n2.json("tidewater cluster status").await.ok()?["leader"]).ok()?;
+        instances(listen, "tidewater_raft_is_leader%3E0").await.filter(|found| *found == [leader])
+    };
+    eventually("the leader's own metrics", shows_leader).await?;
     open.kill().await?;
     has("up", &["closed", "n1", "n2"]).await.map(drop)
 }
