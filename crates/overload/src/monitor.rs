@@ -169,8 +169,9 @@ impl Sampler {
         let delay = self.queue_delay(is_of_interest).max(reported);
         let workloads = if is_of_interest { self.workloads() } else { Vec::new() };
         let backlog = workloads.iter().map(|workload| workload.backlog()).max().unwrap_or_default();
-        tracing::trace!(usage, used, ?delay, ?backlog, "CPU sampled");
-        let sample = CpuSample { elapsed, usage, waited: usage - used, delay, backlog };
+        let reference = (used >= MIN_OWN_SHARE).then(system::reference_time);
+        tracing::trace!(usage, used, ?delay, ?backlog, ?reference, "CPU sampled");
+        let sample = CpuSample { elapsed, usage, waited: usage - used, delay, backlog, reference };
         self.shared.policy.lock().cpu.sample(sample);
         if now >= self.next_survey {
             self.survey(now);

@@ -7,6 +7,7 @@ mod connections;
 pub(crate) mod cpu;
 pub(crate) mod files;
 pub(crate) mod memory;
+mod speed;
 
 use std::time::Duration;
 

@@ -6,8 +6,10 @@
 mod cgroup;
 
 use std::fs;
+use std::hash::{DefaultHasher, Hasher as _};
+use std::hint::black_box;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
@@ -64,6 +66,18 @@ pub(crate) fn cpu_wait() -> Duration {
         read(thread.path().join("schedstat")).split(' ').nth(1)?.parse::<u64>().ok()
     };
     Duration::from_nanos(threads.filter_map(wait_ns).sum())
+}
+
+/// Duration of a fixed computation, a few microseconds. It slows down with the host about as much as serving does.
+pub(crate) fn reference_time() -> Duration {
+    let once = |_| {
+        let (began, mut hasher) = (Instant::now(), DefaultHasher::new());
+        hasher.write(black_box(&[0; 8192]));
+        black_box(hasher.finish());
+        began.elapsed()
+    };
+    // The first run warms the caches, and any may be interrupted.
+    (0..3).map(once).min().unwrap_or_default()
 }
 
 /// The places where the limits of this process are found.

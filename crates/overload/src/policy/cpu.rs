@@ -5,6 +5,7 @@
 //! measurements, and is refused if they do not raise it. Up to [`FULL`], the limit also grows slowly while tasks
 //! are on time, since a loaded process does more with each system call. A process that shares its CPUs keeps more in
 //! reserve and does not probe further: the others' use varies, and its tasks are on time until no CPU is left.
+//! On a host whose [`Speed`] varies, the shares apply at its slowest.
 //!
 //! A process can use all the CPU that it gets and keep up, and its tasks can be late because the host has paused. It is
 //! *late* when both signals hold. Only lateness that lasts causes shedding.
@@ -16,6 +17,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::connections::Connections;
+use super::speed::Speed;
 use super::{Excess, Resource, Verdict, Work};
 
 /// Interval of samples.
@@ -27,8 +29,10 @@ const SHARED_TARGET: f64 = 0.65;
 const SHARED_WAIT: f64 = 0.25;
 /// Share from which the process is busy.
 const BUSY: f64 = 0.85;
-/// Share at which the limit stops growing, even while tasks are on time. The speed of a host varies by a tenth.
+/// Share at which the limit stops growing, even while tasks are on time. The rest covers a slowdown by a tenth.
 const FULL: f64 = 0.88;
+/// Expected slowdown of the host that needs no further reserve.
+const COVERED_SLOWDOWN: f64 = 1.05;
 /// Share from which the backlog of links is attributed to the CPU.
 const EXHAUSTED: f64 = 0.94;
 /// A backlog counts as this much less than a delay of all tasks, since it occurs once on a frame's path.
@@ -89,6 +93,8 @@ pub(crate) struct CpuSample {
     pub(crate) delay: Duration,
     /// Time by which media on the links to other nodes is behind.
     pub(crate) backlog: Duration,
+    /// Duration of a fixed computation; measured only under load, since an idle CPU lowers its clock.
+    pub(crate) reference: Option<Duration>,
 }
 
 /// The work of the process, counted once a second.
@@ -131,6 +137,7 @@ pub(crate) struct Cpu {
     /// Newest first.
     history: VecDeque<Tick>,
     pub(crate) connections: Connections,
+    speed: Speed,
     census: Census,
     /// Work that is admitted and has not begun, and work that began since the last sample, by [`Work`].
     admitted: [usize; 3],
@@ -158,6 +165,9 @@ impl Cpu {
         self.history.truncate(HISTORY_TICKS - 1);
         let begun = std::mem::take(&mut self.begun);
         self.history.push_front(Tick { sample, is_late: false, amount: self.amount, begun });
+        if let Some(took) = sample.reference {
+            self.speed.sample(took);
+        }
         let usage = self.usage(ONSET_TICKS);
         let is_exhausted = usage >= BUSY && self.usage(SECOND_TICKS) >= EXHAUSTED;
         let backlog = if is_exhausted { sample.backlog } else { Duration::ZERO };
@@ -202,7 +212,13 @@ impl Cpu {
         let is_shared = !self.census.is_lenient && self.is_shared();
         let proven = self.least_amount(if is_shared { STEP_TICKS } else { SECOND_TICKS });
         let longer = if self.is_overloaded || is_shared { HISTORY_TICKS } else { SECOND_TICKS };
-        let usage = self.usage(SECOND_TICKS / 2).max(self.usage(longer));
+        // The reserve of a shared CPU covers a slower host too.
+        let expects_slowdown = !is_shared && !self.census.is_lenient;
+        let usage = |count| {
+            let slowdown = if expects_slowdown { self.speed.slowdown(count) } else { 1.0 };
+            self.usage(count) * (slowdown / COVERED_SLOWDOWN).max(1.0)
+        };
+        let usage = usage(SECOND_TICKS / 2).max(usage(longer));
         let weight = INITIAL_WEIGHT * self.census.cores;
         let per_share = (proven + weight) / (usage + TARGET * INITIAL_WEIGHT / INITIAL_LIMIT);
         let may_grow = !is_shared

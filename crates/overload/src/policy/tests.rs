@@ -14,13 +14,15 @@ struct Node {
     backlog: Duration,
     /// The part of the usage for which the process waits.
     waiting: f64,
+    /// The time that the host needs for anything, as a multiple of its best.
+    slowness: f64,
 }
 
 impl Node {
     fn new() -> Self {
         let mut policy = Policy::new(FileLimits { limit: 1024 });
         policy.cpu.count(Census { cores: 1.0, amount: 0.0, unwatched: Some(0), is_lenient: false });
-        Self { policy, now: Duration::ZERO, backlog: Duration::ZERO, waiting: 0.0 }
+        Self { policy, now: Duration::ZERO, backlog: Duration::ZERO, waiting: 0.0, slowness: 1.0 }
     }
 
     fn run(&mut self, ticks: u32, usage: f64, delay_ms: u64) {
@@ -33,6 +35,7 @@ impl Node {
                 waited: usage * self.waiting,
                 delay,
                 backlog: self.backlog,
+                reference: Some(Duration::from_micros(10).mul_f64(self.slowness)),
             });
         }
     }
@@ -197,7 +200,7 @@ impl Core {
 
     fn tick(&mut self, tick: usize, load: f64) {
         self.loads.push_back(load);
-        let load = self.loads.pop_front().unwrap();
+        let load = self.loads.pop_front().unwrap() * self.node.slowness;
         self.backlog_ms = (self.backlog_ms + (load - 1.0) * 100.0).clamp(0.0, 1000.0);
         // Bursts queue up before the mean reaches the capacity.
         let delay_ms = self.backlog_ms + 1.0 / (1.01 - load.min(1.0));
@@ -248,6 +251,19 @@ fn work_that_is_on_time_leaves_a_reserve_for_a_slower_host() {
         core.tick(tick, slowness * core.admitted[2] as f64 / 10_000.0);
         assert!(core.backlog_ms == 0.0, "{tick}: {:?}", core.admitted);
     }
+}
+
+/// The host is slower for one second of every ten, and for all of the second minute.
+#[test]
+fn reserve_covers_the_slowest_speed_that_the_host_has_shown() {
+    let mut core = Core::new();
+    for tick in 1..=1200 {
+        core.offer(tick, Work::Viewer, 30_000);
+        core.node.slowness = if tick > 600 || tick % 100 < 10 { 1.4 } else { 1.0 };
+        core.tick(tick, core.admitted[2] as f64 / 10_000.0);
+    }
+    let share = 1.4 * core.admitted[2] as f64 / 10_000.0;
+    assert!(share >= 0.85 && core.shed == 0.0, "{share}, {}", core.shed);
 }
 
 /// The other process takes a third more for ten seconds of every thirty.
