@@ -88,6 +88,8 @@ fn masked(bytes: &[u8], transaction: &Transaction) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
     use tokio::net::UdpSocket;
 
     use super::*;
@@ -127,6 +129,29 @@ mod tests {
             for length in 0..request.len() {
                 assert_eq!(server.receive(&request[..length], source), None);
                 assert_eq!(client.receive(&response[..length.min(27)], source), None);
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn damaged_packets_amplify_nothing_and_need_the_transaction(
+            source: SocketAddr,
+            is_request: bool,
+            edits in vec((0..64_usize, any::<u8>()), 0..4),
+            length in prop::option::of(0..64_usize),
+        ) {
+            let (client, server) = (Reflexive::default(), Reflexive::default());
+            let request = [&REQUEST[..], &client.own, SOFTWARE].concat();
+            let mut packet = if is_request { request } else { response(&client.own, source) };
+            packet.resize(length.unwrap_or(packet.len()), 0);
+            for (at, byte) in edits {
+                packet.iter_mut().skip(at).take(1).for_each(|old| *old = byte);
+            }
+            for port in [&client, &server] {
+                let response = port.receive(&packet, source).unwrap_or_default();
+                prop_assert!(response.len() <= packet.len());
+                prop_assert!(port.seen.borrow().is_none() || packet[4..20] == port.own);
             }
         }
     }
