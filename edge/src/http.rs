@@ -26,7 +26,7 @@ use std::sync::Arc;
 use auth::limits::{Account, Operation};
 use base::{FeedId, Protocol};
 use chat::edge::{ChatRooms, JoinGate};
-use http::header::USER_AGENT;
+use http::header::{HOST, REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ use wire::events::ClientKind;
 use crate::config::Config;
 use crate::metrics::{Metrics, Refusal};
 use crate::room::registry::Rooms;
-use crate::session::{self, Sessions, ViewError, ViewRequest};
+use crate::session::{self, Content, HttpSource, Sessions, Source, ViewError, ViewRequest, Viewer};
 use connection::Conn;
 use reply::Reply;
 
@@ -81,6 +81,19 @@ pub(crate) struct Caller<'a> {
     pub(crate) conn: &'a Arc<Conn>,
     /// Whether the request has a body, which is then on its way.
     pub(crate) has_body: bool,
+    pub(crate) aliased: Option<&'a Aliased>,
+}
+
+/// A request whose path was translated from that of another server.
+pub(crate) struct Aliased {
+    /// Our own path.
+    pub(crate) path: String,
+    /// The app and the stream name in the original.
+    pub(crate) sent: (String, String),
+    /// The folder of the stream's playlists, from that of its multivariant playlist.
+    pub(crate) folder: String,
+    /// Whether the player expects MPEG-TS segments.
+    pub(crate) is_ts: bool,
 }
 
 impl<'a> Caller<'a> {
@@ -94,7 +107,30 @@ impl<'a> Caller<'a> {
 
     /// The gate that this client must pass to join a room's chat.
     pub(crate) fn gate(&self, app: &App) -> Option<Box<dyn JoinGate>> {
-        app.sessions.gate(self.peer, self.query.unwrap_or_default(), self.agent())
+        app.sessions.gate(self.peer, self.query.unwrap_or_default(), self.agent(), self.source(app))
+    }
+
+    /// Checks the credentials of this client's `request`.
+    pub(crate) async fn authorize<'b>(
+        &'b self,
+        app: &'b App,
+        request: ViewRequest<'b>,
+        content: Content,
+    ) -> Result<Viewer<'b>, ViewError> {
+        let mut viewer = app.sessions.authorize(request, content).await?;
+        viewer.source = Source::Http(self.source(app));
+        Ok(viewer)
+    }
+
+    fn source(&self, app: &App) -> HttpSource<'a> {
+        let text =
+            |name| self.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        HttpSource {
+            is_tls: app.config.tls.is_some(),
+            host: text(HOST),
+            referer: text(REFERER),
+            path: self.aliased.map(|aliased| &aliased.sent),
+        }
     }
 
     /// This client's request to watch `feed`.

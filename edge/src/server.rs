@@ -7,6 +7,7 @@
 //!
 //! GET, HEAD and OPTIONS only, except for chat, player reports and WebRTC: the bodies of other requests are not read.
 
+mod alias;
 mod blocked;
 mod connection;
 pub(crate) mod direct;
@@ -102,6 +103,8 @@ enum Route<'a> {
     Steering(RoomId),
     /// `/{app}/{name}.flv`
     Flv(RoomId),
+    /// `/{app}/{name}.ts`
+    Ts(RoomId),
     /// `/{app}/{name}/stream`
     Stream(RoomId),
     /// DVR, replays, clips and the thumbnail of a room.
@@ -180,6 +183,8 @@ impl<'a> Route<'a> {
                     room(app, name, |room| Self::Hls(room.into(), Asset::Multivariant))
                 } else if let Some(name) = file.strip_suffix(".flv") {
                     room(app, name, Self::Flv)
+                } else if let Some(name) = file.strip_suffix(".ts") {
+                    room(app, name, Self::Ts)
                 } else {
                     Self::nothing()
                 }
@@ -240,7 +245,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Hls(_, asset) => asset.request_kind(),
             Self::Steering(_) => RequestKind::Playlist,
-            Self::Flv(_) => RequestKind::Flv,
+            Self::Flv(_) | Self::Ts(_) => RequestKind::Flv,
             Self::Stream(_) => RequestKind::Stream,
             Self::WebRtc(_) => RequestKind::WebRtc,
             Self::Recorded(..) | Self::ReplayPage | Self::Studio => RequestKind::Page,
@@ -299,10 +304,12 @@ async fn respond_isolated(
 
 async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Reply {
     let method = request.method;
+    let aliased = alias::translate(app, request.path, request.query.unwrap_or_default()).await;
+    let own_path = aliased.as_ref().map_or(request.path, |aliased| &aliased.path);
     if method == Method::OPTIONS {
-        return webrtc::with_methods(reply::options(request.headers), request.path);
+        return webrtc::with_methods(reply::options(request.headers), own_path);
     }
-    let Some(route) = Route::find(method, request.path) else {
+    let Some(route) = Route::find(method, own_path) else {
         app.refuse(Refusal::Method);
         return finish(method, reply::method_not_allowed(method));
     };
@@ -314,14 +321,16 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         query: request.query,
         conn,
         has_body: !request.body.is_empty(),
+        aliased: aliased.as_ref(),
     };
     let (viewer, kind) = (caller.peer, route.request_kind());
-    // The rest of a session's URL is a secret.
-    let path = if let Route::WebRtc(resource) = &route { resource.endpoint } else { request.path };
+    let path =
+        if let Route::WebRtc(resource) = &route { resource.shown(app) } else { request.path };
     let reply = match route {
         Route::Hls(FeedId { ref room, .. }, _)
         | Route::Steering(ref room)
         | Route::Flv(ref room)
+        | Route::Ts(ref room)
         | Route::Recorded(ref room, _) => match media(app, &caller, path, room, &route).await {
             Ok(reply) => reply,
             Err(error) => refusal::refuse(app, &caller, path, room, &error).await,
@@ -357,7 +366,10 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
     // A refused EventSource receives 200; its reply carries the status of the refusal.
     let status = reply.extensions().get().copied().unwrap_or(reply.status());
     app.metrics.log_failure(viewer, path, status.as_u16(), reply::detail(&reply));
-    let mut reply = finish(method, reply);
+    close_if_draining(app, conn, finish(method, reply))
+}
+
+fn close_if_draining(app: &Server, conn: &Conn, mut reply: Reply) -> Reply {
     let stays = reply.status() == StatusCode::SWITCHING_PROTOCOLS;
     if !stays && *app.draining.borrow() {
         // A viewer that reconnects is sent to an edge anew.
@@ -381,6 +393,7 @@ async fn media(
     let request = match route {
         Route::Hls(feed, _) => caller.view(Protocol::HLS, feed.clone()),
         Route::Flv(_) => caller.view(flv::http::protocol(caller), room.clone().into()),
+        Route::Ts(_) => caller.view(Protocol::TS, room.clone().into()),
         _ => caller.view(Protocol::HLS, room.clone().into()),
     };
     let content = match route {
@@ -390,15 +403,15 @@ async fn media(
         Route::Recorded(_, resource) => resource.content(),
         _ => Content::Live,
     };
-    let viewer = app.sessions.authorize(request, content).await?;
-    if matches!(route, Route::Hls(_, Asset::Multivariant) | Route::Flv(_))
+    let viewer = caller.authorize(app, request, content).await?;
+    if matches!(route, Route::Hls(_, Asset::Multivariant) | Route::Flv(_) | Route::Ts(_))
         && let Some(redirect) = route::redirect(app, caller, path, room)
     {
         return Ok(redirect);
     }
     match route {
         Route::Hls(_, asset) => app.recorded.live_or_stored(app, caller, &viewer, asset).await,
-        Route::Flv(_) => flv::http::answer(app, &app.push, caller, viewer).await,
+        Route::Flv(_) | Route::Ts(_) => flv::http::answer(app, &app.push, caller, viewer).await,
         Route::Steering(_) => viewer.check().await.map(|()| steering::answer(app, caller, room)),
         Route::Recorded(_, resource) => {
             Box::pin(app.recorded.answer(app, caller, &viewer, *resource)).await
@@ -449,6 +462,7 @@ mod tests {
             ("/live/demo/480p.m3u8", low(Asset::Playlist)),
             ("/live/demo/480p/s7-3.m4s", low(Asset::Segment(Msn(7), Epoch(3)))),
             ("/live/demo.flv", Route::Flv(demo())),
+            ("/live/demo.ts", Route::Ts(demo())),
             ("/live/demo/stream", Route::Stream(demo())),
         ] {
             assert_eq!(Route::parse(path), route, "{path}");

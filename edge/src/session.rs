@@ -15,14 +15,18 @@ mod error;
 mod limit;
 mod members;
 pub(crate) mod polling;
+mod roster;
 pub(crate) mod seats;
+mod source;
 mod viewer;
+mod waiting;
 mod webhooks;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::address_rules::{self, Action};
 use auth::limits::{Account, ConcurrencyLimits, Operation};
 use auth::{AuthError, Claims};
 use base::{FeedId, Protocol, RoomId};
@@ -45,6 +49,7 @@ pub use credentials::Credentials;
 pub use error::ViewError;
 use limit::SessionLimits;
 use seats::Seats;
+pub(crate) use source::{HttpSource, Source};
 pub(crate) use viewer::{Viewer, client_kind};
 use webhooks::PlaybackHooks;
 
@@ -88,6 +93,7 @@ pub struct Sessions {
     permits: Arc<Semaphore>,
     pub(crate) addresses: Arc<ConcurrencyLimits<IpAddr>>,
     quick_refusals: Semaphore,
+    waiting: Semaphore,
     /// Cancelled when the node shuts down.
     drain: CancellationToken,
 }
@@ -115,6 +121,7 @@ impl Sessions {
             permits,
             addresses: ConcurrencyLimits::new(config.max_connections_per_address),
             quick_refusals: Semaphore::new(MAX_QUICK_REFUSALS),
+            waiting: Semaphore::new(waiting::MAX_WAITING),
             drain,
         })
     }
@@ -149,6 +156,7 @@ impl Sessions {
         request: ViewRequest<'a>,
         content: Content,
     ) -> Result<Viewer<'a>, ViewError> {
+        self.check_address(&request.feed.room, request.protocol.name(), request.peer.ip())?;
         // Guests too: the room may be forbidden, and its recordings need no control node.
         let known = self.config.access.denylist.known().await;
         known.map_err(|unknown| ViewError::unavailable(1, unknown.to_string()))?;
@@ -174,6 +182,7 @@ impl Sessions {
         if !self.config.access.denylist.is_known() {
             return None;
         }
+        self.check_address(&request.feed.room, request.protocol.name(), request.peer.ip()).ok()?;
         let claims =
             request.credentials.verify(&self.config.access, &request.feed.room, request.peer.ip());
         if matches!(claims, Err(AuthError::UnknownKey)) && !self.is_open_to_all(&request.feed.room)
@@ -199,6 +208,30 @@ impl Sessions {
         }
     }
 
+    /// Applies `auth.address_rules`.
+    fn check_address(
+        &self,
+        room: &RoomId,
+        protocol: &str,
+        address: IpAddr,
+    ) -> Result<(), ViewError> {
+        let rules = &self.config.settings.auth.address_rules;
+        match address_rules::allow(rules, Action::Play, room, protocol, address) {
+            true => Ok(()),
+            false => Err(ViewError::Denied(format!(
+                "{protocol} playback of the app {} is not allowed from {}",
+                room.app(),
+                address.to_canonical()
+            ))),
+        }
+    }
+
+    /// Whether `auth.address_rules` let every address request the room over HTTP.
+    pub(crate) fn is_for_any_address(&self, room: &RoomId) -> bool {
+        let rules = &self.config.settings.auth.address_rules;
+        address_rules::allow_all_viewers(rules, room, Protocol::HLS.name())
+    }
+
     /// Whether new viewers should use another edge for lack of bandwidth.
     pub(crate) fn is_crowded(&self) -> bool {
         self.bandwidth.as_ref().is_some_and(|bandwidth| bandwidth.is_crowded())
@@ -216,7 +249,7 @@ impl Sessions {
 
     /// Whether its segments need neither.
     pub(crate) fn has_open_files(&self, room: &RoomId) -> bool {
-        !self.webhooks.covers_all() && self.is_public(room)
+        !self.webhooks.covers_all() && self.is_public(room) && self.is_for_any_address(room)
     }
 
     /// Whether the room is forbidden, which hides its recordings too.

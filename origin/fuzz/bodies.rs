@@ -211,8 +211,12 @@ pub(crate) fn transport_stream(data: &[u8]) {
 
 /// An SRT stream ID. A refusal is logged, so it must be one of the fixed texts.
 pub(crate) fn stream_id(data: &[u8]) {
-    match origin::protocols::srt::stream_id::StreamId::parse(&String::from_utf8_lossy(data), None) {
-        Ok(id) => assert!(id.token.is_none_or(|token| !token.is_empty())),
+    match origin::protocols::srt::stream_id::StreamId::parse_with_path(
+        &String::from_utf8_lossy(data),
+        None,
+        data.len().is_multiple_of(2),
+    ) {
+        Ok((id, _)) => assert!(id.token.is_none_or(|token| !token.is_empty())),
         Err(refusal) => assert!(refusal.description.is_ascii() && refusal.description.len() < 100),
     }
 }

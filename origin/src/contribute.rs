@@ -24,14 +24,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, info_span, warn};
 use wire::contribute::{
-    Admission, Ahead, Contribute, MAX_CONTROL_BYTES, PushPriority, Reply, StopReason,
+    Admission, Ahead, Contribute, MAX_CONTROL_BYTES, PushDetails, PushPriority, Reply, StopReason,
 };
 use wire::links::Links;
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
 use wire::trace::Operation;
 use wire::version::V0_3;
-use wire::{Epoch, RoomId};
+use wire::{Epoch, Extensible, RoomId};
 
 use self::codec::Encoder;
 use self::replay::Replay;
@@ -334,6 +334,7 @@ impl Relay {
             let since_ms = elapsed_ms(self.started).saturating_sub(AHEAD_FROM_MS);
             ahead.first = has_past.then(|| self.replay.lock().first_since(since_ms));
             sender.write_message(&ahead).await?;
+            sender.write_message(&Extensible(PushDetails::clone(&self.publisher.details))).await?;
         }
         sender.carry_source();
         let (mut encoder, replied) = (Encoder::new(peer.version()), CancellationToken::new());

@@ -8,16 +8,17 @@ pub(crate) mod normalize;
 pub mod publication;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use base::{NodeId, RoomId};
+use base::{ClientRequest, NodeId, RoomId};
 pub use base::{Reason, Refusal};
 use overload::Overloaded;
-use wire::contribute::Admission;
+use wire::contribute::{Admission, PushDetails};
 
 pub use normalize::{
     Arrival, Event, Ingest, KEY_FRAME_PATIENCE_MS, MAX_OTHER_TRACKS, OtherTracks, PATIENCE_MS,
 };
-pub use publication::{End, IngestMessage, Intake, Kicker, Publication, Undelivered};
+pub use publication::{End, IngestMessage, Intake, Kicker, Progress, Publication, Undelivered};
 
 /// Receiver of accepted publishes.
 pub trait Publishes: Send + Sync + 'static {
@@ -30,6 +31,29 @@ pub trait Publishes: Send + Sync + 'static {
         &self,
         request: PublishRequest,
     ) -> impl Future<Output = Result<Publication, Refusal>> + Send;
+
+    /// [`Self::open`], with the rest of the client's request. Also returns the room, which a back-end may have chosen.
+    fn open_for(
+        &self,
+        request: PublishRequest,
+        _client: ClientRequest,
+    ) -> impl Future<Output = Result<(RoomId, Publication), Refusal>> + Send {
+        async { Ok((request.room.clone(), self.open(request).await?)) }
+    }
+
+    /// How stream names are treated.
+    fn names(&self) -> Names {
+        Names::default()
+    }
+}
+
+/// The treatment of the stream names of publishers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Names {
+    /// Whether a name is passed on although it is no valid room name; see [`base::stream_name`].
+    pub are_any: bool,
+    /// Whether the name of a publisher that is not admitted must stay out of logs.
+    pub are_secret: bool,
 }
 
 /// An encoder wants to publish.
@@ -86,6 +110,7 @@ pub(crate) struct PublisherInfo {
     pub(crate) priority: u64,
     /// The key or user that let it in.
     pub(crate) admission: Admission,
+    pub(crate) details: Arc<PushDetails>,
 }
 
 /// The node has no resources for a push.

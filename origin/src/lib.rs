@@ -183,6 +183,7 @@ impl Origin {
             rooms: Arc::clone(&rooms),
             converters,
             hooks: config.hooks,
+            reconnects: Arc::default(),
             limits: Arc::clone(&config.limits),
             metrics: Arc::clone(&metrics),
         });
@@ -446,9 +447,10 @@ fn report(room: &room::Room) -> RoomReport {
 
 fn entrance(publisher: &Arc<Publisher>) -> Arc<Entrance> {
     let (limits, metrics) = (Arc::clone(&publisher.limits), Arc::clone(&publisher.metrics));
-    let publisher = Arc::clone(publisher);
+    let (names, publisher) = (ingest::Publishes::names(&**publisher), Arc::clone(publisher));
     Entrance::new(
-        move |request| Box::pin(Arc::clone(&publisher).open_reversibly(request)),
+        move |request, client| Box::pin(Arc::clone(&publisher).open_reversibly(request, client)),
+        names,
         limits,
         metrics,
     )

@@ -4,26 +4,33 @@
 //! The [`Relay`] then carries the push to the room's home. A running push is ended when its room is denied or its key
 //! or token is revoked.
 
+mod backend;
+mod reconnects;
+
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use auth::address_rules::{self, Action, TEST_ROOM};
 use auth::limits::{Account, LimitScope, Limits, Operation};
 use auth::{Access, AuthError, Credentials, Denylist, SessionGrant};
 use base::clock::{unix_ms, unix_s};
-use base::{Reason, Refusal};
+use base::{ClientRequest, Reason, Refusal};
 use cluster::Client;
-use config::PublishPolicy;
-use hooks::{Decision, Hooks, Kind};
+use config::{Config, PublishPolicy};
+use hooks::{Hooks, Kind, Loss};
 use tokio::time::Instant;
 use tracing::{Span, field, warn};
-use wire::contribute::Admission;
+use wire::contribute::{Admission, PushDetails};
 use wire::control::{Denial, KeyDetails, KeyId, KeyInfo, KeyTerms, KeyVerdict, NEVER_EXPIRES};
 use wire::links::Links;
 use wire::node_api::clip;
 use wire::{NodeId, RoomId, trace};
 
+use self::backend::Approvals;
+use self::reconnects::{Encoder, Reconnects};
 use crate::contribute::Relay;
 use crate::ingest::conversion::Converters;
-use crate::ingest::{Kicker, Publication, PublishRequest, PublisherInfo, Publishes, Pushed};
+use crate::ingest::{Kicker, Names, Publication, PublishRequest, PublisherInfo, Publishes, Pushed};
 use crate::metrics::{Counted, Metrics};
 use crate::protocols::entrance::Opened;
 use crate::registry::Registry;
@@ -39,6 +46,7 @@ pub struct Publisher {
     pub(crate) rooms: Arc<Registry>,
     pub(crate) converters: Arc<Converters>,
     pub(crate) hooks: Option<Hooks>,
+    pub(crate) reconnects: Arc<Reconnects>,
     pub(crate) limits: Arc<Limits>,
     pub(crate) metrics: Arc<Metrics>,
 }
@@ -88,11 +96,21 @@ impl Publisher {
     }
 
     /// The checks that cost no request to another node.
-    fn screen(&self, request: &PublishRequest) -> Result<(), Refusal> {
-        if let Some(forbidden) = self.forbidden(&request.room) {
-            return Err(forbidden);
+    async fn screen(&self, request: &PublishRequest, config: &Config) -> Result<(), Refusal> {
+        if self.client.is_own_agent(&request.encoder) {
+            let why = "the stream comes from this cluster, which cannot be its own target";
+            return Err(Refusal::denied(why));
         }
-        let credentials = request.token.as_deref().unwrap_or(&request.query);
+        let known = self.access.denylist.known().await;
+        known.map_err(|unknown| Refusal::unavailable(unknown.to_string()))?;
+        self.check_room(&request.room)?;
+        if request.room.as_str() != TEST_ROOM {
+            check_address(config, &request.room, request.protocol, request.peer.ip())?;
+        }
+        let credentials = match request.token.as_deref().unwrap_or(&request.query) {
+            "" if self.names().are_secret => request.room.as_str(),
+            credentials => credentials,
+        };
         let limits = &self.limits;
         let of_key = (!credentials.is_empty()).then(|| limits.of(LimitScope::Key, credentials));
         let accounts = [Some(limits.address(request.peer.ip())), Some(limits.node()), of_key];
@@ -102,12 +120,15 @@ impl Publisher {
     async fn authenticate(
         &self,
         request: &PublishRequest,
+        config: &Config,
         push: u64,
     ) -> Result<Credential, Refusal> {
-        if self.settings.borrow().auth.publish == PublishPolicy::Open {
+        let room = &request.room;
+        let needs_key = room.as_str() == TEST_ROOM
+            && check_address(config, room, request.protocol, request.peer.ip()).is_err();
+        if config.auth.publish == PublishPolicy::Open && !needs_key {
             return Ok(Credential::Open);
         }
-        let room = &request.room;
         let (token, from) = (request.token.as_deref(), Some(request.peer.ip()));
         let credentials = Credentials { token, query: &request.query, from };
         let judge = || self.access.publish(room, credentials, unix_s());
@@ -186,93 +207,102 @@ impl Publisher {
         })
     }
 
-    /// Calls the `on_publish` webhook.
-    async fn authorize(
-        &self,
-        request: &PublishRequest,
-        credential: &Credential,
-        push: u64,
-    ) -> Result<Option<UnpublishGuard>, Refusal> {
-        let Some(hooks) = &self.hooks else { return Ok(None) };
-        let user = match credential {
-            Credential::Token(grant) => grant.claims().user.clone().unwrap_or_default(),
-            Credential::Open | Credential::Key { .. } => String::new(),
-        };
-        let room = &request.room;
-        let event = hooks::Event {
-            address: Some(request.peer),
-            user,
-            protocol: request.protocol,
-            session: format!("{push:016x}"),
-            query: request.query.clone(),
-            ..hooks::Event::new(Kind::Publish, room.app(), room.name())
-        };
-        match hooks.decide(event.clone()).await {
-            Decision::Allow => Ok(Some(UnpublishGuard { hooks: hooks.clone(), event })),
-            Decision::Deny(why) => Err(Refusal::denied(why)),
-        }
-    }
-
-    /// The refusal of pushes to a room that is denied.
-    fn forbidden(&self, room: &RoomId) -> Option<Refusal> {
-        let denial = self.access.denylist.push(room, unix_s())?;
-        Some(forbidden(room, &denial))
-    }
-}
-
-/// Sends the `on_unpublish` webhook when dropped.
-struct UnpublishGuard {
-    hooks: Hooks,
-    event: hooks::Event,
-}
-
-impl Drop for UnpublishGuard {
-    fn drop(&mut self) {
-        let event = hooks::Event { kind: Kind::Unpublish, ..self.event.clone() };
-        self.hooks.notify(event);
+    /// Refuses a room whose pushes are forbidden.
+    fn check_room(&self, room: &RoomId) -> Result<(), Refusal> {
+        let denial = self.access.denylist.push(room, unix_s());
+        denial.map_or(Ok(()), |denial| Err(forbidden(room, &denial)))
     }
 }
 
 /// A push that has passed all checks, and has not changed its room or spent its key yet.
 struct Allowed {
+    request: PublishRequest,
     ticket: overload::Ticket,
-    publish: u64,
     credential: Credential,
-    unpublish: Option<UnpublishGuard>,
+    approvals: Approvals,
+    details: PushDetails,
+    encoder: Encoder,
 }
 
 impl Publishes for Publisher {
     async fn open(&self, request: PublishRequest) -> Result<Publication, Refusal> {
-        let (allowed, span) = self.allow(&request).await?;
-        self.enter(request, allowed, span).await
+        Ok(self.open_for(request, ClientRequest::default()).await?.1)
+    }
+
+    async fn open_for(
+        &self,
+        request: PublishRequest,
+        client: ClientRequest,
+    ) -> Result<(RoomId, Publication), Refusal> {
+        let (allowed, span) = self.allow(request, client).await?;
+        Ok((allowed.request.room.clone(), self.enter(allowed, span).await?))
+    }
+
+    fn names(&self) -> Names {
+        let are_secret = self.hooks.as_ref().is_some_and(|hooks| hooks.may_rename(Kind::Publish));
+        Names { are_any: are_secret || self.settings.borrow().compat.any_names, are_secret }
     }
 }
 
 impl Publisher {
-    /// Like [`Publishes::open`], but stops before a step that an encoder which never sends must not cause: replacing
+    /// Like [`Publishes::open_for`], but stops before a step that an encoder which never sends must not cause: replacing
     /// another publisher, or spending a single-use key.
     pub(crate) async fn open_reversibly(
         self: Arc<Self>,
         request: PublishRequest,
-    ) -> Result<Opened, Refusal> {
-        let (allowed, span) = self.allow(&request).await?;
+        client: ClientRequest,
+    ) -> Result<(RoomId, Opened), Refusal> {
+        let (allowed, span) = self.allow(request, client).await?;
         let is_irreversible = self.priority(&allowed.credential) > 0
             || matches!(allowed.credential, Credential::Key { is_unspent: true, .. });
-        let enter = async move { self.enter(request, allowed, span).await };
+        let room = allowed.request.room.clone();
+        let enter = async move { self.enter(allowed, span).await };
         Ok(match is_irreversible {
-            true => Opened::Deferred(Box::pin(enter)),
-            false => Opened::Open(Box::new(enter.await?)),
+            true => (room, Opened::Deferred(Box::pin(enter))),
+            false => (room, Opened::Open(Box::new(enter.await?))),
         })
     }
 
-    async fn allow(&self, request: &PublishRequest) -> Result<(Allowed, trace::Span), Refusal> {
+    /// A back-end that may name the room is asked first, so that nothing else sees the secret name.
+    async fn allow(
+        &self,
+        mut request: PublishRequest,
+        client: ClientRequest,
+    ) -> Result<(Allowed, trace::Span), Refusal> {
+        let config = Arc::clone(&self.settings.borrow());
+        let mut approvals = Approvals::new(&request, client);
+        let encoder = Encoder::new(&request, &approvals.client);
+        let is_asked_first = self.names().are_secret;
+        if is_asked_first {
+            self.screen(&request, &config).await?;
+            self.authorize(&mut approvals, &encoder, &mut request, None).await?;
+            approvals.check_name(&config, &request.room)?;
+        }
         // A key that was pasted in place of the name stays out of traces as it does out of logs.
         let mut span = match request.room.is_like_key() {
             true => trace::Tracer::default().start(trace::Operation::Push, &request.room),
             false => self.rooms.trace(trace::Operation::Push, &request.room),
         };
         span.attribute("user_agent.original", &request.encoder);
-        match self.check(request, &mut span).await {
+        let checked = async {
+            match is_asked_first {
+                true => self.check_room(&request.room)?,
+                false => self.screen(&request, &config).await?,
+            }
+            let ticket = self.rooms.admit_push(&request.room).await?;
+            let credential = self.authenticate(&request, &config, approvals.publish).await?;
+            credential.record(&Span::current());
+            span.event("authenticated");
+            // Only now: a stranger must not use up what the room has.
+            self.charge(&[self.limits.of(LimitScope::Room, request.room.as_str())])?;
+            if !is_asked_first {
+                self.authorize(&mut approvals, &encoder, &mut request, Some(&credential)).await?;
+            }
+            let details = approvals.details(&config, &request).await?;
+            span.event("allowed");
+            Ok::<_, Refusal>(Allowed { request, ticket, credential, approvals, details, encoder })
+        };
+        match checked.await {
             Ok(allowed) => Ok((allowed, span)),
             Err(refusal) => {
                 span.finish(Some(refusal.reason.label()));
@@ -281,80 +311,105 @@ impl Publisher {
         }
     }
 
-    async fn enter(
+    async fn authorize(
         &self,
-        request: PublishRequest,
-        allowed: Allowed,
-        mut span: trace::Span,
-    ) -> Result<Publication, Refusal> {
-        let opened = self.hand_over(request, allowed, &mut span).await;
-        span.finish(opened.as_ref().err().map(|refusal| refusal.reason.label()));
-        opened
+        approvals: &mut Approvals,
+        encoder: &Encoder,
+        request: &mut PublishRequest,
+        credential: Option<&Credential>,
+    ) -> Result<(), Refusal> {
+        let Some(hooks) = &self.hooks else { return Ok(()) };
+        let user = match credential {
+            Some(Credential::Token(grant)) => grant.claims().user.clone().unwrap_or_default(),
+            _ => String::new(),
+        };
+        if hooks.orders_sessions() {
+            self.reconnects.end_silent(encoder).await;
+        }
+        let config = Arc::clone(&self.settings.borrow());
+        approvals.authorize(hooks, &config, request, user).await
     }
 
-    async fn check(
-        &self,
-        request: &PublishRequest,
-        span: &mut trace::Span,
-    ) -> Result<Allowed, Refusal> {
-        if self.client.is_own_agent(&request.encoder) {
-            let why = "the stream comes from this cluster, which cannot be its own target";
-            return Err(Refusal::denied(why));
-        }
-        let known = self.access.denylist.known().await;
-        known.map_err(|unknown| Refusal::unavailable(unknown.to_string()))?;
-        self.screen(request)?;
-        let ticket = self.rooms.admit_push(&request.room).await?;
-        let publish = rand::random::<u64>().max(1);
-        let credential = self.authenticate(request, publish).await?;
-        credential.record(&Span::current());
-        span.event("authenticated");
-        // Only now: a stranger must not use up what the room has.
-        self.charge(&[self.limits.of(LimitScope::Room, request.room.as_str())])?;
-        let unpublish = self.authorize(request, &credential, publish).await?;
-        span.event("allowed");
-        Ok(Allowed { ticket, publish, credential, unpublish })
+    async fn enter(&self, allowed: Allowed, mut span: trace::Span) -> Result<Publication, Refusal> {
+        let opened = self.hand_over(allowed, &mut span).await;
+        span.finish(opened.as_ref().err().map(|refusal| refusal.reason.label()));
+        opened
     }
 
     /// Hands a push to the home of its room.
     async fn hand_over(
         &self,
-        request: PublishRequest,
         allowed: Allowed,
         span: &mut trace::Span,
     ) -> Result<Publication, Refusal> {
-        let Allowed { ticket, publish, credential, unpublish } = allowed;
-        let priority = self.priority(&credential);
+        let Allowed { request, ticket, credential, approvals, details, encoder } = allowed;
         let (mut publication, intake) = Publication::new();
         publication.convert(self.converters.for_push(&request.room));
-        let kicker = intake.kicker();
+        let (kicker, publish) = (intake.kicker(), approvals.publish);
         let publisher = PublisherInfo {
             ingest: self.node.clone(),
             source: request.peer,
             encoder: request.encoder.clone(),
             since_unix_ms: unix_ms(),
             publish,
-            priority,
+            priority: self.priority(&credential),
             admission: credential.admission(),
+            details: Arc::new(details),
         };
         let pushed = Pushed { intake, publisher };
         let (links, rooms) = (self.links.clone(), Arc::clone(&self.rooms));
         let room = request.room.clone();
-        span.set_epoch(Relay::open(links, rooms, room.clone(), pushed).await?);
+        match Relay::open(links, rooms, room.clone(), pushed).await {
+            Err(refusal) if refusal.reason == Reason::Busy => {
+                approvals.lose(Loss::Refused);
+                return Err(refusal);
+            }
+            opened => span.set_epoch(opened?),
+        }
         // Last, so that no other refusal costs the key. No media flows before the publication is returned.
         if let Credential::Key { is_unspent: true, .. } = credential {
             self.use_key(&request, publish).await?;
         }
         ticket.begin();
+        let listed = self.hooks.is_some().then(|| {
+            let progress = publication.track();
+            approvals.follow_progress(&progress);
+            self.reconnects.list(encoder, kicker.clone(), progress)
+        });
         let counted = Counted::new(&self.metrics.publishers);
         let denylist = Arc::clone(&self.access.denylist);
         // Ends with the push.
         tokio::spawn(async move {
-            watch_over(&kicker, room, credential, denylist).await;
+            tokio::select! {
+                () = watch_over(&kicker, room, credential, denylist) => {}
+                refusal = approvals.denied() => kicker.kick(refusal),
+            }
             kicker.released().await;
-            drop((counted, unpublish));
+            match kicker.reason() {
+                Some(Reason::Replaced) => approvals.lose(Loss::Replaced),
+                _ => drop(approvals),
+            }
+            drop((counted, listed));
         });
         Ok(publication)
+    }
+}
+
+/// Applies `auth.address_rules`.
+fn check_address(
+    config: &Config,
+    room: &RoomId,
+    protocol: &str,
+    address: IpAddr,
+) -> Result<(), Refusal> {
+    match address_rules::allow(&config.auth.address_rules, Action::Publish, room, protocol, address)
+    {
+        true => Ok(()),
+        false => Err(Refusal::denied(format!(
+            "publishing to the app {} is not allowed from {}",
+            room.app(),
+            address.to_canonical()
+        ))),
     }
 }
 

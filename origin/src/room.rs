@@ -38,7 +38,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
-use wire::contribute::Admission;
+use wire::contribute::{Admission, PushDetails};
 use wire::replica::Move;
 use wire::{Epoch, NodeId, Region, RoomId};
 
@@ -48,6 +48,7 @@ pub(crate) use self::authority::Authority;
 use self::core::Core;
 pub(crate) use self::core::Past;
 pub use self::health::describe_warnings;
+pub(crate) use self::life::{IN_FLIGHT_MS, SILENT_MS};
 use self::lifecycle_events::LifecycleEvents;
 pub(crate) use self::metrics::Metrics;
 use self::opus::OpusSource;
@@ -126,6 +127,12 @@ pub struct Facts {
     pub since_unix_ms: Option<u64>,
     /// The key or user that let the present push in.
     pub admission: Admission,
+    /// The session of the present push in webhooks.
+    pub publish: Option<u64>,
+    /// Bytes of its media.
+    pub received_bytes: u64,
+    /// The details of the present push, or of the last one.
+    pub details: Arc<PushDetails>,
     /// Advice for the streamer.
     pub warnings: Vec<media::Warning>,
     /// Quality of the publisher's connection, where its protocol measures it.

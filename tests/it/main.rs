@@ -9,6 +9,7 @@ mod cluster;
 mod compatibility;
 mod fixtures;
 mod ingest;
+mod migration;
 mod playback;
 mod realtime;
 mod recordings;

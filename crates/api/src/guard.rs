@@ -48,7 +48,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    fn unlimited(name: &str) -> Self {
+    pub(crate) fn unlimited(name: &str) -> Self {
         Self { name: name.to_owned(), token: None, scopes: None }
     }
 
@@ -173,16 +173,22 @@ fn foreign_origin(headers: &HeaderMap) -> Option<&'static str> {
             "requests without a token must address this listener by IP address or as localhost",
         );
     }
+    is_cross_origin(headers).then_some("cross-origin requests require a token")
+}
+
+/// Whether a browser sends the request for a page of another origin.
+pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
+    let host = headers.get(header::HOST).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let site = headers.get("sec-fetch-site").map(|value| value.as_bytes());
     let foreign_site = matches!(site, Some(b"cross-site" | b"same-site"));
     let foreign_origin = headers.get(header::ORIGIN).is_some_and(|origin| {
         let origin = origin.to_str().unwrap_or_default();
         origin.split_once("://").is_none_or(|(_, authority)| authority != host)
     });
-    (foreign_site || foreign_origin).then_some("cross-origin requests require a token")
+    foreign_site || foreign_origin
 }
 
-fn is_literal(host: &str) -> bool {
+pub(crate) fn is_literal(host: &str) -> bool {
     let bare = match host.rsplit_once(':') {
         Some((bare, port)) if port.parse::<u16>().is_ok() => bare,
         _ => host,

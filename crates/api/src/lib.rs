@@ -7,6 +7,7 @@
 //! `admin.listen` has a thread of its own, so that health and metrics respond while the runtime is saturated.
 
 mod audit;
+mod compat;
 mod console;
 pub mod facts;
 mod forward;
@@ -98,6 +99,8 @@ pub struct Listener {
     task: AbortOnDropHandle<()>,
     /// Serves the calls that other nodes forward.
     forwarded: Option<forward::Attachment>,
+    /// Serves `compat.listen`.
+    compat: Option<AbortOnDropHandle<()>>,
 }
 
 /// The sockets of both listeners, taken before the node joins its cluster: a port that is taken must not cost the
@@ -105,6 +108,7 @@ pub struct Listener {
 pub struct Sockets {
     admin: TcpListener,
     api: Option<(TcpListener, Option<Arc<Certificate>>)>,
+    compat: Option<TcpListener>,
 }
 
 impl Sockets {
@@ -127,7 +131,8 @@ impl Sockets {
                 Some((api.with_context(|| in_use("api.listen", &address))?, tls))
             }
         };
-        Ok(Self { admin, api })
+        let bind = |at| transport::listen::bind(at).with_context(|| in_use("compat.listen", &at));
+        Ok(Self { admin, api, compat: config.compat_listener().map(bind).transpose()? })
     }
 
     /// Answers on both: `admin.listen`, and `api.listen` if it is on.
@@ -151,6 +156,11 @@ impl Sockets {
             let router = router(state.clone(), ListenerKind::Forwarded);
             admin.forwarded = Some(state.node_api.forwarded().attach(router));
         }
+        admin.compat = self.compat.map(|socket| {
+            let served =
+                listener::serve(socket, None, compat::router(state.clone()), closed.clone());
+            AbortOnDropHandle::new(tokio::spawn(served))
+        });
         if let Some((_, Some(certificate))) = &self.api {
             let name = "tidewater_api_certificate_expiry_timestamp_seconds";
             certificate.register_expiry(name, state.metrics.process())?;
@@ -184,7 +194,7 @@ impl Listener {
                 tokio::join!(serve, renewed);
             }),
         };
-        Ok(Self { address, task: AbortOnDropHandle::new(task), forwarded: None })
+        Ok(Self { address, task: AbortOnDropHandle::new(task), forwarded: None, compat: None })
     }
 
     /// Waits until the requests in flight are answered, after its token was cancelled.

@@ -7,11 +7,13 @@ mod checkup;
 mod erasure;
 pub mod links;
 pub mod probe;
+mod recording_hook;
 mod survey;
+mod viewer_list;
 
 use std::{
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -29,8 +31,8 @@ use wire::{
     control::{ClusterStatus, Grant, MAX_SNAPSHOT_BYTES, NodeState, RaftRole, Roles},
     node_api::{
         BACKUP_FRAME_BYTES, ChatStats, MAX_GROUPS, MAX_NODE_REQUEST_BYTES, MAX_NODE_RESPONSE_BYTES,
-        MAX_ROOMS, NodeRequest, NodeResponse, RoomInfo, RoomReport, RoomState, TaskStatus,
-        ViewerStats, clip,
+        MAX_ROOMS, NodeRequest, NodeResponse, PushReport, RoomInfo, RoomReport, RoomState,
+        TaskStatus, ViewerStats, clip,
     },
     room::{
         Code, User,
@@ -39,6 +41,7 @@ use wire::{
     service::Serving,
 };
 
+pub use self::recording_hook::report_recording_at_origins;
 pub use self::survey::source_address;
 use crate::IdempotencyCache;
 use crate::facts::Facts;
@@ -100,6 +103,8 @@ struct Inner {
     survey: survey::Survey,
     sessions: audience::Registry,
     forwarded: Arc<Forwarded>,
+    own_viewers: OnceLock<viewer_list::OwnViewers>,
+    hooks: OnceLock<hooks::Hooks>,
 }
 
 impl NodeApi {
@@ -114,7 +119,7 @@ impl NodeApi {
     ) -> Self {
         let idempotency = Mutex::default();
         let survey = survey::Survey::new(&links);
-        let (sessions, forwarded) = Default::default();
+        let (sessions, forwarded, own_viewers, hooks) = Default::default();
         let inner = Inner {
             node: client.node().clone(),
             client,
@@ -126,6 +131,8 @@ impl NodeApi {
             survey,
             sessions,
             forwarded,
+            own_viewers,
+            hooks,
         };
         Self { inner: Arc::new(inner) }
     }
@@ -519,6 +526,10 @@ impl Inner {
                 NodeResponse::LinkReports { links, total }
             }
             NodeRequest::Checkup { salt } => checkup::for_peer(peer, self.own_checkup(salt).await),
+            NodeRequest::ViewerList(query) => self.own_viewer_list(&query),
+            NodeRequest::ReportRecording { room, file, detail } => {
+                self.report_recording(&room, &file, &detail)
+            }
             NodeRequest::Metrics => self.own_metrics().await,
             NodeRequest::SourceAddress => survey::source_of(peer),
             NodeRequest::DialBack => self.dial_back(peer.node()).await,
@@ -635,6 +646,8 @@ impl Inner {
         let report = self.facts.room(room)?;
         let (facts, lag_ms) = (report.facts, report.lag_ms);
         let warnings = origin::describe_warnings(&facts.warnings);
+        let (names, received_bytes) = (facts.details.names.clone(), facts.received_bytes);
+        let push = facts.publish.map(|id| PushReport { id, names, received_bytes });
         let admission = facts.admission;
         let uplink = facts.uplink.map(
             |media::packet::Uplink { rtt_ms, loss_permille, unrecovered, latency_ms }| {
@@ -658,7 +671,7 @@ impl Inner {
         };
         let origin = self.facts.origin()?;
         let (stream, title) = (origin.stream_info(room), origin.title(room));
-        Some(RoomReport { facts, stream, warnings, lag_ms, admission, uplink, title })
+        Some(RoomReport { facts, stream, warnings, lag_ms, admission, uplink, title, push })
     }
 }
 

@@ -16,7 +16,7 @@ mod keys;
 mod messages;
 mod obs;
 mod opening;
-mod pushes;
+pub(crate) mod pushes;
 mod recordings;
 mod records;
 mod revocations;
@@ -66,7 +66,7 @@ const PAGE: u16 = 100;
 
 pub use self::events::Sums as EventSums;
 
-type ApiResult<T> = Result<T, Problem>;
+pub(crate) type ApiResult<T> = Result<T, Problem>;
 pub(crate) type Routes = utoipa_axum::router::OpenApiRouter<AdminState>;
 
 /// The one type under which axum sees all handlers. With a type for each, the compiler proves `Send` for each
@@ -202,7 +202,9 @@ async fn place(
 }
 
 /// Waits for the control plane, and turns its refusals into problems.
-async fn control<T>(question: impl Future<Output = Result<T, ::cluster::Error>>) -> ApiResult<T> {
+pub(crate) async fn control<T>(
+    question: impl Future<Output = Result<T, ::cluster::Error>>,
+) -> ApiResult<T> {
     let limit = CONTROL_TIMEOUT.max(::cluster::request_timeout());
     match tokio::time::timeout(limit, question).await {
         Ok(Ok(answer)) => Ok(answer),
@@ -315,7 +317,7 @@ async fn push_host(state: &AdminState, headers: &HeaderMap) -> ApiResult<String>
 }
 
 /// `listen` as the caller can reach it: a wildcard becomes the host of its request.
-fn reachable_address(listen: SocketAddr, headers: &HeaderMap) -> String {
+pub(crate) fn reachable_address(listen: SocketAddr, headers: &HeaderMap) -> String {
     if !listen.ip().is_unspecified() {
         return listen.to_string();
     }

@@ -22,6 +22,7 @@
 //!
 //! What has been taken back is in [`Denylist`], which follows the control plane.
 
+pub mod address_rules;
 mod admin;
 mod denylist;
 mod grant;

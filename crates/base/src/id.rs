@@ -275,7 +275,7 @@ fn is_room_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
 }
 
-fn check_room_part(what: &'static str, text: &str) -> Result<(), IdError> {
+pub(crate) fn check_room_part(what: &'static str, text: &str) -> Result<(), IdError> {
     check_length(what, text, MAX_ROOM_PART_BYTES)?;
     check_characters(what, text, ROOM_ALPHABET, is_room_character)?;
     check_start(what, text)?;

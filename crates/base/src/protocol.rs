@@ -36,4 +36,5 @@ protocols! {
     RTMP = 4 "rtmp",
     WEBRTC = 5 "webrtc",
     STREAM = 6 "stream",
+    TS = 7 "ts",
 }

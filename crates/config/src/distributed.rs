@@ -279,19 +279,23 @@ fn file_name(content: &[u8]) -> String {
 }
 
 impl Config {
-    /// Checks that `hooks.url` may be called. Resolves its name.
+    /// Checks that the URLs of webhooks may be called. Resolves their names.
     ///
     /// # Errors
-    /// If all its addresses are private, and those are not allowed.
+    /// If all addresses of one are private, and those are not allowed.
     pub fn check_webhook_address(&self) -> anyhow::Result<()> {
-        let url = self.hooks.url.as_ref().filter(|_| !self.hooks.allow_private);
-        let Some(uri) = url.and_then(|url| url.uri().ok()) else { return Ok(()) };
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let found = Vec::from_iter((host, 0).to_socket_addrs().into_iter().flatten());
-        ensure!(
-            found.is_empty() || found.iter().any(|it| transport::outbound::is_public(it.ip())),
-            "hooks.url: {host} is a private address; also set hooks.allow_private=true"
-        );
+        let routes = self.hooks.routes();
+        let urls = self.hooks.url.iter().map(|url| ("url", &**url));
+        let urls = urls.chain(routes.iter().map(|route| ("urls", &route.url)));
+        for (key, url) in urls.filter(|_| !self.hooks.allow_private) {
+            let Ok(uri) = url.uri() else { continue };
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+            let found = Vec::from_iter((host, 0).to_socket_addrs().into_iter().flatten());
+            ensure!(
+                found.is_empty() || found.iter().any(|it| transport::outbound::is_public(it.ip())),
+                "hooks.{key}: {host} is a private address; also set hooks.allow_private=true"
+            );
+        }
         Ok(())
     }
 

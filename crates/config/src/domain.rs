@@ -34,6 +34,8 @@ choice! {
         Tidewater = "tidewater",
         /// That of SRS.
         Srs = "srs",
+        /// That of nginx-rtmp.
+        Nginx = "nginx",
     }
 }
 
@@ -309,6 +311,7 @@ impl Hooks {
     #[must_use]
     pub fn asks_about_viewers(&self) -> bool {
         self.url.is_some() && self.kinds().contains(&hooks::Kind::Play)
+            || !self.urls_on_play.is_empty()
     }
 }
 

@@ -12,6 +12,7 @@ mod analytics;
 pub mod distributed;
 mod domain;
 pub mod draft;
+pub mod entries;
 mod layers;
 pub mod listeners;
 mod logo;
@@ -58,6 +59,8 @@ pub const MAX_FILE_BYTES: u64 = 1 << 20;
 pub struct Sources {
     /// The configuration file, if there is one.
     pub file: Option<PathBuf>,
+    /// The TOML of `tidewater import`, which all other sources override.
+    pub imported: Option<String>,
     /// The environment, all of it.
     pub env: Vec<(String, String)>,
     /// The `--set` arguments in order: key, value.
@@ -82,6 +85,9 @@ impl Sources {
     fn layers_with(&self, distributed: Option<&Path>) -> Result<Layers, Problems> {
         let working_dir = std::env::current_dir().unwrap_or_default();
         let mut layers = Layers::new(if self.dev { DEV_DEFAULTS } else { &[] }, working_dir);
+        self.imported
+            .iter()
+            .for_each(|text| layers.add_file(Path::new("the imported configuration"), text));
         for path in self.file.as_deref().into_iter().chain(distributed) {
             match read_file(path) {
                 Ok(text) => layers.add_file(path, &text),
@@ -171,7 +177,8 @@ impl Config {
     /// Settings that leave something on this node open without credentials, for warnings.
     #[must_use]
     pub fn open_access(&self) -> Vec<&'static str> {
-        let publish_open = self.auth.publish == PublishPolicy::Open;
+        let publish_open =
+            self.auth.publish == PublishPolicy::Open && self.hooks.urls_on_publish.is_empty();
         let settings = [
             (publish_open && self.has(Role::Origin), "auth.publish=open"),
             (self.auth.allow_guests && self.has(Role::Edge), "auth.allow_guests=true"),

@@ -71,7 +71,7 @@ impl Config {
                 None => self.has(Role::Control),
             },
             "auth.jwks_ca" => self.auth.jwks_url.is_some(),
-            "hooks.ca" => self.hooks.url.is_some(),
+            "hooks.ca" => self.hooks.is_on(),
             _ => true,
         }
     }
@@ -107,6 +107,12 @@ impl Config {
     #[must_use]
     pub fn webrtc_listener(&self) -> Option<SocketAddr> {
         self.webrtc.listen.filter(|_| self.has(Role::Origin) || self.has(Role::Edge))
+    }
+
+    /// The address of this node's listener for the tools of nginx-rtmp and SRS, if it has one.
+    #[must_use]
+    pub fn compat_listener(&self) -> Option<SocketAddr> {
+        self.compat.listen.filter(|_| self.has(Role::Control))
     }
 
     /// The sum of the connection limits of this node's listeners.
@@ -185,10 +191,11 @@ impl Config {
             ("rtmp.listen", serves_rtmp.then_some(*self.rtmp.listen)),
             ("rtmp.tls.listen", self.rtmp.tls_listen.filter(|_| serves_rtmp)),
             ("http.listen", self.has(Role::Edge).then_some(*self.http.listen)),
-            ("webrtc.listen", self.webrtc_listener()),
+            ("webrtc.listen", self.webrtc_listener().filter(|_| self.webrtc.tcp)),
             ("acme.listen", self.challenge_listener()),
             ("admin.listen", admin),
             ("api.listen", *self.api.listen),
+            ("compat.listen", self.compat_listener()),
         ];
         listeners
             .into_iter()

@@ -11,7 +11,7 @@ use events::order::MIN_KEY_BYTES;
 use media::manifest::MAX_RENDITIONS;
 use transport::http_url::HttpUrl;
 
-use super::{Config, EventStore, Problem, RecordStore, Role, Secret};
+use super::{Config, EventStore, HookFallback, HookFormat, Problem, RecordStore, Role, Secret};
 use crate::{Collector, acme::MAX_DOMAINS};
 
 /// Numbers of control nodes that a cluster can be founded with.
@@ -29,6 +29,7 @@ pub(super) fn check(config: &Config) -> Vec<Problem> {
     rules.acme();
     rules.backup_secrets();
     rules.urls();
+    rules.hooks();
     rules.listeners();
     rules.srt();
     rules.webrtc();
@@ -277,6 +278,20 @@ impl Rules<'_> {
                     format!("has {origin:?}; expected an origin such as https://example.org:8443");
                 self.report("http.origins", what);
             }
+        }
+    }
+
+    fn hooks(&mut self) {
+        let hooks = &self.config.hooks;
+        if hooks.rename && hooks.format == HookFormat::Srs {
+            self.report("hooks.rename", "has no effect in the format of SRS");
+        }
+        if hooks.rename && hooks.on_failure == HookFallback::Allow {
+            let what = "must be deny with hooks.rename, or a secret key would become a room's name";
+            self.report("hooks.on_failure", what);
+        }
+        if hooks.format != HookFormat::Nginx && hooks.routes().iter().any(|route| route.is_get) {
+            self.report("hooks.format", "must be nginx for a URL with GET in hooks.urls");
         }
     }
 

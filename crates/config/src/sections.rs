@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 
+use auth::address_rules::AddressRule;
 use chat::home::EmotePattern;
 use transcode::{AudioFormat, Rung};
 use wire::{NodeId, Region, control::Network};
@@ -16,6 +17,7 @@ use super::{
         HookFallback, HookFormat, LocationRule, LogFormat, PageProtocol, PublishPolicy,
         ReviewFallback, Role,
     },
+    entries::{Alias, ForwardTarget, HookUrl},
     layers::{Layers, Places, Problems},
     record::{App, AppRetention, AppVisibility, RecordMode, RecordStore, RecordVisibility},
     schema::{Entry, Key, Section, key_name, sections},
@@ -115,6 +117,8 @@ sections! {
         /// Enables RTMP playback at `rtmp://HOST/{app}/{name}`. On an edge-only node, `rtmp.listen` accepts only
         /// players.
         play: bool = "false",
+        /// Time for which an RTMP player waits for the publisher of a room that has none.
+        play_wait: DurationMs<0, DAY> = "0s",
         /// Address advertised to publishers. Default: `public.host` with the port of `rtmp.listen`.
         advertise: Option<HostPort> = "",
         /// Maximum number of RTMP connections; additional connections wait.
@@ -155,6 +159,8 @@ sections! {
         /// Lets this origin convert WebRTC audio with its own `transcode.ffmpeg` while no node with the `transcode` role
         /// is up.
         convert_audio: bool = "false",
+        /// Also opens `webrtc.listen` for TCP, which clients use where UDP is blocked.
+        tcp: bool = "true",
     }
 
     /// HTTP listener for viewers. Used by edges.
@@ -176,6 +182,9 @@ sections! {
         max_connections_per_address: Number<1, 10_000_000> = "8192",
         /// Web origins whose pages may connect to rooms, such as `https://example.org`. Default: all.
         origins: List<String> = "",
+        /// [Further paths](../start/migration.md#playback-urls) of an app's streams, each as `PATH=APP`, or as
+        /// `PATH=APP:ts` for playlists with MPEG-TS segments. With the app `*`, the app follows the path.
+        aliases: List<Alias> = "",
         /// Networks of proxies and CDNs in front of the edges, such as `203.0.113.0/24`. The client address and request
         /// URL are taken from their [`X-Forwarded-…` headers](../play/proxies.md#proxies), and the per-address
         /// connection limit does not apply to them.
@@ -336,6 +345,9 @@ sections! {
         /// Lets guests watch, chat and open rooms without a token, unless a
         /// [rule](../play/paid-rooms.md#public-and-private-rooms) of the room or its app overrides it.
         allow_guests: bool = "false",
+        /// [Rules by address](../publish/access.md#address-rules) that apply beside credentials, such as
+        /// `live allow publish 10.0.0.0/8` and `* deny publish all`. The first that matches decides.
+        address_rules: List<AddressRule> = "",
         /// Secret for signing tokens with HS256; at least 32 bytes, and the same on all nodes. Prefer setting it in the
         /// environment.
         token_secret: Option<Secret> = "" [reload],
@@ -407,20 +419,48 @@ sections! {
 
     /// Webhooks to the application's back-end: see [webhooks](webhooks.md). Used by origins, and by edges for
     /// `on_play` and `on_stop`.
+    ///
+    /// Each key in `hooks.urls` lists [URLs for one event](webhooks.md#urls-by-event-and-app), as `URL` or `APP=URL`.
+    /// They take precedence over `hooks.url`.
     hooks: Hooks {
-        /// URL of the back-end. If unset, webhooks are disabled.
+        /// URL of the back-end for `hooks.events`.
         url: Option<Url> = "",
+        /// Authorises a publisher.
+        urls_on_publish as "urls.on_publish": List<HookUrl> = "",
+        /// Reports the end of a push.
+        urls_on_unpublish as "urls.on_unpublish": List<HookUrl> = "",
+        /// Authorises a viewer.
+        urls_on_play as "urls.on_play": List<HookUrl> = "",
+        /// Reports that a viewer has left.
+        urls_on_stop as "urls.on_stop": List<HookUrl> = "",
+        /// Authorises a running session again.
+        urls_on_update as "urls.on_update": List<HookUrl> = "",
+        /// Names restream targets for a publisher.
+        urls_on_forward as "urls.on_forward": List<HookUrl> = "",
+        /// Reports recordings.
+        urls_on_recording as "urls.on_recording": List<HookUrl> = "",
+        /// Authorises any client before `on_publish` or `on_play`.
+        urls_on_connect as "urls.on_connect": List<HookUrl> = "",
+        /// Reports the end of any session.
+        urls_on_done as "urls.on_done": List<HookUrl> = "",
+        /// Follows `on_done`.
+        urls_on_disconnect as "urls.on_disconnect": List<HookUrl> = "",
         /// Secret for signing requests. Prefer the environment variable `TIDEWATER_HOOKS__SECRET`.
         secret: Option<Secret> = "",
         /// Second secret that also signs requests during a rotation.
         backup_secret: Option<Secret> = "",
-        /// Events to send.
+        /// Events to send to `hooks.url`.
         events: List<HookEvent> = "on_publish, on_unpublish, on_room_start, on_room_end",
         /// Limits `on_play` to playlists, covers, clips, FLV and RTMP. Rejected viewers can then still access segments
         /// and chat.
         on_play_skips_segments_and_chat: bool = "false",
         /// Format of requests and responses.
         format: HookFormat = "tidewater",
+        /// Lets `on_publish` [name the room](webhooks.md#secret-stream-keys), so that a publisher's stream name can be a
+        /// secret key.
+        rename: bool = "false",
+        /// Interval of `on_update`.
+        update_interval: DurationMs<SECOND, DAY> = "30s",
         /// Response timeout.
         timeout: DurationMs<100, { 30 * SECOND }> = "3s",
         /// Response timeout for message reviews (`on_message_review`).
@@ -437,6 +477,9 @@ sections! {
 
     /// Connections to restream targets and pull sources: see [restreaming](../publish/restreaming.md). Used by origins.
     forward: Forward {
+        /// Targets for [every stream of an app](../publish/restreaming.md#a-whole-app), such as
+        /// `live=rtmp://example.org/live/{name}`. A change applies to publishers that connect afterwards.
+        targets: List<ForwardTarget> = "" [reload],
         /// Allows servers on loopback or in a private network.
         allow_private: bool = "false",
         /// CA certificates for verifying `rtmps:` and `https:` servers. Default: the system trust store.
@@ -478,6 +521,8 @@ sections! {
         /// Protocol of the watch page, unless its URL names one. `auto` prefers the [pushed stream](stream.md), which a
         /// CDN cannot cache. `init` sets `auto`.
         protocol: PageProtocol = "llhls",
+        /// Lists public rooms at `/`. Turn it off where only those who know a room's name should find it.
+        room_list: bool = "true",
     }
 
     /// Recording, DVR, video on demand (VOD) and clips: see [recording](../play/recording.md). Use the same values on
@@ -619,11 +664,20 @@ sections! {
         sample_percent: Number<0, 100> = "100",
     }
 
-    /// Compatibility with programs that were written for an earlier release.
+    /// Compatibility with programs that were written for an earlier release, or [for nginx-rtmp and
+    /// SRS](../start/migration.md).
     compat: Compat {
         /// The release whose [behaviour](../operate/upgrading.md#behaviour-of-earlier-releases) applies where releases
         /// contradict each other. `auto` keeps the behaviour that the cluster had before its upgrade.
         release: CompatRelease = "auto",
+        /// Accepts [any stream name](../start/migration.md#stream-names) of up to 255 bytes. A third part of an RTMP
+        /// path is then part of the name, and not a key.
+        any_names: bool = "false",
+        /// Listen address for the [statistics and control requests](../start/migration.md#monitoring) of nginx-rtmp and
+        /// SRS, such as `127.0.0.1:1985`. Used by control nodes.
+        listen: OptionalListen = "off",
+        /// Networks that may send those requests. They need no token.
+        allow: List<Network> = "127.0.0.0/8, ::1",
     }
 
     /// Logging to stderr.

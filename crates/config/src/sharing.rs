@@ -67,6 +67,8 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("analytics.mmdb", NONE),
     ("analytics.", MEDIA),
     ("export.", CONTROL),
+    ("compat.listen", CONTROL),
+    ("compat.allow", CONTROL),
     ("compat.", ALL),
     ("traces.", ALL),
     ("log.", ALL),
@@ -161,6 +163,9 @@ fn is_portable(config: &Config, key: &str) -> bool {
         }
         "srt.listen" => config.srt.listen.is_none_or(is_wildcard),
         "webrtc.listen" => config.webrtc.listen.is_none_or(is_wildcard),
+        "compat.listen" => {
+            config.compat.listen.is_none_or(|it| is_wildcard(it) || it.ip().is_loopback())
+        }
         "acme.listen" => config.acme.listen.is_none_or(is_wildcard),
         "public.host" => {
             let listed =

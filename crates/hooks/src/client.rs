@@ -1,8 +1,9 @@
-//! POSTs events to the back-end's URL. Time limits are the caller's.
+//! Sends events to a URL of the back-end. Time limits are the caller's.
 //!
 //! Requests over TLS share connections, because a handshake costs more than an event. Without TLS each has its own: a
 //! connection is cheap there, and simple servers accept one at a time.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -15,18 +16,27 @@ use transport::outbound::{Error, Outbound};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Client {
-    http: HttpClient,
+    http: Arc<HttpClient>,
     uri: Uri,
     is_tls: bool,
+    is_get: bool,
 }
 
-#[derive(Debug)]
+/// The content of a request.
+pub(crate) struct Body {
+    pub(crate) text: String,
+    /// Whether it is a URL-encoded form, and not JSON.
+    pub(crate) is_form: bool,
+}
+
+#[derive(Default)]
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: Bytes,
     /// The server's clock.
     pub(crate) date: Option<SystemTime>,
     pub(crate) retry_after: Option<Duration>,
+    pub(crate) location: Option<String>,
 }
 
 impl Client {
@@ -35,29 +45,44 @@ impl Client {
         if is_tls {
             outbound.check_certificates()?;
         }
-        Ok(Self { http: HttpClient::new(outbound, is_tls.then_some(IDLE_TIMEOUT)), uri, is_tls })
+        let http = Arc::new(HttpClient::new(outbound, is_tls.then_some(IDLE_TIMEOUT)));
+        Ok(Self { http, uri, is_tls, is_get: false })
     }
 
-    pub(crate) async fn post(
+    /// A client for another URL of the same server, with the same connections.
+    pub(crate) fn at(&self, url: &HttpUrl, is_get: bool) -> Result<Self, Error> {
+        Ok(Self { http: Arc::clone(&self.http), uri: url.uri()?, is_tls: self.is_tls, is_get })
+    }
+
+    pub(crate) async fn send(
         &self,
         headers: &[(&str, &str)],
-        json: Vec<u8>,
+        Body { mut text, is_form }: Body,
     ) -> Result<Response, Error> {
-        let mut request = Request::post(&self.uri)
-            .header(header::USER_AGENT, USER_AGENT)
-            .header(header::CONTENT_TYPE, "application/json");
+        let request = if is_form && self.is_get {
+            let separator = if self.uri.query().is_some() { '&' } else { '?' };
+            Request::get(format!("{}{separator}{}", self.uri, std::mem::take(&mut text)))
+        } else {
+            let media_type = if is_form { "x-www-form-urlencoded" } else { "json" };
+            Request::post(&self.uri)
+                .header(header::CONTENT_TYPE, format!("application/{media_type}"))
+        };
+        let mut request = request.header(header::USER_AGENT, USER_AGENT);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         if !self.is_tls {
             request = request.header(header::CONNECTION, "close");
         }
-        let response = self.http.fetch(request.body(json.into())?, MAX_RESPONSE_BYTES).await?;
+        let response =
+            self.http.fetch(request.body(text.into_bytes().into())?, MAX_RESPONSE_BYTES).await?;
         let (head, body) = response.into_parts();
         let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         let date = text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok());
         let retry_after = text(header::RETRY_AFTER).and_then(|text| pause(text, date));
-        Ok(Response { status: head.status.as_u16(), body, date, retry_after })
+        let location = head.headers.get(header::LOCATION);
+        let location = location.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        Ok(Response { status: head.status.as_u16(), body, date, retry_after, location })
     }
 }
 

@@ -13,8 +13,9 @@ use rand::Rng as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::endpoints::Endpoint;
 use crate::error::Failure;
-use crate::{Notification, Shared};
+use crate::{Format, Notification, Queued, Shared};
 
 /// Time after which an event is given up.
 const MAX_AGE: Duration = Duration::from_secs(6 * 3600);
@@ -30,14 +31,14 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// Latest end; none while the node runs.
 pub(crate) type Deadline = watch::Receiver<Option<Instant>>;
 
-pub(crate) async fn run(
-    shared: Arc<Shared>,
-    mut inbox: mpsc::Receiver<Notification>,
-    end: Deadline,
-) {
+pub(crate) async fn run(shared: Arc<Shared>, mut inbox: mpsc::Receiver<Queued>, end: Deadline) {
     let mut delivery = Delivery { shared, end, is_available: true, unsent: 0 };
-    while let Some(notification) = delivery.next(&mut inbox).await {
-        delivery.deliver(&notification).await;
+    while let Some(Queued { notification, endpoint, place }) = delivery.next(&mut inbox).await {
+        let delivered = delivery.deliver(&endpoint, &notification);
+        match &place {
+            Some(place) => drop(place.obsolete.run_until_cancelled(delivered).await),
+            None => delivered.await,
+        }
     }
     if delivery.unsent > 0 {
         tracing::warn!(count = delivery.unsent, "webhook notifications lost at shutdown");
@@ -62,7 +63,7 @@ enum Next {
 
 impl Delivery {
     /// The next event; none once the queue is closed and empty.
-    async fn next(&mut self, inbox: &mut mpsc::Receiver<Notification>) -> Option<Notification> {
+    async fn next(&mut self, inbox: &mut mpsc::Receiver<Queued>) -> Option<Queued> {
         loop {
             if self.deadline().is_some() {
                 inbox.close();
@@ -80,7 +81,7 @@ impl Delivery {
         *self.end.borrow()
     }
 
-    async fn deliver(&mut self, notification: &Notification) {
+    async fn deliver(&mut self, endpoint: &Endpoint, notification: &Notification) {
         let metrics = self.shared.metrics.clone();
         let kind = notification.event.kind;
         let (mut backoff, mut responses) = (Backoff::new(FIRST_PAUSE, MAX_PAUSE), 0);
@@ -89,7 +90,7 @@ impl Delivery {
                 self.unsent += 1;
                 return metrics.dropped("shutdown");
             }
-            let (error, retry_after) = match self.send(notification).await {
+            let (error, retry_after) = match self.send(endpoint, notification).await {
                 Ok(()) => {
                     self.note_success();
                     return metrics.delivered(kind, "delivered");
@@ -123,16 +124,27 @@ impl Delivery {
         }
     }
 
-    async fn send(&self, notification: &Notification) -> Result<(), (Failure, Option<Duration>)> {
+    async fn send(
+        &self,
+        endpoint: &Endpoint,
+        notification: &Notification,
+    ) -> Result<(), (Failure, Option<Duration>)> {
         let sent = tokio::select! {
-            sent = timeout(self.shared.config.timeout, self.shared.send(notification)) => sent,
+            sent = timeout(self.shared.config.timeout, self.shared.send(endpoint, notification)) => sent,
             () = passed(self.end.clone()) => Ok(Err(Failure::TimedOut)),
         };
         let response = sent.unwrap_or(Err(Failure::TimedOut)).map_err(|error| (error, None))?;
         match response.status {
             200..=299 => Ok(()),
+            // nginx-rtmp ignores the response, so its back-ends send any.
+            status if !is_away(&Failure::Status(status)) && self.ignores_status(endpoint) => Ok(()),
             status => Err((Failure::Status(status), response.retry_after)),
         }
+    }
+
+    fn ignores_status(&self, endpoint: &Endpoint) -> bool {
+        let format = self.shared.config.format;
+        format == Format::Nginx && format.defines(endpoint.kind)
     }
 
     fn note_success(&mut self) {

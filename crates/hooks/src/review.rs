@@ -6,10 +6,9 @@
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::body::Format;
-use crate::decision::read;
+use crate::client::Response;
 use crate::error::Failure;
-use crate::{Decision, Event, Hooks, Notification};
+use crate::{Event, Format, Hooks, Kind, Notification, Options, format};
 
 /// Verdict on a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -33,16 +32,13 @@ impl Hooks {
     /// Asks about a message. Where the back-end gives no word in time, the configured fallback is it.
     pub async fn review(&self, event: Event) -> Review {
         let shared = &self.shared;
-        if !self.wants(event.kind) {
-            return Review::Allow;
-        }
+        let Some(endpoint) = shared.endpoints.of(&event).next() else { return Review::Allow };
         let notification = Notification::new(event);
         let event = &notification.event;
         let response = async {
             // Never closed; were it, nothing could be asked.
             let _turn = shared.decisions.acquire().await.map_err(|_| Failure::TimedOut)?;
-            let response = shared.send(&notification).await?;
-            interpret(shared.config.format, response.status, &response.body)
+            interpret(shared.config.format, &shared.send(endpoint, &notification).await?)
         };
         let interpret = timeout(shared.config.review_timeout, response).await;
         let (interpret, outcome) = match interpret.unwrap_or(Err(Failure::TimedOut)) {
@@ -60,14 +56,12 @@ impl Hooks {
     }
 }
 
-fn interpret(format: Format, status: u16, body: &[u8]) -> Result<Review, Failure> {
-    let is_hold = (200..300).contains(&status)
-        && serde_json::from_slice::<HoldResponse>(body).is_ok_and(|response| response.hold);
+fn interpret(format: Format, response: &Response) -> Result<Review, Failure> {
+    let is_hold = (200..300).contains(&response.status)
+        && serde_json::from_slice::<HoldResponse>(&response.body).is_ok_and(|it| it.hold);
     if is_hold {
         return Ok(Review::Hold);
     }
-    Ok(match read(format, status, body)? {
-        Decision::Allow => Review::Allow,
-        Decision::Deny(_) => Review::Deny,
-    })
+    let verdict = format::read(format, &Options::default(), Kind::MessageReview, response)?;
+    Ok(if verdict.is_ok() { Review::Allow } else { Review::Deny })
 }

@@ -33,7 +33,7 @@ async fn backend(responses: Vec<&'static str>) -> (String, mpsc::Receiver<String
     (url, requests)
 }
 
-fn hooks(url: &str) -> Config {
+pub(crate) fn hooks(url: &str) -> Config {
     Config {
         url: url.to_owned(),
         secret: b"secret".to_vec(),
@@ -239,8 +239,9 @@ async fn refused_signature_names_clock_or_secret() {
     let (url, _told) = backend(vec![SECRET, CLOCK, SECRET]).await;
     let (hooks, _registry) = start(Config { fail_open: true, ..hooks(&url) });
     let notification = Notification::new(Event::new(Kind::Publish, "live", "c"));
-    assert!(matches!(hooks.shared.send(&notification).await, Err(Failure::Secret)));
-    assert!(matches!(hooks.shared.send(&notification).await, Err(Failure::Clock(300..))));
+    let endpoint = hooks.shared.endpoints.of(&notification.event).next().unwrap();
+    assert!(matches!(hooks.shared.send(endpoint, &notification).await, Err(Failure::Secret)));
+    assert!(matches!(hooks.shared.send(endpoint, &notification).await, Err(Failure::Clock(300..))));
     assert_eq!(hooks.decide(notification.event).await, Decision::Allow, "a failure, not a no");
 }
 
@@ -258,4 +259,47 @@ fn credentials_are_hidden_in_debug_output() {
     let query = "token=secret".to_owned();
     let event = Event { query, ..Event::new(Kind::Publish, "live", "c") };
     assert!(!format!("{event:?}").contains("secret"));
+}
+
+const ZERO: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n0";
+
+#[tokio::test]
+async fn routes_of_an_app_replace_the_default_url() {
+    let (url, mut requests) = backend(vec![YES, NO, YES]).await;
+    let route = |scope: &str, path| Route {
+        kind: Kind::Publish,
+        scope: scope.parse().unwrap(),
+        url: Target::parse(&format!("{url}/{path}")).unwrap(),
+        is_get: false,
+    };
+    let routes =
+        vec![route("shop", "a"), route("shop:rtmp", "b"), route("shop", "c"), route("shop", "d")];
+    let metrics = Metrics::register(&prometheus::Registry::new()).unwrap();
+    let hooks =
+        Hooks::start_with(hooks(&url), Options { routes, ..Options::default() }, metrics).unwrap();
+    assert_ne!(hooks.decide(Event::new(Kind::Publish, "shop", "c")).await, Decision::Allow);
+    assert_eq!(hooks.decide(Event::new(Kind::Publish, "live", "c")).await, Decision::Allow);
+    for path in ["/hook/a", "/hook/c", "/hook"] {
+        assert!(requests.recv().await.unwrap().starts_with(&format!("POST {path} ")), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn end_of_a_session_never_follows_the_start_of_the_next() {
+    // The second end is told to wait for longer than a start does.
+    const LATER: &str = "HTTP/1.1 503 -\r\nretry-after: 600\r\ncontent-length: 0\r\n\r\n";
+    let (url, mut requests) = backend(vec![ZERO, AWAY, ZERO, ZERO, LATER, ZERO, ZERO]).await;
+    let kinds = [Kind::Publish, Kind::Unpublish, Kind::RoomEnd].into();
+    let (hooks, _registry) = start(Config { format: Format::Srs, kinds, ..hooks(&url) });
+    let open = async || hooks.open(Event::new(Kind::Publish, "live", "c")).await.unwrap().0;
+    drop(open().await);
+    drop(open().await);
+    open().await.lose(Loss::Refused);
+    hooks.notify(Event::new(Kind::RoomEnd, "live", "c"));
+    for event in
+        ["publish", "unpublish", "unpublish", "publish", "unpublish", "publish", "room_end"]
+    {
+        let request = requests.recv().await.unwrap();
+        assert!(request.contains(&format!("tidewater-event: on_{event}\r")), "{event}: {request}");
+    }
 }

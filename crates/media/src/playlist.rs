@@ -20,7 +20,7 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use format::{Milli, Seconds, Utc};
-pub use ts::TS_NAME;
+pub use ts::{TS_NAME, ts_multivariant};
 
 use crate::codec;
 use crate::error::Error;

@@ -1,4 +1,4 @@
-//! MPEG-TS segments (ISO/IEC 13818-1), for players that cannot play fragmented MP4.
+//! MPEG-TS segments and streams (ISO/IEC 13818-1), for players that cannot play fragmented MP4.
 //!
 //! In: the frames of a complete segment. Out: a transport stream that decodes by itself. It depends on nothing else, so
 //! all edges render the same bytes; a test holds their hash. Continuity counters still run on from one segment to the
@@ -12,7 +12,7 @@ mod tests;
 
 use bytes::{BufMut as _, Bytes};
 
-use self::packets::{Pes, Writer};
+use self::packets::{PACKET_BYTES, Pes, Writer};
 use crate::codec::aac::adts;
 use crate::codec::nal::{NalCodec, nal_units};
 use crate::error::Error;
@@ -58,24 +58,79 @@ pub fn segment<'a>(
     msn: Msn,
     frames: impl IntoIterator<Item = &'a Frame>,
 ) -> Result<Bytes, Error> {
-    let streams = config.tracks.iter().map(Stream::of).collect::<Result<Vec<_>, _>>()?;
-    // Video comes first, if there is any.
-    let clock_pid = streams.first().ok_or_else(|| Error::invalid("MPEG-TS", "no tracks"))?.pid;
-    let mut units = Vec::new();
-    for frame in frames {
-        let stream = streams.iter().find(|stream| stream.track.id == frame.track);
-        let stream = stream.ok_or_else(|| Error::invalid("MPEG-TS", "a frame without a track"))?;
-        units.push(stream.pes(frame, clock_pid)?);
-    }
+    let program = Program::of(config)?;
+    let mut units =
+        frames.into_iter().map(|frame| program.pes(frame)).collect::<Result<Vec<_>, _>>()?;
     // Stable, so that each track keeps its order.
     units.sort_by_key(|unit| unit.dts);
 
     let mut writer = Writer::new(&units);
-    let program = streams.iter().map(|stream| (stream.stream_type, stream.pid));
-    writer.section(tables::PAT_PID, msn, &tables::pat());
-    writer.section(tables::PMT_PID, msn, &tables::pmt(clock_pid, program));
+    program.write_tables(&mut writer, msn);
     units.iter().for_each(|unit| writer.pes(unit));
-    Ok(writer.finish())
+    Ok(writer.take())
+}
+
+/// Writes a continuous transport stream frame by frame.
+#[derive(Debug, Default)]
+pub struct Muxer {
+    writer: Writer,
+    tables: u64,
+}
+
+impl Muxer {
+    /// A null packet, which decoders ignore.
+    pub const PADDING: [u8; PACKET_BYTES] = {
+        let mut packet = [0xff; PACKET_BYTES];
+        (packet[0], packet[1], packet[3]) = (0x47, 0x1f, 0x10);
+        packet
+    };
+
+    /// The packets of `frame`, after the tables if decoding may start here.
+    ///
+    /// # Errors
+    /// As [`segment`].
+    pub fn frame(
+        &mut self,
+        config: &Config,
+        frame: &Frame,
+        is_start: bool,
+    ) -> Result<Bytes, Error> {
+        let program = Program::of(config)?;
+        let unit = program.pes(frame)?;
+        if is_start {
+            program.write_tables(&mut self.writer, Msn(self.tables));
+            self.tables += 1;
+        }
+        self.writer.pes(&unit);
+        Ok(self.writer.take())
+    }
+}
+
+struct Program<'a> {
+    streams: Vec<Stream<'a>>,
+    clock_pid: u16,
+}
+
+impl<'a> Program<'a> {
+    fn of(config: &'a Config) -> Result<Self, Error> {
+        let streams = config.tracks.iter().map(Stream::of).collect::<Result<Vec<_>, _>>()?;
+        // Video comes first, if there is any.
+        let clock_pid = streams.first().ok_or_else(|| Error::invalid("MPEG-TS", "no tracks"))?.pid;
+        Ok(Self { streams, clock_pid })
+    }
+
+    fn pes(&self, frame: &Frame) -> Result<Pes, Error> {
+        let stream = self.streams.iter().find(|stream| stream.track.id == frame.track);
+        let stream = stream.ok_or_else(|| Error::invalid("MPEG-TS", "a frame without a track"))?;
+        stream.pes(frame, self.clock_pid)
+    }
+
+    /// `count` is that of the tables before them.
+    fn write_tables(&self, writer: &mut Writer, count: Msn) {
+        let streams = self.streams.iter().map(|stream| (stream.stream_type, stream.pid));
+        writer.section(tables::PAT_PID, count, &tables::pat());
+        writer.section(tables::PMT_PID, count, &tables::pmt(self.clock_pid, streams));
+    }
 }
 
 impl<'a> Stream<'a> {

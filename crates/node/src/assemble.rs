@@ -19,6 +19,7 @@ mod reachability;
 mod readiness;
 mod record;
 pub(crate) mod record_store;
+mod recording_hook;
 mod settings;
 mod stores;
 mod transcode_role;
@@ -258,8 +259,9 @@ impl Node {
             Ledger::start(&plan, &own, &voters, &client, &links, objects.clone(), &metrics)?;
         let rules = Rules::new(&plan, config, &client, &metrics)?;
         let traces = Exporter::start(&config.traces, &plan.id, &client, &metrics.registry)?;
-        let library = objects
-            .map(|store| record::library(store, config, &ledger, &client, rules.hooks.clone()));
+        let hook =
+            recording_hook::RecordingHook::new(rules.hooks.as_ref(), &client, &links, &settings);
+        let library = objects.map(|store| record::library(store, config, &ledger, &client, hook));
         let analytics = Analytics::start(&plan, config, &ledger, library.clone(), &metrics)?;
         let parts = RoleParts {
             client: &client,
@@ -288,6 +290,8 @@ impl Node {
         let issuer = certificates::service(&plan, config, &client);
         let node_api =
             NodeApi::new(client.clone(), links.clone(), facts.clone(), backups, thumbnails);
+        edge_role.inspect(|edge| edge_role::list_viewers(edge, &node_api));
+        rules.hooks.iter().for_each(|hooks| node_api.set_hooks(hooks));
         let roles = (origin.as_ref(), edge.as_ref());
         let mut services = role_services(control.as_ref(), roles.0, roles.1);
         services.extend(ledger.services().into_iter().chain(node_api.services()));

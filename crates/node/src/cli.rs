@@ -13,6 +13,7 @@ mod doctor;
 mod events;
 mod forward;
 mod key;
+mod migration;
 mod moderation;
 mod node;
 mod pull;
@@ -76,6 +77,11 @@ enum Command {
         #[arg(long)]
         no_files: bool,
     },
+    /// Convert a configuration of nginx-rtmp or SRS, and list what is not carried over
+    Import {
+        /// nginx.conf or srs.conf
+        file: PathBuf,
+    },
     /// Manage the cluster: nodes, settings, upgrades and backups
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -128,6 +134,9 @@ struct DevArgs {
     /// Number of edges to run; the first listens on http.listen, the others on free ports
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     edges: u16,
+    /// Use a configuration of nginx-rtmp or SRS, with its ports on loopback
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
     /// When ready, print the listen addresses as one line of JSON
     #[arg(long)]
     json: bool,
@@ -221,6 +230,7 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::CheckConfig { file, no_files } => {
             check_config(&Sources { file: Some(file), ..sources }, no_files)
         }
+        Command::Import { file } => migration::import(&file, sources),
         Command::Cluster(command) => cluster::execute(command, sources),
         Command::Room(command) => room::execute(command, sources),
         Command::Recording(command) => recording::execute(command, sources),

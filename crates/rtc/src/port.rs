@@ -46,7 +46,9 @@ struct Shared {
     /// By direction, so that viewers cannot keep publishers out.
     pending: [Arc<Semaphore>; 2],
     pending_by_address: Arc<ConcurrencyLimits<IpAddr>>,
-    _readers: [AbortOnDropHandle<()>; 2],
+    _reader: AbortOnDropHandle<()>,
+    /// None without TCP.
+    acceptor: Option<AbortOnDropHandle<()>>,
 }
 
 /// What a session receives.
@@ -109,20 +111,33 @@ impl Port {
         };
         let retries = if address.port() == 0 { FREE_PORT_ATTEMPTS } else { 0 };
         let (udp, tcp, address) = (0..retries).find_map(|_| both().ok()).map_or_else(both, Ok)?;
+        Ok(Self::start(udp, Some(tcp), address))
+    }
+
+    /// Like [`Self::bind`], without TCP.
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn bind_udp(address: SocketAddr) -> io::Result<Self> {
+        let udp = Udp::bind(address)?;
+        let address = udp.local_addr()?;
+        Ok(Self::start(Arc::new(udp), None, address))
+    }
+
+    fn start(udp: Arc<Udp>, tcp: Option<tokio::net::TcpListener>, address: SocketAddr) -> Self {
         let routes = Arc::<Routes>::default();
-        let readers = [
-            tokio::spawn(udp::read(Arc::clone(&udp), Arc::clone(&routes))),
-            tokio::spawn(tcp::accept(tcp, Arc::clone(&routes))),
-        ];
-        Ok(Self(Arc::new(Shared {
+        let reader = tokio::spawn(udp::read(Arc::clone(&udp), Arc::clone(&routes)));
+        let acceptor = tcp.map(|tcp| tokio::spawn(tcp::accept(tcp, Arc::clone(&routes))));
+        Self(Arc::new(Shared {
             udp,
             address,
             candidates: RwLock::default(),
             routes,
             pending: [(); 2].map(|()| Arc::new(Semaphore::new(MAX_PENDING))),
             pending_by_address: ConcurrencyLimits::new(MAX_PENDING_PER_ADDRESS),
-            _readers: readers.map(AbortOnDropHandle::new),
-        })))
+            _reader: AbortOnDropHandle::new(reader),
+            acceptor: acceptor.map(AbortOnDropHandle::new),
+        }))
     }
 
     /// The address that it listens on, with the real port.
@@ -137,8 +152,9 @@ impl Port {
         let tcp = |it: &SocketAddr| {
             Candidate::builder().tcp().host(*it).tcptype(TcpType::Passive).build().ok()
         };
-        let candidates = Vec::from_iter(udp.chain(addresses.iter().filter_map(tcp)));
-        let usable = candidates.len() / 2;
+        let mut candidates = Vec::from_iter(udp);
+        let usable = candidates.len();
+        candidates.extend(addresses.iter().filter(|_| self.0.acceptor.is_some()).filter_map(tcp));
         *self.0.candidates.write() = candidates;
         usable
     }

@@ -96,6 +96,17 @@ pub fn split_session_id(id: &str) -> Option<(&str, NodeId)> {
     Some((secret, NodeId::new(node).ok()?))
 }
 
+/// The app and the stream name in the query of a WHIP or WHEP URL of SRS, with its defaults.
+#[must_use]
+pub fn stream_in_query(query: &str) -> (String, String) {
+    let value = |key, default| {
+        let found = query.split('&').find_map(|pair| pair.strip_prefix(key));
+        let found = found.filter(|value| !value.is_empty()).unwrap_or(default);
+        percent_encoding::percent_decode_str(found).decode_utf8_lossy().into_owned()
+    };
+    (value("app=", "live"), value("stream=", "livestream"))
+}
+
 /// The response to a publisher where no origin has a media port.
 #[must_use]
 pub fn disabled() -> Response {

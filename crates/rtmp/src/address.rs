@@ -102,6 +102,21 @@ impl Address {
         Ok(Self { room, token: token.or(beside.map(percent_decoded)), query })
     }
 
+    /// As [`Self::parse`], where any stream name is valid. `room_of` gets the [`literal_path`].
+    ///
+    /// # Errors
+    /// Those of `room_of`.
+    pub fn of_any_name(
+        (app, tc_url, name): (&str, &str, &str),
+        room_of: fn(&str, &str) -> Result<RoomId, IdError>,
+    ) -> Result<Self, AddressError> {
+        let queries = [name, app, tc_url].map(stream_query);
+        let token = queries.iter().find_map(|query| parameter(query, TOKEN));
+        let query = trimmed_values(queries.iter().find(|query| !query.is_empty()).unwrap_or(&""));
+        let (app, name) = literal_path(app, name);
+        Ok(Self { room: room_of(&app, &name)?, token, query })
+    }
+
     /// As [`Self::parse`], for the stream name of `play`. Players add `mp4:` and the like to a name, some leave its
     /// `.flv` behind it, and older ones take the only part of a path for the app.
     ///
@@ -124,6 +139,34 @@ impl Address {
             _ => Self::parse(app, tc_url, &name),
         }
     }
+}
+
+/// How the stream names of clients become rooms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Naming {
+    /// Whether a publisher may use any name; see [`base::stream_name`].
+    pub any_for_publishers: bool,
+    /// The same for players.
+    pub any_for_players: bool,
+}
+
+/// The app and the stream name as they were sent. Whatever follows the first part of the path is the name, wherever the
+/// client has split it.
+#[must_use]
+pub fn literal_path(app: &str, name: &str) -> (String, String) {
+    let (app, name) = (split_query(app.trim()).0, split_query(name.trim()).0);
+    let app = app.trim_matches('/');
+    let app = app.strip_suffix(DEFAULT_INSTANCE).map_or(app, |app| app.trim_end_matches('/'));
+    match app.split_once('/') {
+        Some((app, rest)) if name.is_empty() => (app.to_owned(), rest.to_owned()),
+        Some((app, rest)) => (app.to_owned(), format!("{rest}/{name}")),
+        None => (if app.is_empty() { DEFAULT_APP } else { app }.to_owned(), name.to_owned()),
+    }
+}
+
+/// The query after a stream name.
+pub(crate) fn stream_query(name: &str) -> &str {
+    split_query(name.trim()).1
 }
 
 /// The room as logs may show it: a name that looks like a publish key is one, pasted without the name.
@@ -234,6 +277,22 @@ fn hex(digit: u8) -> Option<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn literal_name_is_the_same_wherever_the_path_is_split() {
+        for (app, name, expected) in [
+            ("live", "site/cam1?k=v", "live site/cam1"),
+            ("live/site", "cam1", "live site/cam1"),
+            ("live/site/cam1", "", "live site/cam1"),
+            ("live/a", "/b+==", "live a//b+=="),
+            ("live/_definst_?k=a/b", " a%41 ", "live a%41"),
+            ("live/", "", "live "),
+            ("", "a", "live a"),
+        ] {
+            let (app, name) = literal_path(app, name);
+            assert_eq!(format!("{app} {name}"), expected);
+        }
+    }
 
     fn token(app: &str, tc_url: &str, name: &str) -> Option<String> {
         Address::parse(app, tc_url, name).unwrap().token

@@ -16,6 +16,7 @@ mod received;
 
 use std::time::{Duration, Instant};
 
+use base::ClientRequest;
 use bytes::{Buf, Bytes};
 use media::{Error as ValueError, amf0::Amf0};
 
@@ -25,7 +26,7 @@ use self::received::Received;
 
 use crate::{
     Error,
-    address::{Address, AddressError},
+    address::{Address, AddressError, Naming},
     aggregate::Aggregate,
     chunk::{self, first_u32},
     handshake::Handshake,
@@ -112,6 +113,9 @@ pub struct Session {
     /// Messages of an aggregate not yet given out.
     aggregate: Option<Aggregate>,
     connect: Option<Connect>,
+    naming: Naming,
+    /// The request that is undecided.
+    request: Option<Box<ClientRequest>>,
     /// Message streams that exist: the first is bit 0.
     streams: u16,
     received: Received,
@@ -156,10 +160,22 @@ impl Session {
             output: Vec::new(),
             aggregate: None,
             connect: None,
+            naming: Naming::default(),
+            request: None,
             streams: 0,
             received: Received::default(),
             skipped: 0,
         }
+    }
+
+    /// Sets how the stream names of later requests are read.
+    pub fn set_naming(&mut self, naming: Naming) {
+        self.naming = naming;
+    }
+
+    /// What the peer has sent with its latest request to publish or play.
+    pub fn take_request(&mut self) -> ClientRequest {
+        self.request.take().map(|request| *request).unwrap_or_default()
     }
 
     /// Takes bytes off the front of `input` until there is an event or `input` is used up. While a

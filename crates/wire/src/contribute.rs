@@ -11,7 +11,8 @@
 //! ([`MediaKind::Number`]), then the messages from it on. A home that has taken the room over says
 //! from which message on it wants them.
 //!
-//! From 0.3.0 on, [`Ahead`] follows [`Admission`]. In a move, the ingest sends media without waiting for the reply.
+//! From 0.3.0 on, [`Ahead`] and [`PushDetails`] follow [`Admission`]. In a move, the ingest sends media without
+//! waiting for the reply.
 //!
 //! Media is opaque here: packets from wire version 5 on, FLV tag bodies before.
 
@@ -91,6 +92,37 @@ pub struct Admission {
 impl Admission {
     /// The first wire version that has it.
     pub const SINCE: u16 = 3;
+}
+
+/// What the ingest has settled for a push beyond its room. Since 0.3.0, as [`crate::Extensible`].
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PushDetails {
+    /// The names under which others know it.
+    pub names: PushNames,
+    /// Restream targets beside those of the room's records: each a URL, and the stream key unless the URL has it.
+    pub targets: Vec<(String, Option<String>)>,
+}
+
+/// The names of a push that differ from its room's.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PushNames {
+    /// The public app and stream name, where the room is derived from them.
+    pub public: Option<(String, String)>,
+    /// The `secret_room` of the app and the name that the publisher has sent, where the back-end has renamed them.
+    pub sent: Option<String>,
+}
+
+impl PushDetails {
+    /// The longest encoding.
+    pub const MAX_BYTES: usize = 128 << 10;
+}
+
+impl std::fmt::Debug for PushDetails {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PushDetails").field("targets", &self.targets.len()).finish_non_exhaustive()
+    }
 }
 
 /// Messages of the home.

@@ -5,6 +5,7 @@
 //! stream. Variants and fields are encoded by position: append only.
 
 mod report;
+mod viewer_list;
 
 use std::net::SocketAddr;
 
@@ -12,7 +13,8 @@ pub use base::text::{MAX_TEXT_BYTES, clip};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use self::report::{PositionalReport, RoomReport};
+pub use self::report::{PositionalReport, PushReport, RoomReport};
+pub use self::viewer_list::{ListedViewer, MAX_LISTED_VIEWERS, ViewerList, ViewerQuery};
 use crate::audience::Count;
 use crate::control::RecordKind;
 use crate::health::Uplink;
@@ -180,11 +182,22 @@ pub enum NodeRequest {
     Relayed {
         /// The recipient.
         to: NodeId,
-        /// The encoded request: a self-check, links or metrics.
+        /// The encoded request: a self-check, links, metrics or viewers.
         request: Bytes,
     },
     /// Asks for the address from which the request arrives. Since 0.3.0.
     SourceAddress,
+    /// Lists or disconnects viewers. Sent to an edge, since 0.3.0.
+    ViewerList(ViewerQuery),
+    /// Has an origin send the webhook of a finished recording, if it admitted its publisher. Since 0.3.0.
+    ReportRecording {
+        /// Its room.
+        room: RoomId,
+        /// URL of its MP4.
+        file: String,
+        /// The `detail` of `on_recording`, as JSON.
+        detail: String,
+    },
 }
 
 impl NodeRequest {
@@ -328,6 +341,13 @@ pub enum NodeResponse {
     SourceAddress {
         /// None on a bypass.
         ip: Option<std::net::IpAddr>,
+    },
+    /// To [`NodeRequest::ViewerList`].
+    ViewerList(ViewerList),
+    /// To [`NodeRequest::ReportRecording`].
+    RecordingReported {
+        /// Whether the webhook is queued.
+        done: bool,
     },
 }
 
@@ -721,7 +741,16 @@ mod tests {
         let (code, title) = ("c".repeat(32), Some(text.clone()));
         let warnings = vec![Warning { code, text, severity: Severity::Error }; MAX_WARNINGS];
         let (facts, stream, lag_ms) = (longest(), Some(stream(u64::MAX)), Some(u64::MAX));
-        let report = RoomReport { facts, stream, warnings, lag_ms, admission, uplink: None, title };
+        let report = RoomReport {
+            facts,
+            stream,
+            warnings,
+            lag_ms,
+            admission,
+            uplink: None,
+            title,
+            push: None,
+        };
         let reports =
             NodeResponse::RoomReports { rooms: vec![Some(Extensible(report)); MAX_ROOMS] };
         assert!(postcard::to_allocvec(&reports).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);

@@ -34,7 +34,7 @@ pub(crate) async fn report(
     }
     let admit = async {
         let request = caller.view(Protocol::HLS, room.clone().into());
-        let viewer = app.sessions.authorize(request, Content::Live).await?;
+        let viewer = caller.authorize(app, request, Content::Live).await?;
         viewer.check().await.map(|()| viewer)
     };
     let viewer = match admit.await {

@@ -161,10 +161,16 @@ fn push_url(app: &App, caller: &Caller<'_>) -> Option<String> {
 async fn rooms(app: &App, push: Option<String>) -> Reply {
     let (config, denylist) = (&app.config, &app.config.access.denylist);
     let has_public = config.allow_guests.are_allowed() || denylist.rules() > 0;
-    let listed = if has_public { app.rooms.list().await } else { Vec::new() };
+    let listed = if has_public && config.settings.pages.room_list {
+        app.rooms.list().await
+    } else {
+        Vec::new()
+    };
     let mut rooms: Vec<_> = listed
         .into_iter()
-        .filter(|summary| app.sessions.is_public(&summary.room))
+        .filter(|summary| {
+            app.sessions.is_public(&summary.room) && app.sessions.is_for_any_address(&summary.room)
+        })
         .take(MAX_LISTED)
         .map(|summary| Entry {
             state: summary.state.as_str(),

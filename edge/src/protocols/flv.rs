@@ -1,4 +1,4 @@
-//! FLV for viewers, over HTTP, WebSocket and RTMP: one chunk per room and flush, which [`super::push`] delivers.
+//! FLV for viewers over HTTP, WebSocket and RTMP, and MPEG-TS over HTTP: one chunk per room and flush, which [`super::push`] delivers.
 //!
 //! In: frames, read from the room's feed by one cursor. Out: chunks of tags. The rules are pure ([`chunker`],
 //! [`adaptive`]); this file is the task around them: it waits for frames and decides when to flush.
@@ -29,7 +29,7 @@ use crate::query::Query;
 use crate::room::registry::Rooms;
 use crate::room::{Room, Viewing};
 use crate::session::{AUTO, ViewError, ViewerSession};
-use chunker::{Broken, Chunker};
+use chunker::{Broken, Chunker, Container};
 
 /// Flush interval while few watch: about what one frame takes.
 pub const MIN_FLUSH: Duration = Duration::from_millis(20);
@@ -49,6 +49,9 @@ const READ_FRAMES: usize = 256;
 
 #[derive(Debug)]
 struct Flv(TagForm);
+
+#[derive(Debug)]
+struct Ts;
 
 /// FLV for players that read H.265 in this form.
 fn format(form: TagForm) -> &'static dyn Format {
@@ -77,6 +80,18 @@ pub(crate) async fn prepare(
     let first = |manifest: &Manifest| adaptive::first(manifest, bps);
     let opened = Switcher::open(rooms, push, room, format(form), first).await?;
     Ok(opened.map(|(switcher, guard)| Prepared(guard, Some(switcher))))
+}
+
+/// [`prepare`] for MPEG-TS.
+pub(crate) async fn prepare_ts(
+    push: &Arc<PushContext>,
+    room: Viewing,
+) -> Result<Option<Prepared>, ViewError> {
+    let config = room.feed().announced().config().map(|config| config.select(room.tracks()));
+    if let Some(Err(error)) = config.map(|config| media::ts::check(&config)) {
+        return Err(ViewError::Unplayable(format!("{error}; publish H.264 or H.265 with AAC")));
+    }
+    Ok(push.prepare(room, &Ts).await?.map(|guard| Prepared(guard, None)))
 }
 
 /// The output of a viewer that starts now, as the query of its URL asks.
@@ -111,7 +126,25 @@ impl Format for Flv {
 
     fn produce(&self, producer: Producer, slot: usize) -> BoxFuture<'static, Close> {
         let form = if slot == self.0 as usize { self.0 } else { TagForm::FourCc };
-        Box::pin(FlvMuxTask { producer, form }.run())
+        Box::pin(FlvMuxTask { producer, form: form.into() }.run())
+    }
+}
+
+impl Format for Ts {
+    fn name(&self) -> &'static str {
+        "MPEG-TS"
+    }
+
+    fn slot(&self, _: &Room) -> usize {
+        3
+    }
+
+    fn may_repeat(&self) -> bool {
+        false
+    }
+
+    fn produce(&self, producer: Producer, _: usize) -> BoxFuture<'static, Close> {
+        Box::pin(FlvMuxTask { producer, form: Container::Ts }.run())
     }
 }
 
@@ -145,7 +178,7 @@ fn patience(feed: &Feed, cursor: &FeedCursor) -> Duration {
 /// Turns the feed's frames into chunks.
 struct FlvMuxTask {
     producer: Producer,
-    form: TagForm,
+    form: Container,
 }
 
 /// State of the maker between two wake-ups.
@@ -292,7 +325,7 @@ impl Broken {
         match self {
             Self::Tracks | Self::Timeline => Close::Changed,
             Self::Unwritable(error) => {
-                tracing::error!(%error, "stream cannot be written as FLV");
+                tracing::error!(%error, "stream cannot be written as FLV or MPEG-TS");
                 Close::Failed
             }
         }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::Protocol;
+use bytes::Bytes;
 use media::feed::Part;
 use media::manifest::{Epoch, Manifest, Msn, PartNumber, Status};
 use media::playlist::query;
@@ -28,7 +29,7 @@ use media::ts;
 use tokio::time::Instant;
 
 use crate::http::reply::{self, ONE_SECOND, PRIVATE, Reply};
-use crate::http::{App, Caller, accept};
+use crate::http::{Aliased, App, Caller, accept};
 use crate::metrics::{RequestKind, Resource};
 use crate::room::{Missed, Room};
 use crate::session::{FIRST_HOLD, ViewError, Viewer};
@@ -179,9 +180,14 @@ impl Request<'_> {
             !query::to_playlist(query).is_empty() || query.contains(query::NO_AUDIO_ONLY)
         });
         let is_shared = query.is_none() && self.viewer.is_anyone();
-        Ok(match self.room.playlists().multivariant(&rendering, query) {
+        let rendered = match self.caller.aliased {
+            Some(aliased) => aliased_multivariant(&self.room.feed().manifest(), aliased, query),
+            None => self.room.playlists().multivariant(&rendering, query),
+        };
+        Ok(match rendered {
             Ok(mut text) => {
                 if self.app.config.settings.route.steering
+                    && self.caller.aliased.is_none()
                     && steering::is_supported(&self.room.feed().manifest())
                 {
                     text = steering::announce(&text, &self.room.id().room, query);
@@ -390,6 +396,20 @@ impl Request<'_> {
             reply::NO_STORE,
             "the stream is not available in this format",
         )
+    }
+}
+
+/// The multivariant playlist below an alias. A stream that MPEG-TS cannot carry has the usual variants.
+fn aliased_multivariant(
+    manifest: &Manifest,
+    Aliased { folder, is_ts, .. }: &Aliased,
+    query: Option<&str>,
+) -> Result<Bytes, media::Error> {
+    // An empty name would make the URIs absolute.
+    let folder = if folder.is_empty() { "./" } else { folder };
+    match manifest.config().filter(|config| *is_ts && ts::check(config).is_ok()) {
+        Some(_) => Ok(media::playlist::ts_multivariant(manifest, folder, query).into()),
+        None => media::playlist::multivariant(manifest, folder, query).map(Bytes::from),
     }
 }
 

@@ -48,8 +48,8 @@ use writer::Viewer;
 const IDLE_GRACE: Duration = Duration::from_secs(5);
 /// Interval between two checks whether a broadcast has viewers left.
 const IDLE_CHECK: Duration = Duration::from_secs(1);
-/// Broadcasts of one room: two forms of FLV, and fMP4.
-const SLOTS: usize = 3;
+/// Broadcasts of one room: two forms of FLV, fMP4 and MPEG-TS.
+const SLOTS: usize = 4;
 
 /// A container in which rooms are pushed.
 pub(crate) trait Format: Debug + Sync {

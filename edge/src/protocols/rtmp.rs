@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use base::Protocol;
+use base::{ClientRequest, Protocol};
 use bytes::Bytes;
 use media::flv::writer::TagForm;
 use rtmp::playback::PlayRequest;
@@ -19,7 +19,9 @@ use super::flv;
 use super::push::{self, Framing, Player, PushContext};
 use crate::metrics::RequestKind;
 use crate::query::Query;
-use crate::session::{Content, Credentials, Sessions, ViewError, ViewRequest, ViewerSession};
+use crate::session::{
+    Content, Credentials, Sessions, Source, ViewError, ViewRequest, ViewerSession,
+};
 
 /// Admits and serves the RTMP players of an edge. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -43,7 +45,19 @@ impl RtmpPlayers {
     /// # Errors
     /// The refusal to send, which is already counted and logged.
     pub async fn admit(&self, request: PlayRequest) -> Result<AdmittedPlayer, Refusal> {
-        let error = match self.connect(&request).await {
+        self.admit_for(request, ClientRequest::default()).await
+    }
+
+    /// Like [`Self::admit`], with the rest of the player's request for the back-end.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn admit_for(
+        &self,
+        request: PlayRequest,
+        client: ClientRequest,
+    ) -> Result<AdmittedPlayer, Refusal> {
+        let error = match self.connect(&request, &client).await {
             Ok(admitted) => return Ok(admitted),
             Err(error) => error,
         };
@@ -64,7 +78,17 @@ impl RtmpPlayers {
         Err(Refusal::new(reason, &description))
     }
 
-    async fn connect(&self, play: &PlayRequest) -> Result<AdmittedPlayer, ViewError> {
+    /// Whether players may use stream names that are no room names.
+    #[must_use]
+    pub fn accepts_any_name(&self) -> bool {
+        self.sessions.config.settings.compat.any_names
+    }
+
+    async fn connect(
+        &self,
+        play: &PlayRequest,
+        client: &ClientRequest,
+    ) -> Result<AdmittedPlayer, ViewError> {
         let connection = self.sessions.connection(play.peer.ip())?;
         let query = play.address.query.as_str();
         let request = ViewRequest {
@@ -75,6 +99,8 @@ impl RtmpPlayers {
             agent: play.player.as_bytes(),
         };
         let mut viewer = self.sessions.authorize(request, Content::Live).await?;
+        viewer.source = Source::Rtmp(client);
+        let mut viewer = viewer.wait_for_publisher().await?;
         // Browsers cannot play RTMP.
         viewer.client = Some(ClientKind::APP);
         let form = if play.knows_hevc { TagForm::FourCc } else { TagForm::HevcAsCodec12 };

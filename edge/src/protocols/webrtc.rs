@@ -51,6 +51,17 @@ impl<'a> Resource<'a> {
         let endpoint = &path[..path.len() - session.map_or(0, |session| 1 + session.len())];
         Some(Self { endpoint, room, session: session.filter(|session| !session.is_empty()) })
     }
+
+    /// Its path for logs. The rest of a session's URL is a secret, and a publisher's stream name may be one.
+    pub(crate) fn shown(&self, app: &App) -> &'a str {
+        let has_secret_names =
+            app.config.hooks.as_ref().is_some_and(|it| it.may_rename(hooks::Kind::Publish));
+        if has_secret_names && self.endpoint.starts_with("/whip/") {
+            "/whip"
+        } else {
+            self.endpoint
+        }
+    }
 }
 
 /// Completes the response to OPTIONS, if `path` is WebRTC's.
@@ -170,7 +181,7 @@ async fn play(
             *redirect.status_mut() = StatusCode::TEMPORARY_REDIRECT;
             return Ok(Err(Box::new(redirect)));
         }
-        viewer::start(app, tasks, port, request, offer).await.map(Ok)
+        viewer::start(app, caller, tasks, port, request, offer).await.map(Ok)
     };
     match admitted.await {
         Ok(result) => result,

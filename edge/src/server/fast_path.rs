@@ -18,7 +18,7 @@ use crate::protocols::hls::decision::{Document, Missing, Requested};
 use crate::protocols::hls::ready::Ready;
 use crate::protocols::hls::rendering::{Coding, HlsRoom as _};
 use crate::room::{RoomState, Viewing};
-use crate::server::{Route, Server};
+use crate::server::{Route, Server, alias};
 use crate::session::{Content, Credentials, ViewRequest};
 
 /// A GET without a body or a range.
@@ -50,7 +50,9 @@ pub(super) struct Admitted {
 
 /// Admits `get` by decisions that are already made; none if it is for the handlers.
 pub(super) fn admit(app: &Server, conn: &Conn, get: &Get<'_>) -> Option<FastPath> {
-    let Route::Hls(feed, asset) = Route::parse(get.path) else { return None };
+    let aliased = alias::resolve(&app.config.settings, get.path, get.credentials.query);
+    let path = aliased.as_ref().map_or(get.path, |aliased| &aliased.path);
+    let Route::Hls(feed, asset) = Route::parse(path) else { return None };
     if *app.draining.borrow() {
         return None;
     }

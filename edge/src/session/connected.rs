@@ -17,6 +17,7 @@ use wire::events::ClientKind;
 use wire::sessions::Step;
 
 use super::limit::ConnectionLease;
+use super::roster::Occupant;
 use super::seats::Seat;
 use super::webhooks::StopNotifier;
 use super::{FIRST_HOLD, ViewError, Viewer};
@@ -40,7 +41,7 @@ pub struct ViewerSession {
     drain: CancellationToken,
     grant: ViewerGrant,
     lease: Option<Box<ConnectionLease>>,
-    _on_stop: Option<Box<StopNotifier>>,
+    on_stop: Option<Box<StopNotifier>>,
     _watch_time: Option<Box<audience::Connection>>,
     _connection: Option<Box<ConnectionGuard>>,
 }
@@ -49,8 +50,8 @@ pub struct ViewerSession {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
-    /// The token was revoked or has run out, the room has become private, or another session of the user has
-    /// replaced this one.
+    /// The token was revoked or has run out, the room has become private, `on_update` was denied, an operator
+    /// has disconnected the viewer, or another session of the user has replaced this one.
     Revoked,
     /// The edge is overloaded and has shed the viewer.
     Overloaded,
@@ -79,7 +80,11 @@ impl Viewer<'_> {
         let (presence, seat, prepared) = self.join(prepare).await?;
         let (config, room) = (&self.sessions.config, &self.request.feed.room);
         let dismissed = presence.room.dismissal();
-        let on_stop = self.sessions.webhooks.begin(self.play()).await?;
+        let on_stop = match self.approval.take() {
+            Some(approval) => Some(approval),
+            None => self.sessions.webhooks.begin(self.play()).await?.map(Box::new),
+        };
+        seat.occupy(Occupant::new(&self, on_stop.as_ref().map(|it| it.id)));
         let lease = match self.claim(Step::Begin) {
             Some(claim) => Some(Box::new(self.sessions.limits.connect(claim).await?)),
             None => None,
@@ -96,7 +101,7 @@ impl Viewer<'_> {
             drain: self.sessions.drain.clone(),
             grant,
             lease,
-            _on_stop: on_stop.map(Box::new),
+            on_stop,
             _watch_time: watch_time.map(Box::new),
             _connection: None,
         };
@@ -220,7 +225,8 @@ impl ViewerSession {
 
     /// See [`SessionEnd::Revoked`]. Cheap, for writers that have no task per viewer.
     pub(crate) fn is_revoked(&self) -> bool {
-        self.grant.end().is_some() || self.is_replaced()
+        let is_denied = self.on_stop.as_ref().is_some_and(|it| it.session.denial().is_some());
+        self.grant.end().is_some() || self.is_replaced() || is_denied || self.seat.is_disconnected()
     }
 
     /// Whether another session of the user has taken its place.

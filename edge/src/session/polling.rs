@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use wire::events::ClientKind;
 use wire::sessions::Step;
 
+use super::roster::Occupant;
 use super::seats::ConnectionSession;
 use super::{ViewError, Viewer};
 use crate::query::Query;
@@ -63,19 +64,24 @@ impl Viewer<'_> {
         let (seats, feed) = (&self.sessions.seats, &self.request.feed);
         let key = seats.key(&feed.room, self.player_key);
         let has_seat = if is_entry {
-            seats.continue_connection(&last.seat, key)
+            seats.continue_connection(&last.seat, key) && !last.is_disconnected()
         } else {
             seats.continue_session(&last.seat, key)
         };
+        if has_seat && last.is_disconnected() {
+            return Err(ViewError::Denied("disconnected by the operator".to_owned()));
+        }
         let ticket = if has_seat { None } else { Some(self.reserve().await?) };
         self.sessions.rooms.demand(feed).await;
         let began = Instant::now();
         let room = self.open().await?;
         let share = if has_seat { None } else { self.reserve_bandwidth(&room)? };
-        self.sessions.webhooks.poll(self.play()).await?;
+        let session = self.sessions.webhooks.poll(self.play()).await?;
         self.limit(Step::Look).await?;
         if let Some(ticket) = ticket {
-            seats.begin_session(seats.take(ticket, share), &last.seat, key);
+            let seat = seats.take(ticket, share);
+            seat.occupy(Occupant::new(self, session));
+            seats.begin_session(seat, &last.seat, key);
         }
         Ok((room, began))
     }
@@ -84,6 +90,7 @@ impl Viewer<'_> {
     pub(crate) fn may_poll_now(&self, last: &LastPoll) -> bool {
         let seats = &self.sessions.seats;
         seats.continue_session(&last.seat, seats.key(&self.request.feed.room, self.player_key))
+            && !last.is_disconnected()
             && self.sessions.webhooks.is_polling(self.play())
             && self.claim(Step::Look).is_none_or(|claim| self.sessions.limits.has(claim))
     }
@@ -163,6 +170,10 @@ impl Viewer<'_> {
 }
 
 impl LastPoll {
+    fn is_disconnected(&self) -> bool {
+        self.seat.lock().as_ref().is_some_and(|(_, seat)| seat.is_disconnected())
+    }
+
     /// Whether a measurement of the link has begun since the last call.
     pub(crate) fn take_speed_up(&self) -> bool {
         self.speeds_up.load(Ordering::Relaxed) && self.speeds_up.swap(false, Ordering::Relaxed)

@@ -9,7 +9,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use dashmap::DashMap;
@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use wire::RoomId;
 
 use super::bandwidth::{Reservation, SETTLED};
+use super::roster::Occupant;
 
 /// Seconds without a playlist request after which an HLS session is over.
 const SESSION_IDLE_S: u64 = 30;
@@ -39,6 +40,8 @@ pub(crate) struct Seat {
     /// Last second of the session, counted from [`Seats::started`].
     until_s: AtomicU64,
     is_shed: AtomicBool,
+    /// Set once the back-end has allowed the viewer.
+    occupant: OnceLock<Occupant>,
 }
 
 /// The last HLS session on a connection, with its key.
@@ -69,6 +72,27 @@ impl Seat {
         &self.admission
     }
 
+    pub(super) fn occupy(&self, occupant: Occupant) {
+        self.occupant.get_or_init(|| occupant);
+    }
+
+    pub(super) fn occupant(&self) -> Option<&Occupant> {
+        self.occupant.get()
+    }
+
+    /// Whether an operator has disconnected the viewer.
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.occupant().is_some_and(Occupant::is_disconnected)
+    }
+
+    pub(super) fn is_polling(&self) -> bool {
+        self.until_s.load(Relaxed) != u64::MAX
+    }
+
+    pub(super) fn age(&self) -> Duration {
+        self.since.elapsed()
+    }
+
     fn is_active(&self, now_s: u64) -> bool {
         self.is_taken(now_s + SESSION_IDLE_S - ACTIVE_S)
     }
@@ -93,6 +117,7 @@ impl Seats {
             bps: share.map_or(0, Reservation::settle).into(),
             until_s: AtomicU64::new(u64::MAX),
             is_shed: AtomicBool::new(false),
+            occupant: OnceLock::new(),
         });
         let mut all = self.all.lock();
         if all.len() < MAX_SEATS {
@@ -143,13 +168,13 @@ impl Seats {
 
     /// The number of active viewers.
     pub(crate) fn count(&self) -> usize {
-        let now_s = self.now_s();
-        self.all
-            .lock()
-            .iter()
-            .filter_map(Weak::upgrade)
-            .filter(|seat| seat.is_active(now_s))
-            .count()
+        self.active().len()
+    }
+
+    /// Their seats, the oldest first.
+    pub(super) fn active(&self) -> Vec<Arc<Seat>> {
+        let (now_s, all) = (self.now_s(), self.all.lock());
+        all.iter().filter_map(Weak::upgrade).filter(|seat| seat.is_active(now_s)).collect()
     }
 
     /// The age and bit rate of the active viewers that the measured bandwidth does not fully show yet.

@@ -13,7 +13,8 @@ use wire::events::ClientKind;
 use wire::sessions::{Claim, Step};
 
 use super::bandwidth::Reservation;
-use super::{Sessions, ViewError, ViewRequest, limit};
+use super::webhooks::StopNotifier;
+use super::{Sessions, Source, ViewError, ViewRequest, limit};
 use crate::query::Query;
 use crate::room::{OpenError, Room, Viewing};
 
@@ -37,6 +38,9 @@ pub(crate) struct Viewer<'a> {
     pub(super) player_key: u64,
     /// The kind of program, where the protocol determines it rather than the user agent.
     pub(crate) client: Option<ClientKind>,
+    pub(crate) source: Source<'a>,
+    /// The back-end's approval, if it was requested before the room had a stream.
+    pub(super) approval: Option<Box<StopNotifier>>,
 }
 
 impl<'a> Viewer<'a> {
@@ -50,7 +54,17 @@ impl<'a> Viewer<'a> {
         let query = Query::new(Some(request.credentials.query));
         let player = query.get(query::PLAYER).filter(|_| query.get("token").is_none());
         let player_key = player.map_or(key, |id| shared_hash(&[&key.to_le_bytes(), id.as_bytes()]));
-        Self { sessions, request, claims, is_public, key, player_key, client: None }
+        Self {
+            sessions,
+            request,
+            claims,
+            is_public,
+            key,
+            player_key,
+            client: None,
+            source: Source::Unknown,
+            approval: None,
+        }
     }
 
     /// Whether it has a viewing right. In a public room every client has all of them but `Archive`.
@@ -66,7 +80,10 @@ impl<'a> Viewer<'a> {
 
     /// Whether every client gets the same responses, so that caches may share them.
     pub(crate) fn is_anyone(&self) -> bool {
-        self.is_public && !self.sessions.webhooks.covers_all() && !self.may(Capability::Archive)
+        self.is_public
+            && !self.sessions.webhooks.covers_all()
+            && !self.may(Capability::Archive)
+            && self.sessions.is_for_any_address(&self.request.feed.room)
     }
 
     /// The query that the URIs in its playlists need; none if they need none.

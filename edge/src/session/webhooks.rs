@@ -15,15 +15,16 @@ use std::time::Duration;
 
 use audience::shared_hash;
 use auth::Claims;
-use base::{Compat, Release, RoomId};
+use base::{Compat, Protocol, Release, RoomId};
 use dashmap::{DashMap, Entry};
-use hooks::{Decision, Event, Hooks, Kind};
+use hooks::{Event, Hooks, Kind, Redirect};
 use media::playlist::query;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::{ViewError, Viewer};
+use super::{Source, ViewError, Viewer};
+use crate::query::Query;
 
 /// Polling viewers at once, and as many checks; further ones are refused if `on_play` is configured.
 const MAX_POLLING: usize = 100_000;
@@ -43,6 +44,8 @@ type Playing = DashMap<Key, usize>;
 #[derive(Debug)]
 pub(super) struct PlaybackHooks {
     hooks: Option<Hooks>,
+    /// Whether they apply to other players than those of RTMP.
+    covers_http: bool,
     /// Whether the configuration lets `on_play` cover more than playback.
     may_cover_all: bool,
     compat: Compat,
@@ -53,7 +56,7 @@ pub(super) struct PlaybackHooks {
 }
 
 /// The content of `on_play`.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(super) struct Play<'a> {
     pub(super) protocol: &'static str,
     pub(super) room: &'a RoomId,
@@ -62,6 +65,8 @@ pub(super) struct Play<'a> {
     pub(super) viewer: u64,
     pub(super) claims: Option<&'a Claims>,
     pub(super) query: &'a str,
+    pub(super) agent: &'a [u8],
+    pub(super) source: Source<'a>,
 }
 
 impl Play<'_> {
@@ -88,26 +93,37 @@ impl Viewer<'_> {
             viewer: self.key,
             claims: self.claims.as_ref(),
             query: self.request.credentials.query,
+            agent: self.request.agent,
+            source: self.source,
         }
     }
 }
 
 /// Sends `on_stop` when it is dropped.
-#[derive(Debug)]
 pub(super) struct StopNotifier {
-    hooks: Hooks,
-    event: Event,
+    pub(super) session: hooks::Session,
+    pub(super) id: u64,
+    /// The stream that the back-end has chosen for an RTMP player.
+    pub(super) renamed: Option<String>,
     playing: Arc<Playing>,
-    key: Key,
+    /// The viewer's key, and that of its session.
+    keys: [Key; 2],
 }
 
 impl Drop for StopNotifier {
     fn drop(&mut self) {
-        self.playing.remove_if_mut(&self.key, |_, sessions| {
-            *sessions -= 1;
-            *sessions == 0
-        });
-        self.hooks.notify(Event { kind: Kind::Stop, ..self.event.clone() });
+        for key in &self.keys {
+            self.playing.remove_if_mut(key, |_, sessions| {
+                *sessions -= 1;
+                *sessions == 0
+            });
+        }
+    }
+}
+
+impl std::fmt::Debug for StopNotifier {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.session.fmt(f)
     }
 }
 
@@ -124,16 +140,26 @@ struct Session {
 
 impl PlaybackHooks {
     pub(super) fn new(hooks: Option<Hooks>, skips_checks: bool, compat: Compat) -> Self {
-        let hooks = hooks.filter(|hooks| hooks.wants(Kind::Play) || hooks.wants(Kind::Stop));
-        let may_cover_all =
-            !skips_checks && hooks.as_ref().is_some_and(|hooks| hooks.wants(Kind::Play));
+        const KINDS: [Kind; 6] =
+            [Kind::Connect, Kind::Play, Kind::Update, Kind::Stop, Kind::Done, Kind::Disconnect];
+        let hooks = hooks.filter(|hooks| KINDS.iter().any(|kind| hooks.wants(*kind)));
+        let wants = |kind: &Kind| {
+            hooks.as_ref().is_some_and(|it| it.wants_from(*kind, Protocol::HLS.name()))
+        };
+        let covers_http = KINDS.iter().any(wants);
+        let may_cover_all = !skips_checks && KINDS[..2].iter().any(wants);
         let (playing, polling, checks) = Default::default();
-        Self { hooks, may_cover_all, compat, playing, polling, checks }
+        Self { hooks, covers_http, may_cover_all, compat, playing, polling, checks }
     }
 
-    /// Whether a webhook is configured.
+    /// Whether a webhook is configured for polling viewers.
     pub(super) fn is_on(&self) -> bool {
-        self.hooks.is_some()
+        self.covers_http
+    }
+
+    /// Whether the back-end may choose another stream for an RTMP player.
+    pub(super) fn may_rename(&self) -> bool {
+        self.hooks.as_ref().is_some_and(|hooks| hooks.may_rename(Kind::Play))
     }
 
     /// Whether the application decides on every request of a room.
@@ -163,23 +189,33 @@ impl PlaybackHooks {
         self.begin_playback(hooks, play).await.map(Some).map_err(ViewError::Denied)
     }
 
-    /// Notes a request of a polling viewer, and calls `on_play` for its first.
-    pub(super) async fn poll(&self, play: Play<'_>) -> Result<(), ViewError> {
-        let Some(hooks) = &self.hooks else { return Ok(()) };
+    /// Notes a request of a polling viewer, and calls `on_play` for its first. Returns the ID of its session.
+    pub(super) async fn poll(&self, play: Play<'_>) -> Result<Option<u64>, ViewError> {
+        let Some(hooks) = self.hooks.as_ref().filter(|_| self.is_on()) else { return Ok(None) };
         let now = Instant::now();
-        let Some(session) = session(&self.polling, play.key(), now) else {
-            return if hooks.wants(Kind::Play) { Err(full()) } else { Ok(()) };
+        let Some(session) = session(&self.polling, self.session_key(play), now) else {
+            return if hooks.wants(Kind::Play) { Err(full()) } else { Ok(None) };
         };
         *session.seen.lock() = now;
-        session.decide(async || self.begin_playback(hooks, play).await.map(Some)).await
+        session.decide(async || self.begin_playback(hooks, play).await.map(Some)).await?;
+        let Some(why) = session.denial() else { return Ok(session.approval().map(|it| it.id)) };
+        // Dropping the approved session reports its end.
+        self.polling.insert(self.session_key(play), Session::new(Some(Err(why.clone())), now));
+        self.checks.remove(&self.check_key(play));
+        Err(ViewError::Denied(why))
+    }
+
+    /// Sends the `on_stop` of a polling viewer now.
+    pub(super) fn stop_polling(&self, key: &Key) {
+        self.polling.remove(key);
     }
 
     /// [`Self::poll`] for a viewer that is already admitted; returns whether it is.
     pub(super) fn is_polling(&self, play: Play<'_>) -> bool {
         !self.is_on()
-            || self.polling.get(&play.key()).is_some_and(|session| {
+            || self.polling.get(&self.session_key(play)).is_some_and(|session| {
                 *session.seen.lock() = Instant::now();
-                matches!(session.verdict.get(), Some(Ok(_)))
+                matches!(session.verdict.get(), Some(Ok(_))) && session.denial().is_none()
             })
     }
 
@@ -188,11 +224,13 @@ impl PlaybackHooks {
         if !self.covers_all() {
             return true;
         }
-        let key = play.key();
+        let key = self.session_key(play);
         if self.playing.contains_key(&key) {
             // The player of a replay requests its playlist only once.
-            self.polling.get(&key).inspect(|session| *session.seen.lock() = Instant::now());
-            return true;
+            let polling = self.polling.get(&key);
+            let is_ended = polling.as_ref().is_some_and(|session| session.denial().is_some());
+            polling.filter(|_| !is_ended).inspect(|session| *session.seen.lock() = Instant::now());
+            return !is_ended;
         }
         let check = self.checks.get(&self.check_key(play));
         check.is_some_and(|check| matches!(check.verdict.get(), Some(Ok(_))))
@@ -227,11 +265,19 @@ impl PlaybackHooks {
             };
             check.verdict.get_or_try_init(request).await?;
             if let Some(mut notifier) = check.open.lock().take() {
-                notifier.event.protocol = play.protocol;
+                notifier.session.set_protocol(play.protocol);
                 return Ok(notifier);
             }
         }
         self.request(hooks, play).await
+    }
+
+    /// Viewers without a token who share an address and a user agent differ by their query, if the back-end reads it.
+    pub(super) fn session_key(&self, play: Play<'_>) -> Key {
+        let is_by_query = self.shares_approvals()
+            && self.needs_query()
+            && Query::new(Some(play.query)).get("token").is_none();
+        if is_by_query { self.check_key(play) } else { play.key() }
     }
 
     fn check_key(&self, play: Play<'_>) -> Key {
@@ -252,31 +298,53 @@ impl PlaybackHooks {
     }
 
     async fn request(&self, hooks: &Hooks, play: Play<'_>) -> Result<StopNotifier, String> {
+        let id: u64 = rand::random();
         let event = Event {
             address: Some(play.address),
             user: play.user().unwrap_or_default().to_owned(),
             protocol: play.protocol,
-            session: format!("{:016x}", rand::random::<u64>()),
+            session: format!("{id:016x}"),
             query: query::without_player(play.query),
+            client: Some(Arc::new(play.source.request(play.room, play.agent))),
             ..Event::new(Kind::Play, play.room.app(), play.room.name())
         };
-        if let Decision::Deny(why) = hooks.decide(event.clone()).await {
+        let opened =
+            hooks.open(event).await.and_then(|(session, approval)| match approval.redirect {
+                None => Ok((session, None)),
+                Some(Redirect::Name(name)) if play.protocol == Protocol::RTMP.name() => {
+                    Ok((session, Some(name)))
+                }
+                Some(_) => {
+                    Err("the application redirects to a stream that cannot be played here"
+                        .to_owned())
+                }
+            });
+        let (session, renamed) = opened.inspect_err(|_| {
             let is_admission =
                 |_: &Key, check: &Arc<Session>| matches!(check.verdict.get(), Some(Ok(_)));
             self.checks.remove_if(&self.check_key(play), is_admission);
-            return Err(why);
-        }
-        *self.playing.entry(play.key()).or_default() += 1;
-        Ok(StopNotifier {
-            hooks: hooks.clone(),
-            event,
-            playing: Arc::clone(&self.playing),
-            key: play.key(),
-        })
+        })?;
+        let keys = [play.key(), self.session_key(play)];
+        keys.iter().for_each(|key| *self.playing.entry(key.clone()).or_default() += 1);
+        Ok(StopNotifier { session, id, renamed, playing: Arc::clone(&self.playing), keys })
     }
 }
 
 impl Session {
+    fn new(verdict: Option<Result<Option<StopNotifier>, String>>, now: Instant) -> Arc<Self> {
+        let verdict = OnceCell::new_with(verdict);
+        Arc::new(Self { verdict, open: None.into(), seen: now.into(), since: now })
+    }
+
+    fn approval(&self) -> Option<&StopNotifier> {
+        self.verdict.get()?.as_ref().ok()?.as_ref()
+    }
+
+    /// The reason why `on_update` has ended it.
+    fn denial(&self) -> Option<String> {
+        self.approval()?.session.denial()
+    }
+
     /// One of several concurrent requests calls the webhook; if it is cancelled, the next one does.
     async fn decide<F>(&self, request: impl FnOnce() -> F) -> Result<(), ViewError>
     where
@@ -302,14 +370,7 @@ fn session(table: &DashMap<Key, Arc<Session>>, key: Key, now: Instant) -> Option
     if table.len() >= MAX_POLLING {
         return None;
     }
-    let fresh = || {
-        Arc::new(Session {
-            verdict: OnceCell::new(),
-            open: None.into(),
-            seen: now.into(),
-            since: now,
-        })
-    };
+    let fresh = || Session::new(None, now);
     Some(match table.entry(key) {
         Entry::Vacant(free) => Arc::clone(&free.insert(fresh())),
         Entry::Occupied(mut known) => {
@@ -378,7 +439,16 @@ mod tests {
 
     fn play(room: &RoomId, viewer: u64) -> Play<'_> {
         let address = "192.0.2.1:1".parse().unwrap();
-        Play { protocol: "hls", room, address, viewer, claims: None, query: "" }
+        Play {
+            protocol: "hls",
+            room,
+            address,
+            viewer,
+            claims: None,
+            query: "",
+            agent: b"",
+            source: Source::Unknown,
+        }
     }
 
     #[tokio::test]

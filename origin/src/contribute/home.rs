@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use base::{Reason, Refusal};
 use tracing::info;
+use wire::Extensible;
 use wire::contribute::{
-    Admission, Ahead, Contribute, MAX_CONTROL_BYTES, MAX_MEDIA_BYTES, PushPriority, Reply,
-    StopReason,
+    Admission, Ahead, Contribute, MAX_CONTROL_BYTES, MAX_MEDIA_BYTES, PushDetails, PushPriority,
+    Reply, StopReason,
 };
 use wire::endpoint::Peer;
 use wire::stream::{Receiver, Sender};
@@ -37,9 +38,12 @@ pub(crate) async fn receive(
         true => receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
         false => Admission::default(),
     };
-    let ahead = match peer.version() >= V0_3 {
-        true => receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
-        false => Ahead::default(),
+    let (ahead, Extensible(details)) = match peer.version() >= V0_3 {
+        true => (
+            receiver.read_response(MAX_CONTROL_BYTES, REPLY_TIMEOUT).await?,
+            receiver.read_response(PushDetails::MAX_BYTES, REPLY_TIMEOUT).await?,
+        ),
+        false => (Ahead::default(), Extensible(PushDetails::default())),
     };
     let room = match rooms.activate(&asked.room, Some(peer.node())).await {
         // The room has left and returned, and its earlier epoch is still open here.
@@ -64,6 +68,7 @@ pub(crate) async fn receive(
         publish: asked.publish,
         priority,
         admission,
+        details: Arc::new(details),
     };
     let pushed = Pushed { intake, publisher };
     let from = match room.publish(pushed).await {

@@ -5,19 +5,24 @@
 //! down. Dropping either end ends the publish.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use media::packet::Packet;
+use parking_lot::Mutex;
 use tokio::sync::{
     OwnedSemaphorePermit, Semaphore,
     mpsc::{self, error::TrySendError},
     watch,
 };
+use tokio::time::Instant;
 
-use base::Refusal;
+use base::{Reason, Refusal};
 use transport::signal::Signal;
 
 use super::conversion::Conversion;
@@ -98,6 +103,14 @@ pub struct Publication {
     kicked: Option<Signal<Refusal>>,
     conversion: Option<Conversion>,
     end: Arc<OnceLock<End>>,
+    progress: Option<Arc<Progress>>,
+}
+
+/// The latest frame of a publication.
+#[derive(Debug)]
+pub struct Progress {
+    pub(crate) timestamp_ms: Arc<AtomicU32>,
+    pub(crate) arrival: Mutex<Instant>,
 }
 
 /// The room's end.
@@ -138,6 +151,7 @@ impl Publication {
             kicked: None,
             conversion: None,
             end: Arc::clone(&end),
+            progress: None,
         };
         let intake = Intake { messages: receiver, kicker: Kicker(kick_sender), end };
         (publication, intake)
@@ -146,6 +160,12 @@ impl Publication {
     /// Passes the audio through `conversion`.
     pub(crate) fn convert(&mut self, conversion: Conversion) {
         self.conversion = Some(conversion);
+    }
+
+    /// Notes each frame from now on.
+    pub(crate) fn track(&mut self) -> Arc<Progress> {
+        let progress = Progress { timestamp_ms: Arc::default(), arrival: Instant::now().into() };
+        Arc::clone(self.progress.insert(Arc::new(progress)))
     }
 
     /// Has Opus converted to AAC where a transcoder runs, and also kept for WebRTC viewers. Call it before any audio.
@@ -164,6 +184,12 @@ impl Publication {
         message: IngestMessage,
         within: Duration,
     ) -> Result<(), Undelivered> {
+        if let (Some(progress), IngestMessage::Packet(Packet::Frame { timing, .. })) =
+            (&self.progress, &message)
+        {
+            progress.timestamp_ms.store(timing.dts_ms(), Ordering::Relaxed);
+            *progress.arrival.lock() = Instant::now();
+        }
         while let Some(packet) = self.conversion.as_mut().and_then(Conversion::output) {
             self.deliver(packet.into(), within).await?;
         }
@@ -284,6 +310,11 @@ impl Kicker {
     /// Waits until the publish is over at the connection.
     pub async fn released(&self) {
         self.0.closed().await;
+    }
+
+    /// The reason for the first kick, if there was one.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        self.0.borrow().as_ref().map(|refusal| refusal.reason)
     }
 
     /// As [`Intake::kick`].

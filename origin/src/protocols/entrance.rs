@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::limits::Limits;
-use base::Refusal;
+use base::{ClientRequest, Refusal, RoomId};
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use crate::ingest::{Publication, PublishRequest};
+use crate::ingest::{Names, Publication, PublishRequest};
 use crate::metrics::Metrics;
 
 /// Time limit for admission.
 const OPEN_TIME: Duration = Duration::from_secs(10);
 
+type Open = dyn Fn(PublishRequest, ClientRequest) -> Opening<(RoomId, Opened)> + Send + Sync;
 type Opening<T> = BoxFuture<'static, Result<T, Refusal>>;
 
 /// A push that is allowed.
@@ -25,7 +26,8 @@ pub(crate) enum Opened {
 }
 
 pub(crate) struct Entrance {
-    open: Box<dyn Fn(PublishRequest) -> Opening<Opened> + Send + Sync>,
+    open: Box<Open>,
+    pub(super) names: Names,
     pub(super) limits: Arc<Limits>,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -42,15 +44,26 @@ impl Opened {
 
 impl Entrance {
     pub(crate) fn new(
-        open: impl Fn(PublishRequest) -> Opening<Opened> + Send + Sync + 'static,
+        open: impl Fn(PublishRequest, ClientRequest) -> Opening<(RoomId, Opened)>
+        + Send
+        + Sync
+        + 'static,
+        names: Names,
         limits: Arc<Limits>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
-        Arc::new(Self { open: Box::new(open), limits, metrics })
+        Arc::new(Self { open: Box::new(open), names, limits, metrics })
     }
 
-    pub(super) async fn open(&self, request: PublishRequest) -> Result<Opened, Refusal> {
-        in_time((self.open)(request)).await
+    /// Also returns the room, which a back-end may have chosen. `path` is [`ClientRequest::path`].
+    pub(super) async fn open(
+        &self,
+        request: PublishRequest,
+        path: Option<(String, String)>,
+    ) -> Result<(RoomId, Opened), Refusal> {
+        let client =
+            ClientRequest { path, agent: request.encoder.clone(), ..ClientRequest::default() };
+        in_time((self.open)(request, client)).await
     }
 
     pub(super) fn count_refusal(&self, refusal: &Refusal) {

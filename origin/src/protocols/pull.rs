@@ -236,6 +236,7 @@ impl Task<'_> {
             publish: rand::random::<u64>().max(1),
             priority: 0,
             admission: Admission::default(),
+            details: Arc::default(),
         };
         let pushed = Pushed { intake, publisher };
         self.room.publish(pushed).await.map_err(|refusal| Failure::Room(refusal.description))?;

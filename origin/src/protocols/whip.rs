@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::limits::LogLimit;
-use base::{Reason, Refusal};
+use base::{Reason, Refusal, RoomId, stream_name};
 use futures_util::future::BoxFuture;
 use media::packet::Packet;
 use rtc::{Connection, Direction, Event, Offer, Port};
@@ -66,17 +66,37 @@ impl Whip {
         })?;
         let has_credentials = token.is_some() || !query.is_empty();
         let encoder = encoder_name(&agent);
-        let request =
-            PublishRequest { protocol: "webrtc", room: room.clone(), token, query, peer, encoder };
-        let opened = self.shutdown.run_until_cancelled(self.entrance.open(request)).await;
+        let (room, path) = self.name(room, &query).map_err(|refusal| (400, refusal))?;
+        let request = PublishRequest { protocol: "webrtc", room, token, query, peer, encoder };
+        let opened = self.shutdown.run_until_cancelled(self.entrance.open(request, path)).await;
         let opened = opened.unwrap_or_else(|| Err(Refusal::shutting_down()));
-        let opened =
+        let (room, opened) =
             opened.map_err(|refusal| (status(refusal.reason, has_credentials), refusal))?;
         info!(%room, "push accepted");
         connection.restart_timeout();
         let session = Session { entrance: Arc::clone(&self.entrance), connection };
         self.tasks.spawn(session.run(opened, self.shutdown.clone()).instrument(Span::current()));
         Ok(response)
+    }
+
+    /// The room of an offer, and its [`base::ClientRequest::path`]. The edge has derived `room` from the parameters of
+    /// an SRS URL, if it has those.
+    fn name(
+        &self,
+        room: RoomId,
+        query: &str,
+    ) -> Result<(RoomId, Option<(String, String)>), Refusal> {
+        if !self.entrance.names.are_any {
+            return Ok((room, None));
+        }
+        let sent = rtc::signal::stream_in_query(query);
+        let is_sent = stream_name::viewer_room(&sent.0, &sent.1).is_ok_and(|it| it == room);
+        let (app, name) = if is_sent { sent } else { (room.app().into(), room.name().into()) };
+        let room = stream_name::publisher_room(&app, &name);
+        Ok((
+            room.map_err(|error| Refusal::new(Reason::BadName, error.to_string()))?,
+            Some((app, name)),
+        ))
     }
 }
 

@@ -33,6 +33,8 @@ pub(super) struct Task {
     inbox: mpsc::Receiver<Command>,
     /// The push that has the room.
     incumbent: Option<(life::PublishId, Box<Pushed>)>,
+    /// Bytes of its media.
+    received_bytes: u64,
     /// Pushes that contend for it.
     waiting: Vec<Waiting>,
     facts: watch::Sender<Facts>,
@@ -74,6 +76,7 @@ impl Task {
             metrics: Arc::clone(&room.metrics),
             inbox,
             incumbent: None,
+            received_bytes: 0,
             waiting: Vec::new(),
             facts,
             closed: room.closed.clone(),
@@ -207,6 +210,7 @@ impl Task {
         if self.incumbent.is_none() {
             return;
         }
+        self.received_bytes += message.payload_bytes() as u64;
         if let Err(error) = self.core.message(self.now_ms(), message, decisions) {
             self.reject(&error, decisions);
         }
@@ -240,7 +244,7 @@ impl Task {
                 }
                 // A push that gave up in this very moment shows as an ended one.
                 let _ = answer.send(Ok(from));
-                self.incumbent = Some((id, pushed));
+                (self.incumbent, self.received_bytes) = (Some((id, pushed)), 0);
             }
             Decision::Refuse { id } => self.refuse(id, Refusal::busy(self.core.room())),
             Decision::Outrank { id } => self.refuse(id, Refusal::outranked(self.core.room())),
@@ -272,7 +276,7 @@ impl Task {
             let changed =
                 facts.state != state || facts.since_unix_ms != since || facts.warnings != warnings;
             // Statistics wake no watcher.
-            facts.uplink = uplink;
+            (facts.uplink, facts.received_bytes) = (uplink, self.received_bytes);
             if changed {
                 for warning in warnings.iter().filter(|found| !facts.warnings.contains(found)) {
                     info!(code = warning.code(), advice = %warning, "push served with a warning");
@@ -284,6 +288,9 @@ impl Task {
                     encoder: pushed.map(|p| p.encoder.clone()),
                     since_unix_ms: since,
                     admission: pushed.map(|p| p.admission.clone()).unwrap_or_default(),
+                    publish: pushed.map(|p| p.publish),
+                    received_bytes: self.received_bytes,
+                    details: Arc::clone(pushed.map_or(&facts.details, |p| &p.details)),
                     warnings,
                     uplink,
                 };

@@ -1,11 +1,12 @@
 //! Restreaming: pushes the streams of rooms at home here to other servers.
 //!
-//! In: the targets of each room, from its records in the control plane, as they change. Out: one task a target
+//! In: the targets of each room, from its records in the control plane and from its push. Out: one task a target
 //! ([`target`]), which reads the room's feed as a viewer does, so that a target can hold up neither the room nor another
 //! target.
 //!
 //! Does not transcode, and keeps nothing of what a target missed.
 
+mod destination;
 mod metrics;
 mod mux;
 mod target;
@@ -21,11 +22,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 use transport::outbound::Outbound;
+use wire::contribute::PushDetails;
 use wire::control::{Record, RecordKind, RecordValue};
 
+pub(crate) use self::destination::Destination;
+use self::destination::is_loopback;
 pub(crate) use self::metrics::Metrics;
-use crate::room::Room;
 use crate::room::task_status::Records;
+use crate::room::{Room, State};
 
 /// Most targets of a room; a further one is refused.
 pub const MAX_TARGETS: u16 = 16;
@@ -42,6 +46,9 @@ pub struct Target {
     /// Whether H.265 is sent as codec 12, and not by its FourCC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hevc_as_codec_12: bool,
+    /// Whether this cluster accepts it as a publisher: nginx-rtmp's way to copy a stream to another app.
+    #[serde(skip)]
+    may_return: bool,
 }
 
 impl std::fmt::Debug for Target {
@@ -62,6 +69,7 @@ impl Target {
             key: key.map(str::to_owned),
             rendition: None,
             hevc_as_codec_12: false,
+            may_return: false,
         })
     }
 
@@ -119,23 +127,24 @@ impl Forwarder {
         Arc::new(Self { client, outbound, metrics })
     }
 
-    /// Starts and ends tasks as the room's records change.
+    /// Starts and ends tasks as the room's records and publishers change.
     pub(crate) async fn follow(self: &Arc<Self>, room: &Room, mut records: Records) {
         let mut running: BTreeMap<String, Running> = BTreeMap::new();
         let mut ending: Vec<Running> = Vec::new();
-        while records.changed().await.is_ok() {
-            let wanted: BTreeMap<String, Target> = records
-                .borrow_and_update()
-                .iter()
-                .filter(|record| record.kind == RecordKind::TARGET)
-                .filter_map(|record| match Target::from_record(record) {
-                    Some(target) => Some((record.id.clone(), target)),
-                    None => {
-                        warn!(room = %room.id(), target = record.id, "target cannot be read");
-                        None
-                    }
-                })
-                .collect();
+        let (mut facts, mut has_records) = (room.watch_facts(), false);
+        loop {
+            tokio::select! {
+                Ok(()) = records.changed() => has_records = true,
+                Ok(()) = facts.changed(), if has_records => {}
+                else => return,
+            }
+            let (details, is_live) = {
+                let facts = facts.borrow_and_update();
+                (Arc::clone(&facts.details), facts.state == State::Live)
+            };
+            let mut wanted = recorded_targets(room, &records.borrow_and_update());
+            // A copy in another app has its own grace period, and its back-end awaits the end.
+            wanted.extend(targets_of_push(&details).filter(|(_, it)| is_live || !it.may_return));
             ending.retain(|old| !old.task.is_finished());
             let is_gone = |id: &String, old: &mut Running| wanted.get(id) != Some(&old.target);
             for (_, old) in running.extract_if(.., is_gone) {
@@ -166,9 +175,33 @@ impl Forwarder {
         Running { target, removed, task: AbortOnDropHandle::new(task) }
     }
 
-    fn encoder(&self) -> String {
-        format!("FMLE/3.0 (compatible; {})", self.client.user_agent())
+    fn encoder(&self, target: &Target) -> String {
+        let agent =
+            if target.may_return { "Tidewater".to_owned() } else { self.client.user_agent() };
+        format!("FMLE/3.0 (compatible; {agent})")
     }
+}
+
+fn recorded_targets(room: &Room, records: &[Record]) -> BTreeMap<String, Target> {
+    let targets = records.iter().filter(|record| record.kind == RecordKind::TARGET);
+    let read = |record: &Record| {
+        let target = Target::from_record(record);
+        if target.is_none() {
+            warn!(room = %room.id(), target = record.id, "target cannot be read");
+        }
+        Some((record.id.clone(), target?))
+    };
+    targets.filter_map(read).collect()
+}
+
+/// Their IDs are a number and the URL, apart by a space: the API has no record to take the URL from.
+fn targets_of_push(details: &PushDetails) -> impl Iterator<Item = (String, Target)> {
+    let numbered = details.targets.iter().take(MAX_TARGETS.into()).zip(1..);
+    numbered.filter_map(|((url, key), number)| {
+        let mut target = Target::new(url, key.as_deref()).ok()?;
+        target.may_return = is_loopback(&target.stream_url().ok()?.host);
+        Some((format!("push-{number} {}", target.shown()), target))
+    })
 }
 
 #[cfg(test)]

@@ -122,7 +122,7 @@ const LAYERS: [&[&str]; 11] = [
     &["hooks", "rtc", "store"],
     &["chat", "export", "recording"],
     &["config"],
-    &["credentials", "edge", "ledger", "origin", "telemetry"],
+    &["credentials", "edge", "import", "ledger", "origin", "telemetry"],
     &["api"],
     &["node"],
 ];

@@ -181,13 +181,14 @@ impl Inner {
         NodeResponse::DialledBack { error: probe.await.err().map(|error| error.to_string()) }
     }
 
-    /// Passes a request that only reads on to a node that is connected to this one.
+    /// Passes a request of a survey on to a node that is connected to this one.
     pub(super) async fn relay(&self, from: &Peer, to: &NodeId, request: &Bytes) -> NodeResponse {
         let request = match decode_message("relayed request", request) {
             Ok(
                 request @ (NodeRequest::Checkup { .. }
                 | NodeRequest::LinkReports { .. }
-                | NodeRequest::Metrics),
+                | NodeRequest::Metrics
+                | NodeRequest::ViewerList(_)),
             ) if from.authorize(&request).is_ok() => request,
             _ => return refused("the request cannot be relayed"),
         };

@@ -240,7 +240,7 @@ fn forbidden_view(state: &AdminState, room: &RoomId, denial: &Denial) -> view::F
 }
 
 /// Ends the stream of a room, wherever its home is. Whether it was active.
-async fn end_stream(state: &AdminState, room: &RoomId, why: &str) -> ApiResult<bool> {
+pub(crate) async fn end_stream(state: &AdminState, room: &RoomId, why: &str) -> ApiResult<bool> {
     if state.node_api.stop_local(room, why).await {
         tracing::info!(%room, "stream ended by the operator");
         return Ok(true);

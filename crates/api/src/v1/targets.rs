@@ -104,14 +104,17 @@ async fn records(state: &AdminState, room: &RoomId) -> ApiResult<Vec<Record>> {
 /// The targets of a room with what its home tells of them.
 async fn views(state: &AdminState, room: &RoomId) -> ApiResult<Vec<view::Target>> {
     let records = records(state, room).await?;
-    if records.is_empty() {
-        return Ok(Vec::new());
-    }
     let statuses = Statuses::fetch(state, room, RecordKind::TARGET).await?;
     let views = records.iter().filter_map(|record| {
         Some(view_of(record.id.clone(), Target::from_record(record)?, statuses.get(&record.id)))
     });
-    Ok(views.collect())
+    // Those of `forward.targets` and of the back-end have no record.
+    let of_push = statuses.0.iter().flatten().filter_map(|task| {
+        let (id, url) = task.id.split_once(' ')?;
+        let (id, url, status) = (id.to_owned(), url.to_owned(), task.clone().into());
+        Some(view::Target { id, url, rendition: None, hevc_as_codec_12: false, status })
+    });
+    Ok(views.chain(of_push).collect())
 }
 
 fn view_of(id: String, target: Target, status: view::TaskStatus) -> view::Target {

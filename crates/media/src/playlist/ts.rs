@@ -7,6 +7,14 @@ use crate::manifest::{Constants, Manifest, Status};
 /// The name of the playlist, and of the folder of its segments.
 pub const TS_NAME: &str = "ts";
 
+/// A multivariant playlist whose only variant is this playlist. `name` and `query` are as for [`super::multivariant`].
+#[must_use]
+pub fn ts_multivariant(manifest: &Manifest, name: &str, query: Option<&str>) -> String {
+    let (bps, query) =
+        (manifest.header().bandwidth_bps, super::query::to_playlist(query.unwrap_or_default()));
+    format!("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH={bps}\n{name}/{TS_NAME}.m3u8{query}\n")
+}
+
 pub(super) fn render(manifest: &Manifest, constants: Constants) -> String {
     let mut out = String::with_capacity(160 + manifest.segments().len() * 112);
     let (target, window) = (constants.target_duration_s, manifest.window());

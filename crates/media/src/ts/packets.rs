@@ -63,13 +63,14 @@ fn put_timestamp(out: &mut Vec<u8>, prefix: u8, ticks: u64) {
     out.put_u16((ticks << 1) as u16 | 1);
 }
 
-/// Writes the transport packets of one segment.
+/// Writes transport packets.
+#[derive(Debug, Default)]
 pub(super) struct Writer {
     out: Vec<u8>,
     streams: BTreeMap<u16, Counter>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Counter {
     written: usize,
     /// Packets beyond the fewest that are still needed for a multiple of [`COUNTS`].
@@ -118,8 +119,9 @@ impl Writer {
         }
     }
 
-    pub(super) fn finish(self) -> Bytes {
-        self.out.into()
+    /// Takes the packets that were written so far.
+    pub(super) fn take(&mut self) -> Bytes {
+        std::mem::take(&mut self.out).into()
     }
 }
 

@@ -73,6 +73,14 @@ pub(super) fn start(
     Ok(Some((edge, upstreams)))
 }
 
+/// Lets control nodes list the viewers of `edge`, whose connections hold `node_api` in turn.
+pub(super) fn list_viewers(edge: &Edge, node_api: &super::NodeApi) {
+    let sessions = Arc::downgrade(&edge.sessions());
+    node_api.set_viewers(move |query| {
+        sessions.upgrade().map(|sessions| sessions.viewers(query)).unwrap_or_default()
+    });
+}
+
 /// Shows the limit of `tidewater_edge_connections`.
 fn show_limit(config: &Config, metrics: &NodeMetrics) -> anyhow::Result<()> {
     let gauge = metrics.registry.gauge(

@@ -19,18 +19,21 @@ pub(super) fn start(
     metrics: &NodeMetrics,
 ) -> anyhow::Result<Option<Hooks>> {
     let settings = &config.hooks;
-    let Some(url) = &settings.url else { return Ok(None) };
+    if !settings.is_on() {
+        return Ok(None);
+    }
     let bytes = |secret: &Option<Secret>| {
         secret.as_ref().map(|secret| secret.reveal().as_bytes().to_vec()).unwrap_or_default()
     };
     let hooks = ::hooks::Config {
-        url: url.to_string(),
+        url: settings.url.as_ref().map(|url| url.to_string()).unwrap_or_default(),
         secret: bytes(&settings.secret),
         backup_secret: bytes(&settings.backup_secret),
         kinds: settings.kinds(),
         format: match settings.format {
             HookFormat::Tidewater => Format::Tidewater,
             HookFormat::Srs => Format::Srs,
+            HookFormat::Nginx => Format::Nginx,
         },
         timeout: *settings.timeout,
         fail_open: settings.on_failure == HookFallback::Allow,
@@ -44,6 +47,10 @@ pub(super) fn start(
         ca: settings.ca.clone(),
         node: plan.id.to_string(),
     };
+    let mut options = ::hooks::Options::default();
+    options.routes = settings.routes();
+    options.update_interval = *settings.update_interval;
+    options.renames = settings.rename;
     let metrics = Metrics::register(&metrics.registry)?;
-    Ok(Some(Hooks::start(hooks, metrics).context("hooks.url")?))
+    Ok(Some(Hooks::start_with(hooks, options, metrics).context("hooks.url")?))
 }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use base::ClientRequest;
 use edge::{Edge, RtmpPlayers};
 use futures_util::future::BoxFuture;
 use origin::Origin;
@@ -19,14 +20,26 @@ struct EdgePlayers(RtmpPlayers);
 
 impl Plays for EdgePlayers {
     fn admit(&self, request: PlayRequest) -> BoxFuture<'_, Result<ServePlayer, Refusal>> {
+        self.admit_for(request, ClientRequest::default())
+    }
+
+    fn admit_for(
+        &self,
+        request: PlayRequest,
+        client: ClientRequest,
+    ) -> BoxFuture<'_, Result<ServePlayer, Refusal>> {
         Box::pin(async {
-            let admitted = self.0.admit(request).await?;
+            let admitted = self.0.admit_for(request, client).await?;
             let serve: ServePlayer = Box::new(|socket| {
                 let PlayerSocket { stream, session, unread } = socket;
                 Box::pin(async { admitted.serve(stream, session, unread) })
             });
             Ok(serve)
         })
+    }
+
+    fn accepts_any_name(&self) -> bool {
+        self.0.accepts_any_name()
     }
 }
 

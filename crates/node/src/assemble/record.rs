@@ -5,7 +5,6 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use edge::{Edge, upstream::Upstreams};
 use futures_util::future::BoxFuture;
-use hooks::Hooks;
 use origin::Origin;
 use recording::{
     coverage::Coverage,
@@ -20,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use wire::events::{Cursor, EventFilter, MAX_PAGE, Record, Request, Response};
 
 use super::ledger::Ledger;
+use super::recording_hook::RecordingHook;
 use super::{Plan, RoleParts};
 use crate::config::{Config, RecordStore, Role};
 
@@ -44,9 +44,9 @@ pub(super) fn library(
     config: &Config,
     ledger: &Ledger,
     client: &cluster::Client,
-    hooks: Option<Hooks>,
+    hook: Option<RecordingHook>,
 ) -> Arc<Library> {
-    let cluster = Cluster { events: ledger.client(), client: client.clone(), hooks };
+    let cluster = Cluster { events: ledger.client(), client: client.clone(), hook };
     Library::new(store, config.record.policy(), Arc::new(cluster))
 }
 
@@ -113,7 +113,7 @@ const TITLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 struct Cluster {
     events: events::Client,
     client: cluster::Client,
-    hooks: Option<Hooks>,
+    hook: Option<RecordingHook>,
 }
 
 impl recording::catalog::Cluster for Cluster {
@@ -161,9 +161,8 @@ impl recording::catalog::Cluster for Cluster {
     }
 
     fn notify(&self, room: &wire::RoomId, detail: serde_json::Value) {
-        let event = hooks::Event::new(hooks::Kind::Recording, room.app(), room.name());
-        if let Some(hooks) = &self.hooks {
-            hooks.notify(hooks::Event { detail: Some(detail), ..event });
+        if let Some(hook) = &self.hook {
+            hook.notify(room, detail);
         }
     }
 }

@@ -31,35 +31,37 @@ pub(super) async fn start(
     if let Some(shared) = &plan.webrtc {
         return Ok(Some((shared.clone(), None)));
     }
-    let opened = match Port::bind(listen) {
+    let bind = if config.webrtc.tcp { Port::bind } else { Port::bind_udp };
+    let opened = match bind(listen) {
         Err(error) if plan.may_move(config, "webrtc.listen", &error) => {
-            Port::bind((listen.ip(), 0).into())
+            bind((listen.ip(), 0).into())
         }
         opened => opened,
     };
     let port = opened.with_context(|| in_use("webrtc.listen", &listen))?;
     let (hosts, mut known) = (hosts(config, port.local_addr(), own), Vec::new());
     advertise(&port, &hosts, &mut known).await;
-    let task = follow(port.clone(), hosts, inherited_host(config, port.local_addr()), known);
+    let (followed, inherited) = (port.clone(), inherited_host(config, port.local_addr()));
+    let task = async move { follow(&followed, &hosts, inherited, &mut known).await };
     Ok(Some((port, Some(AbortOnDropHandle::new(tokio::spawn(task))))))
 }
 
 /// Keeps the port's addresses up to date. The one that `inherited` sees goes before that host.
 async fn follow(
-    port: Port,
-    hosts: Vec<(String, u16)>,
+    port: &Port,
+    hosts: &[(String, u16)],
     inherited: Option<SocketAddr>,
-    mut known: Vec<SocketAddr>,
+    known: &mut Vec<SocketAddr>,
 ) {
     let mut public = None;
     loop {
-        let mut hosts = hosts.clone();
+        let mut hosts = hosts.to_vec();
         if let Some(other) = inherited {
             public = port.address_seen_by(other).await.or(public);
             let at = hosts.iter().position(|(host, _)| host.parse() == Ok(other.ip())).unwrap_or(0);
             hosts.splice(at..at, public.map(|ip| (ip.to_string(), other.port())));
         }
-        advertise(&port, &hosts, &mut known).await;
+        advertise(port, &hosts, known).await;
         sleep(RESOLVE_INTERVAL).await;
     }
 }
@@ -148,5 +150,16 @@ mod tests {
             ["203.0.113.1:1", "203.0.113.2:1", "[2001:db8::1]:1"].map(|it| it.parse().unwrap());
         assert_eq!(of_this_node(all.into(), |ip| ip == all[1].ip()), all[1..]);
         assert_eq!(of_this_node(all.into(), |_| false), all);
+    }
+
+    #[tokio::test]
+    async fn learnt_address_goes_before_the_inherited_one() {
+        let [own, first] =
+            ["127.0.0.1:0", "127.0.0.9:0"].map(|it| Port::bind(it.parse().unwrap()).unwrap());
+        let (inherited, mut known) = (first.local_addr(), Vec::new());
+        let hosts = ["192.0.2.1", "127.0.0.9"].map(|host| (host.to_owned(), inherited.port()));
+        let _ = timeout(RESOLVE_TIMEOUT, follow(&own, &hosts, Some(inherited), &mut known)).await;
+        let known = Vec::from_iter(known.iter().map(|address| address.ip().to_string()));
+        assert_eq!(known, ["192.0.2.1", "127.0.0.1", "127.0.0.9"]);
     }
 }

@@ -17,8 +17,6 @@ use crate::{
     doctor::{Check, Finding, Status, cluster, nodes, pass, stream::Test},
 };
 
-/// One room for all runs, whose recording stays off: recorders take up a room that has just ended, too.
-const TEST_ROOM: &str = "doctor/test";
 /// Lifetime of the test stream's key and token, in case this command is interrupted.
 const TEST_LIFETIME_S: u64 = 600;
 
@@ -120,7 +118,8 @@ fn test_stream(
     status: &Cluster,
     checkup: &Checkup,
 ) -> anyhow::Result<Vec<Finding>> {
-    let room = RoomId::parse(TEST_ROOM)?;
+    // One room for all runs, whose recording stays off: recorders take up a room that has just ended, too.
+    let room = RoomId::parse(auth::address_rules::TEST_ROOM)?;
     let (path, until_unix_s) =
         (format!("/api/v1/rooms/{room}"), base::clock::unix_s() + TEST_LIFETIME_S);
     let key: CreatedKey = client

@@ -14,10 +14,17 @@ use crate::{
     timestamp::now_ms,
 };
 
+fn one_room(text: &str) -> Result<RoomId, String> {
+    RoomId::parse(text).map_err(|error| match text.ends_with('*') {
+        true => "to restream a whole app, set forward.targets".to_owned(),
+        false => error.to_string(),
+    })
+}
+
 #[derive(Debug, Args)]
 pub(super) struct Forward {
     /// Room name, as app/name
-    #[arg(value_parser = RoomId::parse)]
+    #[arg(value_parser = one_room)]
     room: RoomId,
     /// Target name, such as youtube; if omitted, list all targets
     #[arg(value_name = "TARGET")]

@@ -7,7 +7,7 @@ use std::{io::Write as _, time::Duration};
 
 use anyhow::Context as _;
 
-use super::DevArgs;
+use super::{DevArgs, migration};
 use crate::{
     config::{Config, Sources},
     dev::{Dev, Options},
@@ -21,7 +21,7 @@ const LEFTOVER_TIME: Duration = Duration::from_millis(200);
 
 /// Runs a whole cluster until a signal or a failure.
 pub(super) fn dev(args: DevArgs, sources: Sources) -> anyhow::Result<()> {
-    let sources = Sources { dev: true, ..sources };
+    let sources = migration::with_imported(args.from.as_deref(), Sources { dev: true, ..sources })?;
     let config = Config::load(&sources)?;
     block_on(async {
         let logs = Logs::start(&config.log)?;

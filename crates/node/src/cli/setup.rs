@@ -12,7 +12,7 @@ use credentials::acme;
 use serde::Serialize;
 use wire::{NodeId, Region, identity::enrol::JoinToken};
 
-use super::{Ask, certs::TOKEN_VARIABLE, client::Client};
+use super::{Ask, certs::TOKEN_VARIABLE, client::Client, migration};
 use crate::{
     admin::view::Checkup,
     config::{Config, Role, Sources, acme::Domain, draft::Draft},
@@ -55,6 +55,9 @@ pub(super) struct InitArgs {
     /// Let anyone watch and chat without a token
     #[arg(long)]
     public: bool,
+    /// Start with a configuration of nginx-rtmp or SRS, as tidewater import converts it
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -113,7 +116,8 @@ pub(super) fn init(args: InitArgs, sources: &Sources) -> anyhow::Result<()> {
     let layout = Layout::new(args.node.dir.as_deref())?;
     let created = !layout.config.exists();
     if created {
-        let mut draft = args.node.draft(sources)?;
+        let mut draft =
+            args.node.draft(&migration::with_imported(args.from.as_deref(), sources.clone())?)?;
         if !args.domains.is_empty() {
             draft.set("acme.domains", setup::list(&args.domains));
         }
@@ -130,7 +134,9 @@ pub(super) fn init(args: InitArgs, sources: &Sources) -> anyhow::Result<()> {
             layout.config.display()
         );
     }
-    finish(&layout, &config, created, Urls::of(&config)?, args.node.json)
+    // Encoders and players of another server keep their URLs.
+    let urls = if args.from.is_some() { None } else { Urls::of(&config)? };
+    finish(&layout, &config, created, urls, args.node.json)
 }
 
 pub(super) fn join(args: JoinArgs, sources: &Sources) -> anyhow::Result<()> {

@@ -27,6 +27,10 @@ pub(crate) struct Udp {
 }
 
 impl Udp {
+    pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
     pub(super) fn bind(address: SocketAddr) -> io::Result<Self> {
         let (socket, address) = wire::endpoint::dual_stack_socket(address, socket2::Type::DGRAM)?;
         socket.set_recv_buffer_size(KERNEL_BUFFER_BYTES)?;

@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
+use base::{ClientRequest, stream_name};
 use media::amf0::{self, Amf0};
 
 use super::{Event, Phase, Session};
-use crate::{Error, address::Address};
+use crate::Error;
+use crate::address::{Address, literal_path, stream_query};
 
 /// Most message streams that a connection may have at once; encoders and players need one.
 const MAX_STREAMS: u32 = u16::BITS;
@@ -21,6 +23,8 @@ pub struct Connect {
     pub(super) app: String,
     /// The URL as sent; may hold a query with a token.
     pub(super) tc_url: String,
+    page_url: String,
+    swf_url: String,
     /// The encoder's name for itself (`flashVer`), printable and short; empty if it gave none.
     pub encoder: String,
     /// The codecs it may send as enhanced RTMP, by FourCC; `*` is any. Empty for legacy encoders.
@@ -61,10 +65,24 @@ impl Connect {
         Self {
             app: text("app").to_owned(),
             tc_url: text("tcUrl").to_owned(),
+            page_url: text("pageUrl").to_owned(),
+            swf_url: text("swfUrl").to_owned(),
             encoder: printable(text("flashVer")),
             four_ccs,
             // A cast from a double saturates; what is out of range is noise.
             caps_ex: caps_ex as u32,
+        }
+    }
+
+    /// Its request for the stream `name`, which is taken literally if `is_any_name`.
+    pub(super) fn request(&self, name: &str, is_any_name: bool) -> ClientRequest {
+        ClientRequest {
+            path: is_any_name.then(|| literal_path(&self.app, name)),
+            stream_query: Some(stream_query(name).to_owned()),
+            app_url: self.tc_url.clone(),
+            page_url: self.page_url.clone(),
+            swf_url: self.swf_url.clone(),
+            agent: self.encoder.clone(),
         }
     }
 
@@ -206,7 +224,13 @@ impl Session {
         }
         let name = command.argument(0).and_then(Amf0::as_str).unwrap_or_default();
         let connect = self.connect.as_ref()?;
-        let address = Address::parse(&connect.app, &connect.tc_url, name);
+        let (app, tc_url, is_any_name) =
+            (&connect.app, &connect.tc_url, self.naming.any_for_publishers);
+        let address = match is_any_name {
+            true => Address::of_any_name((app, tc_url, name), stream_name::publisher_room),
+            false => Address::parse(app, tc_url, name),
+        };
+        self.request = Some(Box::new(connect.request(name, is_any_name)));
         self.phase = Phase::Deciding { stream_id };
         Some(Event::PublishRequested { address })
     }

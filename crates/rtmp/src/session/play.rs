@@ -3,6 +3,7 @@
 //! A stream is live: it has no length, and neither a start nor a place to seek to. What a player names of these is
 //! answered as it expects, and playback goes on with what is sent now.
 
+use base::stream_name;
 use media::amf0::Amf0;
 
 use super::{Event, Phase, Session, commands::Command};
@@ -59,7 +60,13 @@ impl Session {
             let named = target.and_then(|target| target.get("streamName")).or(target);
             let name = named.and_then(Amf0::as_str).unwrap_or_default();
             let connect = self.connect.as_ref()?;
-            let address = Address::of_play(&connect.app, &connect.tc_url, name);
+            let (app, tc_url, is_any_name) =
+                (&connect.app, &connect.tc_url, self.naming.any_for_players);
+            let address = match is_any_name {
+                true => Address::of_any_name((app, tc_url, name), stream_name::viewer_room),
+                false => Address::of_play(app, tc_url, name),
+            };
+            self.request = Some(Box::new(connect.request(name, is_any_name)));
             self.phase = Phase::Deciding { stream_id: STREAM_ID };
             return Some(Event::PlayRequested { address });
         };

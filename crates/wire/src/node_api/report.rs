@@ -31,6 +31,21 @@ pub struct RoomReport {
     pub uplink: Option<Uplink>,
     /// Its title.
     pub title: Option<String>,
+    /// Its current push.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub push: Option<PushReport>,
+}
+
+/// A push at its home.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PushReport {
+    /// Its session in webhooks.
+    pub id: u64,
+    /// The names under which others know it.
+    pub names: crate::contribute::PushNames,
+    /// Bytes of media that this home has received of it.
+    pub received_bytes: u64,
 }
 
 /// The fields of a [`RoomReport`] that 0.1.0 and 0.2.0 encode by position.
@@ -58,12 +73,21 @@ impl RoomReport {
         };
         let (warnings, admission) =
             (facts.advice.iter().map(warning).collect(), Admission::default());
-        Self { facts, stream: None, warnings, lag_ms: None, admission, uplink: None, title: None }
+        Self {
+            facts,
+            stream: None,
+            warnings,
+            lag_ms: None,
+            admission,
+            uplink: None,
+            title: None,
+            push: None,
+        }
     }
 
     fn from_positional(report: PositionalReport, uplink: Option<Uplink>) -> Self {
         let PositionalReport { facts, stream, warnings, lag_ms, admission } = report;
-        Self { facts, stream, warnings, lag_ms, admission, uplink, title: None }
+        Self { facts, stream, warnings, lag_ms, admission, uplink, title: None, push: None }
     }
 
     fn into_positional(self) -> (PositionalReport, Option<Uplink>) {

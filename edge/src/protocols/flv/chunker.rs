@@ -13,8 +13,8 @@ use media::manifest::{Config, TrackTimes};
 use media::track::TrackId;
 use tokio::time::Instant;
 
-use super::headers::FlvHeaders;
-use crate::protocols::push::chunk::{Chunk, FrameBuffer, Preamble};
+use super::headers::{FlvHeaders, TsHeaders};
+use crate::protocols::push::chunk::{Chunk, FrameBuffer, Headers, Preamble};
 
 /// A chunk goes out when it has this many bytes, whatever the flush interval: at 25 Mbit/s after
 /// 80 ms. It holds at least one frame, however large.
@@ -31,13 +31,27 @@ pub(crate) enum Broken {
     Unwritable(media::Error),
 }
 
+/// The format of chunks.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Container {
+    Flv(TagForm),
+    Ts,
+}
+
+impl From<TagForm> for Container {
+    fn from(form: TagForm) -> Self {
+        Self::Flv(form)
+    }
+}
+
 /// The chunk being collected, and what it follows.
 #[derive(Debug)]
 pub(super) struct Chunker {
     finished: VecDeque<Chunk>,
     open: Option<Open>,
     preamble: Option<Arc<Preamble>>,
-    form: TagForm,
+    container: Container,
+    ts: media::ts::Muxer,
     last: TrackTimes,
     /// Frames are passed over until decoding can start.
     needs_key: bool,
@@ -55,12 +69,13 @@ struct Open {
 }
 
 impl Chunker {
-    pub(super) fn new(form: TagForm) -> Self {
+    pub(super) fn new(container: impl Into<Container>) -> Self {
         Self {
             finished: VecDeque::new(),
             open: None,
             preamble: None,
-            form,
+            container: container.into(),
+            ts: media::ts::Muxer::default(),
             last: TrackTimes::default(),
             needs_key: true,
             end_ms: 0,
@@ -97,8 +112,12 @@ impl Chunker {
             self.seal(now);
         }
         let time_ms = writer::time_ms(track, frame.dts);
+        let is_start = key && self.open.is_none();
         let open = self.open.get_or_insert_with(|| Open {
-            buffer: FrameBuffer::with_capacity(self.form.tag_len(track, frame)),
+            buffer: FrameBuffer::with_capacity(match self.container {
+                Container::Flv(form) => form.tag_len(track, frame),
+                Container::Ts => 0,
+            }),
             key,
             span: time_ms..self.end_ms,
         });
@@ -107,8 +126,17 @@ impl Chunker {
             open.span.end = self.end_ms;
         }
         debug_assert!(Arc::ptr_eq(self.preamble.as_ref().unwrap_or(&preamble), &preamble));
-        open.buffer.tags().reserve(self.form.tag_len(track, frame));
-        self.form.write_frame(open.buffer.tags(), track, frame).map_err(Broken::Unwritable)
+        let out = open.buffer.tags();
+        let written = match self.container {
+            Container::Flv(form) => {
+                out.reserve(form.tag_len(track, frame));
+                form.write_frame(out, track, frame)
+            }
+            Container::Ts => {
+                self.ts.frame(&timed.config, frame, is_start).map(|it| out.extend_from_slice(&it))
+            }
+        };
+        written.map_err(Broken::Unwritable)
     }
 
     /// The frames that follow come after a gap: passes over what cannot be decoded.
@@ -159,9 +187,14 @@ impl Chunker {
             Some(now) => now.generation + 1,
         };
         self.seal(now);
-        let headers = FlvHeaders::new(Arc::clone(config), self.form, frame_rate_milli);
-        let (config, headers) =
-            (Arc::clone(config), Box::new(headers.map_err(Broken::Unwritable)?));
+        let config = Arc::clone(config);
+        let headers: Box<dyn Headers> = match self.container {
+            Container::Flv(form) => {
+                let headers = FlvHeaders::new(Arc::clone(&config), form, frame_rate_milli);
+                Box::new(headers.map_err(Broken::Unwritable)?)
+            }
+            Container::Ts => Box::new(TsHeaders),
+        };
         let preamble = Arc::new(Preamble { generation, config, headers });
         self.preamble = Some(Arc::clone(&preamble));
         Ok(preamble)

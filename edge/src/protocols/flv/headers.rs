@@ -46,3 +46,17 @@ impl Headers for FlvHeaders {
         buffer.finish()
     }
 }
+
+/// MPEG-TS has its tables and parameter sets in each key chunk.
+#[derive(Debug)]
+pub(super) struct TsHeaders;
+
+impl Headers for TsHeaders {
+    fn head(&self, _: u64) -> Framed {
+        Framed::messages(bytes::Bytes::from_static(&media::ts::Muxer::PADDING))
+    }
+
+    fn change(&self, time_ms: u64) -> Framed {
+        self.head(time_ms)
+    }
+}

@@ -158,7 +158,7 @@ async fn key_frame_flushes_and_restarts_the_interval() {
     let (context, room) = (context(1, INTERVAL), crate::room::tests::empty_room());
     context.viewers.store(CROWDED_VIEWERS, Ordering::Relaxed);
     let (form, config) = (TagForm::default(), config(0x4d, false));
-    let task = FlvMuxTask { producer: Producer::new(&context, &room), form };
+    let task = FlvMuxTask { producer: Producer::new(&context, &room), form: form.into() };
     let mut state = task.initial_state();
     // Returns the number of chunks that viewers have afterwards.
     let mut after = async |ms, frames: std::ops::Range<u64>| {
@@ -182,8 +182,10 @@ async fn overtaken_segment_is_awaited_unless_no_node_has_it() {
     for (next_epoch, is_abandoned) in [(0, false), (1, false), (1, true)] {
         let expected = if is_abandoned { STALL_PATIENCE } else { OVERTAKEN_PATIENCE };
         let (context, room) = (context(1, MIN_FLUSH), crate::room::tests::empty_room());
-        let task =
-            FlvMuxTask { producer: Producer::new(&context, &room), form: TagForm::default() };
+        let task = FlvMuxTask {
+            producer: Producer::new(&context, &room),
+            form: TagForm::default().into(),
+        };
         let (feed, config) = (&task.producer.feed, config(0x4d, false));
         let epoch = feed.announced().header().epoch.0;
         let times = |index| {

@@ -37,6 +37,8 @@ pub(crate) enum Framing {
     Rtmp,
     /// As they are, being WebSocket messages: the pushed stream.
     Messages,
+    /// As they are, being MPEG-TS.
+    Ts,
 }
 
 impl Framing {
@@ -204,14 +206,14 @@ pub(crate) struct Framed {
 }
 
 impl Framed {
-    /// For [`Framing::Messages`] alone.
+    /// For [`Framing::Messages`] and [`Framing::Ts`] alone.
     pub(crate) fn messages(plain: Bytes) -> Self {
         Self { len: plain.len(), plain, websocket: Bytes::new(), rtmp: OnceLock::new() }
     }
 
     pub(super) fn get(&self, framing: Framing) -> &Bytes {
         match framing {
-            Framing::Plain | Framing::Messages => &self.plain,
+            Framing::Plain | Framing::Messages | Framing::Ts => &self.plain,
             Framing::WebSocket => &self.websocket,
             Framing::Rtmp => self.rtmp.get_or_init(|| messages(&self.plain)),
         }

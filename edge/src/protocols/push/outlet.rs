@@ -414,7 +414,7 @@ impl Outlet {
             };
         }
         self.ignored_bytes = self.ignored_bytes.saturating_add(bytes.len());
-        if self.framing == Framing::Plain {
+        if matches!(self.framing, Framing::Plain | Framing::Ts) {
             return (self.ignored_bytes > MAX_IGNORED_BYTES).then_some(Close::Protocol);
         }
         loop {

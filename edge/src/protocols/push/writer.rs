@@ -43,8 +43,8 @@ const NOTSENT_LOWAT_BYTES: u32 = 64 * 1024;
 /// The same for a viewer that may switch down: 64 KiB are 0.7 s on the link that makes it.
 const ADAPTIVE_NOTSENT_LOWAT_BYTES: u32 = 16 * 1024;
 /// Protocols in the order of [`Framing`].
-const BY_FRAMING: [Protocol; 4] =
-    [Protocol::FLV, Protocol::WSFLV, Protocol::RTMP, Protocol::STREAM];
+const BY_FRAMING: [Protocol; 5] =
+    [Protocol::FLV, Protocol::WSFLV, Protocol::RTMP, Protocol::STREAM, Protocol::TS];
 
 /// Size of a room's pool of writers.
 pub(super) fn pool(cpus: usize) -> WorkerPool<Viewer> {

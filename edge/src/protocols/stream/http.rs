@@ -87,9 +87,8 @@ async fn admit(
     room: &RoomId,
     head: &[u8],
 ) -> Result<Outlet, ViewError> {
-    let viewer = app
-        .sessions
-        .authorize(caller.view(Protocol::STREAM, room.clone().into()), Content::Live)
+    let viewer = caller
+        .authorize(app, caller.view(Protocol::STREAM, room.clone().into()), Content::Live)
         .await?;
     // Browsers follow no redirect of a WebSocket; the player takes an edge of the greeting.
     if app.sessions.is_crowded() && route::spare_edge(app, caller, room).is_some() {

@@ -13,7 +13,7 @@ use wire::webrtc::Response;
 
 use super::hub::{Hub, Wanted};
 use super::playout::Playout;
-use crate::http::App;
+use crate::http::{App, Caller};
 use crate::metrics::{Metrics, Refusal};
 use crate::room::Viewing;
 use crate::session::{Content, ViewError, ViewRequest, ViewerSession};
@@ -24,6 +24,7 @@ const BATCH_UNITS: usize = 16;
 /// Admits a viewer and starts its session. Returns the response to its offer, with the session's id.
 pub(super) async fn start(
     app: &App,
+    caller: &Caller<'_>,
     tasks: &TaskTracker,
     port: &Port,
     request: ViewRequest<'_>,
@@ -46,7 +47,7 @@ pub(super) async fn start(
         }
     };
     let slot = app.sessions.connection(peer.ip())?;
-    let (session, hub) = admit(app, request, wanted).await?;
+    let (session, hub) = admit(app, caller, request, wanted).await?;
     connection.restart_timeout();
     let (metrics, path) = (Arc::clone(&app.metrics), format!("/whep/{room}"));
     let session = Arc::new(session.holding(slot));
@@ -63,6 +64,7 @@ pub(super) async fn start(
 /// Where WebRTC cannot carry the stream itself, the viewer gets its largest H.264 rendition.
 async fn admit(
     app: &App,
+    caller: &Caller<'_>,
     mut request: ViewRequest<'_>,
     wanted: Wanted,
 ) -> Result<(ViewerSession, Arc<Hub>), ViewError> {
@@ -86,7 +88,7 @@ async fn admit(
     };
     loop {
         let admitted =
-            app.sessions.authorize(request.clone(), Content::Live).await?.connect(&prepare).await;
+            caller.authorize(app, request.clone(), Content::Live).await?.connect(&prepare).await;
         let rendition = substitute.lock().take().filter(|_| request.feed.rendition.is_none());
         match (admitted, rendition) {
             (Err(ViewError::Unplayable(_)), Some(rendition)) => {

@@ -18,7 +18,7 @@ use std::{
 use auth::limits::LogLimit;
 use bytes::Bytes;
 use media::flv::{self, TagKind, reader::Tag};
-use rtmp::address::{Address, AddressError, shown};
+use rtmp::address::{Address, AddressError, Naming, shown};
 use rtmp::session::{Event, Session};
 use rtmp::{Error, Reason, Refusal};
 use tokio::{
@@ -111,6 +111,10 @@ impl<P: Publishes> Connection<P> {
             live: None,
             connection: self,
         };
+        let Self { publishes, players, .. } = &actor.connection;
+        let any_for_players = players.get().is_some_and(|edge| edge.accepts_any_name());
+        let naming = Naming { any_for_publishers: publishes.names().are_any, any_for_players };
+        actor.session.set_naming(naming);
         let result = actor.run().await;
         metrics.skipped_messages.inc_by(actor.session.skipped_messages());
         let end = match &result {
@@ -287,12 +291,12 @@ impl<P: Publishes> Actor<P> {
             Err(error) => (None, Err(Refusal::new(Reason::BadName, error.to_string()))),
         };
         let (room, publication) = match (room, opened) {
-            (Some(room), Ok(publication)) => (room, publication),
+            (_, Ok(opened)) => opened,
             (room, Err(refusal)) => {
-                self.log(room.as_ref(), &refusal);
+                let is_secret = self.connection.publishes.names().are_secret;
+                self.log(room.as_ref().filter(|_| !is_secret), &refusal);
                 return self.last_word(refusal, End::Kicked).await.map(Some);
             }
-            (None, Ok(_)) => return Ok(None),
         };
         info!(%room, encoder, "push accepted");
         self.live = Some(Live { publication, room, since: Instant::now(), bytes: 0 });
@@ -305,12 +309,13 @@ impl<P: Publishes> Actor<P> {
     async fn open(
         &mut self,
         request: PublishRequest,
-    ) -> Result<Result<Publication, Refusal>, Error> {
-        let publishes = Arc::clone(&self.connection.publishes);
+    ) -> Result<Result<(RoomId, Publication), Refusal>, Error> {
+        let (publishes, client) =
+            (Arc::clone(&self.connection.publishes), self.session.take_request());
         let opened = async {
             let why = "timed out finding a home for the room; try again";
             let late = |_| Err(Refusal::unavailable(why));
-            timeout(OPEN_TIME, publishes.open(request)).await.unwrap_or_else(late)
+            timeout(OPEN_TIME, publishes.open_for(request, client)).await.unwrap_or_else(late)
         };
         self.settle(opened).await
     }

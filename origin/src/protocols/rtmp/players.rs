@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use base::ClientRequest;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use rtmp::{Reason, Refusal, playback::PlayRequest, session::Session};
@@ -19,6 +20,20 @@ use super::{Publication, PublishRequest, Publishes};
 pub trait Plays: Debug + Send + Sync + 'static {
     /// Admits a player or says why not. Cancelled when the player goes away.
     fn admit(&self, request: PlayRequest) -> BoxFuture<'_, Result<ServePlayer, Refusal>>;
+
+    /// Like [`Self::admit`], with the rest of the player's request for the back-end.
+    fn admit_for(
+        &self,
+        request: PlayRequest,
+        _client: ClientRequest,
+    ) -> BoxFuture<'_, Result<ServePlayer, Refusal>> {
+        self.admit(request)
+    }
+
+    /// Whether players may use stream names that are no room names.
+    fn accepts_any_name(&self) -> bool {
+        false
+    }
 }
 
 /// Takes over the connection of a player that was admitted.

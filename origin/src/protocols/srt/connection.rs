@@ -80,17 +80,19 @@ impl Connection {
 
     async fn admit(&self) -> Result<(base::RoomId, Publication), Refusal> {
         let id = self.socket.streamid().unwrap_or_default();
-        let StreamId { room, token, query } =
-            StreamId::parse(&id, self.shared.default_room.as_ref())?;
+        let Shared { entrance, default_room, .. } = &*self.shared;
+        let (StreamId { room, token, query }, path) =
+            StreamId::parse_with_path(&id, default_room.as_ref(), entrance.names.are_any)?;
         let request = PublishRequest {
             protocol: "srt",
-            room: room.clone(),
+            room,
             token,
             query,
             peer: self.peer,
             encoder: "SRT".to_owned(),
         };
-        Ok((room, self.shared.entrance.open(request).await?.publication().await?))
+        let (room, opened) = entrance.open(request, path).await?;
+        Ok((room, opened.publication().await?))
     }
 
     /// Waits for packets, and passes on all that have arrived.

@@ -1,7 +1,9 @@
 //! The room and the credentials in an SRT stream ID, in the forms that encoders and other servers use. Pure.
 
+use std::borrow::Cow;
+
 use base::id::DEFAULT_APP;
-use base::{Reason, Refusal, RoomId};
+use base::{Reason, Refusal, RoomId, stream_name};
 use percent_encoding::percent_decode_str;
 
 /// The prefix of the form in the SRT Alliance's access control guidelines.
@@ -14,7 +16,7 @@ pub struct StreamId {
     pub room: RoomId,
     /// The publish key or token.
     pub token: Option<String>,
-    /// The query after the room, without `?`.
+    /// The query after the room, and the further keys of the ID, without `?`.
     pub query: String,
 }
 
@@ -30,54 +32,109 @@ impl StreamId {
     /// # Errors
     /// If it names no valid room, or asks to play. The text never quotes it.
     pub fn parse(id: &str, default_room: Option<&RoomId>) -> Result<Self, Refusal> {
+        Ok(Self::parse_with_path(id, default_room, false)?.0)
+    }
+
+    /// Also returns its [`base::ClientRequest::path`]. `is_any_name` accepts names that are no room names.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn parse_with_path(
+        id: &str,
+        default_room: Option<&RoomId>,
+        is_any_name: bool,
+    ) -> Result<(Self, Option<(String, String)>), Refusal> {
+        let id = id.trim_matches(|c: char| c.is_whitespace() || c == '\0');
         // Some encoders decode the ID in their URL, and some pass it on as it is.
-        let id = percent_decode_str(id.trim_matches(|c: char| c.is_whitespace() || c == '\0'))
-            .decode_utf8_lossy();
-        let (resource, secret) = match (id.strip_prefix(KEYED), id.split_once(':')) {
+        let is_plain = id.contains('?') || (id.starts_with(KEYED) && id.contains(','));
+        let id = match id.strip_prefix("%23!::") {
+            Some(pairs) if is_plain => Cow::Owned(format!("{KEYED}{pairs}")),
+            _ if is_plain => Cow::Borrowed(id),
+            _ => decoded(id),
+        };
+        let (resource, further) = match (id.strip_prefix(KEYED), id.split_once(':')) {
             (Some(pairs), _) => keyed(pairs)?,
             (None, Some(("read", _))) => return Err(playback()),
             (None, Some(("publish", rest))) => mediamtx(rest),
             (None, Some(("srt", url))) => {
                 let path = url.trim_start_matches('/').split_once('/');
-                (path.map_or("", |(_, path)| path).to_owned(), None)
+                (path.map_or("", |(_, path)| path), Vec::new())
             }
-            _ => (id.to_string(), None),
+            _ => (&*id, Vec::new()),
         };
+        let decode = |text| if is_plain { decoded(text) } else { Cow::Borrowed(text) };
+        let resource =
+            if resource.contains('?') { Cow::Borrowed(resource) } else { decode(resource) };
         let (path, query) = resource.split_once('?').unwrap_or((&resource, ""));
-        let in_query = query.split('&').find_map(|pair| pair.strip_prefix("token="));
-        let mut token = in_query.or(secret).filter(|token| !token.is_empty());
+        let pairs = query.split('&').chain(further.iter().map(|pair| &**pair));
+        let pairs = Vec::from_iter(pairs.filter(|pair| !pair.is_empty()));
+        let value = |key| pairs.iter().find_map(|pair| pair.strip_prefix(key));
+        let key = further.iter().find_map(|pair| pair.strip_prefix("s="));
+        let token = value("token=").or(key).filter(|token| !token.is_empty());
+        let mut token = token
+            .map(|token| if is_plain { decoded(token).into_owned() } else { token.to_owned() });
+        let path = if is_plain && !query.is_empty() { decoded(path) } else { Cow::Borrowed(path) };
         let path = path.trim_matches('/');
-        let room = match (path.split_once('/'), default_room) {
-            (Some((app, name)), _) => RoomId::new(app, name),
-            (None, Some(room)) if path.is_empty() => Ok(room.clone()),
+        let (app, name) = match (path.split_once('/'), default_room) {
+            (Some(parts), _) => parts,
+            (None, Some(room)) if path.is_empty() => (room.app(), room.name()),
             (None, None) if path.is_empty() => return Err(bad_name("is empty")),
-            (None, _) => RoomId::new(DEFAULT_APP, path),
+            (None, _) => (DEFAULT_APP, path),
+        };
+        let room = if is_any_name {
+            stream_name::publisher_room(app, name)
+        } else {
+            RoomId::new(app, name)
         };
         let mut room = room.map_err(|_| bad_name("names no valid room"))?;
+        let mut path = is_any_name.then(|| (app.to_owned(), name.to_owned()));
         if let Some(default) = default_room.filter(|_| room.is_like_key() && token.is_none()) {
-            (room, token) = (default.clone(), path.rsplit('/').next());
+            (room, token, path) = (default.clone(), Some(name.to_owned()), None);
         }
-        Ok(Self { room, token: token.map(str::to_owned), query: query.to_owned() })
+        Ok((Self { room, token, query: pairs.join("&") }, path))
     }
 }
 
-/// `r=live/name,m=publish,s=KEY`. Blackmagic has the room in `u`, and older SRS in `h`.
-fn keyed(pairs: &str) -> Result<(String, Option<&str>), Refusal> {
-    let value = |key| pairs.split(',').find_map(|pair| pair.trim().strip_prefix(key));
-    if value("m=").is_some_and(|mode| mode != "publish") {
+fn decoded(text: &str) -> Cow<'_, str> {
+    percent_decode_str(text).decode_utf8_lossy()
+}
+
+/// The resource, and the pairs that are added to its query.
+type Parts<'a> = (&'a str, Vec<Cow<'a, str>>);
+
+/// `r=live/name,m=publish,s=KEY`. Blackmagic has the room in `u`, and older SRS in `h`, with or without a host before it.
+fn keyed(pairs: &str) -> Result<Parts<'_>, Refusal> {
+    let pairs = Vec::from_iter(pairs.split(',').map(str::trim));
+    let value = |key| pairs.iter().find_map(|pair| pair.strip_prefix(key));
+    if value("m=").is_some_and(|mode| !mode.eq_ignore_ascii_case("publish")) {
         return Err(playback());
     }
-    let resource = value("r=").or(value("h=").filter(|host| host.contains('/'))).or(value("u="));
-    Ok((resource.unwrap_or_default().to_owned(), value("token=").or(value("s="))))
+    let slashes = |text: &str| text.split('?').next().unwrap_or_default().matches('/').count();
+    let (host, in_host) = match value("h=") {
+        Some(host) if slashes(host) == 0 => (Some(host), None),
+        Some(path) if slashes(path) > 1 => path.split_once('/').unzip(),
+        path => (None, path),
+    };
+    let named = value("r=").or(in_host);
+    let is_used = |pair: &str| {
+        ["r=", "m=", "h="].iter().any(|key| pair.starts_with(key))
+            || (named.is_none() && pair.starts_with("u="))
+    };
+    let further = pairs.iter().filter(|pair| !is_used(pair)).map(|pair| Cow::Borrowed(*pair));
+    let further = further.chain(host.map(|host| format!("vhost={host}").into())).collect();
+    Ok((named.or(value("u=")).unwrap_or_default(), further))
 }
 
 /// `live/name[:user:password][:query]`.
-fn mediamtx(rest: &str) -> (String, Option<&str>) {
+fn mediamtx(rest: &str) -> Parts<'_> {
+    let token = |password| Cow::Owned(format!("token={password}"));
     match Vec::from_iter(rest.splitn(4, ':'))[..] {
-        [path, query] => (format!("{path}?{query}"), None),
-        [path, _, password] => (path.to_owned(), Some(password)),
-        [path, _, password, query] => (format!("{path}?{query}"), Some(password)),
-        _ => (rest.to_owned(), None),
+        [path, query] => (path, query.split('&').map(Cow::Borrowed).collect()),
+        [path, _, password] => (path, vec![token(password)]),
+        [path, _, password, query] => {
+            (path, query.split('&').map(Cow::Borrowed).chain([token(password)]).collect())
+        }
+        _ => (rest, Vec::new()),
     }
 }
 
@@ -121,6 +178,27 @@ mod tests {
         ] {
             assert_eq!(parse(id, Some("other/room")), "live/a K", "{id}");
         }
+    }
+
+    #[test]
+    fn further_keys_join_the_query_as_in_srs() {
+        for (id, query) in [
+            ("#!::r=live/a,secret=xyz,m=publish", "secret=xyz"),
+            (
+                "#!::h=example.org/live/a?sig=a%2Bb%26c,m=publish,u=x",
+                "sig=a%2Bb%26c&u=x&vhost=example.org",
+            ),
+            ("#!::h=example.org,r=live/a,m=publish", "vhost=example.org"),
+            ("%23!::r=live/a?sig=a%2Bb,m=publish", "sig=a%2Bb"),
+            ("%23!%3A%3Ar%3Dlive%2Fa%3Fsig%3Da%252Bb", "sig=a%2Bb"),
+            ("publish:live/a:user:K:x=1", "x=1&token=K"),
+        ] {
+            let parsed = StreamId::parse(id, None).unwrap();
+            assert_eq!((parsed.room.as_str(), &*parsed.query), ("live/a", query), "{id}");
+        }
+        let path =
+            StreamId::parse_with_path("#!::r=live/site/cam1,m=publish", None, true).unwrap().1;
+        assert_eq!(path, Some(("live".to_owned(), "site/cam1".to_owned())));
     }
 
     #[test]

@@ -172,7 +172,7 @@ impl Task {
                 connected.map_err(|_| Failure::ConnectTimeout)??
             }
         };
-        let encoder = self.forwarder.encoder();
+        let encoder = self.forwarder.encoder(&self.target);
         let session = ClientSession::new(Purpose::Publish, url, &encoder, rand::random());
         let (reader, writer) = split(stream);
         let mut connection = Connection {

@@ -21,9 +21,9 @@ impl<P: Publishes> Actor<P> {
                 let connect = self.session.connect();
                 let player = connect.map(|connect| connect.encoder.clone()).unwrap_or_default();
                 let knows_hevc = connect.is_some_and(|connect| connect.knows("hvc1"));
-                let peer = self.connection.peer;
+                let (peer, client) = (self.connection.peer, self.session.take_request());
                 let request = PlayRequest { address, peer, player, knows_hevc };
-                match self.settle(edge.admit(request)).await? {
+                match self.settle(edge.admit_for(request, client)).await? {
                     Ok(serve) => return Ok(Some(Done::Plays(serve))),
                     Err(refusal) => refusal,
                 }
