@@ -190,7 +190,7 @@ fn add_secrets(draft: &mut Draft) {
     }
 }
 
-fn new_secret() -> String {
+pub(crate) fn new_secret() -> String {
     rand::random::<[u8; 32]>().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -84,9 +84,9 @@ async fn recording_is_reported_with_its_publisher_and_a_url_that_works() -> Resu
     let form = backend.receives("call=record_done", 1).await?;
     ensure!(form.contains("&name=KEY&") && form.ends_with("&u=7"), "{form}");
     let url = form.split('&').find_map(|it| it.strip_prefix("path=")).context("a path")?;
-    let (path, query) =
-        url[url.find("/live/anna/").context("the room")?..].split_once("%3F").context("a token")?;
+    let (url, query) = url.split_once("%3F").context("a token")?;
+    let path = url.strip_prefix(&format!("http://{}", e1.at(8080))).context(form.clone())?;
     ensure!(http::get(e1.at(8080), path).await?.status == 404);
-    ensure!(super::decodes(&format!("http://{}{path}?{query}", e1.at(8080))).await);
+    ensure!(super::decodes(&format!("{url}?{query}")).await);
     Ok(())
 }

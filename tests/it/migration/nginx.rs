@@ -237,7 +237,8 @@ async fn imported_configuration_behaves_as_nginx_rtmp() -> Result<()> {
         let (folder, ip) = (tempfile::tempdir()?, addr::fresh());
         let backend = backend(ip).await?;
         let node =
-            dev_from(folder.path(), &configuration(folder.path(), ip, backend.address), ip).await?;
+            dev_from(folder.path(), &configuration(folder.path(), ip, backend.address), ip, &[])
+                .await?;
         let transcript = Run { ip, backend, seen: Vec::new() }.transcript().await;
         let log = node.log().lines().join("\n");
         ensure!(!log.contains("S3CRET") && !log.contains("k3y"), "a key in the log: {log}");

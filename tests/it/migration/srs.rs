@@ -51,7 +51,12 @@ impl Server {
                 http_hooks {{ enabled on; on_publish http://{at}/streams; on_unpublish http://{at}/streams;
                     on_play http://{at}/sessions; on_stop http://{at}/sessions; }} }}"
         );
-        Ok(Self { ip, backend, _node: dev_from(folder.path(), &text, ip).await?, _folder: folder })
+        Ok(Self {
+            ip,
+            backend,
+            _node: dev_from(folder.path(), &text, ip, &[]).await?,
+            _folder: folder,
+        })
     }
 
     fn at(&self, port: u16) -> SocketAddr {
@@ -220,4 +225,27 @@ async fn every_url_plays_and_the_back_end_names_targets() -> Result<()> {
     ensure!(answer.header("location").starts_with("/whep/live/forwarded/"));
     pushing.abort();
     srs.backend.receives("on_unpublish", 2).await.context("the copy outlasts the push").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn file_of_on_dvr_plays_without_a_public_host() -> Result<()> {
+    let (folder, ip) = (tempfile::tempdir()?, addr::fresh());
+    let backend = Backend::start(|_| ("200 OK".to_owned(), "0".to_owned())).await?;
+    let text = format!(
+        "listen {ip}:1935; http_server {{ enabled on; listen {ip}:8080; }}
+        vhost __defaultVhost__ {{ dvr {{ enabled on; }} http_remux {{ enabled on; }}
+            http_hooks {{ enabled on; on_dvr http://{}/; }} }}",
+        backend.address
+    );
+    let _node = dev_from(folder.path(), &text, ip, &["--set", "room.publish_grace=1s"]).await?;
+    let pushing = keep_pushing(Publisher::connect((ip, 1935).into(), "live", "a").await?);
+    let mut viewer = flv::Viewer::when_live((ip, 8080).into(), "/live/a.flv").await?;
+    viewer.watch(|seen| seen.video > 100).await?;
+    pushing.abort();
+
+    let request = backend.receives("on_dvr", 1).await?;
+    let event: Value = serde_json::from_str(request.splitn(3, ' ').last().unwrap_or_default())?;
+    ensure!(decodes(event["file"].as_str().context("a file")?).await, "{event}");
+    Ok(())
 }

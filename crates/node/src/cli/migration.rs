@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::table::printable;
 use crate::config::{Config, Sources};
+use crate::setup::new_secret;
 
 /// Prints the converted configuration.
 pub(super) fn import(file: &Path, sources: Sources) -> anyhow::Result<()> {
@@ -12,6 +13,15 @@ pub(super) fn import(file: &Path, sources: Sources) -> anyhow::Result<()> {
         "# Converted by tidewater import. Start a node with it: tidewater init --from FILE\n{toml}"
     );
     Ok(())
+}
+
+/// The sources of `dev`. A conversion gets a secret, as from `init`, which signs the URLs of its private recordings.
+pub(super) fn dev_sources(file: Option<&Path>, sources: Sources) -> anyhow::Result<Sources> {
+    let mut sources = with_imported(file, Sources { dev: true, ..sources })?;
+    if file.is_some() && Config::load(&sources)?.auth.token_secret.is_none() {
+        sources.env.push(("TIDEWATER_AUTH__TOKEN_SECRET".to_owned(), new_secret()));
+    }
+    Ok(sources)
 }
 
 /// Adds the conversion of `file` to `sources`, and prints what it lacks.

@@ -21,7 +21,7 @@ const LEFTOVER_TIME: Duration = Duration::from_millis(200);
 
 /// Runs a whole cluster until a signal or a failure.
 pub(super) fn dev(args: DevArgs, sources: Sources) -> anyhow::Result<()> {
-    let sources = migration::with_imported(args.from.as_deref(), Sources { dev: true, ..sources })?;
+    let sources = migration::dev_sources(args.from.as_deref(), sources)?;
     let config = Config::load(&sources)?;
     block_on(async {
         let logs = Logs::start(&config.log)?;
