@@ -1,7 +1,7 @@
 //! The raft crate behind one type: configuration, election timeouts, proposals, reads.
 //!
 //! In: ticks, messages and proposals from the driver. Out: through [`ready::on_ready`], messages to
-//! peers and committed entries. This module, `raft/ready`, `storage` and `transport` are the only
+//! peers and committed entries. This module, its children, `storage` and `transport` are the only
 //! ones that name the raft crate, so that another implementation can take its place.
 //!
 //! The raft crate draws election timeouts from the thread's random generator; here they come from
@@ -10,6 +10,7 @@
 //! The raft crate's timeouts are fixed at its start. Between distant voters, where one lost packet delays a stream of
 //! heartbeats by more than a round trip, its election clock is slowed instead; heartbeats keep their interval.
 
+mod pre_votes;
 pub(crate) mod ready;
 
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub(crate) use raft::eraftpb::{
     Snapshot,
 };
 
+use self::pre_votes::PreVotes;
 use crate::state::Conf;
 use crate::storage::{Batch, Disk, Log};
 
@@ -71,6 +73,7 @@ pub(crate) struct Node<D: Disk> {
     allowance: Duration,
     /// Grows by `allowance` with each tick of the election clock; each [`ELECTION_MIN`] of it stops that for a tick.
     delay: Duration,
+    pre_votes: PreVotes,
 }
 
 impl<D: Disk> Node<D> {
@@ -101,6 +104,7 @@ impl<D: Disk> Node<D> {
             active_voters: Vec::new(),
             allowance: Duration::ZERO,
             delay: Duration::ZERO,
+            pre_votes: PreVotes::default(),
         };
         node.draw_timeout();
         Ok(node)
@@ -114,6 +118,11 @@ impl<D: Disk> Node<D> {
 
     /// Lets one tick pass.
     pub(crate) fn tick(&mut self) {
+        self.tick_clocks();
+        self.pre_votes.tick(&mut self.raw.raft);
+    }
+
+    fn tick_clocks(&mut self) {
         if let Some(rest) = self.delay.checked_sub(ELECTION_MIN) {
             self.delay = rest;
             // From zero no election timeout is reached, so only the clock of heartbeats advances.
@@ -181,6 +190,7 @@ impl<D: Disk> Node<D> {
 
     /// Takes a message of a peer. One that does not fit is ignored, as if lost.
     pub(crate) fn receive(&mut self, message: Message) {
+        self.pre_votes.before_step(&mut self.raw.raft, &message);
         let _ = self.raw.step(message);
     }
 

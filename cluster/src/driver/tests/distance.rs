@@ -118,3 +118,24 @@ fn election_time_follows_the_round_trip() {
         );
     }
 }
+
+/// As when the leader fails while a follower restarts, or before the followers have a bypass.
+#[test]
+fn election_follows_at_once_when_the_followers_reach_each_other_again() {
+    let round_trip = Duration::from_millis(300);
+    // Two round trips, the wait for a repeated request, and two retransmissions.
+    let limit = 2 * round_trip + Duration::from_millis(300) + 2 * (DETECTION + round_trip);
+    for seed in 0..60 {
+        let mut distant = Distant::new(300, seed);
+        (0..100).for_each(|_| distant.step());
+        distant.trio.drivers.remove(&1);
+        // Both have stood for election by then.
+        let healed = distant.trio.mono + Duration::from_millis(4_000 + 61 * seed);
+        while distant.trio.mono < healed {
+            distant.trio.inbox.clear();
+            distant.step();
+        }
+        let time = distant.fail_over();
+        assert!(time <= limit, "seed {seed}: {time:?}");
+    }
+}
