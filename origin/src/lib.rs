@@ -145,6 +145,7 @@ impl Origin {
         let converters =
             Converters::new(settings, client.clone(), links.clone(), worker, registry)?;
         let tasks = RoomTasks::new(&config.settings, &client, &links, &converters, registry)?;
+        let standby = Arc::clone(&tasks.standby);
         let settings = Arc::clone(&config.settings.borrow());
         let room_config = room::Config {
             segmenter: segmenter_settings(&settings.hls),
@@ -173,7 +174,7 @@ impl Origin {
             client.clone(),
             registry,
         )?;
-        let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), room_metrics));
+        let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), standby, room_metrics));
         let publisher = Arc::new(Publisher {
             node,
             settings: config.settings,

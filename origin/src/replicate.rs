@@ -12,7 +12,9 @@ use futures_util::future::OptionFuture;
 use tracing::{Instrument, debug, debug_span};
 use wire::egress::Traffic;
 use wire::endpoint::Peer;
-use wire::replica::{Fetch, FetchReply, FromHome, LIVE_OFFER, MAX_REQUEST_BYTES, OFFER, Subscribe};
+use wire::replica::{
+    Fetch, FetchReply, FromEdge, FromHome, LIVE_OFFER, MAX_REQUEST_BYTES, OFFER, Subscribe,
+};
 use wire::service::{Service, Serving, Stream, StreamKind};
 use wire::stream::{Receiver, Sender};
 
@@ -21,6 +23,7 @@ use crate::error::Error;
 use crate::registry::{DonorOffer, Registry};
 use crate::room::Metrics;
 use crate::room::renditions::RenditionSource;
+use crate::tasks::opus::Standby;
 
 /// Time limit for a peer's request on a stream it opened.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,12 +32,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Replicate {
     rooms: Arc<Registry>,
+    standby: Arc<Standby>,
     metrics: Arc<Metrics>,
 }
 
 impl Replicate {
-    pub(crate) fn new(rooms: Arc<Registry>, metrics: Arc<Metrics>) -> Self {
-        Self { rooms, metrics }
+    pub(crate) fn new(rooms: Arc<Registry>, standby: Arc<Standby>, metrics: Arc<Metrics>) -> Self {
+        Self { rooms, standby, metrics }
     }
 
     async fn subscribe(
@@ -49,6 +53,7 @@ impl Replicate {
         let id = asked.feed.room.clone();
         let mut adopting = pin!(self.rooms.adopt(&id, offer.clone()));
         let adopted = tokio::select! {
+            biased;
             adopted = &mut adopting => adopted,
             Some(true) = OptionFuture::from(offer.as_ref().map(DonorOffer::prepared)) => {
                 sender.write_message(&FromHome::Preparing).await?;
@@ -56,6 +61,10 @@ impl Replicate {
                 // That home sends an ordinary offer when it has stopped.
                 drop(adopting.await);
                 return Ok(());
+            }
+            Some(FromEdge::WantsOpus(true)) = receiver.peek_message(MAX_REQUEST_BYTES), if !is_offer => {
+                self.standby.prepare(&id);
+                adopting.await
             }
         };
         let room = match adopted {

@@ -3,7 +3,7 @@
 //! In: the records, as they change. Out: a status of each task for the API. No task can hold up the room, and the
 //! next home starts the same tasks from the same records.
 
-mod opus;
+pub(crate) mod opus;
 pub(crate) mod restream;
 pub mod transcode;
 
@@ -30,6 +30,7 @@ pub(crate) struct RoomTasks {
     puller: Puller,
     transcoding: Transcoding,
     converters: Arc<Converters>,
+    pub(crate) standby: Arc<opus::Standby>,
 }
 
 impl RoomTasks {
@@ -47,6 +48,7 @@ impl RoomTasks {
             client: client.clone(),
             settings: settings.clone(),
             converters: Arc::clone(converters),
+            standby: opus::Standby::new(Arc::clone(converters)),
             forwarder: Forwarder::new(client.clone(), outbound(), forward_metrics),
             puller: Puller::new(
                 client.clone(),
@@ -73,7 +75,7 @@ impl RoomTasks {
             () = self.forwarder.follow(&room, records.subscribe()) => {}
             () = self.puller.follow(&room, records.subscribe()) => {}
             () = self.transcoding.follow(&room, records.subscribe()) => {}
-            () = opus::follow(&self.converters, &room) => {}
+            () = opus::follow(&self.converters, &self.standby, &room) => {}
         }
     }
 

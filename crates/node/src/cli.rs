@@ -100,6 +100,9 @@ enum Command {
         /// Do not restrict file access with Landlock
         #[arg(long)]
         allow_files: bool,
+        /// Run at low priority
+        #[arg(long)]
+        video: bool,
         /// Memory limit, in bytes
         memory_bytes: u64,
         /// Program to run
@@ -235,8 +238,8 @@ fn execute(cli: Cli) -> anyhow::Result<()> {
         Command::Room(command) => room::execute(command, sources),
         Command::Recording(command) => recording::execute(command, sources),
         Command::DecodeThumbnails => Ok(::recording::thumbnail::decoder::serve()?),
-        Command::RunConfined { allow_files, memory_bytes, program, args } => {
-            match ::transcode::sandbox::exec(memory_bytes, allow_files, &program, &args)? {}
+        Command::RunConfined { allow_files, video, memory_bytes, program, args } => {
+            match ::transcode::sandbox::exec(memory_bytes, allow_files, video, &program, &args)? {}
         }
         Command::Key(command) => key::execute(command, sources),
         Command::Events(command) => events::execute(command, sources),

@@ -58,7 +58,7 @@ impl Ffmpeg {
     /// Encodes a moment of Opus as a job would. Every ffmpeg has the AAC encoder.
     pub(crate) async fn check_audio(&self) -> Result<(), Error> {
         let options = format!("-f lavfi -i anullsrc=duration=0.04 {OPUS_OUTPUT}");
-        succeeds(self.command(options.split_whitespace(), OGG)).await
+        succeeds(self.command(options.split_whitespace(), OGG, false)).await
     }
 
     /// Starts the process of a job, with all three pipes. It is killed when dropped.
@@ -85,16 +85,22 @@ impl Ffmpeg {
         };
         let kbps = job.kbps;
         let options = format!("{INPUT} -f {format} -i pipe:0 {output} -b:a {kbps}k");
-        Ok(self.command(options.split_whitespace(), muxer).spawn()?)
+        Ok(self.command(options.split_whitespace(), muxer, false).spawn()?)
     }
 
     fn video_command(&self, input: &str, options: &str) -> Command {
         let options = [input, OUTPUT, options].into_iter().flat_map(str::split_whitespace);
-        self.command(options.chain(["-preset", &self.preset]), FLV)
+        self.command(options.chain(["-preset", &self.preset]), FLV, true)
     }
 
-    fn command<'a>(&self, options: impl Iterator<Item = &'a str>, muxer: &str) -> Command {
-        let mut command = sandbox::command(&self.program, self.memory_bytes, self.allows_files);
+    fn command<'a>(
+        &self,
+        options: impl Iterator<Item = &'a str>,
+        muxer: &str,
+        is_video: bool,
+    ) -> Command {
+        let mut command =
+            sandbox::command(&self.program, self.memory_bytes, self.allows_files, is_video);
         command.args(GENERAL.split_whitespace()).args(options).args(muxer.split_whitespace());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.kill_on_drop(true);

@@ -28,6 +28,6 @@ pub use error::Error;
 pub use ffmpeg::Ffmpeg;
 pub use job::Job;
 pub use ladder::Rung;
-pub use opus::OpusJob;
+pub use opus::{OpusJob, OpusProcess};
 pub use start::{Incomplete, Start};
 pub use worker::Worker;

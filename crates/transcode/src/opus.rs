@@ -38,12 +38,16 @@ pub struct OpusJob {
     samples: u64,
 }
 
-impl OpusJob {
-    /// Offers the conversion of `source` to a transcoder.
+/// The process of an [`OpusJob`] that has no source yet.
+#[derive(Debug)]
+pub struct OpusProcess(Sender, Receiver);
+
+impl OpusProcess {
+    /// Has a transcoder start one.
     ///
     /// # Errors
-    /// If the transcoder does not accept it.
-    pub async fn open(peer: &Peer, room: &RoomId, source: Track) -> Result<Self, Error> {
+    /// If the transcoder refuses.
+    pub async fn open(peer: &Peer, room: &RoomId) -> Result<Self, Error> {
         if peer.version() < V0_2 {
             return Err(Error::Outdated);
         }
@@ -52,10 +56,18 @@ impl OpusJob {
         let job = wire::transcode::AudioJob { room: room.clone(), is_flv: false, kbps: KBPS };
         sender.write_message(&job).await?;
         accepted(&mut receiver).await?;
-        let config = Config { id: 1, tracks: vec![source] };
+        Ok(Self(sender, receiver))
+    }
+
+    /// Begins the conversion of `source`.
+    ///
+    /// # Errors
+    /// If the transcoder does not take it.
+    pub async fn convert(self, source: Track) -> Result<OpusJob, Error> {
+        let (Self(mut sender, receiver), config) = (self, Config { id: 1, tracks: vec![source] });
         sender.carry_source();
         sender.write_frame(fmp4::init(&config)?).await?;
-        Ok(Self {
+        Ok(OpusJob {
             config,
             sender,
             receiver,
@@ -67,7 +79,9 @@ impl OpusJob {
             samples: 0,
         })
     }
+}
 
+impl OpusJob {
     /// Whether `frame` of `track` continues its input. Otherwise a new job must take over.
     #[must_use]
     pub fn is_continued_by(&self, track: &Track, frame: &Frame) -> bool {

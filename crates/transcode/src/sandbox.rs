@@ -1,7 +1,8 @@
 //! Limits of an ffmpeg process, which decodes publishers' bytes.
 //!
 //! The running program starts itself with [`COMMAND`], limits that process and replaces it with ffmpeg: bounded memory,
-//! low priority, no environment, no sockets, no files but programs and libraries, and no life beyond the node's.
+//! low priority for video, no environment, no sockets, no files but programs and libraries, and no life beyond the
+//! node's.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,8 +22,8 @@ use tokio::process::Command;
 /// The subcommand that calls [`exec`] with its arguments.
 pub const COMMAND: &str = "run-confined";
 
-/// The node's own work comes first.
-const NICENESS: i32 = 5;
+/// The node's own work comes before video. Audio takes little, and viewers hear each delay.
+const VIDEO_NICENESS: i32 = 5;
 
 const DENIED_CALLS: [libc::c_long; 6] = [
     libc::SYS_socket,
@@ -48,10 +49,16 @@ const READABLE: [&str; 10] = [
 ];
 
 /// A command that runs `program` under the limits; further arguments are the program's.
-pub(crate) fn command(program: &str, memory_bytes: u64, allows_files: bool) -> Command {
+pub(crate) fn command(
+    program: &str,
+    memory_bytes: u64,
+    allows_files: bool,
+    is_video: bool,
+) -> Command {
     // This path stays valid when an upgrade replaces the file.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("tidewater").arg(COMMAND).args(allows_files.then_some("--allow-files"));
+    command.args(is_video.then_some("--video"));
     command.args(["--", &memory_bytes.to_string(), program]);
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     command
@@ -64,13 +71,16 @@ pub(crate) fn command(program: &str, memory_bytes: u64, allows_files: bool) -> C
 pub fn exec(
     memory_bytes: u64,
     allows_files: bool,
+    is_video: bool,
     program: &str,
     args: &[OsString],
 ) -> io::Result<Infallible> {
     let mut command = std::process::Command::new(program);
     command.args(args);
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    nice(NICENESS)?;
+    if is_video {
+        nice(VIDEO_NICENESS)?;
+    }
     if !allows_files {
         hide_files(program)?;
     }

@@ -175,12 +175,14 @@ pub struct Receiver {
     decoder: FrameDecoder,
     /// Bytes that came off the transport and are not yet in a frame; at most [`READ_CHUNK_BYTES`].
     unread: Bytes,
+    /// The next frame, after [`Receiver::peek_message`].
+    peeked: Option<Bytes>,
 }
 
 impl Receiver {
     pub(crate) fn new(stream: RecvStream, egress: &Arc<Egress>) -> Self {
         let (egress, decoder) = (Arc::clone(egress), FrameDecoder::default());
-        Self { stream, egress, counted: None, decoder, unread: Bytes::new() }
+        Self { stream, egress, counted: None, decoder, unread: Bytes::new(), peeked: None }
     }
 
     pub(crate) fn count_in(&mut self, open: &Arc<()>) {
@@ -194,6 +196,9 @@ impl Receiver {
     /// [`ResetCode::BadMessage`]; [`Error::Truncated`] if the stream ends inside a frame;
     /// [`Error::Reset`] if the peer gave it up; or how the connection ended.
     pub async fn read_frame(&mut self, limit: usize) -> Result<Option<Bytes>, Error> {
+        if let Some(frame) = self.peeked.take() {
+            return Ok(Some(frame));
+        }
         loop {
             match self.decoder.push(&mut self.unread, limit) {
                 Ok(Some(frame)) => return Ok(Some(frame)),
@@ -228,6 +233,13 @@ impl Receiver {
                 Err(error)
             }
         }
+    }
+
+    /// The next message, which the next read of a frame or message returns again; none if there is no valid one.
+    /// Cancel-safe.
+    pub async fn peek_message<T: DeserializeOwned>(&mut self, limit: usize) -> Option<T> {
+        self.peeked = self.read_frame(limit).await.ok()?;
+        decode_message(std::any::type_name::<T>(), self.peeked.as_ref()?).ok()
     }
 
     /// Reads a message that must come, the response to a request. The peer has `within` for it; the path's round trips

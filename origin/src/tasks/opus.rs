@@ -2,6 +2,8 @@
 //!
 //! In: the room's feed. Out: packets and a status for its [`replication::OpusChannel`].
 
+mod standby;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +14,11 @@ use media::track::{Track, TrackId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use transcode::OpusJob;
-use wire::NodeId;
+use transcode::OpusProcess;
 use wire::webrtc::Opus;
+use wire::{NodeId, RoomId};
 
+pub(crate) use self::standby::Standby;
 use crate::ingest::conversion::{Converters, MAX_PAUSE};
 use crate::room::Room;
 use crate::transcoders::{self, Failure};
@@ -26,7 +29,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_JOB_TIME: Duration = Duration::from_millis(500);
 
 /// Runs as long as the room.
-pub(super) async fn follow(converters: &Converters, room: &Room) {
+pub(super) async fn follow(converters: &Converters, standby: &Standby, room: &Room) {
     let (channel, mut original) = (&room.opus().channel, room.opus().has_original());
     let mut listeners = channel.listeners();
     loop {
@@ -46,12 +49,12 @@ pub(super) async fn follow(converters: &Converters, room: &Room) {
         tokio::select! {
             () = changed => {}
             // Boxed: most rooms never need it.
-            () = Box::pin(keep_converting(converters, room)) => return,
+            () = Box::pin(keep_converting(converters, standby, room)) => return,
         }
     }
 }
 
-async fn keep_converting(converters: &Converters, room: &Room) {
+async fn keep_converting(converters: &Converters, standby: &Standby, room: &Room) {
     let (mut last, mut pause) = (None, Duration::ZERO);
     loop {
         if !converters.serve_webrtc().await {
@@ -68,7 +71,7 @@ async fn keep_converting(converters: &Converters, room: &Room) {
             continue;
         }
         let started = Instant::now();
-        let Err(failure) = convert(converters, room, &mut last).await else {
+        let Err(failure) = convert(converters, standby, room, &mut last).await else {
             sleep(MIN_JOB_TIME.saturating_sub(started.elapsed())).await;
             continue;
         };
@@ -88,6 +91,7 @@ async fn keep_converting(converters: &Converters, room: &Room) {
 /// Runs one job, until the audio has a gap or another configuration. `last` is the transcoder of the previous one.
 async fn convert(
     converters: &Converters,
+    standby: &Standby,
     room: &Room,
     last: &mut Option<NodeId>,
 ) -> Result<(), Failure> {
@@ -97,13 +101,17 @@ async fn convert(
         Some(track) => track,
         None => Audio::new(room.feed()).next().await.0,
     };
-    let track = &track;
-    let open = |peer: Arc<_>| async move { OpusJob::open(&peer, room.id(), track.clone()).await };
-    let (node, mut job) = converters.offer(room.id(), true, last.as_ref(), open).await?;
-    info!(room = %room.id(), transcoder = %node, "conversion to Opus started");
-    room.opus().channel.set_status(Some(Opus::Available));
+    let prepared = standby.take(room.id()).await;
+    let from_standby = prepared.is_some();
+    let (node, process) = match prepared {
+        Some(prepared) => prepared,
+        None => open(converters, room.id(), last.as_ref()).await?,
+    };
     let node = last.insert(node);
     let failed = |error| Failure::Job(node.clone(), error);
+    let mut job = process.convert(track).await.map_err(failed)?;
+    info!(room = %room.id(), transcoder = %node, from_standby, "conversion to Opus started");
+    room.opus().channel.set_status(Some(Opus::Available));
     let (mut audio, mut left) =
         (Audio::new(room.feed()), std::pin::pin!(transcoders::left(&converters.client, node)));
     loop {
@@ -120,6 +128,15 @@ async fn convert(
             () = &mut left => return Err(Failure::Left(node.clone())),
         }
     }
+}
+
+async fn open(
+    converters: &Converters,
+    room: &RoomId,
+    last: Option<&NodeId>,
+) -> Result<(NodeId, OpusProcess), Failure> {
+    let open = |peer: Arc<_>| async move { OpusProcess::open(&peer, room).await };
+    converters.offer(room, true, last, open).await
 }
 
 /// The audio frames that enter a feed from now on.

@@ -87,8 +87,10 @@ async fn whep_audio_continues_through_planned_moves() -> Result<()> {
         place.append("[webrtc]\nconvert_audio = true\n")?;
     }
     e1.append(&format!("[webrtc]\nlisten = \"{}\"\n", e1.at(8189)))?;
-    let _nodes = tokio::try_join!(o1.start(), o2.start(), o3.start(), e1.start())?;
+    let _wan = wan::between(&places, |_, _| 80)?;
+    let nodes = tokio::try_join!(o1.start(), o2.start(), o3.start(), e1.start())?;
     let _pushing = push_srt(o1.at(9000), "streamid=live/c", H264)?;
+    crowd::settle_at(o1, "live/c").await?;
     let mut viewer = Viewer::join(e1.at(8080), "/whep/live/c").await?;
     viewer.watch(50).await?;
     for home in [o2, o3, o1, o2] {
@@ -103,6 +105,9 @@ async fn whep_audio_continues_through_planned_moves() -> Result<()> {
         };
         let ((), pause) = tokio::try_join!(crowd::settle_at(home, "live/c"), longest_pause)?;
         println!("to {}: {pause:.2?}", home.id);
+    }
+    for node in [&nodes.0, &nodes.1, &nodes.2] {
+        node.log().says(&["conversion to Opus started", "from_standby", "true"]).await?;
     }
     Ok(())
 }
