@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use wire::control::{ClusterStatus, Refusal};
+use wire::control::{ClusterStatus, NodeState, Refusal};
 use wire::{NodeId, RoomId};
 
 use crate::clocks::Clocks;
@@ -610,9 +610,16 @@ impl<D: Disk> Driver<D> {
     }
 
     fn propose_scheduled(&mut self, now: Now, subject: Subject, command: Command) {
+        let down = match &command {
+            Command::SetState { node, state: NodeState::Down, .. } => Some(node.clone()),
+            _ => None,
+        };
         if let Err(refusal) = self.propose(now, command, Proposer::Scheduler(subject.clone())) {
             tracing::debug!(?subject, %refusal, "scheduled change postponed");
             self.scheduler.ended(&subject);
+        } else if let Some(node) = down {
+            let allowance = self.leases.allowance(&node);
+            tracing::info!(%node, ?allowance, "node's lease has expired");
         }
     }
 

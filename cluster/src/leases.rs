@@ -70,7 +70,8 @@ impl Leases {
         self.allowances = allowances;
     }
 
-    fn allowance(&self, node: &NodeId) -> Duration {
+    /// The time that a node's distance adds to its lease.
+    pub(crate) fn allowance(&self, node: &NodeId) -> Duration {
         self.allowances.get(node).copied().unwrap_or_default()
     }
 

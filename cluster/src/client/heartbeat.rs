@@ -231,6 +231,10 @@ async fn send_heartbeat(shared: &Shared, mut target: Target) -> HeartbeatResult 
                     return HeartbeatResult::Received;
                 }
                 target = link.target(Recipient::Leader);
+                // A voter that receives nothing still gets this hint from its own member.
+                if link.links().is_silent(&target.0) {
+                    return send_probe(shared, target).await;
+                }
             }
             // An empty control node, or one that restarts: another one may know the leader.
             Ok(Err(Refusal::Unavailable(why))) => {
