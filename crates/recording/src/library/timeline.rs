@@ -1,6 +1,6 @@
 //! The segments of a recording by time or by number. Only the indexes of the days that are asked for are read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +25,11 @@ pub const MAX_REPLAY_MS: u64 = 3 * DAY_MS;
 pub(super) const KEY_FRAME_MS: u64 = 60_000;
 /// Lifetime of a day's index. A change of it changes its key.
 const DAY_TTL: Duration = Duration::from_secs(600);
+
+/// The handler box of a video track (ISO/IEC 14496-12, 8.4.3).
+const VIDEO_HANDLER: &[u8] = b"hdlr\0\0\0\0\0\0\0\0vide";
+/// Init segments of a playlist that are checked for video.
+const MAX_CHECKED_INITS: usize = 64;
 
 /// The index of a day.
 pub(super) struct Day {
@@ -74,6 +79,33 @@ impl Library {
             segments.retain(|segment| segment.msn < recording.summary.end_msn);
         }
         Ok(playlist::span(&segments, &span)?.to_vec())
+    }
+
+    /// The segments that a playlist lists. Players of HLS stop where a track is added, so stretches of audio alone are
+    /// left out if most of it has video.
+    pub async fn playable(
+        &self,
+        recording: &Recording,
+        mut segments: Vec<Segment>,
+    ) -> Vec<Segment> {
+        let (mut seen, mut audio_only) = (BTreeSet::new(), BTreeSet::new());
+        let inits = segments.iter().map(|it| it.init).filter(|hash| seen.insert(*hash));
+        let inits = Vec::from_iter(inits.take(MAX_CHECKED_INITS));
+        for hash in if inits.len() > 1 { inits } else { Vec::new() } {
+            // That of a live segment may not be stored yet.
+            if let Ok(init) = self.init(&recording.id.room, hash).await
+                && !init.windows(VIDEO_HANDLER.len()).any(|bytes| bytes == VIDEO_HANDLER)
+            {
+                audio_only.insert(hash);
+            }
+        }
+        let lacks_video = |segment: &Segment| audio_only.contains(&segment.init);
+        let ticks: u64 =
+            segments.iter().filter(|it| lacks_video(it)).map(|it| u64::from(it.duration)).sum();
+        if 2 * ticks / 90 < playlist::duration_ms(&segments) {
+            segments.retain(|segment| !lacks_video(segment));
+        }
+        segments
     }
 
     /// The last `window_ms` of a running broadcast, to the end of its live window.

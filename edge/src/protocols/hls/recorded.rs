@@ -427,6 +427,7 @@ impl Request<'_> {
         let render = async move {
             let _turn = if wanted.is_some() { Some(turns.acquire().await) } else { None };
             let segments = library.replay(&recording, wanted).await?;
+            let segments = library.playable(&recording, segments).await;
             tokio::task::spawn_blocking(move || playlist::vod(&segments))
                 .await
                 .map_err(Error::unavailable)
@@ -463,7 +464,8 @@ impl Request<'_> {
         let (library, recording) = self.recording(clip.broadcast).await?;
         let live = self.live_for(&recording, clip).await.map(|feed| feed.manifest());
         let render = async move {
-            Ok(playlist::vod(&library.clip(&recording, clip, live.as_deref()).await?))
+            let segments = library.clip(&recording, clip, live.as_deref()).await?;
+            Ok(playlist::vod(&library.playable(&recording, segments).await))
         };
         self.playlist(Resource::Clip(clip), Form::Full, None, render).await
     }
