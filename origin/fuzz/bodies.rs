@@ -181,9 +181,11 @@ pub(crate) fn ingest(mut data: &[u8]) {
                     let codec = track.expect("a track before its samples").codec;
                     if let Some(nal) = NalCodec::of(codec) {
                         let unit = AccessUnit::inspect(nal, &sample.payload).expect("clean");
-                        assert!(unit.has_picture() && unit.is_key() == sample.key);
+                        assert!(unit.has_picture());
+                        assert!(if sample.key { unit.can_start() } else { !unit.is_key() });
                     }
                 }
+                ingest::Event::VideoExpected(_) => {}
                 ingest::Event::Ignored(why) => assert!(!why.is_empty()),
             }
         }

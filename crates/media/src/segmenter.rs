@@ -272,6 +272,15 @@ impl Segmenter {
         }
     }
 
+    /// The publish has video that is not configured yet; `timestamp_ms` is that of a frame, if one has arrived. A room
+    /// without video waits for it, because players cannot add a track. One with video holds its picture meanwhile.
+    pub fn expect_video(&mut self, now: Now, timestamp_ms: Option<u32>) {
+        let has_video = self.has(TrackId::Video);
+        if let (Phase::Starting(startup), false) = (&mut self.phase, has_video) {
+            startup.expect_video(now, timestamp_ms);
+        }
+    }
+
     /// Takes the bit rate that the publisher has declared. `BANDWIDTH` is at least that: players read it once, perhaps
     /// during a still scene.
     pub fn declare_rate(&mut self, bps: u64) {

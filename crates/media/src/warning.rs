@@ -76,6 +76,8 @@ pub enum Warning {
     Reconnects(u32),
     /// Frames refer to the GOP before theirs.
     OpenGop,
+    /// The pictures consist of two fields.
+    Interlaced,
     /// Timestamps have jumped lately.
     TimestampJump,
     /// Packets were lost lately and not retransmitted in time.
@@ -114,6 +116,7 @@ impl Warning {
             Self::Disconnected => "disconnected",
             Self::Reconnects(_) => "reconnects",
             Self::OpenGop => "open_gop",
+            Self::Interlaced => "interlaced",
             Self::TimestampJump => "timestamp_jump",
             Self::PacketLoss => "packet_loss",
             Self::UnalignedTrack(_) => "unaligned_track",
@@ -150,6 +153,8 @@ fn remedy(track: &str, codec: &str) -> &'static str {
         "set the encoder to H.264"
     } else if [Codec::Mp3, Codec::Alaw, Codec::Mulaw].iter().any(|it| it.name() == codec) {
         "set the encoder to AAC, or add a transcoder"
+    } else if codec.starts_with("AAC") {
+        "set the encoder to AAC-LC in stereo or 5.1"
     } else {
         "set the encoder to AAC"
     }
@@ -205,7 +210,7 @@ impl std::fmt::Display for Warning {
                 "all video frames have the same timestamp; update or restart the encoder",
             ),
             Self::NoKeyFrame => f.write_str(
-                "no key frame for 10 s, so new viewers see nothing; set closed GOPs of 1–2 s",
+                "no key frame for 10 s, so new viewers see nothing; set an interval of 1–2 s",
             ),
             Self::NoSound => f.write_str("no audio: check the microphone and the encoder's audio"),
             Self::NoPicture => f.write_str("no video: check the camera and the encoder's video"),
@@ -214,9 +219,8 @@ impl std::fmt::Display for Warning {
             Self::Reconnects(count) => {
                 write!(f, "the encoder reconnected ({count}×): check its connection")
             }
-            Self::OpenGop => {
-                f.write_str("GOPs are open, so playback may start with errors; set closed GOPs")
-            }
+            Self::OpenGop => f.write_str("open GOPs may start with errors; set closed GOPs"),
+            Self::Interlaced => f.write_str("interlaced video shows combing: deinterlace it"),
             Self::TimestampJump => {
                 f.write_str("timestamps jump: check the encoder's source and clock")
             }

@@ -39,6 +39,8 @@ pub enum Event {
     },
     /// An access unit.
     Sample(Sample),
+    /// Video will follow but has no configuration yet; with the timestamp of a frame that is skipped for that.
+    VideoExpected(Option<u32>),
     /// Of no use; the text says why.
     Ignored(Cow<'static, str>),
 }
@@ -145,6 +147,8 @@ impl Ingest {
         let mut warnings = Vec::new();
         self.health.warnings(&mut warnings);
         warnings.extend(self.video.rare_format().map(Warning::RareFormat));
+        warnings.extend(self.video.has_open_gops().then_some(Warning::OpenGop));
+        warnings.extend(self.video.is_interlaced().then_some(Warning::Interlaced));
         let codecs = [self.video.codec(), self.audio.codec()];
         warnings.extend(codecs.into_iter().flatten().filter_map(Warning::of_codec));
         if self.video.has_equal_stamps() {

@@ -30,6 +30,8 @@ use super::entrance::Entrance;
 const MAX_PER_ADDRESS: u32 = 256;
 /// Requested size of the kernel's buffer, which all publishers at an address share; the system's maximum caps it.
 const KERNEL_BUFFER_BYTES: usize = 16 << 20;
+/// Packets that a connection buffers: 8 s at 25 Mbit/s are 19,000. Memory is taken as they arrive.
+const BUFFER_PACKETS: u16 = 32_768;
 /// Time without any packet after which a caller is gone. Its last message may have been lost.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Period of the limit on lines about refused callers.
@@ -59,7 +61,12 @@ impl Server {
     ) -> io::Result<Self> {
         let options =
             SrtOptions::default().latency(*settings.latency).peer_idle_timeout(PEER_TIMEOUT);
-        let options = SrtOptions { udp_recv_buffer: Some(KERNEL_BUFFER_BYTES), ..options };
+        let options = SrtOptions {
+            udp_recv_buffer: Some(KERNEL_BUFFER_BYTES),
+            recv_buffer_pkts: BUFFER_PACKETS.into(),
+            flow_window: BUFFER_PACKETS.into(),
+            ..options
+        };
         let options =
             settings.passphrase.iter().fold(options, |options, it| options.passphrase(it.reveal()));
         let listener = Listeners::bind(address, options).await.map_err(|error| match error {

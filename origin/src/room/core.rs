@@ -343,6 +343,11 @@ impl Core {
         self.push.next += 1;
         // Statistics are no sign of life: they continue while an encoder sends nothing.
         if let Packet::Uplink(uplink) = packet {
+            // The first media of a push waits in its receiver's buffer.
+            if let (0, Some(latency_ms)) = (at.message_number, uplink.latency_ms) {
+                self.life.expect_media(now_ms + u64::from(latency_ms));
+                self.health.expect_media(now_ms + u64::from(latency_ms));
+            }
             self.health.note_uplink(now_ms, uplink);
             return Ok(());
         }
@@ -373,6 +378,7 @@ impl Core {
                     self.health.note(now_ms, &sample);
                     self.segmenter.push(clock(now_ms), sample, &mut self.outputs);
                 }
+                Event::VideoExpected(stamp) => self.segmenter.expect_video(clock(now_ms), stamp),
                 Event::Ignored(what) => {
                     debug!(%what, "media message ignored");
                     self.metrics.ignored();
@@ -400,6 +406,7 @@ impl Core {
                     }
                 }
                 Event::Sample(sample) => self.renditions.push(id, sample),
+                Event::VideoExpected(_) => {}
                 Event::Ignored(what) => {
                     debug!(track = id, %what, "media message ignored");
                     self.metrics.ignored();

@@ -6,7 +6,6 @@
 use std::cmp::Reverse;
 
 use media::Warning;
-use media::codec::nal::nal_units;
 use media::packet::Uplink;
 use media::segmenter::Sample;
 use media::track::TrackId;
@@ -23,9 +22,6 @@ const JUMP_MS: i64 = 1_000;
 const FRAME_FAULT_MS: u64 = 15_000;
 /// Time for which reconnects are shown after the last one.
 const RECONNECT_MS: u64 = 60_000;
-/// Start of an SEI with a recovery point (ISO/IEC 14496-10, D.1.8). Open GOPs and intra refresh of H.264 have it in
-/// the place of a key frame.
-const RECOVERY_POINT: [u8; 2] = [6, 6];
 
 /// Warnings as users are told them, the most severe first.
 #[must_use]
@@ -117,6 +113,11 @@ impl Monitor {
         self.poll(now_ms);
     }
 
+    /// No message can arrive before `at_ms`.
+    pub(super) fn expect_media(&mut self, at_ms: u64) {
+        self.heard_ms = at_ms;
+    }
+
     /// Time of the next call of [`Self::poll`].
     pub(super) fn deadline_ms(&self) -> Option<u64> {
         (!self.is_starved).then_some(self.heard_ms + STARVED_MS)
@@ -158,12 +159,6 @@ impl Monitor {
             self.key_frame = None;
         }
         self.last[sample.track as usize] = Some((sample.timestamp_ms, now_ms));
-        if sample.track == TrackId::Video
-            && !sample.key
-            && nal_units(&sample.payload, 4).flatten().any(|nal| nal.starts_with(&RECOVERY_POINT))
-        {
-            self.faults.raise(Warning::OpenGop, until_ms);
-        }
         match (sample.track, self.key_frame) {
             (TrackId::Video, _) if sample.key => {
                 self.key_frame = Some((sample.timestamp_ms, sample.cts_ms));

@@ -178,6 +178,13 @@ impl Life {
         }
     }
 
+    /// The accepted push cannot send media before `at_ms`, so its silence counts from then.
+    pub(crate) fn expect_media(&mut self, at_ms: u64) {
+        if let Phase::Live { media_ms, .. } = &mut self.phase {
+            *media_ms = at_ms;
+        }
+    }
+
     /// The accepted push ended, however it did.
     pub(crate) fn left(&mut self, now_ms: u64, out: &mut Vec<Verdict>) {
         if let Phase::Live { .. } = self.phase {

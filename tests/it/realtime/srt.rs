@@ -49,7 +49,8 @@ async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
     let mut viewer = flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
     viewer.watch(|seen| seen.first_ms.is_some_and(|first| seen.last_ms > first + 1_200)).await?;
     viewer.forget_gaps();
-    let before = room(ready.admin, |room| room["uplink"].is_object()).await?["uplink"].take();
+    let before =
+        room(ready.admin, |room| room["uplink"]["rtt_ms"].is_u64()).await?["uplink"].take();
     let seen = viewer.watch(|seen| seen.video >= 350).await?;
     ensure!(seen.largest_gap_ms < 70, "{seen:?}");
     let is_lossy = |room: &Value| room["uplink"]["loss_permille"].as_u64() > Some(50);

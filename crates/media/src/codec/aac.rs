@@ -9,6 +9,7 @@
 //! per frame is the same.
 
 pub mod adts;
+pub mod latm;
 mod silence;
 
 use bytes::Bytes;

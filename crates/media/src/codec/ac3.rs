@@ -23,6 +23,35 @@ const CHANNELS: [u8; 8] = [2, 1, 2, 3, 3, 4, 4, 5];
 /// `bsid` from which a frame is one of E-AC-3.
 const ENHANCED: u32 = 11;
 
+/// Bit rates by half of `frmsizecod`, in kbit/s.
+const KBPS: [usize; 19] =
+    [32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512, 576, 640];
+
+const HEADER_BYTES: usize = 6;
+
+/// The length of the frame that `bytes` begins with, or more than it has while the header is incomplete.
+#[must_use]
+pub fn frame_bytes(bytes: &[u8]) -> Option<usize> {
+    let [0x0b, 0x77, high, low, codes, bsid, ..] = *bytes else {
+        return matches!(bytes, [0x0b] | [0x0b, 0x77, ..]).then_some(HEADER_BYTES);
+    };
+    let words = if u32::from(bsid >> 3) < ENHANCED {
+        let rate = *RATES.get(usize::from(codes >> 6))? as usize;
+        let padding = if rate == 44_100 { usize::from(codes & 1) } else { 0 };
+        KBPS.get(usize::from(codes >> 1 & 0x1f))? * 96_000 / rate + padding
+    } else {
+        usize::from(u16::from_be_bytes([high & 7, low])) + 1
+    };
+    Some(2 * words).filter(|length| *length >= HEADER_BYTES)
+}
+
+/// Whether a frame belongs to the first independent substream. The others add channels or programs.
+#[must_use]
+pub fn is_main(frame: &[u8]) -> bool {
+    let [_, _, stream, _, _, bsid, ..] = *frame else { return false };
+    u32::from(bsid >> 3) < ENHANCED || (stream >> 6 != 1 && stream >> 3 & 7 == 0)
+}
+
 /// The track of a stream that has this frame.
 ///
 /// # Errors

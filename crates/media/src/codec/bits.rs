@@ -58,6 +58,21 @@ impl<'a> BitReader<'a> {
         Ok(())
     }
 
+    /// Reads `count` bits into bytes, the last of which is padded with zeros.
+    pub(super) fn copy(&mut self, count: usize) -> Result<Vec<u8>, Error> {
+        let (rest, shift) = (&self.bytes[self.at / 8..], self.at % 8);
+        self.skip(count)?;
+        let byte = |at: usize| {
+            let pair = u16::from_be_bytes([rest[at], rest.get(at + 1).copied().unwrap_or(0)]);
+            (pair << shift >> 8) as u8
+        };
+        let mut bytes = Vec::from_iter((0..count.div_ceil(8)).map(byte));
+        if let Some(last) = bytes.last_mut() {
+            *last &= 0xff << (count.next_multiple_of(8) - count);
+        }
+        Ok(bytes)
+    }
+
     pub(super) fn align(&mut self) {
         self.at = self.at.next_multiple_of(8).min(self.bytes.len() * 8);
     }

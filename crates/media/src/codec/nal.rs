@@ -94,9 +94,20 @@ impl NalCodec {
     /// # Errors
     /// When the access unit or the record is malformed.
     pub fn with_parameter_sets(self, record: &[u8], payload: &Bytes) -> Result<Bytes, Error> {
+        match AccessUnit::inspect(self, payload)?.is_key() {
+            true => self.add_parameter_sets(record, payload),
+            false => Ok(payload.clone()),
+        }
+    }
+
+    /// As [`Self::with_parameter_sets`], for any frame.
+    ///
+    /// # Errors
+    /// When the access unit or the record is malformed.
+    pub fn add_parameter_sets(self, record: &[u8], payload: &Bytes) -> Result<Bytes, Error> {
         let unit = AccessUnit::inspect(self, payload)?;
         let mut types = (0..64).filter(|kind| self.parameter_set_types() >> kind & 1 == 1);
-        if !unit.is_key() || types.all(|kind| unit.has(kind)) {
+        if types.all(|kind| unit.has(kind)) {
             return Ok(payload.clone());
         }
         let sets = match self {
@@ -154,6 +165,18 @@ impl NalCodec {
         }
     }
 
+    pub(crate) fn is_slice(self, nal: &[u8]) -> bool {
+        self.nal_type(nal).is_some_and(|kind| self.picture_types() >> kind & 1 == 1)
+    }
+
+    /// Whether a NAL unit starts an access unit if it follows a slice (H.264, 7.4.1.2.3; H.265, 7.4.2.4.4).
+    pub(crate) fn may_start_access_unit(self, nal: &[u8]) -> bool {
+        match (self, self.nal_type(nal)) {
+            (Self::Avc, Some(6..=9 | 14..=18)) | (Self::Hevc, Some(32..=35 | 39)) => true,
+            _ => self.is_slice(nal) && !self.continues_picture(nal),
+        }
+    }
+
     /// Types at which decoding can start, one bit each.
     fn key_types(self) -> u64 {
         match self {
@@ -203,6 +226,8 @@ pub struct DecoderConfig {
     pub frame_rate_milli: Option<u32>,
     /// Sample format that few players can show.
     pub rare_format: Option<RareFormat>,
+    /// Whether the pictures of H.264 may consist of two fields.
+    pub is_interlaced: bool,
 }
 
 /// A picture format that phones and browsers do not surely play: outside 4:2:0, or with more than 8 bits in H.264.

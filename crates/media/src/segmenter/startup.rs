@@ -17,6 +17,10 @@ pub(super) const TRACKS_MS: u64 = 1_000;
 /// begin with sound alone, and players cannot add a track.
 pub(super) const ANNOUNCED_MS: u64 = 5_000;
 
+/// Time for which video without a configuration is waited for while its frames arrive. MPEG-TS has the configuration
+/// only at key frames, which are served whole at intervals of up to 10 s.
+pub(super) const UNCONFIGURED_MS: u64 = 11_000;
+
 /// Additional time for which a single video frame waits for a second one, to learn the interval.
 pub(super) const INTERVAL_MS: u64 = 2_000;
 
@@ -40,6 +44,7 @@ pub(super) struct Startup {
     /// The stamp of the first key frame that waits, as in `stamps_ms`.
     key_ms: Option<i64>,
     audio_seen: bool,
+    is_video_expected: bool,
     /// Greatest distance of an audio stamp behind the video stamp before it.
     audio_lateness_ms: u64,
     overflowed: bool,
@@ -88,6 +93,15 @@ impl Startup {
         counters.waiting = self.waiting.len() as u64;
     }
 
+    /// Video is declared, or a frame of it has arrived at `stamp` before its configuration.
+    pub(super) fn expect_video(&mut self, now: Now, stamp: Option<u32>) {
+        self.is_video_expected = true;
+        if let Some(stamp) = stamp {
+            self.first_media_ms.get_or_insert(now.mono_ms);
+            self.note(stamp);
+        }
+    }
+
     fn note(&mut self, stamp: u32) {
         let step = self.last_stamp.map_or(0, |l| i64::from(stamp.wrapping_sub(l).cast_signed()));
         let last_ms = self.stamps_ms.last().copied().unwrap_or(0);
@@ -111,9 +125,9 @@ impl Startup {
     pub(super) fn deadline_ms(&self, announced: bool) -> Option<u64> {
         let first = self.first_media_ms?;
         if self.video_seen() && self.key_ms.is_none() {
-            return None;
+            return (!announced).then_some(first + UNCONFIGURED_MS);
         }
-        if !self.video_seen() && announced {
+        if !self.video_seen() && (announced || self.is_video_expected) {
             return Some(first + ANNOUNCED_MS);
         }
         let short = self.stamps_ms.len() == 1;
@@ -129,12 +143,12 @@ impl Startup {
         forced: bool,
     ) -> Option<Fixed> {
         let first = self.first_media_ms?;
-        if self.video_seen() && self.key_ms.is_none() {
+        if self.video_seen() && self.key_ms.is_none() && announced {
             return None;
         }
         let due =
             forced || self.overflowed || self.deadline_ms(announced).is_some_and(|d| now_ms >= d);
-        if !self.video_seen() {
+        if self.key_ms.is_none() {
             return due.then_some(Fixed { video: None });
         }
         let set_due = due || now_ms >= first + TRACKS_MS;

@@ -1,15 +1,16 @@
 //! Reads a live transport stream (ISO/IEC 13818-1) into packets.
 //!
-//! In: bytes in chunks of any size, starting anywhere, with losses. Out: [`Packet`]s of the first program's first usable
-//! video and audio track, on one unwrapped 90 kHz clock. Damage costs the frames up to the next key frame, never the
-//! stream.
+//! In: bytes in chunks of any size, starting anywhere, with losses. Out: [`Packet`]s of one program's video and audio
+//! track, on one unwrapped 90 kHz clock. Damage costs the frames up to the next key frame, never the stream.
 
-mod adts;
+mod audio;
+mod opus;
 mod pes;
 mod program;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod video;
 
 use self::pes::Clock;
 use self::program::{Declared, Tables};
@@ -27,6 +28,8 @@ pub struct Demuxer {
     unread: Vec<u8>,
     is_synchronized: bool,
     tables: Tables,
+    /// The number of the program that was asked for.
+    wanted: Option<u16>,
     /// The program's tracks as its last table declared them.
     declared: Option<Vec<Declared>>,
     /// The tracks that are read: at most one of each kind.
@@ -43,10 +46,34 @@ struct Payload<'a> {
     /// The continuity counter, unless the packet announces a discontinuity.
     counter: Option<u8>,
     is_scrambled: bool,
+    /// Whether its adaptation field ends with stuffing.
+    is_stuffed: bool,
     bytes: &'a [u8],
 }
 
+/// A video or audio track that is not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Skipped {
+    /// The number of its program.
+    pub program: u16,
+    /// Its packet identifier.
+    pub pid: u16,
+    /// The name of its codec.
+    pub codec: &'static str,
+}
+
 impl Demuxer {
+    /// Reads the program of this number. Without one, it reads the first with usable video, or else with usable audio.
+    #[must_use]
+    pub fn of_program(number: Option<u16>) -> Self {
+        Self { wanted: number, ..Self::default() }
+    }
+
+    /// The numbers of the stream's programs.
+    pub fn programs(&self) -> impl Iterator<Item = u16> {
+        self.tables.programs.iter().map(|program| program.number)
+    }
+
     /// Reads the next bytes and appends the packets that they complete to `out`.
     pub fn push(&mut self, bytes: &[u8], out: &mut Vec<Packet>) {
         let mut unread = std::mem::take(&mut self.unread);
@@ -71,12 +98,13 @@ impl Demuxer {
         self.declared.is_some()
     }
 
-    /// The PIDs and codecs of the program's video and audio tracks that are not read.
-    pub fn skipped(&self) -> impl Iterator<Item = (u16, &'static str)> {
-        let is_read =
-            |track: &Declared| self.streams.iter().any(|stream| stream.declared == *track);
-        let declared = self.declared.iter().flatten();
-        declared.filter(move |track| !is_read(track)).map(|track| (track.pid, track.name()))
+    /// The tracks of all programs that are not read.
+    pub fn skipped(&self) -> impl Iterator<Item = Skipped> {
+        self.tables.programs.iter().flat_map(|program| {
+            let is_read = |track: &Declared| self.streams.iter().any(|it| it.declared == *track);
+            let skipped = program.tracks.iter().flatten().filter(move |track| !is_read(track));
+            skipped.map(|it| Skipped { program: program.number, pid: it.pid, codec: it.name() })
+        })
     }
 
     /// Reads whole packets, and returns the rest.
@@ -102,22 +130,27 @@ impl Demuxer {
     fn take(&mut self, payload: Payload<'_>, out: &mut Vec<Packet>) {
         if let Some(stream) = self.streams.iter_mut().find(|it| it.declared.pid == payload.pid) {
             stream.take(payload, &mut self.clock, out);
-        } else if let Some(declared) = self.tables.take(payload)
+        } else if self.tables.take(payload)
+            && let Some(declared) = self.tables.choose(self.wanted).and_then(|it| it.tracks.clone())
             // Some encoders change the table without a new version, so its content decides.
             && self.declared.as_ref() != Some(&declared)
         {
-            self.select(&declared);
+            self.select(&declared, out);
             self.declared = Some(declared);
         }
     }
 
-    /// Of each kind, reads the first track with a usable codec, or else reports the first.
-    fn select(&mut self, declared: &[Declared]) {
+    /// Of each kind, reads the first track with the most usable codec, or else reports the first.
+    fn select(&mut self, declared: &[Declared], out: &mut Vec<Packet>) {
         let mut earlier = std::mem::take(&mut self.streams);
         for kind in [TrackId::Video, TrackId::Audio] {
             let of_kind = declared.iter().filter(|track| track.kind == kind);
             let Some(track) = of_kind.min_by_key(|track| track.rank()) else { continue };
             let known = earlier.iter().position(|stream| stream.declared == *track);
+            if known.is_none() && kind == TrackId::Video && track.codec.is_ok() {
+                // A sequence will follow, so the room does not start without video.
+                out.push(Packet::EndOfSequence { kind, track: 0 });
+            }
             self.streams
                 .push(known.map_or_else(|| Stream::new(*track), |at| earlier.swap_remove(at)));
         }
@@ -141,6 +174,7 @@ impl<'a> Payload<'a> {
             is_start: flags & 0x40 != 0,
             counter: (!is_discontinuous).then_some(control & 15),
             is_scrambled: control & 0xc0 != 0,
+            is_stuffed: control & 0x20 != 0 && matches!(adaptation, [] | [0] | [.., 0xff]),
             bytes,
         })
     }

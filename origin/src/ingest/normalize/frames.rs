@@ -67,7 +67,10 @@ impl Frames {
         let Frame { payload, track } = self.read(payload)?;
         let key = track.is_some();
         self.tell(track, out);
-        let Some(track) = &self.track else { return Err(Fault::NoKeyFrame) };
+        let Some(track) = &self.track else {
+            out.push(Event::VideoExpected(Some(timestamp_ms)));
+            return Err(Fault::NoKeyFrame);
+        };
         out.push(Event::Sample(Sample {
             track: track.id,
             timestamp_ms,

@@ -69,7 +69,10 @@ mod tests {
         let samples = take(&mut tracks, packet(2, 1));
         assert!(matches!(&samples[..], [Event::Sample(first), Event::Sample(_)] if first.key));
         let unconfigured = take(&mut tracks, packet(2, 2));
-        assert!(matches!(unconfigured[..], [Event::Ignored(_)]), "{unconfigured:?}");
+        assert!(
+            matches!(unconfigured[..], [Event::VideoExpected(_), Event::Ignored(_)]),
+            "{unconfigured:?}"
+        );
     }
 
     #[test]

@@ -139,7 +139,7 @@ fn read(ingest: &mut Ingest, messages: Vec<Message>) -> ([Option<Track>; 2], Vec
                     tracks[slot] = Some(track);
                 }
                 Event::Sample(sample) => samples.push(sample),
-                Event::Ignored(_) => {}
+                Event::Ignored(_) | Event::VideoExpected(_) => {}
             }
         }
     }
@@ -492,7 +492,7 @@ fn check(seed: u64, messages: Vec<Message>) -> usize {
             match event {
                 Event::Track { track, frame_rate } => segmenter.configure(track, frame_rate),
                 Event::Sample(sample) => segmenter.push(now, sample, &mut outputs),
-                Event::Ignored(_) => {}
+                Event::Ignored(_) | Event::VideoExpected(_) => {}
             }
         }
         let _ = ingest.warnings();

@@ -35,6 +35,9 @@ const MAX_DATA_MESSAGES: usize = 16;
 /// So many frames in a row with one timestamp are a fault of the encoder.
 const EQUAL_STAMPS: u32 = 50;
 
+/// Longest interval of IDR pictures at which recovery points between them are not needed. Not all players start at one.
+const MAX_IDR_INTERVAL_MS: u32 = 10_000;
+
 /// Reads the video messages of one push.
 #[derive(Debug, Default)]
 pub(super) struct Video {
@@ -62,6 +65,7 @@ pub(super) struct Video {
     delivery: Delivery,
     held: Option<Picture>,
     stamps: Stamps,
+    key_frames: KeyFrames,
 }
 
 /// Forms in which the slices of a picture arrive.
@@ -96,6 +100,15 @@ struct Stamps {
     equal: u32,
 }
 
+/// Chooses the pictures at which viewers start.
+#[derive(Debug, Default)]
+struct KeyFrames {
+    last_idr_ms: Option<u32>,
+    has_regular_idrs: bool,
+    /// Whether the last key frame was a recovery point.
+    is_open: bool,
+}
+
 impl Video {
     pub(super) fn new(takes_hevc: bool) -> Self {
         Self { takes_hevc, ..Self::default() }
@@ -122,6 +135,14 @@ impl Video {
         self.config.as_ref()?.rare_format
     }
 
+    pub(super) fn has_open_gops(&self) -> bool {
+        self.key_frames.is_open
+    }
+
+    pub(super) fn is_interlaced(&self) -> bool {
+        self.config.as_ref().is_some_and(|config| config.is_interlaced)
+    }
+
     pub(super) fn has_equal_stamps(&self) -> bool {
         self.stamps.equal >= EQUAL_STAMPS
     }
@@ -133,6 +154,7 @@ impl Video {
         out: &mut Vec<Event>,
     ) -> Result<(), Fault> {
         let (Packet::Config { codec, .. } | Packet::Frame { codec, .. }) = &packet else {
+            out.extend(self.codec().is_none().then_some(Event::VideoExpected(None)));
             return self.release(out);
         };
         let earlier = self.turn_to(*codec, out);
@@ -346,7 +368,7 @@ impl Video {
             return Err(Fault::Undecodable("a video frame over 8 MiB".into()));
         }
         self.stamps.note(timestamp_ms);
-        let key = unit.is_key();
+        let key = self.key_frames.includes(unit, timestamp_ms);
         if unit.has_parameter_sets() {
             let known = self.next.as_ref().or(self.config.as_ref());
             match self.codec.in_band(&payload, known) {
@@ -365,12 +387,13 @@ impl Video {
             }
         }
         let Some(config) = &self.config else {
+            out.extend((!key).then_some(Event::VideoExpected(Some(timestamp_ms))));
             let missing = Fault::Undecodable("video without its configuration".into());
             return Err(if key { missing } else { Fault::NoKeyFrame });
         };
         let has_room = payload.len() + 2 * config.record.len() <= MAX_FRAME_BYTES;
         let payload = match key && has_room {
-            true => self.codec.with_parameter_sets(&config.record, &payload)?,
+            true => self.codec.add_parameter_sets(&config.record, &payload)?,
             false => payload,
         };
         let cues = std::mem::take(&mut self.cues);
@@ -399,6 +422,21 @@ impl Picture {
         self.unit = self.unit.joined(piece.unit);
         self.more.push(piece.payload);
         Ok(())
+    }
+}
+
+impl KeyFrames {
+    fn includes(&mut self, unit: AccessUnit, timestamp_ms: u32) -> bool {
+        let is_recent = |last| timestamp_ms.wrapping_sub(last) <= MAX_IDR_INTERVAL_MS;
+        let follows_idr = self.last_idr_ms.is_some_and(is_recent);
+        if unit.is_key() {
+            (self.last_idr_ms, self.has_regular_idrs) = (Some(timestamp_ms), follows_idr);
+        }
+        let is_key = unit.is_key() || (unit.can_start() && !(self.has_regular_idrs && follows_idr));
+        if is_key {
+            self.is_open = !unit.is_key();
+        }
+        is_key
     }
 }
 

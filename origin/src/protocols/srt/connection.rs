@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::Refusal;
 use futures_util::FutureExt as _;
 use media::packet::{Packet, Uplink};
-use media::ts::demux::Demuxer;
+use media::ts::demux::{Demuxer, Skipped};
 use rsrt::{SrtSocket, Stats};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
@@ -54,13 +54,14 @@ impl Connection {
         match shared.shutdown.run_until_cancelled(self.admit()).await {
             None => {}
             Some(Err(refusal)) => shared.note(&refusal, "push refused"),
-            Some(Ok((room, publication))) => {
+            Some(Ok((room, publication, program))) => {
                 info!(%room, "push accepted");
-                let now = Instant::now();
+                let (now, stats) = (Instant::now(), self.socket.stats());
                 let mut push = Push {
                     publication,
-                    demuxer: Demuxer::default(),
-                    packets: Vec::new(),
+                    demuxer: Demuxer::of_program(program),
+                    // The room learns for how long the first media will be buffered.
+                    packets: vec![Packet::Uplink(uplink(&stats, &stats))],
                     last_media: now,
                     last_stats: (now, Stats::default()),
                     has_named_skipped: false,
@@ -78,11 +79,13 @@ impl Connection {
         let _ = self.socket.close().await;
     }
 
-    async fn admit(&self) -> Result<(base::RoomId, Publication), Refusal> {
+    /// Returns the room, the way into it, and the number of the program that the caller has chosen.
+    async fn admit(&self) -> Result<(base::RoomId, Publication, Option<u16>), Refusal> {
         let id = self.socket.streamid().unwrap_or_default();
         let Shared { entrance, default_room, .. } = &*self.shared;
         let (StreamId { room, token, query }, path) =
             StreamId::parse_with_path(&id, default_room.as_ref(), entrance.names.are_any)?;
+        let program = query.split('&').find_map(|pair| pair.strip_prefix("program=")?.parse().ok());
         let request = PublishRequest {
             protocol: "srt",
             room,
@@ -92,11 +95,12 @@ impl Connection {
             encoder: "SRT".to_owned(),
         };
         let (room, opened) = entrance.open(request, path).await?;
-        Ok((room, opened.publication().await?))
+        Ok((room, opened.publication().await?, program))
     }
 
     /// Waits for packets, and passes on all that have arrived.
     async fn turn(&mut self, push: &mut Push) -> Result<(), Ending> {
+        push.deliver().await?;
         let mut received = tokio::select! {
             biased;
             () = self.shared.shutdown.cancelled() => return Err((End::ShuttingDown, None)),
@@ -122,10 +126,7 @@ impl Connection {
         if now >= push.last_stats.0 + STATS_INTERVAL {
             self.review(push, now)?;
         }
-        for packet in push.packets.drain(..) {
-            let sent = push.publication.send(packet.into(), ROOM_TIME).await;
-            sent.map_err(Undelivered::into_end).map_err(|(end, refusal)| (end, Some(refusal)))?;
-        }
+        push.deliver().await?;
         if let Some(end) = end {
             return Err((end, None));
         }
@@ -146,20 +147,36 @@ impl Connection {
             .inc_by(stats.pkts_recv_dropped.saturating_sub(last.pkts_recv_dropped));
         push.packets.push(Packet::Uplink(uplink(&last, &stats)));
         if push.demuxer.has_program() && !std::mem::replace(&mut push.has_named_skipped, true) {
-            push.demuxer
-                .skipped()
-                .for_each(|(pid, codec)| info!(pid, codec, "additional track ignored"));
+            for Skipped { program, pid, codec } in push.demuxer.skipped() {
+                info!(program, pid, codec, "additional track ignored");
+            }
         }
         if now < push.last_media + SILENT_TIME + Duration::from_micros(stats.rcv_latency_us) {
             return Ok(());
         }
+        let programs = Vec::from_iter(push.demuxer.programs());
         Err(match (stats.bytes_recv, push.demuxer.has_program()) {
+            (_, false) if !programs.is_empty() => {
+                let why =
+                    format!("no table of the program was received; the stream lists {programs:?}");
+                (End::BadInput, Some(Refusal::bad_media(why)))
+            }
             (1.., false) => (
                 End::BadInput,
                 Some(Refusal::bad_media("the stream is not MPEG-TS (ffmpeg: -f mpegts)")),
             ),
             _ => (End::Silent, Some(Refusal::bad_media("no video or audio received for 10 s"))),
         })
+    }
+}
+
+impl Push {
+    async fn deliver(&mut self) -> Result<(), Ending> {
+        for packet in self.packets.drain(..) {
+            let sent = self.publication.send(packet.into(), ROOM_TIME).await;
+            sent.map_err(Undelivered::into_end).map_err(|(end, refusal)| (end, Some(refusal)))?;
+        }
+        Ok(())
     }
 }
 

@@ -26,6 +26,14 @@ pub struct AdtsFrame {
     pub payload: Bytes,
 }
 
+impl AdtsFrame {
+    /// Whether its channels are those of a program configuration element in the stream.
+    #[must_use]
+    pub fn has_custom_layout(&self) -> bool {
+        self.config[1] >> 3 & 15 == 0
+    }
+}
+
 /// Takes the next frame off a payload; `None` when it does not begin with an ADTS header
 /// (ISO/IEC 13818-7, 6.2). No raw access unit begins like one: it would be empty.
 pub fn split(payload: &mut Bytes) -> Option<AdtsFrame> {

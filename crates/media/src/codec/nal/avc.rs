@@ -96,6 +96,7 @@ fn config(record: &Record<'_>) -> DecoderConfig {
         height: picture.height,
         frame_rate_milli: picture.frame_rate_milli,
         rare_format,
+        is_interlaced: picture.is_interlaced,
     }
 }
 

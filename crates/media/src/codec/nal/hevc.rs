@@ -134,6 +134,7 @@ impl<'a> Sets<'a> {
             width: picture.width,
             height: picture.height,
             frame_rate_milli: None,
+            is_interlaced: false,
             // Ten bits are in the profile that all players of H.265 have.
             rare_format: match picture.chroma {
                 2 => Some(RareFormat::Yuv422),

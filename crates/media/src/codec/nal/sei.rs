@@ -8,6 +8,9 @@ use super::{NalCodec, nal_units};
 /// display, light level, transfer characteristics and ambient light.
 const LASTING_SEI_TYPES: [u8; 7] = [6, 45, 47, 137, 144, 147, 148];
 
+/// ISO/IEC 14496-10, D.1.8.
+const RECOVERY_POINT: usize = 6;
+
 /// Start of caption data in a registered user data message (ATSC A/72 part 1, 6.4.2).
 const CAPTION_DATA: &[u8] = b"\xb5\x00\x31GA94\x03";
 
@@ -19,6 +22,12 @@ impl NalCodec {
             (Self::Hevc, 39 | 40) => nal.get(2..),
             _ => None,
         }
+    }
+
+    /// Whether a NAL unit of H.264 has a recovery point among its messages.
+    pub(super) fn is_recovery_point(self, nal: &[u8]) -> bool {
+        let messages = self.sei(nal).filter(|_| self == Self::Avc);
+        messages.is_some_and(|messages| message_types(messages).any(|it| it == RECOVERY_POINT))
     }
 
     /// The access unit without the SEI units that belong to one moment.
@@ -54,6 +63,30 @@ impl NalCodec {
         let pairs = valid_in_first_field.map(|packet| u16::from_be_bytes([packet[1], packet[2]]));
         pairs.filter(|pair| pair & 0x7f7f != 0)
     }
+}
+
+/// ISO/IEC 14496-10, 7.3.2.3.1.
+fn message_types(sei: &[u8]) -> impl Iterator<Item = usize> {
+    let mut zeros = 0;
+    let mut bytes = sei.iter().copied().filter(move |byte| {
+        let is_escape = zeros >= 2 && *byte == 3;
+        zeros = if *byte == 0 { zeros + 1 } else { 0 };
+        !is_escape
+    });
+    std::iter::from_fn(move || {
+        let mut number = || {
+            let mut sum = 0;
+            loop {
+                let byte = bytes.next()?;
+                sum += usize::from(byte);
+                if byte != 0xff {
+                    return Some(sum);
+                }
+            }
+        };
+        let (kind, size) = (number()?, number()?);
+        (bytes.by_ref().take(size).count() == size).then_some(kind)
+    })
 }
 
 /// The three-byte packets of `cc_data` (CEA-708, 4.4).

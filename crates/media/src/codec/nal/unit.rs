@@ -23,6 +23,7 @@ pub struct AccessUnit {
     types: u64,
     /// The first slice is not the first of its picture.
     continues: bool,
+    has_recovery_point: bool,
 }
 
 impl AccessUnit {
@@ -38,8 +39,22 @@ impl AccessUnit {
         Ok(unit)
     }
 
+    /// Walks an access unit with start codes, as far as it tells whether decoding can start there.
+    pub(crate) fn up_to_first_slice(codec: NalCodec, bytes: &[u8]) -> Self {
+        let mut unit = Self::new(codec);
+        for at in memmem::find_iter(bytes, &START_CODE) {
+            let rest = &bytes[at + START_CODE.len()..];
+            if codec.is_slice(rest) {
+                unit.note(rest);
+                break;
+            }
+            split(rest).take(1).for_each(|nal| unit.note(nal));
+        }
+        unit
+    }
+
     fn new(codec: NalCodec) -> Self {
-        Self { codec, types: 0, continues: false }
+        Self { codec, types: 0, continues: false, has_recovery_point: false }
     }
 
     fn note(&mut self, nal: &[u8]) {
@@ -48,6 +63,7 @@ impl AccessUnit {
             self.continues = self.codec.continues_picture(nal);
         }
         self.types |= 1 << kind;
+        self.has_recovery_point |= self.codec.is_recovery_point(nal);
     }
 
     /// Whether a NAL unit of this `nal_unit_type` is present.
@@ -56,7 +72,14 @@ impl AccessUnit {
         nal_unit_type < 64 && self.types >> nal_unit_type & 1 == 1
     }
 
-    /// Whether decoding can start here.
+    /// Whether decoding can start here: it is a key frame, or has a recovery point of H.264. Open GOPs and intra refresh
+    /// have those instead.
+    #[must_use]
+    pub fn can_start(self) -> bool {
+        self.is_key() || (self.has_recovery_point && self.has_picture())
+    }
+
+    /// Whether it is a key frame by the type of its slices.
     #[must_use]
     pub fn is_key(self) -> bool {
         self.types & self.codec.key_types() != 0
@@ -84,7 +107,8 @@ impl AccessUnit {
     #[must_use]
     pub fn joined(self, next: Self) -> Self {
         let continues = if self.has_picture() { self.continues } else { next.continues };
-        Self { types: self.types | next.types, continues, ..self }
+        let has_recovery_point = self.has_recovery_point || next.has_recovery_point;
+        Self { types: self.types | next.types, continues, has_recovery_point, ..self }
     }
 }
 
@@ -206,8 +230,7 @@ impl NalCodec {
 
     /// Whether there are start codes within what a length announces as one NAL unit. Slices are not searched.
     fn is_compound(self, nal: &[u8]) -> bool {
-        let is_slice = self.nal_type(nal).is_some_and(|kind| self.picture_types() >> kind & 1 == 1);
-        !is_slice && memmem::find(nal, &START_CODE).is_some()
+        !self.is_slice(nal) && memmem::find(nal, &START_CODE).is_some()
     }
 }
 

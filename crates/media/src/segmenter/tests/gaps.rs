@@ -262,6 +262,29 @@ fn announced_video_is_waited_for() {
     assert_eq!((room.counters().dropped(), room.counters().held_frames), (0, 0));
 }
 
+#[test]
+fn video_of_a_running_feed_is_waited_for() {
+    // Its first key frame, with the configuration, comes after 8 s or not at all.
+    for (key_ms, tracks) in [(8_000, 2), (u32::MAX, 1)] {
+        let mut room = Room::new();
+        room.begin();
+        room.segmenter.configure(audio_track(48_000), None);
+        for (at_ms, sample) in (Source { duration_ms: 14_000, ..Source::default() }).pushes(0) {
+            if sample.track == TrackId::Video {
+                if sample.timestamp_ms < key_ms {
+                    room.segmenter.expect_video(super::now(at_ms), Some(sample.timestamp_ms));
+                    continue;
+                }
+                room.segmenter.configure(video_track(0), None);
+            }
+            room.push((at_ms, sample));
+        }
+        assert_eq!(room.segmenter.tracks().len(), tracks);
+        room.end();
+        assert!(room.segments().iter().all(|s| s.open.config == 1));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

@@ -9,14 +9,16 @@ const TIMESCALE: NonZeroU32 = NonZeroU32::new(VIDEO_TIMESCALE).expect("not zero"
 /// Timestamps have 33 bits, and wrap after 26.5 hours.
 const WRAP: i64 = 1 << 33;
 
+/// Decode and presentation time.
+pub(super) type Times = (i64, i64);
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Header {
     /// Its own length.
     pub(super) bytes: usize,
     /// Length of the payload; video may leave it open.
     pub(super) payload_bytes: Option<usize>,
-    /// Decode and presentation time.
-    pub(super) times: Option<(i64, i64)>,
+    pub(super) times: Option<Times>,
 }
 
 impl Header {
@@ -51,7 +53,7 @@ fn timestamp(bytes: &[u8; 5]) -> i64 {
 pub(super) struct Clock(Option<i64>);
 
 impl Clock {
-    pub(super) fn timing(&mut self, (dts, pts): (i64, i64)) -> Timing {
+    pub(super) fn timing(&mut self, (dts, pts): Times) -> Timing {
         let dts = self.0.map_or(dts, |last| nearest(dts, last));
         self.0 = Some(dts);
         Timing { dts, pts: nearest(pts, dts), timescale: TIMESCALE }

@@ -1,18 +1,14 @@
-//! One elementary stream: joins transport packets into frames, and recovers from loss.
-//!
-//! A video frame is complete only when the next timestamp arrives, because hardware encoders split large frames over
-//! several PES packets.
+//! One elementary stream: joins transport packets into PES packets, and recovers from loss.
 
 use bytes::Bytes;
-use memchr::memmem;
 
 use super::Payload;
-use super::adts::Splitter;
-use super::pes::{Clock, Header};
+use super::audio::Splitter;
+use super::pes::{Clock, Header, Times};
 use super::program::Declared;
-use crate::codec::Codec;
+use super::video::{self, Cutter, Unit};
+use crate::codec::nal::NalCodec;
 use crate::packet::{Packet, Unusable};
-use crate::track::TrackId;
 
 /// Largest frame; a longer one is dropped.
 pub(super) const MAX_FRAME_BYTES: usize = 8 << 20;
@@ -21,13 +17,14 @@ pub(super) const MAX_FRAME_BYTES: usize = 8 << 20;
 pub(super) struct Stream {
     pub(super) declared: Declared,
     counter: Option<u8>,
+    /// Whether the continuity counter has ever advanced. Some muxers leave it constant.
+    is_counting: bool,
+    /// Whether the last transport packet had stuffing, as the last one of a PES packet has.
+    was_stuffed: bool,
     state: State,
-    /// The frame so far, or the payload of an audio PES packet.
-    data: Vec<u8>,
-    times: Option<(i64, i64)>,
+    content: Content,
     /// Whether video is skipped until decoding can start.
     needs_key: bool,
-    adts: Splitter,
 }
 
 #[derive(Debug)]
@@ -40,10 +37,29 @@ enum State {
     Payload(Option<usize>),
 }
 
+#[derive(Debug)]
+enum Content {
+    Video(Cutter),
+    /// The PES packet so far. Without a splitter it is passed on whole.
+    Audio {
+        data: Vec<u8>,
+        times: Option<Times>,
+        splitter: Option<Splitter>,
+    },
+}
+
 impl Stream {
     pub(super) fn new(declared: Declared) -> Self {
-        let (state, data, adts) = (State::Idle, Vec::new(), Splitter::default());
-        Self { declared, counter: None, state, data, times: None, needs_key: false, adts }
+        let content = match declared.codec.ok().and_then(NalCodec::of) {
+            Some(codec) => Content::Video(Cutter::new(codec)),
+            None => {
+                let splitter = declared.framing.map(Splitter::new);
+                Content::Audio { data: Vec::new(), times: None, splitter }
+            }
+        };
+        let (is_counting, was_stuffed, needs_key) = (false, false, false);
+        let state = State::Idle;
+        Self { declared, counter: None, is_counting, was_stuffed, state, content, needs_key }
     }
 
     pub(super) fn take(&mut self, payload: Payload<'_>, clock: &mut Clock, out: &mut Vec<Packet>) {
@@ -56,21 +72,44 @@ impl Stream {
         }
         let last = std::mem::replace(&mut self.counter, payload.counter);
         match last.zip(payload.counter).map(|(last, counter)| counter.wrapping_sub(last) & 15) {
-            None | Some(1) => {}
+            None => {}
+            Some(1) => self.is_counting = true,
+            Some(0) if !self.is_counting => {}
             // A packet may be sent twice (2.4.3.3).
-            Some(0) if !payload.is_start && self.data.ends_with(payload.bytes) => return,
+            Some(0) if !payload.is_start && self.data().ends_with(payload.bytes) => return,
+            // Joined segments restart the counter. Whole frames may be missing instead, but none is cut short.
+            Some(_) if payload.is_start && self.looks_complete(payload) => {
+                self.finish(clock, out);
+                self.forget();
+            }
             Some(_) => self.damaged("transport packets are missing", out),
         }
+        self.was_stuffed = payload.is_stuffed;
         if payload.is_start {
             if matches!(self.state, State::Header(_) | State::Payload(Some(1..))) {
                 self.damaged("a PES packet is truncated", out);
-            } else if self.declared.kind == TrackId::Audio {
-                self.finish(clock, out);
             }
+            self.finish_audio(clock, out);
             self.state = State::Header(Vec::new());
         }
         if let Err(why) = self.read(payload.bytes, clock, out) {
             self.damaged(why, out);
+        }
+    }
+
+    /// Whether the PES packet before `next` has probably arrived whole.
+    fn looks_complete(&self, next: Payload<'_>) -> bool {
+        match self.state {
+            State::Payload(Some(left)) => left == 0,
+            State::Payload(None) => self.was_stuffed || next.counter == Some(0),
+            State::Idle | State::Header(_) => false,
+        }
+    }
+
+    fn data(&self) -> &[u8] {
+        match &self.content {
+            Content::Video(cutter) => cutter.data(),
+            Content::Audio { data, .. } => data,
         }
     }
 
@@ -80,28 +119,36 @@ impl Stream {
         clock: &mut Clock,
         out: &mut Vec<Packet>,
     ) -> Result<(), &'static str> {
+        let mut units = Vec::new();
         match &mut self.state {
             State::Idle => {}
             State::Header(start) => {
                 start.extend_from_slice(bytes);
                 let Some(header) = Header::parse(start)? else { return Ok(()) };
                 let start = std::mem::take(start);
-                if header.times.is_some() && header.times != self.times {
-                    self.finish(clock, out);
-                    self.times = header.times;
+                match (&mut self.content, header.times) {
+                    (Content::Video(cutter), Some(times)) => cutter.begin(times, &mut units),
+                    (Content::Video(_), None) => {}
+                    (Content::Audio { times, .. }, new) => *times = new,
                 }
+                self.emit_video(units, clock, out);
                 self.state = State::Payload(header.payload_bytes);
                 return self.read(&start[header.bytes..], clock, out);
             }
             State::Payload(left) => {
                 let count = left.map_or(bytes.len(), |left| left.min(bytes.len()));
-                if self.data.len() + count > MAX_FRAME_BYTES {
+                *left = left.map(|left| left - count);
+                let is_last = *left == Some(0);
+                if self.data().len() + count > MAX_FRAME_BYTES {
                     return Err("a frame over 8 MiB");
                 }
-                self.data.extend_from_slice(&bytes[..count]);
-                *left = left.map(|left| left - count);
-                if *left == Some(0) && self.declared.kind == TrackId::Audio {
-                    self.finish(clock, out);
+                match &mut self.content {
+                    Content::Video(cutter) => cutter.push(&bytes[..count], &mut units),
+                    Content::Audio { data, .. } => data.extend_from_slice(&bytes[..count]),
+                }
+                self.emit_video(units, clock, out);
+                if is_last {
+                    self.finish_audio(clock, out);
                 }
             }
         }
@@ -110,45 +157,63 @@ impl Stream {
 
     /// Passes on what has been collected.
     pub(super) fn finish(&mut self, clock: &mut Clock, out: &mut Vec<Packet>) {
-        let (Ok(codec), false) = (self.declared.codec, self.data.is_empty()) else { return };
-        // A copy, so that a frame in the room's window holds no spare capacity.
-        let data = Bytes::copy_from_slice(&self.data);
-        self.data.clear();
-        let timing = self.times.take().map(|times| clock.timing(times));
-        if codec == Codec::Aac {
-            return self.adts.split(timing, &data, out);
+        self.finish_audio(clock, out);
+        if let Content::Video(cutter) = &mut self.content {
+            let mut units = Vec::new();
+            cutter.finish(&mut units);
+            self.emit_video(units, clock, out);
         }
-        let (key, can_start) = if codec.is_video() { inspect(codec, &data) } else { (true, true) };
-        self.needs_key &= !can_start;
-        out.push(match timing {
-            Some(timing) if !self.needs_key => Packet::Frame { track: 0, codec, timing, key, data },
-            Some(_) => self.unusable(Unusable::Ignored("a frame that depends on lost data".into())),
-            None => self.unusable(Unusable::Malformed("a frame without a timestamp".into())),
-        });
+    }
+
+    fn finish_audio(&mut self, clock: &mut Clock, out: &mut Vec<Packet>) {
+        let Content::Audio { data, times, splitter } = &mut self.content else { return };
+        let (Ok(codec), false) = (self.declared.codec, data.is_empty()) else { return };
+        // A copy, so that a frame in the room's window holds no spare capacity.
+        let payload = Bytes::copy_from_slice(data);
+        data.clear();
+        match (splitter, times.take().map(|times| clock.timing(times))) {
+            (Some(splitter), timing) => splitter.split(timing, &payload, out),
+            (None, Some(timing)) => {
+                out.push(Packet::Frame { track: 0, codec, timing, key: true, data: payload });
+            }
+            (None, None) => self.damaged("a frame without a timestamp", out),
+        }
+    }
+
+    fn emit_video(&mut self, units: Vec<Unit>, clock: &mut Clock, out: &mut Vec<Packet>) {
+        let Content::Video(cutter) = &self.content else { return };
+        let nal = cutter.codec();
+        for (data, times) in units {
+            let (key, can_resume) = video::inspect(nal, &data);
+            self.needs_key &= !can_resume;
+            let timing = clock.timing(times);
+            out.push(match self.needs_key {
+                true => {
+                    self.unusable(Unusable::Ignored("a frame that depends on lost data".into()))
+                }
+                false => Packet::Frame { track: 0, codec: nal.codec(), timing, key, data },
+            });
+        }
+    }
+
+    /// Drops what cannot be continued after a gap.
+    fn forget(&mut self) {
+        match &mut self.content {
+            Content::Video(cutter) => *cutter = Cutter::new(cutter.codec()),
+            Content::Audio { data, splitter, .. } => {
+                data.clear();
+                splitter.iter_mut().for_each(Splitter::forget_partial);
+            }
+        }
+        (self.state, self.needs_key) = (State::Idle, true);
     }
 
     fn damaged(&mut self, why: &str, out: &mut Vec<Packet>) {
-        self.data.clear();
-        self.adts.forget_partial();
-        (self.state, self.times, self.needs_key) = (State::Idle, None, true);
+        self.forget();
         out.push(self.unusable(Unusable::Malformed(why.to_owned())));
     }
 
     fn unusable(&self, reason: Unusable) -> Packet {
         Packet::Unusable { kind: self.declared.kind, track: 0, reason }
     }
-}
-
-/// Whether an access unit is a key frame, and whether decoding can start at it. An SPS marks that in open GOPs.
-fn inspect(codec: Codec, data: &[u8]) -> (bool, bool) {
-    let mut has_sps = false;
-    for header in memmem::find_iter(data, &[0, 0, 1]).filter_map(|at| data.get(at + 3)) {
-        match (codec, header & 0x1f, header >> 1 & 0x3f) {
-            (Codec::Avc, 5, _) | (Codec::Hevc, _, 16..=21) => return (true, true),
-            (Codec::Avc, 1..=4, _) | (Codec::Hevc, _, 0..=31) => break,
-            (Codec::Avc, 7, _) => has_sps = true,
-            _ => {}
-        }
-    }
-    (false, has_sps)
 }

@@ -67,6 +67,7 @@ fn demux<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> Vec<Packet> {
     let (mut demuxer, mut out) = (Demuxer::default(), Vec::new());
     chunks.into_iter().for_each(|chunk| demuxer.push(chunk, &mut out));
     demuxer.finish(&mut out);
+    out.retain(|packet| !matches!(packet, Packet::EndOfSequence { .. }));
     out
 }
 
@@ -120,8 +121,8 @@ fn frame_in_several_pes_packets_is_joined() {
 fn both_tracks_cross_the_wrap_on_one_base() {
     const WRAP: i64 = 1 << 33;
     let mut writer = Writer::of(&[(0x24, VIDEO), (0x0f, AUDIO)]);
-    writer.pes(VIDEO, Some(WRAP - 1_000), b"\0\0\x01\x26\x01");
-    writer.pes(VIDEO, Some(2_000), b"\0\0\x01\x02\x01");
+    writer.pes(VIDEO, Some(WRAP - 1_000), b"\0\0\x01\x26\x01\x80");
+    writer.pes(VIDEO, Some(2_000), b"\0\0\x01\x02\x01\x80");
     writer.pes(AUDIO, Some(500), &aac(1, 1));
     writer.pes(AUDIO, Some(WRAP - 500), &aac(1, 1));
     let frames = demux([&writer.bytes[..]]).into_iter().filter_map(|packet| match packet {
@@ -165,8 +166,57 @@ fn tracks_follow_the_table_and_the_first_usable_one_is_read() {
     assert_eq!(describe(&writer.bytes), ["MPEG-2 video", "config 1190", "aac 7 1"]);
     let mut demuxer = Demuxer::default();
     demuxer.push(&writer.bytes, &mut Vec::new());
-    let skipped = [(0x102, "AAC in LATM"), (0x103, "AAC in LATM"), (0x104, "AAC")];
+    let skipped = [0x102, 0x103, 0x104].map(|pid| Skipped { program: 1, pid, codec: "AAC" });
     assert_eq!(Vec::from_iter(demuxer.skipped()), skipped);
+}
+
+#[test]
+fn restarted_or_constant_counters_cost_no_frame() {
+    let write = |before_each: fn(&mut Writer, &[u8])| {
+        let mut writer = Writer::of(&[(0x1b, VIDEO)]);
+        for (pts, frame) in (0..).zip([KEY, DELTA, DELTA, KEY, DELTA]) {
+            before_each(&mut writer, frame);
+            writer.pes(VIDEO, Some(pts), &[frame, &[1; 400]].concat());
+        }
+        writer.bytes
+    };
+    let whole = describe(&write(|_, _| {}));
+    assert_eq!(whole.len(), 5);
+    let restarted = write(|writer, frame| writer.counters.retain(|_, _| frame != KEY));
+    assert_eq!(describe(&restarted), whole);
+    let mut constant = write(|_, _| {});
+    constant.chunks_mut(PACKET_BYTES).for_each(|packet| packet[3] &= 0xf0);
+    assert_eq!(describe(&constant), whole);
+}
+
+#[test]
+fn loss_of_whole_frames_skips_to_the_next_key_frame() {
+    let mut writer = Writer::of(&[(0x1b, VIDEO)]);
+    for (pts, frame) in (0..).zip([KEY, DELTA, DELTA, DELTA, KEY]) {
+        writer.pes(VIDEO, Some(pts), frame);
+    }
+    writer.bytes.drain(4 * PACKET_BYTES..5 * PACKET_BYTES);
+    assert_eq!(describe(&writer.bytes), ["h264 0 13 key", "h264 1 15", "ignored", "h264 4 13 key"]);
+}
+
+#[test]
+fn recovery_point_is_a_key_frame_among_other_messages() {
+    let mut writer = Writer::of(&[(0x1b, VIDEO)]);
+    // A message of four bytes with an escape, and then one of type 6 or 5.
+    for (pts, kind) in [(0, 6), (1, 5)] {
+        let sei = [0, 0, 1, 6, 0, 4, 0, 0, 3, 1, 6, kind, 1, 0xc4, 0x80];
+        writer.pes(VIDEO, Some(pts), &[&sei[..], b"\0\0\x01\x41\x88..."].concat());
+    }
+    assert_eq!(describe(&writer.bytes), ["h264 0 23 key", "h264 1 23"]);
+}
+
+#[test]
+fn custom_aac_layout_is_named() {
+    let (mut writer, mut frame) = (Writer::of(&[(0x0f, AUDIO)]), aac(1, 10));
+    frame[3] &= 0x3f;
+    writer.pes(AUDIO, Some(0), &frame);
+    let name = "AAC with a custom channel layout, such as 5.1(side) or quad";
+    assert_eq!(describe(&writer.bytes), [name]);
 }
 
 #[test]
@@ -178,6 +228,43 @@ fn endless_frame_is_dropped_at_the_limit() {
 }
 
 proptest! {
+    #[test]
+    fn pes_packets_may_begin_anywhere(leads in prop::collection::vec(0..300usize, 8)) {
+        let frames = [KEY, DELTA].repeat(4).into_iter().map(|frame| [frame, &[1; 300]].concat());
+        let frames = Vec::from_iter(frames);
+        let mut stream = [vec![1; 300], frames.concat()].concat();
+        let (mut aligned, mut shifted) = (Writer::of(&[(0x1b, VIDEO)]), Writer::of(&[(0x1b, VIDEO)]));
+        stream.drain(..300 - leads[0]);
+        for (index, frame) in frames.iter().enumerate() {
+            aligned.pes(VIDEO, Some(index as i64), frame);
+            let length = leads[index] + frame.len() - leads.get(index + 1).unwrap_or(&0);
+            shifted.pes(VIDEO, Some(index as i64), stream.drain(..length).as_slice());
+        }
+        prop_assert_eq!(demux([&shifted.bytes[..]]), demux([&aligned.bytes[..]]));
+    }
+
+    #[test]
+    fn any_audio_payload_is_read_without_a_panic(
+        framing in prop::sample::select(vec![
+            audio::Framing::Adts, audio::Framing::Latm, audio::Framing::Ac3, audio::Framing::Opus { channels: 6 }
+        ]),
+        frames in prop::collection::vec(prop::collection::vec(prop_oneof![any::<u8>(), 0..32u8], 0..60), 1..8),
+    ) {
+        let (mut splitter, mut out) = (audio::Splitter::new(framing), Vec::new());
+        let sync: &[u8] = match framing {
+            audio::Framing::Adts => &[0xff, 0xf1],
+            audio::Framing::Latm => &[0x56, 0xe0],
+            audio::Framing::Ac3 => &[0x0b, 0x77],
+            audio::Framing::Opus { .. } => &[0x7f, 0xfc],
+        };
+        for frame in &frames {
+            let timing = Some(crate::packet::Timing::from_ms(0, 0));
+            splitter.split(timing, &[sync, frame].concat().into(), &mut out);
+        }
+        let bytes: usize = out.iter().filter_map(Packet::data).map(|data| data.len()).sum();
+        prop_assert!(bytes <= 32 + 2 * frames.concat().len() + 4 * frames.len());
+    }
+
     #[test]
     fn chunk_size_and_leading_bytes_do_not_matter(size in 1..2_000usize, lead in 0..400usize) {
         let stream = sample();

@@ -31,6 +31,7 @@ pub(super) struct Picture {
     pub(super) luma_depth: u8,
     /// Bits of a chroma sample, 8 to 14.
     pub(super) chroma_depth: u8,
+    pub(super) is_interlaced: bool,
 }
 
 /// Reads all fields of the SPS in `nal`, its header byte included.
@@ -58,6 +59,7 @@ pub(super) fn parse(nal: &[u8]) -> Result<Picture, Error> {
         width,
         height,
         frame_rate_milli: fixed_frame_rate(&sps),
+        is_interlaced: sps.frame_mbs_flags != FrameMbsFlags::Frames,
         chroma: u8::try_from(chroma.chroma_format.to_u32()).unwrap_or(1),
         luma_depth: chroma.bit_depth_luma_minus8.min(MAX_EXTRA_BITS) + 8,
         chroma_depth: chroma.bit_depth_chroma_minus8.min(MAX_EXTRA_BITS) + 8,
