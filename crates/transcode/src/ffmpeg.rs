@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
-use wire::transcode::{AudioJob, Job};
+use wire::transcode::{AudioJob, Job, Scan};
 
 use crate::{Error, sandbox};
 
@@ -21,6 +21,9 @@ const INPUT: &str = "-copyts -probesize 32 -analyzeduration 0 -fpsprobesize 0 -t
 /// One picture for each of the source, at once and with its time; key frames where the source has them.
 const OUTPUT: &str = "-fps_mode passthrough -enc_time_base 1:90000 -pix_fmt yuv420p -c:v libx264 -threads 2 \
     -tune zerolatency -crf 23 -force_key_frames source -forced-idr 1";
+
+/// Only pictures that the decoder marks as interlaced, at the source's frame rate.
+const DEINTERLACE: &str = "bwdif=mode=send_frame:deint=interlaced,";
 
 /// One format for all sources, so that the stream's configuration outlasts a process.
 const AUDIO_OUTPUT: &str = "-ar 48000 -ac 2 -c:a aac -aac_coder fast";
@@ -62,10 +65,11 @@ impl Ffmpeg {
     }
 
     /// Starts the process of a job, with all three pipes. It is killed when dropped.
-    pub(crate) fn spawn(&self, job: &Job, preroll_frames: u32) -> Result<Child, Error> {
+    pub(crate) fn spawn(&self, job: &Job, preroll_frames: u32, scan: Scan) -> Result<Child, Error> {
         let Job { width, height, kbps, frame_rate_milli, .. } = job;
+        let deinterlace = if scan.is_interlaced { DEINTERLACE } else { "" };
         let options = format!(
-            "-vf trim=start_frame={preroll_frames},scale={width}:{height} -maxrate {kbps}k -bufsize {}k \
+            "-vf {deinterlace}trim=start_frame={preroll_frames},scale={width}:{height} -maxrate {kbps}k -bufsize {}k \
              -x264-params keyint=infinite:scenecut=0:repeat-headers=1:fps={frame_rate_milli}/1000",
             kbps / 2
         );

@@ -16,8 +16,8 @@ use media::rendition::{Transcoded, timeline_stamp};
 use media::segmenter::Sample;
 use media::track::{Track, TrackId};
 use tokio::time::Instant;
-use wire::transcode::{self as message, Preroll};
-use wire::version::V0_2;
+use wire::transcode::{self as message, Preroll, Scan};
+use wire::version::{V0_2, V0_3};
 use wire::{Peer, Receiver, Sender, StreamKind};
 
 use crate::exchange::{TIMEOUT, accepted, read_output, write_input};
@@ -85,6 +85,11 @@ impl Job {
         if peer.version() >= V0_2 {
             let frames = start.map_or(0, |start| start.preroll_frames);
             sender.write_message(&Preroll { frames }).await?;
+        }
+        if peer.version() >= V0_3 {
+            let config = NalCodec::of(source.codec).and_then(|it| it.parse(&source.config).ok());
+            let is_interlaced = config.is_some_and(|config| config.is_interlaced);
+            sender.write_message(&Scan { is_interlaced }).await?;
         }
         accepted(&mut receiver).await?;
         let config = Config { id: 1, tracks: vec![source] };

@@ -18,8 +18,8 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 use wire::service::Serving;
-use wire::transcode::{AudioJob, Job, MAX_FRAME_BYTES, Preroll, Reply};
-use wire::version::V0_2;
+use wire::transcode::{AudioJob, Job, MAX_FRAME_BYTES, Preroll, Reply, Scan};
+use wire::version::{V0_2, V0_3};
 use wire::{Peer, Receiver, Sender, Service, Stream, StreamKind};
 
 use crate::{Error, Ffmpeg, ffmpeg};
@@ -144,8 +144,12 @@ impl Worker {
             V0_2.. => receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await?,
             _ => Preroll { frames: 0 },
         };
+        let scan = match peer.version() {
+            V0_3.. => receiver.read_response(MAX_FRAME_BYTES, TIMEOUT).await?,
+            _ => Scan::default(),
+        };
         let _slot = self.slots.try_acquire().or(Err(Error::Full))?;
-        let child = self.ffmpeg.spawn(&job, preroll.frames)?;
+        let child = self.ffmpeg.spawn(&job, preroll.frames, scan)?;
         info!(room = %job.room, job.width, job.height, pid = child.id(), "ffmpeg started");
         self.run(child, &self.jobs, sender, receiver).await
     }

@@ -20,7 +20,7 @@ use wire::control::Roles;
 use wire::hello::{VersionRange, WIRE_VERSIONS};
 use wire::identity::authority::Authority;
 use wire::service::Serving;
-use wire::transcode::{self as message, MAX_FRAME_BYTES, Preroll, Reply};
+use wire::transcode::{self as message, MAX_FRAME_BYTES, Preroll, Reply, Scan};
 use wire::{Endpoint, Hello, NodeId, Peer, Receiver, Sender, Service, Stream, StreamKind};
 
 /// The configuration record of 320×180 baseline H.264.
@@ -119,6 +119,10 @@ impl Service for Accepting {
             assert_eq!(
                 receiver.read_message(MAX_FRAME_BYTES).await.unwrap(),
                 Some(Preroll { frames: 0 })
+            );
+            assert_eq!(
+                receiver.read_message(MAX_FRAME_BYTES).await.unwrap(),
+                Some(Scan::default())
             );
             sender.write_message(&Reply::Accepted).await.unwrap();
             self.0.send((sender, receiver)).await.unwrap();

@@ -37,6 +37,13 @@ pub struct Preroll {
     pub frames: u32,
 }
 
+/// Properties of the source, which follow the [`Preroll`] since 0.3.0.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scan {
+    /// Whether pictures may consist of two fields. Deinterlacing delays by a frame, so other sources go without.
+    pub is_interlaced: bool,
+}
+
 /// An audio track to convert to AAC-LC or Opus, in stereo at 48 kHz.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AudioJob {
