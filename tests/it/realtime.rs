@@ -1,6 +1,7 @@
 //! SRT, WHIP and WHEP with real clients: ffmpeg with libsrt, aiortc and Chromium.
 
 mod failover;
+mod feeds;
 mod srt;
 mod whep;
 mod whip;
