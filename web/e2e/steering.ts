@@ -32,8 +32,12 @@ const FAULTS: Record<string, (edge: Edge) => unknown> = {
 async function playsFrom(page: Page, name: string): Promise<Edge> {
   const edgeOf = (url: string) => edges.find((edge) => !failed.has(edge) && edge.host === new URL(url).host);
   const media = await page.waitForResponse((got) => got.ok() && got.url().includes('.m4s') && !!edgeOf(got.url()));
-  await page.waitForFunction(() => document.querySelector('video')?.buffered.length);
-  const end = await page.$eval('video', ({ buffered }) => buffered.end(buffered.length - 1));
+  // One evaluation, because a player that changes edges may empty its buffer between two.
+  const buffered = await page.waitForFunction(() => {
+    const ranges = document.querySelector('video')?.buffered;
+    return ranges?.length ? ranges.end(ranges.length - 1) : 0;
+  });
+  const end = await buffered.jsonValue();
   await page.waitForFunction((end) => (document.querySelector('video')?.currentTime ?? 0) > end + 1, end);
   console.log(`${name} plays from ${edgeOf(media.url())?.id} at ${process.uptime().toFixed(1)} s`);
   return edgeOf(media.url()) ?? assert.fail();
