@@ -41,6 +41,7 @@ pub use drain::Drain;
 pub use error::Error;
 pub use protocols::flv;
 pub use protocols::rtmp::{AdmittedPlayer, RtmpPlayers};
+pub use protocols::srt::SrtPlayers;
 pub use shedder::Shedder;
 pub use transport::certificate::TlsFiles;
 
@@ -214,6 +215,13 @@ impl Edge {
     #[must_use]
     pub fn rtmp_players(&self) -> RtmpPlayers {
         self.players.clone()
+    }
+
+    /// The entry for SRT players.
+    #[must_use]
+    pub fn srt_players(&self) -> SrtPlayers {
+        let RtmpPlayers { sessions, push } = self.rtmp_players();
+        SrtPlayers { sessions, push }
     }
 
     /// A handle to ask how busy this edge is by.

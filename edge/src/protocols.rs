@@ -4,5 +4,6 @@ pub mod flv;
 pub(crate) mod hls;
 pub(crate) mod push;
 pub(crate) mod rtmp;
+pub(crate) mod srt;
 pub(crate) mod stream;
 pub(crate) mod webrtc;

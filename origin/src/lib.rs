@@ -204,7 +204,7 @@ impl Origin {
     /// If the address cannot be bound.
     pub async fn listen_srt(&mut self, address: SocketAddr) -> std::io::Result<()> {
         let settings = self.publisher.settings.borrow().srt.clone();
-        self.srt = Some(srt::Server::start(address, settings, entrance(&self.publisher)).await?);
+        self.srt = Some(srt::Server::start(address, settings, entrance(&self.publisher))?);
         Ok(())
     }
 
@@ -212,6 +212,12 @@ impl Origin {
     #[must_use]
     pub fn srt_addr(&self) -> Option<SocketAddr> {
         self.srt.as_ref().map(srt::Server::local_addr)
+    }
+
+    /// The SRT port, if there is one.
+    #[must_use]
+    pub fn srt(&self) -> Option<&srt::Server> {
+        self.srt.as_ref()
     }
 
     /// The entry for WHIP publishers.

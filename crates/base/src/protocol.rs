@@ -37,4 +37,5 @@ protocols! {
     WEBRTC = 5 "webrtc",
     STREAM = 6 "stream",
     TS = 7 "ts",
+    SRT = 8 "srt",
 }

@@ -80,14 +80,12 @@ impl Rules<'_> {
 
     fn srt(&mut self) {
         let srt = &self.config.srt;
-        if srt.listen.is_some_and(|listen| listen.is_ipv6()) {
-            self.report(
-                "srt.listen",
-                "is an IPv6 address; SRT supports only IPv4, such as 0.0.0.0:9000",
-            );
-        }
-        if srt.passphrase.as_ref().is_some_and(|it| !(10..80).contains(&it.reveal().len())) {
-            self.report("srt.passphrase", "must have 10 to 79 characters");
+        for (key, passphrase) in
+            [("srt.passphrase", &srt.passphrase), ("srt.play_passphrase", &srt.play_passphrase)]
+        {
+            if passphrase.as_ref().is_some_and(|it| !(10..80).contains(&it.reveal().len())) {
+                self.report(key, "must have 10 to 79 characters");
+            }
         }
         if let Some(Err(error)) = srt.default_room.as_deref().map(wire::RoomId::parse) {
             self.report("srt.default_room", format!("is not a room: {error}"));

@@ -134,18 +134,23 @@ sections! {
         read_interval: DurationMs<0, 100> = "30ms",
     }
 
-    /// [SRT listener](../publish/srt.md) for publishers. Used by origins.
+    /// [SRT listener](../publish/srt.md) for publishers and players. Used by origins, and by edges if `srt.play` is
+    /// set.
     srt: Srt {
-        /// UDP listen address, such as `0.0.0.0:9000`. IPv4 only.
+        /// UDP listen address, such as `[::]:9000` for IPv4 and IPv6.
         listen: OptionalListen = "off",
         /// Passphrase of 10 to 79 characters. If set, publishers must encrypt with it.
         passphrase: Option<Secret> = "",
+        /// Enables [playback](../publish/srt.md#playback) on nodes with the edge role.
+        play: bool = "false",
+        /// Passphrase of 10 to 79 characters. If set, players must use it.
+        play_passphrase: Option<Secret> = "",
         /// Time to wait for retransmissions; a larger value of the encoder overrides it. Use at least four times the
         /// round-trip time.
         latency: DurationMs<20, { 30 * SECOND }> = "400ms",
         /// Room for encoders whose stream ID is empty or only a publish key, such as `live/main`.
         default_room: Option<String> = "",
-        /// Maximum number of SRT connections; additional connections are closed.
+        /// Maximum number of SRT connections; additional callers are rejected.
         max_connections: Number<1, 1_000_000> = "1024",
     }
 
@@ -304,6 +309,8 @@ sections! {
     room: Room {
         /// Time that a room waits for its publisher to reconnect.
         publish_grace: DurationMs<0, HOUR> = "60s",
+        /// [Bitrate limit](../publish/publishing.md#a-bitrate-limit) for each publisher, such as `8Mbit/s`.
+        max_bitrate: BitRate = "",
         /// FLV file with a [slate](../publish/publishing.md#a-slate) to show while the room waits for its publisher.
         /// Default: the last frame.
         slate: Option<PathBuf> = "",
@@ -696,6 +703,7 @@ pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("rtmp.listen", "127.0.0.1:1935"),
     ("rtmp.play", "true"),
     ("srt.listen", "127.0.0.1:9000"),
+    ("srt.play", "true"),
     ("webrtc.listen", "127.0.0.1:8189"),
     ("webrtc.convert_audio", "true"),
     ("http.listen", "127.0.0.1:8080"),

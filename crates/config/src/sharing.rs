@@ -27,7 +27,8 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("rtmp.tls.cert", NONE),
     ("rtmp.tls.key", NONE),
     ("rtmp.", MEDIA),
-    ("srt.", ORIGIN),
+    ("srt.passphrase", ORIGIN),
+    ("srt.", MEDIA),
     ("webrtc.advertise", NONE),
     ("webrtc.", MEDIA),
     ("http.tls.", NONE),
@@ -201,7 +202,8 @@ mod tests {
         assert_eq!(secrets(Roles::TRANSCODE), "traces.authorization");
         assert_eq!(
             secrets(Roles::EDGE),
-            "auth.token_secret auth.backup_token_secret auth.tx_play_key auth.tx_play_backup_key hooks.secret \
+            "srt.play_passphrase \
+             auth.token_secret auth.backup_token_secret auth.tx_play_key auth.tx_play_backup_key hooks.secret \
              hooks.backup_secret record.s3.secret_key record.s3.session_token traces.authorization"
         );
         assert!(!secrets(Roles::ORIGIN).contains("admin."));

@@ -21,6 +21,7 @@ mod record;
 pub(crate) mod record_store;
 mod recording_hook;
 mod settings;
+mod srt_players;
 mod stores;
 mod transcode_role;
 mod webrtc;
@@ -195,6 +196,8 @@ pub struct Node {
     edge: Option<(Edge, Arc<Upstreams>)>,
     /// Ports for RTMP players of an edge without an origin.
     players: Option<Server>,
+    /// The same for SRT players.
+    srt_players: Option<origin::protocols::srt::Server>,
     webrtc: Option<rtc::Port>,
     ledger: Ledger,
     analytics: Analytics,
@@ -284,6 +287,7 @@ impl Node {
         let edge = edge_role::start(&plan, config, origin.as_ref(), &analytics, parts)?;
         let edge_role = edge.as_ref().map(|(edge, _)| edge);
         let players = players::start(&plan, config, origin.as_ref(), edge_role, parts)?;
+        let srt_players = srt_players::start(&plan, config, origin.as_ref(), edge_role, parts)?;
         let recording = record::start(&plan, config, origin.as_ref(), edge.as_ref(), parts)?;
         let thumbnails = recording.thumbnails.clone();
         let backups = control.as_ref().map(Control::backups);
@@ -348,6 +352,7 @@ impl Node {
             origin,
             edge,
             players,
+            srt_players,
             webrtc,
             ledger,
             analytics,
@@ -413,6 +418,13 @@ impl Node {
     pub fn serve_players_by(&self, other: &Self) {
         if let (Some(origin), Some((edge, _))) = (&self.origin, &other.edge) {
             players::connect(origin.rtmp(), edge);
+        }
+    }
+
+    /// As [`Self::serve_players_by`], for SRT.
+    pub fn serve_srt_players_by(&self, other: &Self) {
+        if let (Some(origin), Some((edge, _))) = (&self.origin, &other.edge) {
+            srt_players::connect(origin.srt(), edge);
         }
     }
 
@@ -529,6 +541,9 @@ impl Node {
             }
         };
         tokio::join!(rooms, tokio::time::sleep(delay));
+        if let Some(players) = self.srt_players {
+            players.shutdown().await;
+        }
         if let Some(players) = self.players {
             players.shutdown().await;
         }

@@ -336,6 +336,7 @@ async fn launch_nodes(
     if config.rtmp.play {
         nodes[0].serve_players_by(&nodes[1]);
     }
+    nodes[0].serve_srt_players_by(&nodes[1]);
     Ok(())
 }
 

@@ -33,6 +33,9 @@ pub enum UrlError {
     /// Another scheme, or none.
     #[error("it must begin with rtmp:// or rtmps://")]
     Scheme,
+    /// The URL of a restream target has a fault that does not concern RTMP.
+    #[error("{0}")]
+    Other(&'static str),
     /// No host, or a bad port.
     #[error("it must have a host, and any port must be from 1 to 65535: rtmp://host:port/app")]
     Host,

@@ -102,6 +102,25 @@ impl Outbound {
         Ok(Box::new(stream))
     }
 
+    /// Runs `connect` on the permitted addresses of a server until it succeeds, for protocols that open their own
+    /// sockets.
+    ///
+    /// # Errors
+    /// [`Error::Resolve`], [`Error::Private`], or the last error of `connect`.
+    pub async fn connect_with<T, E, F>(
+        &self,
+        host: &str,
+        port: u16,
+        connect: impl Fn(SocketAddr) -> F,
+    ) -> Result<T, E>
+    where
+        T: Send + 'static,
+        E: From<Error> + From<std::io::Error> + Send + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+    {
+        connect::first(resolve(host, port, self.allow_private).await?, connect).await
+    }
+
     /// Reads the certificates now instead of at the first TLS connection.
     ///
     /// # Errors
@@ -121,11 +140,14 @@ impl Outbound {
 
 /// Resolves a name and connects to the first permitted address that answers.
 async fn open(host: &str, port: u16, allow_private: bool) -> Result<TcpStream, Error> {
+    Ok(connect::first(resolve(host, port, allow_private).await?, TcpStream::connect).await?)
+}
+
+async fn resolve(host: &str, port: u16, allow_private: bool) -> Result<Vec<SocketAddr>, Error> {
     let found = tokio::net::lookup_host((host, port))
         .await
         .map_err(|error| Error::Resolve(error.into()))?;
-    let open = permitted(found, allow_private)?;
-    Ok(connect::first(open, TcpStream::connect).await?)
+    permitted(found, allow_private)
 }
 
 /// The addresses behind a name that may be connected to. Without any, the error names one that may not.

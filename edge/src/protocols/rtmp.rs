@@ -99,7 +99,7 @@ impl RtmpPlayers {
             agent: play.player.as_bytes(),
         };
         let mut viewer = self.sessions.authorize(request, Content::Live).await?;
-        viewer.source = Source::Rtmp(client);
+        viewer.source = Source::Socket(client);
         let mut viewer = viewer.wait_for_publisher().await?;
         // Browsers cannot play RTMP.
         viewer.client = Some(ClientKind::APP);

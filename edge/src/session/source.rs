@@ -8,7 +8,8 @@ pub(crate) enum Source<'a> {
     #[default]
     Unknown,
     Http(HttpSource<'a>),
-    Rtmp(&'a ClientRequest),
+    /// RTMP or SRT.
+    Socket(&'a ClientRequest),
 }
 
 /// The parts of an HTTP request.
@@ -26,7 +27,7 @@ impl Source<'_> {
         let agent = String::from_utf8_lossy(agent).into_owned();
         let HttpSource { is_tls, host, referer, path } = match self {
             Self::Unknown => return ClientRequest { agent, ..ClientRequest::default() },
-            Self::Rtmp(request) => return request.clone(),
+            Self::Socket(request) => return request.clone(),
             Self::Http(source) => source,
         };
         let (scheme, app) = (if is_tls { "https" } else { "http" }, room.app());

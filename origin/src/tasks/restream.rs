@@ -9,6 +9,9 @@
 mod destination;
 mod metrics;
 mod mux;
+mod reader;
+mod rtmp_push;
+mod srt_push;
 mod target;
 
 use std::collections::BTreeMap;
@@ -63,7 +66,7 @@ impl Target {
     /// # Errors
     /// [`UrlError`] if it cannot be pushed to.
     pub fn new(url: &str, key: Option<&str>) -> Result<Self, UrlError> {
-        StreamUrl::parse(url, key)?;
+        Server::parse(url, key)?;
         Ok(Self {
             url: url.to_owned(),
             key: key.map(str::to_owned),
@@ -77,7 +80,7 @@ impl Target {
     #[must_use]
     pub fn from_record(record: &Record) -> Option<Self> {
         let target: Self = serde_json::from_slice(&record.value.0).ok()?;
-        target.stream_url().ok().map(|_| target)
+        target.server().ok().map(|_| target)
     }
 
     /// Whether a target among the records of a room takes the rendition `name`.
@@ -98,11 +101,36 @@ impl Target {
     /// The URL without its key.
     #[must_use]
     pub fn shown(&self) -> String {
-        self.stream_url().map(|url| url.shown()).unwrap_or_default()
+        match self.server() {
+            Ok(Server::Rtmp(url)) => url.shown(),
+            Ok(Server::Srt(url)) => url.shown(),
+            Err(_) => String::new(),
+        }
     }
 
-    fn stream_url(&self) -> Result<StreamUrl, UrlError> {
-        StreamUrl::parse(&self.url, self.key.as_deref())
+    fn server(&self) -> Result<Server, UrlError> {
+        Server::parse(&self.url, self.key.as_deref())
+    }
+}
+
+/// The address of a target.
+enum Server {
+    Rtmp(StreamUrl),
+    Srt(srt::Url),
+}
+
+impl Server {
+    /// For SRT, `key` is the stream ID.
+    fn parse(url: &str, key: Option<&str>) -> Result<Self, UrlError> {
+        match StreamUrl::parse(url, key) {
+            _ if srt::Url::has_scheme(url) => {
+                srt::Url::parse(url, key).map(Self::Srt).map_err(UrlError::Other)
+            }
+            Err(UrlError::Scheme) => {
+                Err(UrlError::Other("it must begin with rtmp://, rtmps:// or srt://"))
+            }
+            parsed => parsed.map(Self::Rtmp),
+        }
     }
 }
 
@@ -199,7 +227,8 @@ fn targets_of_push(details: &PushDetails) -> impl Iterator<Item = (String, Targe
     let numbered = details.targets.iter().take(MAX_TARGETS.into()).zip(1..);
     numbered.filter_map(|((url, key), number)| {
         let mut target = Target::new(url, key.as_deref()).ok()?;
-        target.may_return = is_loopback(&target.stream_url().ok()?.host);
+        target.may_return =
+            matches!(target.server(), Ok(Server::Rtmp(url)) if is_loopback(&url.host));
         Some((format!("push-{number} {}", target.shown()), target))
     })
 }

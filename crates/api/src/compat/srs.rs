@@ -192,20 +192,21 @@ fn viewer(viewer: &ListedViewer, streams: &[Stream]) -> Value {
     let at = streams.binary_search_by(|stream| stream.room.cmp(&viewer.room));
     let stream = at.ok().and_then(|at| streams.get(at));
     let own = json!({
-        "id": client_id(viewer.id),
-        "stream": viewer.room.as_str(),
-        "ip": viewer.address,
-        "pageUrl": "",
-        "swfUrl": "",
-        "type": match viewer.protocol {
-            Protocol::RTMP => "rtmp-play",
-            Protocol::HLS | Protocol::LLHLS => "hls-play",
-            Protocol::WEBRTC => "rtc-play",
-            _ => "flv-play",
-        },
-        "publish": false,
-        "alive": viewer.age_ms as f64 / 1000.0,
-    });
+            "id": client_id(viewer.id),
+            "stream": viewer.room.as_str(),
+            "ip": viewer.address,
+            "pageUrl": "",
+            "swfUrl": "",
+            "type": match viewer.protocol {
+                Protocol::RTMP => "rtmp-play",
+    Protocol::SRT => "srt-play",
+                Protocol::HLS | Protocol::LLHLS => "hls-play",
+                Protocol::WEBRTC => "rtc-play",
+                _ => "flv-play",
+            },
+            "publish": false,
+            "alive": viewer.age_ms as f64 / 1000.0,
+        });
     let names = stream.map_or((viewer.room.app(), viewer.room.name()), |it| (&*it.app, &*it.name));
     merged(common(names, (0, 0), stream.map_or(0, Stream::received_bps)), own)
 }

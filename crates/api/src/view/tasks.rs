@@ -103,10 +103,10 @@ impl TaskState {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTarget {
-    /// RTMP or RTMPS URL, with or without the stream key.
-    #[schema(pattern = "^rtmps?://[a-z0-9.-]{1,60}(?::[1-9][0-9]{0,3})?/[!-~]{1,900}$")]
+    /// RTMP or RTMPS URL, with or without the stream key; or the URL of an SRT listener.
+    #[schema(pattern = "^(?:rtmps?://[a-z0-9.-]{1,60}(?::[1-9][0-9]{0,3})?/|srt://)[!-~]{1,900}$")]
     pub url: String,
-    /// Stream key, unless the URL ends with it.
+    /// Stream key, unless the URL ends with it. For SRT, the stream ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(pattern = "^[!-~]{1,900}$")]
     pub key: Option<String>,
@@ -164,8 +164,8 @@ pub struct Source {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSource {
-    /// HTTP-FLV or RTMP URL of the stream.
-    #[schema(pattern = "^(?:rtmp|http)s?://[!-~]{1,2000}$")]
+    /// HTTP-FLV, HLS, RTMP, RTSP or SRT URL of the stream.
+    #[schema(pattern = "^(?:rtmps?|https?|rtsp|srt)://[!-~]{1,2000}$")]
     pub url: String,
     /// Whether to pull continuously or, by default, only while the room has viewers.
     #[schema(value_type = Option<format::PullMode>)]

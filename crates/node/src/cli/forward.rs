@@ -32,7 +32,7 @@ pub(super) struct Forward {
     /// URL of the server, such as rtmps://a.rtmps.youtube.com/live2; if omitted, show the target
     #[arg(requires = "id")]
     url: Option<String>,
-    /// Stream key, if the URL does not include it; prefer the environment variable, which other users cannot see
+    /// Stream key or SRT stream ID, if the URL lacks it; prefer the environment variable, which other users cannot see
     #[arg(long, env = "TIDEWATER_STREAM_KEY", hide_env_values = true)]
     key: Option<String>,
     /// Restream this rendition, such as 720p, instead of the original stream

@@ -87,9 +87,9 @@ pub(super) enum Command {
     },
     /// Make a room or an app public or private, or list the visibility rules
     Visibility(visibility::Visibility),
-    /// Restream a room to other servers over RTMP or RTMPS, or list its restream targets
+    /// Restream a room to other servers over RTMP, RTMPS or SRT, or list its restream targets
     Forward(forward::Forward),
-    /// Pull a room's stream from another server, over HTTP-FLV or RTMP, or show its source
+    /// Pull a room's stream over HTTP-FLV, HLS, RTMP, RTSP or SRT, or show its source
     Pull(pull::Pull),
     /// Enable or disable transcoding of a room, or show its renditions
     Transcode(transcode::Transcode),

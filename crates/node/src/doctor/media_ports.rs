@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use rsrt::{SrtError, SrtOptions, SrtSocket};
 use rtc::Kind;
 use rtc::client::Player;
 use tokio::time::timeout;
 use transport::http_client::HttpClient;
+use transport::outbound::Outbound;
 
 use super::{Check, Finding};
 use crate::admin::view::Checkup;
@@ -29,18 +29,26 @@ pub(super) async fn srt(host: Option<&str>, checkup: &Checkup) -> Vec<Finding> {
         .filter_map(|node| node.srt_listen.as_ref()?.parse::<SocketAddr>().ok());
     let mut findings = Vec::new();
     for port in BTreeSet::from_iter(listeners.map(|listen| listen.port())) {
-        findings.push(match SrtSocket::connect((host, port), SrtOptions::default()).await {
-            // A listener with a passphrase has responded, too.
-            Ok(_) | Err(SrtError::EncryptionUnsupported) => {
-                Check::Stream.ok(format!("SRT responds at {host}:{port}"))
-            }
-            Err(error) => Check::Stream.warning(
-                format!("no SRT handshake with {host}:{port}: {error}"),
-                format!("open UDP port {port} in firewalls and load balancers"),
-            ),
-        });
+        let outbound = Outbound::new(true, None);
+        findings.push(
+            match outbound.connect_with(host.trim_matches(['[', ']']), port, call).await {
+                Ok(()) => Check::Stream.ok(format!("SRT responds at {host}:{port}")),
+                Err(error) => Check::Stream.warning(
+                    format!("no SRT handshake with {host}:{port}: {error}"),
+                    format!("open UDP port {port} in firewalls and load balancers"),
+                ),
+            },
+        );
     }
     findings
+}
+
+async fn call(listener: SocketAddr) -> anyhow::Result<()> {
+    match srt::Socket::connect(listener, srt::Options::default()).await {
+        // A listener with a passphrase has responded, too.
+        Ok(_) | Err(srt::Error::Rejected(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Plays the video of the test stream from the WHEP endpoint `url`. Viewers of a cluster that `is_public` cannot use

@@ -54,12 +54,11 @@ pub(crate) fn create(layout: &Layout, mut draft: Draft) -> anyhow::Result<()> {
 fn add_listeners(draft: &mut Draft, given: &Config, advertise: &str) {
     draft.default_to("rtmp.listen", "[::]:1935");
     // A node that is bound to one address may share its machine, so these follow it.
-    let rtmp = given.rtmp.listen.ip();
-    let is_ipv4_host = rtmp.is_ipv4() && !rtmp.is_unspecified();
-    if is_ipv4_host || rtmp.is_unspecified() {
-        let srt = if is_ipv4_host { rtmp } else { Ipv4Addr::UNSPECIFIED.into() };
-        draft.default_to("srt.listen", SocketAddr::new(srt, 9000));
-    }
+    let rtmp = Some(given.rtmp.listen.ip()).filter(|ip| !ip.is_unspecified());
+    draft.default_to(
+        "srt.listen",
+        SocketAddr::new(rtmp.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), 9000),
+    );
     let http = Some(given.http.listen.ip()).filter(|ip| !ip.is_unspecified());
     draft.default_to(
         "webrtc.listen",

@@ -20,15 +20,16 @@ const MAX_ADDRESSES: usize = 8;
 ///
 /// # Errors
 /// The last failure, when none succeeds.
-pub(crate) async fn first<T, F>(
+pub(crate) async fn first<T, E, F>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
-) -> io::Result<T>
+) -> Result<T, E>
 where
     T: Send + 'static,
-    F: Future<Output = io::Result<T>> + Send + 'static,
+    E: From<io::Error> + Send + 'static,
+    F: Future<Output = Result<T, E>> + Send + 'static,
 {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "it has no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "it has no address").into();
     let mut left = alternating(addresses).into_iter().take(MAX_ADDRESSES);
     let mut attempts = JoinSet::new();
     loop {
@@ -39,7 +40,7 @@ where
             ended = attempts.join_next() => match ended {
                 Some(Ok(Ok(connection))) => return Ok(connection),
                 Some(Ok(Err(error))) => last = error,
-                Some(Err(panic)) => last = io::Error::other(panic),
+                Some(Err(panic)) => last = io::Error::other(panic).into(),
                 None => return Err(last),
             },
             () = sleep(ATTEMPT_DELAY), if left.len() > 0 => {}

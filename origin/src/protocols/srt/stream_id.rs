@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 /// The prefix of the form in the SRT Alliance's access control guidelines.
 const KEYED: &str = "#!::";
 
-/// What a caller wants to publish.
+/// What a caller wants to publish or play.
 #[derive(PartialEq, Eq)]
 pub struct StreamId {
     /// The room.
@@ -44,18 +44,27 @@ impl StreamId {
         default_room: Option<&RoomId>,
         is_any_name: bool,
     ) -> Result<(Self, Option<(String, String)>), Refusal> {
-        let id = id.trim_matches(|c: char| c.is_whitespace() || c == '\0');
-        // Some encoders decode the ID in their URL, and some pass it on as it is.
-        let is_plain = id.contains('?') || (id.starts_with(KEYED) && id.contains(','));
-        let id = match id.strip_prefix("%23!::") {
-            Some(pairs) if is_plain => Cow::Owned(format!("{KEYED}{pairs}")),
-            _ if is_plain => Cow::Borrowed(id),
-            _ => decoded(id),
+        if is_of_player(id) {
+            return Err(Refusal::new(Reason::Playback, "the stream ID requests playback"));
+        }
+        Self::parse_any(id, default_room, is_any_name)
+    }
+
+    /// As [`Self::parse_with_path`], for players too.
+    pub(super) fn parse_any(
+        id: &str,
+        default_room: Option<&RoomId>,
+        is_any_name: bool,
+    ) -> Result<(Self, Option<(String, String)>), Refusal> {
+        let room_of = match (is_any_name, is_of_player(id)) {
+            (false, _) => RoomId::new,
+            (true, false) => stream_name::publisher_room,
+            (true, true) => stream_name::viewer_room,
         };
+        let (id, is_plain) = normalized(id);
         let (resource, further) = match (id.strip_prefix(KEYED), id.split_once(':')) {
-            (Some(pairs), _) => keyed(pairs)?,
-            (None, Some(("read", _))) => return Err(playback()),
-            (None, Some(("publish", rest))) => mediamtx(rest),
+            (Some(pairs), _) => keyed(pairs),
+            (None, Some(("publish" | "read", rest))) => mediamtx(rest),
             (None, Some(("srt", url))) => {
                 let path = url.trim_start_matches('/').split_once('/');
                 (path.map_or("", |(_, path)| path), Vec::new())
@@ -81,18 +90,34 @@ impl StreamId {
             (None, None) if path.is_empty() => return Err(bad_name("is empty")),
             (None, _) => (DEFAULT_APP, path),
         };
-        let room = if is_any_name {
-            stream_name::publisher_room(app, name)
-        } else {
-            RoomId::new(app, name)
-        };
-        let mut room = room.map_err(|_| bad_name("names no valid room"))?;
+        let mut room = room_of(app, name).map_err(|_| bad_name("names no valid room"))?;
         let mut path = is_any_name.then(|| (app.to_owned(), name.to_owned()));
         if let Some(default) = default_room.filter(|_| room.is_like_key() && token.is_none()) {
             (room, token, path) = (default.clone(), Some(name.to_owned()), None);
         }
         Ok((Self { room, token, query: pairs.join("&") }, path))
     }
+}
+
+/// Whether an ID requests playback. Without a mode it does not, because few encoders send one.
+pub(super) fn is_of_player(id: &str) -> bool {
+    let (id, _) = normalized(id);
+    let mut pairs = id.strip_prefix(KEYED).unwrap_or_default().split(',');
+    let mode = pairs.find_map(|pair| pair.trim().strip_prefix("m="));
+    id.starts_with("read:") || mode.is_some_and(|mode| !mode.eq_ignore_ascii_case("publish"))
+}
+
+/// The ID with its delimiters decoded, and whether its values are still encoded.
+fn normalized(id: &str) -> (Cow<'_, str>, bool) {
+    let id = id.trim_matches(|c: char| c.is_whitespace() || c == '\0');
+    // Some encoders decode the ID in their URL, and some pass it on as it is.
+    let is_plain = id.contains('?') || (id.starts_with(KEYED) && id.contains(','));
+    let id = match id.strip_prefix("%23!::") {
+        Some(pairs) if is_plain => Cow::Owned(format!("{KEYED}{pairs}")),
+        _ if is_plain => Cow::Borrowed(id),
+        _ => decoded(id),
+    };
+    (id, is_plain)
 }
 
 fn decoded(text: &str) -> Cow<'_, str> {
@@ -103,12 +128,9 @@ fn decoded(text: &str) -> Cow<'_, str> {
 type Parts<'a> = (&'a str, Vec<Cow<'a, str>>);
 
 /// `r=live/name,m=publish,s=KEY`. Blackmagic has the room in `u`, and older SRS in `h`, with or without a host before it.
-fn keyed(pairs: &str) -> Result<Parts<'_>, Refusal> {
+fn keyed(pairs: &str) -> Parts<'_> {
     let pairs = Vec::from_iter(pairs.split(',').map(str::trim));
     let value = |key| pairs.iter().find_map(|pair| pair.strip_prefix(key));
-    if value("m=").is_some_and(|mode| !mode.eq_ignore_ascii_case("publish")) {
-        return Err(playback());
-    }
     let slashes = |text: &str| text.split('?').next().unwrap_or_default().matches('/').count();
     let (host, in_host) = match value("h=") {
         Some(host) if slashes(host) == 0 => (Some(host), None),
@@ -122,7 +144,7 @@ fn keyed(pairs: &str) -> Result<Parts<'_>, Refusal> {
     };
     let further = pairs.iter().filter(|pair| !is_used(pair)).map(|pair| Cow::Borrowed(*pair));
     let further = further.chain(host.map(|host| format!("vhost={host}").into())).collect();
-    Ok((named.or(value("u=")).unwrap_or_default(), further))
+    (named.or(value("u=")).unwrap_or_default(), further)
 }
 
 /// `live/name[:user:password][:query]`.
@@ -140,10 +162,6 @@ fn mediamtx(rest: &str) -> Parts<'_> {
 
 fn bad_name(problem: &str) -> Refusal {
     Refusal::new(Reason::BadName, format!("the stream ID {problem}; set it to APP/NAME?token=KEY"))
-}
-
-fn playback() -> Refusal {
-    Refusal::new(Reason::Playback, "SRT is for publishing only; play over HLS, FLV or WebRTC")
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use media::flv::TagKind;
 use media::flv::reader::Reader;
 use media::flv::writer::{self, TagForm};
 use media::manifest::{Config, TrackTimes};
-use media::track::TrackId;
 use rtmp::client_session::ClientSession;
 
 /// Bytes of a tag before and behind its body (FLV, E.4.1).
@@ -36,13 +35,11 @@ pub(super) struct Mux {
     form: TagForm,
     config: Option<Arc<Config>>,
     last: TrackTimes,
-    /// A key frame has been sent since the start or the last gap.
-    is_decodable: bool,
 }
 
 impl Mux {
     pub(super) fn new(form: TagForm) -> Self {
-        Self { form, config: None, last: TrackTimes::default(), is_decodable: false }
+        Self { form, config: None, last: TrackTimes::default() }
     }
 
     /// The first codec of what was sent last that needs more than the original RTMP.
@@ -66,11 +63,6 @@ impl Mux {
             return Err(Broken::Timeline);
         }
         self.last.set(frame.track, frame.dts);
-        let has_video = config.track(TrackId::Video).is_some();
-        let is_key = frame.key && (frame.track == TrackId::Video || !has_video);
-        if !is_key && !self.is_decodable {
-            return Ok(());
-        }
         let Some(track) = config.track(frame.track) else { return Ok(()) };
         let timestamp_ms = writer::timestamp_ms(track, frame.dts);
         let is_known =
@@ -79,7 +71,6 @@ impl Mux {
             begin(self.form, config, frame_rate_milli, timestamp_ms, session)?;
             self.config = Some(Arc::clone(config));
         }
-        self.is_decodable = true;
         let mut tags = BytesMut::with_capacity(self.form.tag_len(track, frame));
         self.form.write_frame(&mut tags, track, frame)?;
         let mut rest = &tags[..];
@@ -90,11 +81,6 @@ impl Mux {
             rest = &rest[end + TAG_END_BYTES..];
         }
         Ok(())
-    }
-
-    /// The frames that follow come after a gap: passes over what cannot be decoded.
-    pub(super) fn jump(&mut self) {
-        self.is_decodable = false;
     }
 }
 

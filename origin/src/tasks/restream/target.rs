@@ -6,41 +6,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use media::feed::{Cursor, Feed, Read, Start};
-use media::flv::writer::TagForm;
+use media::feed::{Feed, Start};
 use media::manifest::Status;
-use rtmp::client_session::{ClientEvent, ClientSession, Purpose};
-use rtmp::url::StreamUrl;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use transport::outbound::Connected;
 
-use super::mux::{Broken, Mux};
-use super::{Forwarder, Target};
+use super::mux::Broken;
+use super::{Forwarder, Server, Target, rtmp_push, srt_push};
+use crate::metrics::Counted;
 use crate::room::renditions::RenditionFeeds;
 use crate::room::task_status;
 
 /// Time to resolve the name, connect and shake hands over TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the server to accept the stream.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time in which the server must take some bytes when there are any.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to tell the server that the stream is over.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which the feed's cursor waits for an older incomplete segment before it jumps to a later key frame.
-const STALL_PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval of looks at what only time changes.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Frames read at a time, so that the output stays small.
-const READ_FRAMES: usize = 64;
-/// Answers that wait for the socket; with more, the server is not listened to.
-const MAX_ANSWER_BYTES: usize = 64 * 1024;
-/// Size of one read.
-const READ_BYTES: usize = 4096;
-
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A target and what it is served from.
 pub(super) struct Task {
     pub(super) forwarder: Arc<Forwarder>,
@@ -54,7 +39,7 @@ pub(super) struct Task {
 
 /// Reasons why a connection ends that the server or the network is to blame for.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+pub(super) enum Failure {
     #[error("{0}")]
     Connect(#[from] transport::outbound::Error),
     #[error("no connection within {} s", CONNECT_TIMEOUT.as_secs())]
@@ -79,6 +64,10 @@ enum Failure {
     Protocol(#[from] rtmp::Error),
     #[error("{0}")]
     Stream(#[from] Broken),
+    #[error("{0}")]
+    Srt(#[from] srt::Error),
+    #[error("{0}; publish H.264 or H.265 with AAC")]
+    Container(#[from] media::Error),
 }
 
 impl Failure {
@@ -92,7 +81,11 @@ impl Failure {
             Self::Refused(_) | Self::ClosedEarly => "refused",
             Self::Ended(_) | Self::Closed | Self::Io(_) => "closed",
             Self::Protocol(_) => "protocol",
-            Self::Stream(_) => "stream",
+            Self::Stream(_) | Self::Container(_) => "stream",
+            Self::Srt(srt::Error::Rejected(_)) => "refused",
+            Self::Srt(srt::Error::Closed) => "closed",
+            Self::Srt(srt::Error::TimedOut) => "timeout",
+            Self::Srt(_) => "connect",
         }
     }
 }
@@ -163,237 +156,33 @@ impl Task {
 
     /// Serves the target over one connection, until the stream is over or the target removed.
     async fn serve(&self) -> Result<(), Failure> {
-        let url = self.target.stream_url()?;
-        let StreamUrl { host, port, is_tls, .. } = &url;
-        let connecting = self.forwarder.outbound.connect(host, *port, *is_tls);
-        let stream = tokio::select! {
-            () = self.removed.cancelled() => return Ok(()),
-            connected = timeout(CONNECT_TIMEOUT, connecting) => {
-                connected.map_err(|_| Failure::ConnectTimeout)??
-            }
-        };
-        let encoder = self.forwarder.encoder(&self.target);
-        let session = ClientSession::new(Purpose::Publish, url, &encoder, rand::random());
-        let (reader, writer) = split(stream);
-        let mut connection = Connection {
-            task: self,
-            session,
-            reader,
-            writer,
-            output: Vec::new(),
-            written: 0,
-            is_flushed: true,
-            progress: Instant::now(),
-            source: None,
-        };
-        let served = connection.run().await;
-        if served.is_ok() {
-            connection.finish().await;
-        }
-        served
-    }
-}
-
-/// One connection to the server.
-struct Connection<'a> {
-    task: &'a Task,
-    session: ClientSession,
-    reader: ReadHalf<Box<dyn Connected>>,
-    writer: WriteHalf<Box<dyn Connected>>,
-    output: Vec<u8>,
-    /// Bytes of the output that the socket has taken.
-    written: usize,
-    /// The layer of TLS holds back nothing of them.
-    is_flushed: bool,
-    /// Time at which the server last took or accepted something.
-    progress: Instant,
-    /// The stream, once the server accepts it.
-    source: Option<Source>,
-}
-
-/// The way of the stream to a server that takes it.
-struct Source {
-    cursor: Option<Cursor>,
-    mux: Mux,
-    stalled_since: Option<Instant>,
-    _live: Counted,
-}
-
-/// Counts a live target as long as it lives.
-struct Counted(prometheus::IntGauge);
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
-}
-
-impl Connection<'_> {
-    /// Ends without an error when the stream is over or the target removed.
-    async fn run(&mut self) -> Result<(), Failure> {
-        let mut activity = self.task.feed.activity();
-        let mut buffer = [0; READ_BYTES];
-        loop {
-            activity.mark_unchanged();
-            if self.is_idle() {
-                if self.task.removed.is_cancelled() {
-                    return Ok(());
-                }
-                let is_over = self.take_frames()?;
-                self.output = self.session.take_output();
-                (self.written, self.is_flushed) = (0, self.output.is_empty());
-                if self.is_idle() {
-                    if is_over {
-                        return Ok(());
-                    }
-                    // Nothing to send is no fault of a server that has accepted the stream.
-                    if self.source.is_some() {
-                        self.progress = Instant::now();
-                    }
-                }
-            }
-            let (is_idle, is_live) = (self.is_idle(), self.source.is_some());
-            let limit = if is_live { STALL_TIMEOUT } else { START_TIMEOUT };
-            let deadline = self.progress + limit;
-            let has_space = self.session.output_bytes() < MAX_ANSWER_BYTES;
-            tokio::select! {
-                read = self.reader.read(&mut buffer), if has_space => match read? {
-                    0 if is_live => return Err(Failure::Closed),
-                    0 => return Err(Failure::ClosedEarly),
-                    bytes => self.receive(&buffer[..bytes])?,
-                },
-                written = write(&mut self.writer, &self.output[self.written..]), if !is_idle => {
-                    self.note_written(written?);
-                }
-                () = self.task.removed.cancelled(), if is_idle => {}
-                changed = activity.changed(), if is_idle && is_live => {
-                    if changed.is_err() {
-                        return Ok(());
-                    }
-                }
-                () = sleep_until(deadline.min(Instant::now() + LOOK_EVERY)) => {
-                    if Instant::now() >= deadline {
-                        return Err(if is_live { Failure::Stalled } else { Failure::StartTimeout });
-                    }
-                }
-            }
+        match self.target.server()? {
+            Server::Rtmp(url) => rtmp_push::serve(self, url).await,
+            Server::Srt(url) => srt_push::serve(self, url).await,
         }
     }
 
-    /// Whether all output is on its way.
-    fn is_idle(&self) -> bool {
-        self.written == self.output.len() && self.is_flushed
-    }
-
-    fn note_written(&mut self, bytes: usize) {
-        if bytes == 0 {
-            self.is_flushed = true;
-        }
-        self.written += bytes;
-        if self.source.is_some() {
-            self.progress = Instant::now();
-            self.task.forwarder.metrics.sent.inc_by(bytes as u64);
-            self.task.status.transferred(bytes);
+    /// Waits for a connection; none if the target is removed first.
+    pub(super) async fn connect<T, E: Into<Failure>>(
+        &self,
+        connecting: impl Future<Output = Result<T, E>>,
+    ) -> Result<Option<T>, Failure> {
+        match self.removed.run_until_cancelled(timeout(CONNECT_TIMEOUT, connecting)).await {
+            Some(Ok(connected)) => connected.map(Some).map_err(Into::into),
+            Some(Err(_)) => Err(Failure::ConnectTimeout),
+            None => Ok(None),
         }
     }
 
-    fn receive(&mut self, mut input: &[u8]) -> Result<(), Failure> {
-        while let Some(event) = self.session.receive(&mut input)? {
-            match event {
-                ClientEvent::Started => {
-                    info!("target takes the stream");
-                    self.task.status.live();
-                    self.progress = Instant::now();
-                    let live = self.task.forwarder.metrics.live.clone();
-                    live.inc();
-                    let form = match self.task.target.hevc_as_codec_12 {
-                        true => TagForm::HevcAsCodec12,
-                        false => TagForm::FourCc,
-                    };
-                    self.source = Some(Source {
-                        cursor: None,
-                        mux: Mux::new(form),
-                        stalled_since: None,
-                        _live: Counted(live),
-                    });
-                }
-                ClientEvent::Ended(why) if self.source.is_some() => {
-                    return Err(Failure::Ended(why));
-                }
-                ClientEvent::Ended(why) => return Err(Failure::Refused(why)),
-                ClientEvent::Tag { .. } => {}
-            }
-        }
-        Ok(())
+    /// Reports the target as live, and counts it until the result is dropped.
+    pub(super) fn go_live(&self) -> Counted {
+        info!("target takes the stream");
+        self.status.live();
+        Counted::new(&self.forwarder.metrics.live)
     }
 
-    /// Moves frames from the feed to the session. Returns whether the stream is over.
-    fn take_frames(&mut self) -> Result<bool, Failure> {
-        let (feed, metrics) = (&self.task.feed, &self.task.forwarder.metrics);
-        let Some(source) = &mut self.source else { return Ok(false) };
-        if source.cursor.is_none() {
-            source.cursor = feed.cursor(Start::LatestKey);
-        }
-        let Some(cursor) = &mut source.cursor else { return Ok(false) };
-        let is_due = match feed.read(cursor, READ_FRAMES) {
-            Read::Frames(frames) => {
-                source.stalled_since = None;
-                let rate = feed.manifest().header().frame_rate_milli;
-                let known = source.mux.newer_codec();
-                for frame in &frames {
-                    source.mux.push(frame, rate, &mut self.session)?;
-                }
-                if source.mux.newer_codec() != known {
-                    self.task.status.warn(source.mux.newer_codec().map(|codec| {
-                        format!(
-                            "the stream has {}, which some servers accept but do not play; if so, \
-                             publish H.264 and AAC, or set a rendition for the target",
-                            codec.title()
-                        )
-                    }));
-                }
-                return Ok(false);
-            }
-            Read::Waiting => return Ok(false),
-            Read::Ended => return Ok(true),
-            Read::Behind => true,
-            Read::Stalled => {
-                let now = Instant::now();
-                now - *source.stalled_since.get_or_insert(now) >= STALL_PATIENCE
-            }
-        };
-        if is_due && feed.skip(cursor) {
-            source.stalled_since = None;
-            source.mux.jump();
-            metrics.jumps.inc();
-        }
-        Ok(false)
-    }
-
-    /// Tells the server that the stream is over.
-    async fn finish(&mut self) {
-        self.session.finish();
-        let output = self.session.take_output();
-        let told = async {
-            self.writer.write_all(&output).await?;
-            self.writer.shutdown().await
-        };
-        // A server that does not listen hears it from the closed connection.
-        let _ = timeout(FINISH_TIMEOUT, told).await;
-    }
-}
-
-/// Writes some of the output, or flushes when nothing is left of it. Returns the bytes written. Cancel-safe.
-async fn write(
-    writer: &mut WriteHalf<Box<dyn Connected>>,
-    output: &[u8],
-) -> std::io::Result<usize> {
-    if output.is_empty() {
-        writer.flush().await?;
-        return Ok(0);
-    }
-    match writer.write(output).await? {
-        0 => Err(std::io::ErrorKind::WriteZero.into()),
-        bytes => Ok(bytes),
+    pub(super) fn count_sent(&self, bytes: usize) {
+        self.forwarder.metrics.sent.inc_by(bytes as u64);
+        self.status.transferred(bytes);
     }
 }
