@@ -117,7 +117,7 @@ impl Relay {
         room: RoomId,
         pushed: Pushed,
     ) -> Result<Epoch, Refusal> {
-        let Pushed { intake, publisher } = pushed;
+        let Pushed { intake, publisher, .. } = pushed;
         let (watch, started) = (rooms.watch(&room), Instant::now());
         let span = info_span!("push", %room);
         let (replay, news) = Default::default();
@@ -250,7 +250,7 @@ impl Relay {
                         "the room is moving to another node; try again in a moment",
                     )
                 }
-                Ok(Place::Here(room)) => match self.enter(&room).await {
+                Ok(Place::Here(room)) => match self.enter(&room, !is_new).await {
                     // A room that closed in this very moment has a successor.
                     Err(refusal) if room.closed().is_cancelled() => refusal,
                     entered => return entered,
@@ -305,9 +305,9 @@ impl Relay {
     }
 
     /// Contends for a room of this node.
-    async fn enter(&self, room: &Arc<Room>) -> Result<Link, Refusal> {
+    async fn enter(&self, room: &Arc<Room>, has_past: bool) -> Result<Link, Refusal> {
         let (publication, intake) = Publication::new();
-        let pushed = Pushed { intake, publisher: self.publisher.clone() };
+        let pushed = Pushed { intake, publisher: self.publisher.clone(), has_past };
         let from = room.publish(pushed).await?;
         Ok(Link { way: Way::Here(publication), epoch: room.epoch(), from, next: None })
     }

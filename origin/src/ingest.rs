@@ -6,6 +6,7 @@
 pub(crate) mod conversion;
 pub(crate) mod normalize;
 pub mod publication;
+pub(crate) mod restrictions;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -91,6 +92,8 @@ pub(crate) struct Pushed {
     /// Its messages, and the way to end it.
     pub(crate) intake: Intake,
     pub(crate) publisher: PublisherInfo,
+    /// Whether it has had another home.
+    pub(crate) has_past: bool,
 }
 
 /// The publisher of a push, as reported to each of its homes.

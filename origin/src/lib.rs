@@ -50,6 +50,7 @@ pub use protocols::rtmp as rtmp_server;
 pub use publish::Publisher;
 pub use room::describe_warnings;
 pub use room::{AudienceStats, Facts, State, Viewers};
+pub use tasks::pairing::EncoderRecord;
 pub use tasks::restream::{MAX_TARGETS, Target};
 pub use tasks::transcode as transcoding;
 

@@ -30,6 +30,7 @@ use self::backend::Approvals;
 use self::reconnects::{Encoder, Reconnects};
 use crate::contribute::Relay;
 use crate::ingest::conversion::Converters;
+use crate::ingest::restrictions::Restrictions;
 use crate::ingest::{Kicker, Names, Publication, PublishRequest, PublisherInfo, Publishes, Pushed};
 use crate::metrics::{Counted, Metrics};
 use crate::protocols::entrance::Opened;
@@ -345,6 +346,9 @@ impl Publisher {
         let Allowed { request, ticket, credential, approvals, details, encoder } = allowed;
         let (mut publication, intake) = Publication::new();
         publication.convert(self.converters.for_push(&request.room));
+        let config = Arc::clone(&self.settings.borrow());
+        let release = config.release(self.client.facts().borrow().as_deref());
+        publication.restrict(Restrictions::new(&config, release, request.protocol));
         let (kicker, publish) = (intake.kicker(), approvals.publish);
         let publisher = PublisherInfo {
             ingest: self.node.clone(),
@@ -356,7 +360,7 @@ impl Publisher {
             admission: credential.admission(),
             details: Arc::new(details),
         };
-        let pushed = Pushed { intake, publisher };
+        let pushed = Pushed { intake, publisher, has_past: false };
         let (links, rooms) = (self.links.clone(), Arc::clone(&self.rooms));
         let room = request.room.clone();
         match Relay::open(links, rooms, room.clone(), pushed).await {

@@ -7,6 +7,7 @@
 mod audience_stats;
 mod authority;
 mod core;
+mod failover;
 mod health;
 mod life;
 mod lifecycle_events;
@@ -38,7 +39,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
-use wire::contribute::{Admission, PushDetails};
+use wire::contribute::{Admission, PushDetails, PushRole};
 use wire::replica::Move;
 use wire::{Epoch, NodeId, Region, RoomId};
 
@@ -137,6 +138,18 @@ pub struct Facts {
     pub warnings: Vec<media::Warning>,
     /// Quality of the publisher's connection, where its protocol measures it.
     pub uplink: Option<media::packet::Uplink>,
+    /// The other encoder of a pair.
+    pub standby: Option<wire::node_api::StandbyReport>,
+}
+
+/// What the cluster has stored about the encoders of a broadcast.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Pairing {
+    /// The one that is on air while both work.
+    pub(crate) preferred: PushRole,
+    /// Time of the operator's choice, which tells one from the next.
+    pub(crate) chosen_ms: u64,
+    pub(crate) has_had_backup: bool,
 }
 
 impl Facts {
@@ -177,6 +190,7 @@ enum Command {
     Publish(Box<Pushed>, Answer),
     Stop(Refusal),
     Hold(bool),
+    Pair(Pairing),
     Transcoded(String, Transcoded),
     Fence { is_taking_over: bool },
     Close,
@@ -347,6 +361,10 @@ impl Room {
     /// Keeps the room open without a publisher: it has members.
     pub(crate) async fn hold(&self, held: bool) {
         let _ = self.commands.send(Command::Hold(held)).await;
+    }
+
+    pub(crate) async fn set_pairing(&self, pairing: Pairing) {
+        let _ = self.commands.send(Command::Pair(pairing)).await;
     }
 
     /// Takes a transcoder's output for a rendition.

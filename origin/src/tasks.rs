@@ -4,6 +4,7 @@
 //! next home starts the same tasks from the same records.
 
 pub(crate) mod opus;
+pub(crate) mod pairing;
 pub(crate) mod restream;
 pub mod transcode;
 
@@ -75,6 +76,7 @@ impl RoomTasks {
             () = self.forwarder.follow(&room, records.subscribe()) => {}
             () = self.puller.follow(&room, records.subscribe()) => {}
             () = self.transcoding.follow(&room, records.subscribe()) => {}
+            () = pairing::follow(&self.client, &room, records.subscribe()) => {}
             () = opus::follow(&self.converters, &self.standby, &room) => {}
         }
     }

@@ -137,7 +137,7 @@ impl Stream {
     fn new(room: &RoomId, report: RoomReport) -> Option<Self> {
         let RoomReport { facts, stream, lag_ms, push, .. } = report;
         let address = facts.source.filter(|_| facts.state == RoomState::Live)?;
-        let (stream, PushReport { id, names, received_bytes }) =
+        let (stream, PushReport { id, names, received_bytes, .. }) =
             (stream.unwrap_or_default(), push.unwrap_or_default());
         let rate =
             |bps: Option<u64>| bps.filter(|_| lag_ms.is_none_or(|ms| ms < STALLED_MS)).unwrap_or(0);

@@ -647,7 +647,8 @@ impl Inner {
         let (facts, lag_ms) = (report.facts, report.lag_ms);
         let warnings = origin::describe_warnings(&facts.warnings);
         let (names, received_bytes) = (facts.details.names.clone(), facts.received_bytes);
-        let push = facts.publish.map(|id| PushReport { id, names, received_bytes });
+        let (role, standby) = (facts.details.role, facts.standby);
+        let push = facts.publish.map(|id| PushReport { id, names, received_bytes, role, standby });
         let admission = facts.admission;
         let uplink = facts.uplink.map(
             |media::packet::Uplink { rtt_ms, loss_permille, unrecovered, latency_ms }| {

@@ -11,6 +11,7 @@ mod attendance;
 mod cluster;
 mod condition;
 mod counters;
+mod encoders;
 mod events;
 mod keys;
 mod messages;
@@ -107,6 +108,7 @@ pub(crate) fn routes() -> Routes {
         .merge(attendance::routes())
         .merge(cluster::routes())
         .merge(counters::routes())
+        .merge(encoders::routes())
         .merge(events::routes())
         .merge(keys::routes())
         .merge(messages::routes())
@@ -256,6 +258,7 @@ fn refusal(error: &::cluster::Error) -> Problem {
 fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
     let health = report.as_ref().map(RoomReport::health);
     let uplink = report.as_ref().and_then(|report| report.uplink).map(view::Uplink::from);
+    let encoders = report.as_ref().and_then(|report| view::Encoders::of(report.push.as_ref()?));
     let report = report.map(|report| {
         let RoomReport { facts, stream, warnings, lag_ms, admission, .. } = report;
         (Some(facts), stream, warnings, lag_ms, admission)
@@ -285,6 +288,7 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
         uptime_s: since_unix_ms.map(|since| clock::unix_ms().saturating_sub(since) / 1000),
         stream: stream.map(watching::stream_view),
         uplink,
+        encoders,
         health,
         advice: facts.and_then(|f| f.advice.clone()),
         warnings: warnings.into_iter().map(warning).collect(),

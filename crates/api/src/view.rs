@@ -4,6 +4,7 @@
 
 mod access;
 mod checkup;
+mod encoders;
 mod fleet;
 pub(crate) mod format;
 mod links;
@@ -21,6 +22,7 @@ pub use self::access::{
     RoomOpened, RoomWanted, Rotation, TokenTerms, Visibilities, Visibility,
 };
 pub use self::checkup::{CertificateExpiry, Checkup, NodeCheckup};
+pub use self::encoders::{EncoderRole, Encoders, NewEncoder, Standby};
 pub use self::links::{Link, Links, MissingNode, MissingReason};
 pub use self::recordings::{
     Clip, ExpiringRecordings, MissingRange, NewClip, NewRecordingCatalog, NewRecordingSettings,
@@ -333,6 +335,9 @@ pub struct Room {
     /// Quality of the publisher's connection, over SRT or WHIP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uplink: Option<Uplink>,
+    /// The main and the backup encoder, while a backup is connected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encoders: Option<Encoders>,
     /// Overall health, derived from the most severe warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<format::Health>)]

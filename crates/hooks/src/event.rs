@@ -46,11 +46,13 @@ pub enum Kind {
     Done,
     /// Follows [`Self::Done`].
     Disconnect,
+    /// A room has changed between its main and its backup encoder.
+    Switch,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Publish,
         Self::Unpublish,
         Self::Play,
@@ -70,6 +72,7 @@ impl Kind {
         Self::Connect,
         Self::Done,
         Self::Disconnect,
+        Self::Switch,
     ];
 
     /// The name, as in requests and in the configuration.
@@ -95,6 +98,7 @@ impl Kind {
             Self::Connect => "on_connect",
             Self::Done => "on_done",
             Self::Disconnect => "on_disconnect",
+            Self::Switch => "on_switch",
         }
     }
 

@@ -84,6 +84,10 @@ pub enum Warning {
     PacketLoss,
     /// The key frames of a further video track are not those of the first, so this rendition is not listed.
     UnalignedTrack(String),
+    /// The backup encoder of this broadcast cannot take over.
+    BackupLost,
+    /// The backup encoder is on air, and the main one cannot take over.
+    MainLost,
 }
 
 impl Warning {
@@ -120,6 +124,8 @@ impl Warning {
             Self::TimestampJump => "timestamp_jump",
             Self::PacketLoss => "packet_loss",
             Self::UnalignedTrack(_) => "unaligned_track",
+            Self::BackupLost => "backup_lost",
+            Self::MainLost => "main_lost",
         }
     }
 }
@@ -225,6 +231,8 @@ impl std::fmt::Display for Warning {
                 f.write_str("timestamps jump: check the encoder's source and clock")
             }
             Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
+            Self::BackupLost => f.write_str("the backup encoder is not sending: check it"),
+            Self::MainLost => f.write_str("the backup is on air: check the main encoder"),
             Self::UnalignedTrack(name) => write!(
                 f,
                 "{name} is not offered: give all video tracks the same key-frame interval, without \

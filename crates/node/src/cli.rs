@@ -25,6 +25,7 @@ mod rollout;
 mod room;
 mod setup;
 mod shell;
+mod switch;
 mod table;
 mod token;
 mod transcode;

@@ -102,6 +102,21 @@ pub struct PushDetails {
     pub names: PushNames,
     /// Restream targets beside those of the room's records: each a URL, and the stream key unless the URL has it.
     pub targets: Vec<(String, Option<String>)>,
+    /// Its part in the room.
+    pub role: PushRole,
+}
+
+/// The part of a push in its room. Pushes of one role contend; a main and a backup stay connected side by side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PushRole {
+    /// An ordinary publisher, or a pull.
+    #[default]
+    Main,
+    /// A publisher with `backup=1`.
+    Backup,
+    /// A recording, which gives way to any publisher.
+    Playout,
 }
 
 /// The names of a push that differ from its room's.

@@ -13,7 +13,7 @@ pub use base::text::{MAX_TEXT_BYTES, clip};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use self::report::{PositionalReport, PushReport, RoomReport};
+pub use self::report::{PositionalReport, PushReport, RoomReport, StandbyReport};
 pub use self::viewer_list::{ListedViewer, MAX_LISTED_VIEWERS, ViewerList, ViewerQuery};
 use crate::audience::Count;
 use crate::control::RecordKind;

@@ -160,6 +160,7 @@ rules!(control::Request, |sender| {
     FindKey => ORIGIN,
     KeyDetails => ORIGIN,
     SetRecord "chat" { kind } if [RecordKind::CHAT, RecordKind::LIKES].contains(kind) => ORIGIN,
+    SetRecord "backup encoder" { kind } if *kind == RecordKind::BACKUP => ORIGIN,
     SetRecord => CONTROL,
     Swap "recording store" { name } if name == RECORDING_STORE_SETTING => RECORDING,
     Swap => CONTROL,

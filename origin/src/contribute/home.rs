@@ -70,7 +70,7 @@ pub(crate) async fn receive(
         admission,
         details: Arc::new(details),
     };
-    let pushed = Pushed { intake, publisher };
+    let pushed = Pushed { intake, publisher, has_past: ahead.first.is_some() };
     let from = match room.publish(pushed).await {
         Ok(from) => from,
         Err(refusal) => return stop(sender, refusal).await,

@@ -61,6 +61,20 @@ impl Replay {
         }
     }
 
+    /// Counts the next message, but keeps only the configurations. One that is a number renumbers the push.
+    pub(crate) fn skip(&mut self, message: &IngestMessage) {
+        std::mem::take(&mut self.kept).iter().for_each(|kept| self.before.note(&kept.message));
+        self.before.note(message);
+        self.bytes = 0;
+        self.next =
+            if let IngestMessage::Numbered { next } = *message { next } else { self.next + 1 };
+    }
+
+    /// The arrival of the newest key frame that is kept.
+    pub(crate) fn key_frame_ms(&self) -> Option<u64> {
+        self.kept.iter().rfind(|kept| is_video_key(&kept.message)).map(|kept| kept.at_ms)
+    }
+
     /// Messages for a home that wants those from number `from` on, or from the newest that a stream can begin with:
     /// the configurations before it, the last frames of further tracks, its number, it and those after it. Where `from` is not kept any more, the
     /// oldest that is.

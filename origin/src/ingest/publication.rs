@@ -26,6 +26,7 @@ use base::{Reason, Refusal};
 use transport::signal::Signal;
 
 use super::conversion::Conversion;
+use super::restrictions::Restrictions;
 
 /// Most messages that may wait for the room: about 4 s of 60 fps video with its audio. When full the connection
 /// waits.
@@ -102,6 +103,7 @@ pub struct Publication {
     /// The wait of [`Self::kicked`], kept between its calls.
     kicked: Option<Signal<Refusal>>,
     conversion: Option<Conversion>,
+    restrictions: Restrictions,
     end: Arc<OnceLock<End>>,
     progress: Option<Arc<Progress>>,
 }
@@ -150,6 +152,7 @@ impl Publication {
             kick,
             kicked: None,
             conversion: None,
+            restrictions: Restrictions::default(),
             end: Arc::clone(&end),
             progress: None,
         };
@@ -160,6 +163,10 @@ impl Publication {
     /// Passes the audio through `conversion`.
     pub(crate) fn convert(&mut self, conversion: Conversion) {
         self.conversion = Some(conversion);
+    }
+
+    pub(crate) fn restrict(&mut self, restrictions: Restrictions) {
+        self.restrictions = restrictions;
     }
 
     /// Notes each frame from now on.
@@ -184,6 +191,7 @@ impl Publication {
         message: IngestMessage,
         within: Duration,
     ) -> Result<(), Undelivered> {
+        self.restrictions.charge(message.payload_bytes()).map_err(Undelivered::Kicked)?;
         if let (Some(progress), IngestMessage::Packet(Packet::Frame { timing, .. })) =
             (&self.progress, &message)
         {
@@ -199,7 +207,7 @@ impl Publication {
             let Some(original) = conversion.original(packet) else { return Ok(()) };
             return self.deliver(original.into(), within).await;
         }
-        self.deliver(message, within).await
+        self.deliver(self.restrictions.filter(message), within).await
     }
 
     async fn deliver(

@@ -238,7 +238,7 @@ impl Task<'_> {
             admission: Admission::default(),
             details: Arc::default(),
         };
-        let pushed = Pushed { intake, publisher };
+        let pushed = Pushed { intake, publisher, has_past: false };
         self.room.publish(pushed).await.map_err(|refusal| Failure::Room(refusal.description))?;
         self.has_stream = true;
         info!(server = %player.server, "pull started");

@@ -7,7 +7,7 @@ use base::{ClientRequest, Reason, Refusal, RoomId, stream_name};
 use config::Config;
 use hooks::{Hooks, Kind, Loss, Redirect, Session};
 use tracing::warn;
-use wire::contribute::{PushDetails, PushNames};
+use wire::contribute::{PushDetails, PushNames, PushRole};
 
 use super::check_address;
 use crate::ingest::{Progress, PublishRequest};
@@ -144,7 +144,10 @@ impl Approvals {
         }
         let is_derived = (room.app(), room.name()) != (&*self.app, &*self.name);
         let public = is_derived.then(|| (self.app.clone(), self.name.clone()));
-        Ok(PushDetails { names: PushNames { public, sent: self.sent.clone() }, targets })
+        let is_backup =
+            query.split(['&', '?']).any(|pair| matches!(pair, "backup=1" | "backup=true"));
+        let role = if is_backup { PushRole::Backup } else { PushRole::Main };
+        Ok(PushDetails { names: PushNames { public, sent: self.sent.clone() }, targets, role })
     }
 
     /// Refuses a name that was only accepted because the back-end might have replaced it.

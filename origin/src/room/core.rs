@@ -4,6 +4,8 @@
 //! frames in the feed. No await, no socket; the wall clock is read once per input, for the
 //! PROGRAM-DATE-TIME anchor.
 
+mod switch;
+
 use std::sync::Arc;
 use std::time::Duration;
 

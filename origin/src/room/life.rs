@@ -163,6 +163,11 @@ impl Life {
         }
     }
 
+    /// Sets the priority that the next push must reach: each role has its own.
+    pub(crate) fn set_priority(&mut self, priority: u64) {
+        self.priority = priority;
+    }
+
     /// A waiting push gave up.
     pub(crate) fn withdraw(&mut self, id: PublishId) {
         self.challengers.retain(|c| c.id != id);

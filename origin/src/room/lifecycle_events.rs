@@ -10,10 +10,12 @@ use std::sync::Arc;
 use cluster::Grant;
 use hooks::{Hooks, Kind};
 use media::Warning;
+use wire::contribute::PushRole;
 use wire::events::{AddressClass, ClientKind};
 use wire::health::Health;
 use wire::{Region, RoomId};
 
+use super::failover::Reason;
 use super::life::PublishId;
 use super::{AudienceTracker, State, describe_warnings};
 use chat::home::ledger::{Event, EventKind, Handle};
@@ -103,6 +105,13 @@ impl LifecycleEvents {
         if is_about_a_fault {
             self.note(EventKind::Health(detail), None);
         }
+    }
+
+    pub(super) fn report_switch(&self, to: PushRole, reason: Reason) {
+        let Some(hooks) = &self.hooks else { return };
+        let detail = serde_json::json!({ "to": to, "reason": reason, "epoch": self.named.1 });
+        let event = hooks::Event::new(Kind::Switch, self.room.app(), self.room.name());
+        hooks.notify(hooks::Event { detail: Some(detail), ..event });
     }
 
     fn close_broadcast(&self) {

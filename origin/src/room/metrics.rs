@@ -11,6 +11,8 @@ pub(crate) struct Metrics {
     sent: IntCounter,
     ignored: IntCounter,
     replaced: IntCounter,
+    switches: IntCounter,
+    lost_standbys: IntGauge,
     taken_over: IntCounter,
     gone_on: IntCounter,
     fenced: IntCounter,
@@ -39,6 +41,14 @@ impl Metrics {
             replaced: registry.counter(
                 "tidewater_origin_replaced_publishers_total",
                 "Publishers replaced by a new one because they were idle or had an older key.",
+            )?,
+            switches: registry.counter(
+                "tidewater_origin_encoder_switches_total",
+                "Switches between the main and the backup encoder of a room.",
+            )?,
+            lost_standbys: registry.gauge(
+                "tidewater_origin_lost_standby_encoders",
+                "Live rooms that have lost their main or their backup encoder.",
             )?,
             taken_over: registry.counter(
                 "tidewater_origin_takeovers_total",
@@ -76,6 +86,16 @@ impl Metrics {
     /// A publisher was replaced.
     pub(crate) fn replaced(&self) {
         self.replaced.inc();
+    }
+
+    /// A room has switched its encoder.
+    pub(crate) fn switched(&self) {
+        self.switches.inc();
+    }
+
+    /// Counts a room without its second encoder for as long as the guard lives.
+    pub(crate) fn lost_standby(&self) -> Gauged {
+        Gauged::new(&self.lost_standbys)
     }
 
     /// A stream was taken over from an earlier home.

@@ -2,6 +2,8 @@
 //!
 //! In: commands of the room's handle, messages of its push, time. Out: answers to pushes, facts and events.
 
+mod standby;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 use wire::Epoch;
 
+use self::standby::{Encoder, Pair};
 use super::core::{Core, Decision};
 use super::lifecycle_events::LifecycleEvents;
 use super::{Answer, Authority, Command, Facts, Metrics, Room, elapsed_ms, life, metrics};
@@ -32,9 +35,8 @@ pub(super) struct Task {
     metrics: Arc<Metrics>,
     inbox: mpsc::Receiver<Command>,
     /// The push that has the room.
-    incumbent: Option<(life::PublishId, Box<Pushed>)>,
-    /// Bytes of its media.
-    received_bytes: u64,
+    incumbent: Option<(life::PublishId, Encoder)>,
+    pair: Pair,
     /// Pushes that contend for it.
     waiting: Vec<Waiting>,
     facts: watch::Sender<Facts>,
@@ -49,6 +51,8 @@ enum Input {
     Command(Command),
     /// The incumbent's messages; none once it has ended.
     Messages,
+    /// The same for one message of the standby.
+    Standby(Option<IngestMessage>),
     /// Time has passed.
     Review,
 }
@@ -76,7 +80,7 @@ impl Task {
             metrics: Arc::clone(&room.metrics),
             inbox,
             incumbent: None,
-            received_bytes: 0,
+            pair: Pair::default(),
             waiting: Vec::new(),
             facts,
             closed: room.closed.clone(),
@@ -112,15 +116,15 @@ impl Task {
                 Input::Messages => {
                     batch.drain(..).for_each(|message| self.message(message, &mut decisions));
                 }
+                Input::Standby(message) => self.standby_message(message),
                 Input::Review => self.poll(&mut decisions),
             }
-            for decision in std::mem::take(&mut decisions) {
-                self.decide(decision);
-            }
+            self.decide_all(&mut decisions);
+            self.review_pair(&mut decisions);
             self.forget_who_left();
             self.tell();
             let publisher =
-                self.incumbent.as_ref().map(|(id, pushed)| (*id, pushed.publisher.source));
+                self.incumbent.as_ref().map(|(id, it)| (*id, it.pushed.publisher.source));
             self.lifecycle_events.see(publisher);
             self.lifecycle_events.follow(self.core.state());
             // The stream of a room that closes may go on at another home.
@@ -131,13 +135,16 @@ impl Task {
     }
 
     async fn wait(&mut self, batch: &mut Vec<IngestMessage>) -> Input {
-        let deadline = self.core.deadline_ms().map(|ms| self.started + Duration::from_millis(ms));
+        let deadline = self.core.deadline_ms().into_iter().chain(self.pair.deadline_ms()).min();
+        let standby = async { Some(self.pair.standby.as_mut()?.pushed.intake.recv().await) };
+        let deadline = deadline.map(|ms| self.started + Duration::from_millis(ms));
         tokio::select! {
             biased;
             _ = self.pauses.changed() => Input::Review,
             // Without a handle the room closes; the registry keeps one while it is wanted.
             command = self.inbox.recv() => Input::Command(command.unwrap_or(Command::Close)),
             () = messages(&mut self.incumbent, batch) => Input::Messages,
+            Some(message) = standby => Input::Standby(message),
             () = until(deadline) => Input::Review,
         }
     }
@@ -174,27 +181,22 @@ impl Task {
     fn fence(&mut self, is_taking_over: bool, decisions: &mut Vec<Decision>) {
         info!("room has another home; given up here");
         self.metrics.fenced();
+        self.pair.kick(&ingest::closing());
         self.core.fence(is_taking_over, decisions);
         if let Some((_, incumbent)) = self.incumbent.take() {
-            incumbent.intake.kick(ingest::closing());
+            incumbent.pushed.intake.kick(ingest::closing());
         }
     }
 
     fn command(&mut self, command: Command, decisions: &mut Vec<Decision>) {
         let now_ms = self.now_ms();
         match command {
-            Command::Publish(pushed, answer) => {
-                let id = self.core.request_publish(
-                    now_ms,
-                    pushed.publisher.publish,
-                    pushed.publisher.priority,
-                    decisions,
-                );
-                self.waiting.push(Waiting { id, pushed, answer });
-            }
+            Command::Publish(pushed, answer) => self.offer(pushed, answer, decisions),
+            Command::Pair(pairing) => self.pair.set(pairing),
             Command::Stop(reason) => {
+                self.pair.kick(&reason);
                 if let Some((_, incumbent)) = self.incumbent.take() {
-                    incumbent.intake.kick(reason);
+                    incumbent.pushed.intake.kick(reason);
                 }
                 self.core.stop(now_ms, decisions);
             }
@@ -206,11 +208,16 @@ impl Task {
     }
 
     fn message(&mut self, message: IngestMessage, decisions: &mut Vec<Decision>) {
+        let now_ms = self.now_ms();
+        self.incumbent.iter_mut().for_each(|(_, active)| active.note(now_ms, &message, false));
+        self.pass_on(message, decisions);
+    }
+
+    fn pass_on(&mut self, message: IngestMessage, decisions: &mut Vec<Decision>) {
         // The incumbent may have been refused by an earlier message of the same turn.
         if self.incumbent.is_none() {
             return;
         }
-        self.received_bytes += message.payload_bytes() as u64;
         if let Err(error) = self.core.message(self.now_ms(), message, decisions) {
             self.reject(&error, decisions);
         }
@@ -224,9 +231,13 @@ impl Task {
                 _ => "",
             };
             let why = format!("this stream cannot be served: {error}{remedy}");
-            incumbent.intake.kick(Refusal::bad_media(why));
+            incumbent.pushed.intake.kick(Refusal::bad_media(why));
         }
         self.core.left(self.now_ms(), decisions);
+    }
+
+    fn decide_all(&mut self, decisions: &mut Vec<Decision>) {
+        decisions.drain(..).for_each(|decision| self.decide(decision));
     }
 
     fn decide(&mut self, decision: Decision) {
@@ -235,16 +246,17 @@ impl Task {
                 let Some(at) = self.waiting.iter().position(|w| w.id == id) else { return };
                 let Waiting { pushed, answer, .. } = self.waiting.swap_remove(at);
                 if let Some((old, incumbent)) = self.incumbent.take() {
-                    let again = incumbent.publisher.publish == pushed.publisher.publish;
+                    let again = incumbent.pushed.publisher.publish == pushed.publisher.publish;
                     debug_assert!(again || Some(old) == replaces, "only the incumbent is replaced");
                     // The end of an earlier link must not reach the encoder, which the new one carries.
                     let why =
                         if again { ingest::closing() } else { Refusal::replaced(self.core.room()) };
-                    incumbent.intake.kick(why);
+                    incumbent.pushed.intake.kick(why);
                 }
                 // A push that gave up in this very moment shows as an ended one.
                 let _ = answer.send(Ok(from));
-                (self.incumbent, self.received_bytes) = (Some((id, pushed)), 0);
+                self.note_accepted(pushed.publisher.details.role, from.is_some());
+                self.incumbent = Some((id, self.pair.admit(self.now_ms(), pushed)));
             }
             Decision::Refuse { id } => self.refuse(id, Refusal::busy(self.core.room())),
             Decision::Outrank { id } => self.refuse(id, Refusal::outranked(self.core.room())),
@@ -267,16 +279,20 @@ impl Task {
         });
     }
 
-    fn tell(&self) {
-        let pushed = self.incumbent.as_ref().map(|(_, pushed)| &pushed.publisher);
-        let state = self.core.state();
-        let (warnings, uplink) = (self.core.warnings(), self.core.uplink());
+    fn tell(&mut self) {
+        let (state, mut warnings, uplink) =
+            (self.core.state(), self.core.warnings(), self.core.uplink());
+        let standby = self.report_standby(&mut warnings);
+        let pushed = self.incumbent.as_ref().map(|(_, it)| &it.pushed.publisher);
+        let received_bytes = self.incumbent.as_ref().map_or(0, |(_, it)| it.received_bytes);
         self.facts.send_if_modified(|facts| {
             let since = pushed.map(|p| p.since_unix_ms);
-            let changed =
-                facts.state != state || facts.since_unix_ms != since || facts.warnings != warnings;
+            let changed = facts.state != state
+                || facts.since_unix_ms != since
+                || facts.warnings != warnings
+                || facts.standby != standby;
             // Statistics wake no watcher.
-            (facts.uplink, facts.received_bytes) = (uplink, self.received_bytes);
+            (facts.uplink, facts.received_bytes) = (uplink, received_bytes);
             if changed {
                 for warning in warnings.iter().filter(|found| !facts.warnings.contains(found)) {
                     info!(code = warning.code(), advice = %warning, "push served with a warning");
@@ -289,7 +305,8 @@ impl Task {
                     since_unix_ms: since,
                     admission: pushed.map(|p| p.admission.clone()).unwrap_or_default(),
                     publish: pushed.map(|p| p.publish),
-                    received_bytes: self.received_bytes,
+                    received_bytes,
+                    standby,
                     details: Arc::clone(pushed.map_or(&facts.details, |p| &p.details)),
                     warnings,
                     uplink,
@@ -302,11 +319,11 @@ impl Task {
 
 /// The incumbent's next messages; none once it has ended.
 async fn messages(
-    incumbent: &mut Option<(life::PublishId, Box<Pushed>)>,
+    incumbent: &mut Option<(life::PublishId, Encoder)>,
     batch: &mut Vec<IngestMessage>,
 ) {
     match incumbent {
-        Some((_, pushed)) => {
+        Some((_, Encoder { pushed, .. })) => {
             batch.extend(pushed.intake.recv().await);
             while batch.len() < MESSAGES_PER_TURN
                 && !batch.is_empty()

@@ -120,6 +120,9 @@ async fn remove(
 fn is_readable(record: &Record) -> bool {
     match record.kind {
         RecordKind::CHAT => RecordStatus::of(record) == RecordStatus::Readable,
+        RecordKind::ENCODER | RecordKind::BACKUP => {
+            origin::EncoderRecord::from_record(record).is_some()
+        }
         RecordKind::LIKES => chat::home::StoredLikes::from_record(record).is_some(),
         RecordKind::RECORDING => recording::settings::is_switch(&record.value),
         RecordKind::RECORDING_PAUSES => recording::pauses::decode(&record.value).is_some(),
@@ -136,6 +139,8 @@ fn is_readable(record: &Record) -> bool {
 fn kind_name(kind: RecordKind) -> String {
     match kind {
         RecordKind::CHAT => "chat".to_owned(),
+        RecordKind::ENCODER => "encoder".to_owned(),
+        RecordKind::BACKUP => "backup-encoder".to_owned(),
         RecordKind::LIKES => "likes".to_owned(),
         RecordKind::RECORDING => "recording".to_owned(),
         RecordKind::RECORDING_PAUSES => "recording-pauses".to_owned(),

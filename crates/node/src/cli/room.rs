@@ -8,7 +8,7 @@ use wire::{NodeId, RoomId};
 use super::{
     Ask,
     client::Client,
-    forward, pull, records,
+    forward, pull, records, switch,
     table::{or_dash, printable, table},
     transcode, visibility,
 };
@@ -91,6 +91,8 @@ pub(super) enum Command {
     Forward(forward::Forward),
     /// Pull a room's stream over HTTP-FLV, HLS, RTMP, RTSP or SRT, or show its source
     Pull(pull::Pull),
+    /// Switch a room to its main or its backup encoder
+    Switch(switch::Switch),
     /// Enable or disable transcoding of a room, or show its renditions
     Transcode(transcode::Transcode),
     /// List the stored records of rooms (bans, keys, settings, restream targets, pull sources) and their size
@@ -199,6 +201,7 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Visibility(command) => visibility::execute(command, sources),
         Command::Transcode(command) => transcode::execute(command, sources),
         Command::Records(command) => records::execute(command, sources),
+        Command::Switch(command) => switch::execute(command, sources),
         Command::Pull(command) => pull::execute(command, sources),
         Command::Forward(command) => forward::execute(command, sources),
         Command::Place { room, node, ask } => {
@@ -336,6 +339,7 @@ fn show(room: &RoomId, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
             (or_dash(rtt_ms.map(|ms| format!("{ms} ms"))), f64::from(loss_permille) / 10.0);
         println!("uplink   round trip {rtt}, loss {loss} %, {unrecovered} unrecovered");
     }
+    room.encoders.iter().for_each(switch::show);
     let publisher = [
         ("source", room.source),
         ("encoder", room.encoder),

@@ -27,6 +27,10 @@ impl RecordKind {
     pub const SOURCE: Self = Self(2);
     /// Whether the room is transcoded, whatever its number of viewers.
     pub const TRANSCODING: Self = Self(3);
+    /// The encoder that an operator has chosen.
+    pub const ENCODER: Self = Self(4);
+    /// The broadcast that has had a backup encoder.
+    pub const BACKUP: Self = Self(5);
     /// Whether the room is recorded, over what the configuration says.
     pub const RECORDING: Self = Self(16);
     /// The recent times in which recording of the room was switched off.

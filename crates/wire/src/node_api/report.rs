@@ -46,6 +46,21 @@ pub struct PushReport {
     pub names: crate::contribute::PushNames,
     /// Bytes of media that this home has received of it.
     pub received_bytes: u64,
+    /// Its part in the room.
+    pub role: crate::contribute::PushRole,
+    /// The other encoder of a pair.
+    pub standby: Option<StandbyReport>,
+}
+
+/// An encoder that is connected but not on air.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyReport {
+    /// The node that it is connected to.
+    pub ingest: crate::NodeId,
+    /// Its address.
+    pub source: std::net::SocketAddr,
+    /// Whether it could take over now.
+    pub is_ready: bool,
 }
 
 /// The fields of a [`RoomReport`] that 0.1.0 and 0.2.0 encode by position.
