@@ -601,7 +601,10 @@ impl<D: Disk> Driver<D> {
         let state = &self.replica.state;
         self.leases.retain(|node| state.node(node).is_some());
         self.clocks.retain(|node| self.leases.has_heartbeat(node, now.mono));
-        let due = self.scheduler.due(now.mono, state, &self.leases);
+        let due = match self.hears_majority(now) {
+            true => self.scheduler.due(now.mono, state, &self.leases),
+            false => Vec::new(),
+        };
         let count = due.len();
         for (subject, command) in due {
             self.propose_scheduled(now, subject, command);

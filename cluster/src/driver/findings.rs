@@ -7,6 +7,7 @@ use wire::control::Roles;
 
 use super::{Driver, Now};
 use crate::facts::agreement::Findings;
+use crate::leases::LEASE;
 use crate::storage::Disk;
 
 /// Subject of the fault of a running voter that takes no part in Raft.
@@ -18,6 +19,17 @@ pub const IDENTITY_FAULT: &str = "identity";
 const VOTER_SILENCE: Duration = Duration::from_secs(3);
 
 impl<D: Disk> Driver<D> {
+    /// Whether expired leases say something about their nodes. A leader that only sends sees all of them expire, and its
+    /// successor would commit its proposals to move every room to it.
+    pub(super) fn hears_majority(&self, now: Now) -> bool {
+        let (members, voters) = (self.state().members(), &self.state().conf().voters);
+        let is_heard = |raft_id: &&u64| {
+            members.get(raft_id).is_some_and(|member| member.node == self.me)
+                || self.contacts.get(raft_id).is_some_and(|at| now.mono < *at + LEASE / 2)
+        };
+        voters.iter().filter(is_heard).count() > voters.len() / 2
+    }
+
     pub(super) fn findings(&self, now: Now) -> Findings {
         let (state, mut findings) = (self.state(), Findings::new());
         let mut add = |node: &NodeId, subject: &str, detail: String| {

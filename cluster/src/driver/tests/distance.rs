@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use wire::control::{NodeState, Request};
 
-use super::id;
 use super::trio::Trio;
+use super::{id, spec};
 use crate::command::CLOCK_START_UNIX_S;
-use crate::driver::{Input, Now};
+use crate::driver::{Driver, Input, Now};
 use crate::raft::Message;
 
 /// Share of packets that are lost.
@@ -138,4 +139,20 @@ fn election_follows_at_once_when_the_followers_reach_each_other_again() {
         let time = distant.fail_over();
         assert!(time <= limit, "seed {seed}: {time:?}");
     }
+}
+
+#[test]
+fn leader_that_only_sends_declares_no_node_down() {
+    let mut trio = Distant::new(600, 1).trio;
+    let now = Now { mono: trio.mono, unix_ms: CLOCK_START_UNIX_S * 1000 };
+    let request = Request::Register { spec: spec("near", 1) };
+    let register = Input::Request { id: None, token: 9, peer: id("near"), request };
+    trio.inbox.extend(trio.drivers.get_mut(&1).unwrap().step(now, [register]).unwrap().messages);
+    trio.run_until("a registration", |trio| !trio.replies.is_empty());
+
+    trio.loses = Box::new(|message| message.to == 1);
+    trio.run_until("the leader steps down", |trio| !trio.leads(1));
+    trio.run_until("a successor", |trio| trio.drivers.values().any(Driver::is_settled));
+    let successor = trio.drivers.values().find(|driver| driver.is_settled()).unwrap();
+    assert_eq!(successor.state().node(&id("near")).unwrap().state, NodeState::Up);
 }
