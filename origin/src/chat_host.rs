@@ -21,6 +21,10 @@ impl RoomHost for ChatHost {
         self.0.get(room).map(|room| room as Arc<dyn HomeRoom>)
     }
 
+    fn adopt<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, ()> {
+        Box::pin(async move { drop(self.0.adopt(room, None).await) })
+    }
+
     fn open<'a>(&'a self, room: &'a RoomId, may_open: bool) -> BoxFuture<'a, Placement> {
         Box::pin(async move {
             match self.0.open(room, may_open).await {

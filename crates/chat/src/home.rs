@@ -301,7 +301,13 @@ impl Sequencers {
         mut receiver: Receiver,
     ) -> Result<(), wire::Error> {
         let enter: EnterRoom = receiver.read_response(MAX_ENTER_BYTES, REQUEST_TIMEOUT).await?;
-        let inbox = match self.open(&enter.room, enter.open).await {
+        let mut opened = self.open(&enter.room, enter.open).await;
+        // The edge may know of a failover sooner than this node, and must not be sent back to the dead home.
+        if matches!(opened, Err(FromHome::NotHome { .. })) {
+            self.host.adopt(&enter.room).await;
+            opened = self.open(&enter.room, enter.open).await;
+        }
+        let inbox = match opened {
             Ok(inbox) => inbox,
             Err(answer) => {
                 sender.write_message(&answer).await?;

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
 use netlab::{ANY, Conditions};
 use serde_json::Value;
+use testkit::member::Member;
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, hls, http, present};
 use tokio::time::Instant;
@@ -249,6 +250,34 @@ async fn push_continues_after_a_long_cut_of_its_ingest() -> Result<()> {
     let room = get(e1, "rooms/live/cut").await.context("the room")?;
     ensure!(room["home"] == "o1" && !room["warnings"].to_string().contains("no_sound"), "{room}");
     ensure!(!pushing.is_finished(), "the encoder has lost its connection");
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn chat_reaches_a_new_home_that_learns_of_the_failover_after_the_edge() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    let [o1, o2, o3, e1] = &places;
+    e1.listing(&[o1])?;
+    e1.append("[log]\nfilter = \"info,chat=debug\"\n")?;
+    let wan = wan::between(&places, |_, _| 0)?;
+    let nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let pushing = keep_pushing(Publisher::connect(o3.at(1935), "live", "c").await?);
+    settle_at(o2, "live/c").await?;
+    let mut member = Member::join(e1.at(8080), "live/c", "the secret of a guest", None).await?;
+    wan.network.set_both("o1", "o3", Conditions::round_trip_ms(300));
+    nodes[1].signal("STOP").await?;
+    home(o1, "live/c", |home| home != "o2").await?;
+    let text = serde_json::json!({"t": "chat", "c": "1", "u": {"id": "u1"}, "x": "hello"});
+    eventually("the new home takes a message", async || {
+        let posted = http::post(o3.at(8081), "/api/v1/rooms/live/c/messages", &text).await.ok()?;
+        (posted.status < 300).then_some(())
+    })
+    .await?;
+    member.item(|item| item.to_string().contains("hello")).await?;
+    ensure!(!nodes[3].log().has(&["home not reached"]), "the edge was sent back to the dead home");
     pushing.abort();
     Ok(())
 }

@@ -20,6 +20,11 @@ pub trait RoomHost: Debug + Send + Sync + 'static {
 
     /// Finds the home of a room; this node becomes it if there is none and `may_open`.
     fn open<'a>(&'a self, room: &'a RoomId, may_open: bool) -> BoxFuture<'a, Placement>;
+
+    /// Takes the room if the leader has placed it here, which the control node beside this one may not know yet.
+    fn adopt<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// The home of a room.
