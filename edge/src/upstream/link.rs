@@ -59,11 +59,12 @@ pub(super) async fn run(inner: Arc<Inner>, slot: Arc<Slot>) {
             backoff: Backoff::new(FIRST_PAUSE, MAX_PAUSE),
             slow_home: None,
             tried: None,
+            subscribed: wire::Epoch::default(),
         };
         let denylist = inner.client.denylist();
         tokio::select! {
             () = shutdown.cancelled() => {}
-            () = idle(&slot) => debug!("upstream idle; closing"),
+            () = close_when_idle(&inner, &slot) => debug!("upstream idle; closing"),
             () = link.run() => {}
             () = inner.client.removed() => slot.superseded.cancel(),
             () = withdrawn(&denylist, &slot) => {
@@ -79,8 +80,8 @@ pub(super) async fn run(inner: Arc<Inner>, slot: Arc<Slot>) {
     inner.forget(&slot);
 }
 
-/// Ends when the slot has had no holder for [`IDLE_LINGER`].
-async fn idle(slot: &Slot) {
+/// Closes the slot when it has had no holder for [`IDLE_LINGER`].
+async fn close_when_idle(inner: &Inner, slot: &Arc<Slot>) {
     let mut holders = slot.holders.subscribe();
     loop {
         if holders.wait_for(|count| *count == 0).await.is_err() {
@@ -90,7 +91,11 @@ async fn idle(slot: &Slot) {
         let linger =
             if matches!(*slot.phase.borrow(), Phase::Unknown) { UNKNOWN_TTL } else { IDLE_LINGER };
         if timeout(linger, holders.wait_for(|count| *count > 0)).await.is_err() {
-            return;
+            // Under the lock: a holder that arrives now must not get a feed that nothing fills any more.
+            let count = slot.holders.borrow();
+            if *count == 0 {
+                return inner.forget(slot);
+            }
         }
     }
 }
@@ -108,6 +113,8 @@ struct Link<'a> {
     slow_home: Option<BackOff>,
     /// The latest epoch that was looked up.
     tried: Option<wire::Epoch>,
+    /// The epoch of the latest subscription.
+    subscribed: wire::Epoch,
 }
 
 impl Link<'_> {
@@ -119,28 +126,25 @@ impl Link<'_> {
                 session = detour => Some(self.accept(session)),
             };
             let (started, ended) = match found {
-                None => return,
+                None => return self.slot.superseded.cancel(),
                 Some(Err(error)) => (Instant::now(), Err(error)),
                 // Boxed: a name without a stream has a task, too, which must cost little.
-                Some(Ok(session)) => {
-                    let (started, epoch) = (Instant::now(), session.epoch);
-                    (started, Box::pin(self.follow(session)).await.map(|end| (end, epoch)))
-                }
+                Some(Ok(session)) => (Instant::now(), Box::pin(self.follow(session)).await),
             };
             self.slot.is_on_detour.store(false, std::sync::atomic::Ordering::Relaxed);
             self.slot.moves.send_replace(None);
             match ended {
-                Ok((End::Finished, epoch)) => {
+                Ok(End::Finished) => {
                     info!("stream ended");
-                    self.after_the_end(epoch).await;
+                    self.after_the_end().await;
                     return;
                 }
-                Ok((End::Moved, _)) => self.backoff.reset(),
-                Ok((End::RelayFailed, _)) => {
+                Ok(End::Moved) => self.backoff.reset(),
+                Ok(End::RelayFailed) => {
                     self.slot.is_cut_off.send_replace(true);
                     self.backoff.reset();
                 }
-                Ok((End::NotHome, _)) => self.rest().await,
+                Ok(End::NotHome) => self.rest().await,
                 Err(Error::OtherStream) => {
                     info!("stream ended; another one has begun");
                     self.slot.superseded.cancel();
@@ -271,7 +275,10 @@ impl Link<'_> {
     }
 
     /// Keeps an ended stream readable until the room goes on under another epoch.
-    async fn after_the_end(&mut self, epoch: wire::Epoch) {
+    async fn after_the_end(&mut self) {
+        // A relay passes on the stream of a new home without a new subscription.
+        let epoch =
+            self.subscribed.max(wire::Epoch(self.receiver.target().announced().header().epoch.0));
         let again = async {
             // The next grant may have been seen before the end of this stream arrived.
             let mut location = self.watch.current();
@@ -342,6 +349,7 @@ impl Link<'_> {
     fn accept(&mut self, session: Session) -> Result<Session, Error> {
         let Session { route, relay, epoch, .. } = &session;
         self.receiver.accept(self.now_ms(), session.upstream(), *epoch)?;
+        self.subscribed = *epoch;
         self.slot.is_cut_off.send_if_modified(std::mem::take);
         info!(?route, ?relay, %epoch, "subscribed");
         Ok(session)

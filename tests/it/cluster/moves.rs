@@ -71,6 +71,29 @@ async fn moved_room_continues_without_a_gap() -> Result<()> {
     Ok(())
 }
 
+/// Another copy of the stream could list other segments than this edge has shown.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn edge_keeps_a_stream_that_ends_after_a_move() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [o1, o2, o3, e1] = &lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    o2.append("[room]\npublish_grace = \"2s\"\n")?;
+    let (_o1, _o2, _o3, edge) = tokio::try_join!(o1.start(), o2.start(), o3.start(), e1.start())?;
+    let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "moved").await?);
+    let mut crowd = Crowd::gather(&[e1.at(8080)], "live/moved").await?;
+    tokio::try_join!(settle_at(o2, "live/moved"), crowd.watch(3))?;
+    pushing.abort();
+    crowd.hls.watch(|_, list| list.ended).await?;
+    for _ in 0..10 {
+        testkit::http::get(e1.at(8080), "/live/moved/main.m3u8").await?;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let lines = edge.log().lines();
+    let ends = lines.iter().filter(|line| line.contains("stream ended") && !line.contains("early"));
+    ensure!(ends.count() == 1, "{lines:#?}");
+    Ok(())
+}
+
 /// Ends a node in order and starts it again, until the cluster counts on it.
 async fn restart(node: Tidewater, place: &Place, asked: &Place) -> Result<Tidewater> {
     ensure!(node.terminate().await? == Some(0), "{} did not stop in order", place.id);
