@@ -14,6 +14,7 @@ use replication::{End, Error, Event, Input};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::{debug, info};
 use wire::NodeId;
+use wire::control::NodeState;
 use wire::replica::{FromHome, Move};
 
 use super::{Link, Opening, home_of};
@@ -71,7 +72,7 @@ impl Link<'_> {
             let input = tokio::select! {
                 input = current.session.next(deadline) => input,
                 location = self.watch.changed() => match location.placement {
-                    Some(grant) => self.placed(&grant, &current),
+                    Some(grant) => self.placed(&grant, &current)?,
                     // Placement that forgets the room, or a control plane without a leader, stops
                     // nothing: the home goes on until it says otherwise.
                     None => continue,
@@ -121,14 +122,24 @@ impl Link<'_> {
         }
     }
 
-    fn placed(&self, grant: &Grant, current: &Following) -> Input {
-        let mut home = self.slot.home.lock();
+    fn placed(&mut self, grant: &Grant, current: &Following) -> Result<Input, Error> {
+        let (mut home, nodes) = (self.slot.home.lock(), self.inner.client.nodes());
+        let state = home.as_ref().and_then(|(node, _)| Some(nodes.borrow().get(node)?.state));
+        // A home that is down announces no move, even if it still sends.
+        if state == Some(NodeState::Down)
+            && current.successor.is_none()
+            && current.session.route == Route::Home
+            && grant.epoch > current.session.epoch
+        {
+            let _ = self.receiver.handle(self.now_ms(), Input::Placed(grant.epoch))?;
+            return Ok(Input::Closed);
+        }
         if home.is_none()
             || (current.session.route != Route::Home && grant.epoch > current.session.epoch)
         {
             *home = Some(home_of(grant));
         }
-        Input::Placed(grant.epoch)
+        Ok(Input::Placed(grant.epoch))
     }
 
     /// Returns whether the room continues at the new home of a planned move.
