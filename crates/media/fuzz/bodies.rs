@@ -161,3 +161,27 @@ fn check(manifest: &Manifest) {
 fn without_map_hint(text: String) -> String {
     text.lines().filter(|line| !line.starts_with("#EXT-X-PRELOAD-HINT:TYPE=MAP")).collect()
 }
+
+/// A playlist of another server.
+pub(crate) fn remote_playlist(data: &[u8]) {
+    use playlist::remote::Playlist;
+    let Ok(Playlist::Media(list)) = Playlist::parse(data) else { return };
+    assert!(list.first_number.checked_add(list.segments.len() as u64).is_some());
+    for segment in &list.segments {
+        assert!(segment.resource.range.as_ref().is_none_or(|range| !range.is_empty()));
+        assert!(segment.duration.as_secs() <= 60);
+    }
+}
+
+/// Packed AAC, or an init segment with its fragments.
+pub(crate) fn remote_segment(data: &[u8]) {
+    let fragments = fmp4::demux::Demuxer::new(data).and_then(|demuxer| demuxer.segment(data));
+    let packed = media::codec::aac::packed::demux(Bytes::copy_from_slice(data));
+    for mut packets in fragments.into_iter().chain(packed) {
+        let bytes: usize = packets.iter().filter_map(|packet| packet.data()).map(Bytes::len).sum();
+        assert!(packets.len() <= data.len() && bytes <= 3 * data.len());
+        for packet in &mut packets {
+            packet.shift(packet.time_us().unwrap_or(0).saturating_neg());
+        }
+    }
+}

@@ -6,6 +6,7 @@
 //! files hold that.
 
 mod boxes;
+pub mod demux;
 mod init;
 mod part;
 mod sample_entry;

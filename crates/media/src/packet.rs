@@ -121,6 +121,22 @@ impl Packet {
         }
     }
 
+    /// The decode time of a frame, in microseconds.
+    #[must_use]
+    pub fn time_us(&self) -> Option<i64> {
+        let Self::Frame { timing, .. } = self else { return None };
+        Some(timing.microseconds(timing.dts))
+    }
+
+    /// Moves a frame in time.
+    pub fn shift(&mut self, by_us: i64) {
+        if let Self::Frame { timing, .. } = self {
+            let [dts, pts] =
+                [timing.dts, timing.pts].map(|it| timing.microseconds(it).saturating_add(by_us));
+            *timing = Timing { dts, pts, timescale: MICROSECONDS };
+        }
+    }
+
     /// Its coded bytes, if it has any.
     #[must_use]
     pub fn data(&self) -> Option<&Bytes> {
@@ -153,6 +169,12 @@ impl Timing {
         self.milliseconds(self.pts.saturating_sub(self.dts)).clamp(-0x80_0000, 0x7f_ffff) as i32
     }
 
+    /// Limited, so that sums and differences of times do not overflow.
+    fn microseconds(&self, ticks: i64) -> i64 {
+        (i128::from(ticks) * 1_000_000 / i128::from(self.timescale.get())).clamp(-1 << 58, 1 << 58)
+            as i64
+    }
+
     fn milliseconds(&self, ticks: i64) -> i128 {
         let (ticks, timescale) = (i128::from(ticks), i128::from(self.timescale.get()));
         match self.timescale {
@@ -162,6 +184,7 @@ impl Timing {
     }
 }
 
+const MICROSECONDS: NonZeroU32 = NonZeroU32::new(1_000_000).expect("not zero");
 const MILLISECONDS: NonZeroU32 = NonZeroU32::new(1000).expect("not zero");
 
 impl Hints {

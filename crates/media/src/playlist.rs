@@ -13,6 +13,7 @@ pub mod check;
 pub mod format;
 pub mod query;
 pub mod reload;
+pub mod remote;
 mod reports;
 mod ts;
 

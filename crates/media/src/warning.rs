@@ -227,9 +227,7 @@ impl std::fmt::Display for Warning {
             }
             Self::OpenGop => f.write_str("open GOPs may start with errors; set closed GOPs"),
             Self::Interlaced => f.write_str("interlaced video shows combing: deinterlace it"),
-            Self::TimestampJump => {
-                f.write_str("timestamps jump: check the encoder's source and clock")
-            }
+            Self::TimestampJump => f.write_str("timestamps jump: check the source and its clock"),
             Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
             Self::BackupLost => f.write_str("the backup encoder is not sending: check it"),
             Self::MainLost => f.write_str("the backup is on air: check the main encoder"),

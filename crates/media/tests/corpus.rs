@@ -44,3 +44,13 @@ fn aac_config() {
 fn manifest_entry() {
     replay("manifest_entry", bodies::manifest_entry);
 }
+
+#[test]
+fn remote_playlist() {
+    replay("remote_playlist", bodies::remote_playlist);
+}
+
+#[test]
+fn remote_segment() {
+    replay("remote_segment", bodies::remote_segment);
+}

@@ -10,6 +10,7 @@
 
 pub mod adts;
 pub mod latm;
+pub mod packed;
 mod silence;
 
 use bytes::Bytes;
