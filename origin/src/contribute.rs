@@ -2,14 +2,13 @@
 //!
 //! In: a push that this node has accepted. Out: its messages to the room's home, in process or on one ordered stream
 //! ([`home`] is the other end). When the home is lost or moves, the publisher's connection stays: the [`Relay`] sends
-//! the next home what that one lacks of the last seconds, which [`replay`] keeps. In a move, both homes get the push
+//! the next home what that one lacks of the last seconds, which [`Replay`] keeps. In a move, both homes get the push
 //! until the new one takes over.
 //!
 //! Does not decide which push has the room: the home does.
 
 pub(crate) mod codec;
 pub(crate) mod home;
-pub(crate) mod replay;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -34,8 +33,8 @@ use wire::version::V0_3;
 use wire::{Epoch, Extensible, RoomId};
 
 use self::codec::Encoder;
-use self::replay::Replay;
 use crate::error::Error;
+use crate::ingest::replay::Replay;
 use crate::ingest::{IngestMessage, Intake, Publication, PublisherInfo, Pushed, Undelivered};
 use crate::registry::{Place, Registry};
 use crate::room::{Room, elapsed_ms};

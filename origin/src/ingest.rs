@@ -6,6 +6,7 @@
 pub(crate) mod conversion;
 pub(crate) mod normalize;
 pub mod publication;
+pub(crate) mod replay;
 pub(crate) mod restrictions;
 
 use std::net::SocketAddr;

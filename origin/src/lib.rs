@@ -215,6 +215,11 @@ impl Origin {
         self.srt.as_ref().map(srt::Server::local_addr)
     }
 
+    /// Gives playouts the recordings of the cluster. Only the first call counts.
+    pub fn set_library(&self, library: Arc<recording::library::Library>) {
+        let _ = self.rooms.tasks.puller.library.set(library);
+    }
+
     /// The SRT port, if there is one.
     #[must_use]
     pub fn srt(&self) -> Option<&srt::Server> {

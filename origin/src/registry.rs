@@ -43,7 +43,7 @@ pub(crate) struct Registry {
     max_rooms: usize,
     metrics: Arc<Metrics>,
     authority: Arc<Authority>,
-    tasks: Arc<RoomTasks>,
+    pub(crate) tasks: Arc<RoomTasks>,
     /// The node shuts down: rooms that close keep their placement.
     leaving: CancellationToken,
     handoff: Arc<Handoff>,

@@ -28,7 +28,7 @@ pub(crate) struct RoomTasks {
     client: Client,
     pub(crate) settings: LiveSettings,
     forwarder: Arc<Forwarder>,
-    puller: Puller,
+    pub(crate) puller: Puller,
     transcoding: Transcoding,
     converters: Arc<Converters>,
     pub(crate) standby: Arc<opus::Standby>,

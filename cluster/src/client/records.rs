@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use wire::control::{
-    ClusterStatus, NEVER_EXPIRES, NodeInfo, NodeState, Record, RecordKind, RecordUsage,
-    RecordValue, Refusal, Request, Response, Roles,
+    ClusterStatus, NEVER_EXPIRES, NodeInfo, NodeState, Playout, Record, RecordKind, RecordUsage,
+    RecordValue, Refusal, Request, Response, Roles, Source,
 };
 use wire::{NodeId, RoomId};
 
@@ -101,10 +101,12 @@ impl Client {
         Ok(records)
     }
 
-    /// Whether the room is known to have no source. The list of sources may lag behind a removal, and a room that
-    /// is opened again in that time replaces its ended stream before viewers have seen the end.
+    /// Whether the room is known to have no source, or a playout that is not due. The list of sources may lag behind a
+    /// removal, and a room that is opened again in that time replaces its ended stream before viewers have seen the end.
     pub async fn lacks_source(&self, room: &RoomId) -> bool {
-        self.records(room, RecordKind::SOURCE, 0).await.is_ok_and(|records| records.is_empty())
+        let Ok(records) = self.records(room, RecordKind::SOURCE, 0).await else { return false };
+        let playout = Source::from_records(&records).as_ref().and_then(Playout::from_source);
+        records.is_empty() || playout.is_some_and(|it| !it.is_due(base::clock::unix_ms()))
     }
 
     /// As [`Self::records`], of all kinds.

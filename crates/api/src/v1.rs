@@ -17,6 +17,7 @@ mod keys;
 mod messages;
 mod obs;
 mod opening;
+mod playout;
 pub(crate) mod pushes;
 mod recordings;
 mod records;
@@ -113,6 +114,7 @@ pub(crate) fn routes() -> Routes {
         .merge(keys::routes())
         .merge(messages::routes())
         .merge(opening::routes())
+        .merge(playout::routes())
         .merge(pushes::routes())
         .merge(recordings::routes())
         .merge(records::routes())

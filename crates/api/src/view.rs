@@ -8,6 +8,7 @@ mod encoders;
 mod fleet;
 pub(crate) mod format;
 mod links;
+mod playout;
 mod recordings;
 mod records;
 mod sanctions;
@@ -24,6 +25,7 @@ pub use self::access::{
 pub use self::checkup::{CertificateExpiry, Checkup, NodeCheckup};
 pub use self::encoders::{EncoderRole, Encoders, NewEncoder, Standby};
 pub use self::links::{Link, Links, MissingNode, MissingReason};
+pub use self::playout::{NewPlayout, Playout};
 pub use self::recordings::{
     Clip, ExpiringRecordings, MissingRange, NewClip, NewRecordingCatalog, NewRecordingSettings,
     PendingErasure, Recording, RecordingAudit, RecordingAuditEntry, RecordingCatalog,

@@ -16,6 +16,7 @@ mod key;
 mod migration;
 mod moderation;
 mod node;
+mod playout;
 mod pull;
 mod recording;
 mod records;

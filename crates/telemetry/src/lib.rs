@@ -20,6 +20,7 @@ use prometheus::{
     IntCounterVec, IntGauge, Registry, TextEncoder,
     proto::{Metric, MetricFamily, MetricType},
 };
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::{
     EnvFilter, Layer, fmt::format::JsonFields, layer::SubscriberExt, registry, reload,
     util::SubscriberInitExt,
@@ -59,8 +60,11 @@ impl Logs {
         } else {
             lines.event_format(JsonLines).fmt_fields(JsonFields::new()).boxed()
         };
+        // The RTSP library logs URLs and headers, which hold the credentials of cameras.
+        let secrets =
+            Targets::new().with_default(LevelFilter::TRACE).with_target("retina", LevelFilter::OFF);
         // A second node of the same process (tests) keeps the first one's subscriber.
-        if registry::Registry::default().with(filter).with(lines).try_init().is_ok() {
+        if registry::Registry::default().with(filter).with(lines).with(secrets).try_init().is_ok() {
             std::panic::set_hook(Box::new(log_panic));
         }
         Ok(Self { filter: handle })

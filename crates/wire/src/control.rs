@@ -14,6 +14,7 @@ mod denylist;
 mod facts;
 mod key;
 mod node;
+mod playout;
 mod record;
 mod refusal;
 mod status;
@@ -35,6 +36,7 @@ pub use self::key::{KeyId, KeyInfo, SecretHash};
 pub use self::node::{
     Capacity, Conditions, Load, NodeInfo, NodeSpec, NodeState, RegionSubscribers, Roles, Versions,
 };
+pub use self::playout::Playout;
 pub use self::record::{
     MAX_RECORD_BYTES, MAX_RECORD_ID_BYTES, MAX_SOURCES, PullMode, Record, RecordKind, RecordUsage,
     RecordValue, Source,

@@ -3,26 +3,36 @@
 //! In: the room's [`Source`], and its viewers. Out: a push into the room, and a status. Rooms are opened for this by
 //! the registry. A publisher that has the room keeps it.
 
+mod failure;
+mod hls;
+mod http;
 mod player;
+mod playout;
+mod rtmp;
+mod rtsp;
+mod srt;
 mod url;
 
+use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster::Client;
-use media::flv::reader::Tag;
-use media::flv::{self, TagKind};
+use media::packet::Packet;
+use media::track::TrackId;
 use meter::Meter as _;
 use prometheus::{IntCounter, Registry};
+use recording::library::Library;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span};
 use transport::outbound::Outbound;
 use wire::RoomId;
-use wire::contribute::Admission;
-use wire::control::{PullMode, RecordKind, Source};
+use wire::contribute::{Admission, PushDetails, PushRole};
+use wire::control::{Playout, PullMode, RecordKind, Source};
 
-use self::player::{Failure, Player};
+use self::failure::Failure;
+use self::player::Player;
 pub use self::url::SourceUrl;
 use crate::ingest::Undelivered;
 use crate::ingest::conversion::Converters;
@@ -41,7 +51,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_IDLE: Duration = Duration::from_secs(50);
 
 /// Data messages kept from before the first media; older ones are dropped.
-const MAX_EARLY_TAGS: usize = 4;
+const MAX_EARLY_PACKETS: usize = 4;
+
+/// Stored media that is released at once, which saves wake-ups.
+const PACE: Duration = Duration::from_millis(30);
 
 /// The encoder of a pulled stream, as the API shows it.
 const ENCODER: &str = "(pulled)";
@@ -53,6 +66,8 @@ pub(crate) struct Puller {
     outbound: Outbound,
     linger: Duration,
     converters: Arc<Converters>,
+    /// The recordings for playouts, if this node has a store.
+    pub(crate) library: OnceLock<Arc<Library>>,
     received: IntCounter,
     failures: IntCounter,
 }
@@ -70,7 +85,15 @@ impl Puller {
             .counter("tidewater_pull_received_bytes_total", "Bytes pulled from other servers.")?;
         let failures =
             registry.counter("tidewater_pull_failures_total", "Failed or interrupted pulls.")?;
-        Ok(Self { client, outbound, linger, converters, received, failures })
+        Ok(Self {
+            client,
+            outbound,
+            linger,
+            converters,
+            library: OnceLock::new(),
+            received,
+            failures,
+        })
     }
 
     /// Serves a room as its source changes.
@@ -120,6 +143,10 @@ impl Task<'_> {
             return std::future::pending().await;
         };
         let status = room.statuses().add(RecordKind::SOURCE, Source::ID);
+        if let Some(playout) = Playout::from_source(source) {
+            Box::pin(self.play_out(&playout, &status)).await;
+            return std::future::pending().await;
+        }
         loop {
             let mut renewed = room.demand().renewed.notified();
             while !puller.is_wanted(room, source.mode) {
@@ -144,7 +171,10 @@ impl Task<'_> {
 
     /// Ends a pulled stream at once: no publisher will return to it.
     async fn end_stream(&mut self) {
-        if std::mem::take(&mut self.has_stream) && !self.has_publisher() {
+        if std::mem::take(&mut self.has_stream)
+            && !self.has_publisher()
+            && self.room.facts().standby.is_none()
+        {
             info!("pull ended");
             self.room.stop(ingest::closing()).await;
         }
@@ -152,20 +182,28 @@ impl Task<'_> {
 
     fn has_publisher(&self) -> bool {
         let facts = self.room.facts();
-        facts.state == State::Live && facts.encoder.is_some_and(|name| name != ENCODER)
+        let is_own =
+            facts.details.role == PushRole::Playout || facts.encoder.as_deref() == Some(ENCODER);
+        facts.state == State::Live && !is_own
+    }
+
+    /// Whether a publisher has the place of the pull. Beside a backup encoder, the pull is the main one.
+    fn is_displaced(&self) -> bool {
+        let facts = self.room.facts();
+        self.has_publisher() && (facts.details.role == PushRole::Main || facts.standby.is_some())
     }
 
     async fn keep_pulling(&mut self, url: &str, status: &Status) {
-        let mut was_offline = false;
+        let (mut was_offline, played) = (false, hls::Played::default());
         loop {
-            if self.has_publisher() {
+            if self.is_displaced() {
                 self.has_stream = false;
                 status.idle();
                 sleep(POLL).await;
                 continue;
             }
             status.connecting();
-            let failure = match self.open(url, status).await {
+            let failure = match self.open(url, status, &played).await {
                 Err(failure) if failure.is_offline() => {
                     if !std::mem::replace(&mut was_offline, true) {
                         self.puller.failures.inc();
@@ -175,8 +213,8 @@ impl Task<'_> {
                     continue;
                 }
                 Err(failure) => failure,
-                Ok((player, tags)) => {
-                    let Err(failure) = self.pull(player, tags, status).await;
+                Ok((player, first)) => {
+                    let Err(failure) = self.pull(player, first, status).await;
                     failure
                 }
             };
@@ -196,18 +234,23 @@ impl Task<'_> {
     }
 
     /// Connects, and reads up to the first audio or video. Servers send data messages without a stream too.
-    async fn open(&self, url: &str, status: &Status) -> Result<(Player, Vec<Tag>), Failure> {
+    async fn open(
+        &self,
+        url: &str,
+        status: &Status,
+        played: &hls::Played,
+    ) -> Result<(Player, Vec<Packet>), Failure> {
         let Puller { client, outbound, .. } = self.puller;
         let url = SourceUrl::parse(url).map_err(Failure::Url)?;
         let mut player =
-            timeout(TIMEOUT, Player::open(outbound, url, &client.user_agent())).await??;
+            timeout(TIMEOUT, Player::open(outbound, url, &client.user_agent(), played)).await??;
         let mut begun = pin!(async move {
-            let mut tags: Vec<Tag> = Vec::new();
-            while tags.last().is_none_or(|tag| tag.kind == TagKind::Script) {
-                tags.drain(..tags.len().saturating_sub(MAX_EARLY_TAGS));
-                tags.push(player.next().await?);
+            let mut packets = Vec::new();
+            while !has_media(&packets) {
+                packets.drain(..packets.len().saturating_sub(MAX_EARLY_PACKETS));
+                player.read(&mut packets).await?;
             }
-            Ok((player, tags))
+            Ok((player, packets))
         });
         match timeout(TIMEOUT, &mut begun).await {
             Ok(begun) => begun,
@@ -218,48 +261,67 @@ impl Task<'_> {
         }
     }
 
-    /// Publishes `first`, and what the connection delivers after it.
+    /// Publishes `packets`, and what the connection delivers after them.
     async fn pull(
         &mut self,
         mut player: Player,
-        first: Vec<Tag>,
+        mut packets: Vec<Packet>,
         status: &Status,
     ) -> Result<std::convert::Infallible, Failure> {
-        let Puller { client, received, .. } = self.puller;
-        let (mut publication, intake) = Publication::new();
+        let (mut publication, _) =
+            self.publish(PushRole::Main, player.server, rand::random()).await?;
         publication.convert(self.puller.converters.for_push(self.room.id()));
-        let publisher = PublisherInfo {
-            ingest: client.node().clone(),
-            source: player.server,
-            encoder: ENCODER.to_owned(),
-            since_unix_ms: base::clock::unix_ms(),
-            publish: rand::random::<u64>().max(1),
-            priority: 0,
-            admission: Admission::default(),
-            details: Arc::default(),
-        };
-        let pushed = Pushed { intake, publisher, has_past: false };
-        self.room.publish(pushed).await.map_err(|refusal| Failure::Room(refusal.description))?;
-        self.has_stream = true;
         info!(server = %player.server, "pull started");
         status.live();
         deliver(&mut publication, IngestMessage::Numbered { next: 0 }).await?;
-        let (mut first, mut deadline) = (first.into_iter(), Instant::now() + TIMEOUT);
+        let mut deadline = Instant::now();
         loop {
-            let tag = match first.next() {
-                Some(tag) => tag,
-                None => tokio::time::timeout_at(deadline, player.next()).await??,
-            };
-            received.inc_by(tag.body.len() as u64);
-            status.transferred(tag.body.len());
-            for packet in flv::demux(&tag) {
-                deliver(&mut publication, packet.into()).await?;
+            let is_alive = has_media(&packets);
+            for message in packets.drain(..).map(IngestMessage::from) {
+                self.puller.received.inc_by(message.payload_bytes() as u64);
+                status.transferred(message.payload_bytes());
+                deliver(&mut publication, message).await?;
             }
-            if tag.kind != TagKind::Script {
+            if is_alive {
                 deadline = Instant::now() + TIMEOUT;
             }
+            tokio::time::timeout_at(deadline, player.read(&mut packets)).await??;
         }
     }
+
+    /// Enters the room as the push `name`. Also returns the first message that the room wants of it.
+    async fn publish(
+        &mut self,
+        role: PushRole,
+        source: SocketAddr,
+        name: u64,
+    ) -> Result<(Publication, Option<u64>), Failure> {
+        let (publication, intake) = Publication::new();
+        let publisher = PublisherInfo {
+            ingest: self.puller.client.node().clone(),
+            source,
+            encoder: if role == PushRole::Playout { "(playout)" } else { ENCODER }.to_owned(),
+            since_unix_ms: base::clock::unix_ms(),
+            publish: name.max(1),
+            priority: 0,
+            admission: Admission::default(),
+            details: Arc::new(PushDetails { role, ..PushDetails::default() }),
+        };
+        let accepted = self.room.publish(Pushed { intake, publisher, has_past: false }).await;
+        let from = accepted.map_err(|refusal| Failure::Room(refusal.description))?;
+        self.has_stream = true;
+        Ok((publication, from))
+    }
+}
+
+fn has_media(packets: &[Packet]) -> bool {
+    packets.iter().any(|packet| packet.track().is_some())
+}
+
+/// The start of a segment: the time of its first video frame, or else of its first frame.
+fn start_us(packets: &[Packet]) -> Option<i64> {
+    let mut video = packets.iter().filter(|it| it.track() == Some((TrackId::Video, 0)));
+    video.find_map(Packet::time_us).or_else(|| packets.iter().find_map(Packet::time_us))
 }
 
 async fn deliver(publication: &mut Publication, message: IngestMessage) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster::placement::{self, Candidate};
 use cluster::{Client, RoomWatch};
 use futures_util::{StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use wire::RoomId;
 use wire::control::{PullMode, RecordKind};
 use wire::node_api::TaskState;
@@ -25,11 +25,20 @@ const START_POLL: Duration = Duration::from_millis(20);
 /// Rooms that are opened at once; further ones wait.
 const MAX_OPENING: usize = 256;
 
+/// Interval at which a playout that is not due is read again; shorter than its lead.
+const DORMANT_POLL: Duration = Duration::from_secs(4);
+
 /// Has a room pulled for a viewer. Returns whether it has a stream, once the attempt is decided.
 pub(crate) async fn for_viewer(rooms: &Arc<Registry>, id: &RoomId) -> bool {
     let client = rooms.client();
     if is_forbidden(client, id) {
         return false;
+    }
+    // Edges cannot read a source, so they also ask for playouts that are not due. Their claim needs a room that ends.
+    let is_listed = client.watch_sources().borrow().rooms.get(id) == Some(&PullMode::Always);
+    let is_dormant = is_listed && client.lacks_source(id).await;
+    if is_dormant && let Some(room) = rooms.get(id) {
+        return room.facts().has_stream();
     }
     let Ok(Place::Here(room)) = rooms.activate(id, Some(client.node())).await else { return false };
     room.demand().renew();
@@ -40,7 +49,7 @@ pub(crate) async fn for_viewer(rooms: &Arc<Registry>, id: &RoomId) -> bool {
             .any(|task| task.failures > 0 && task.state != TaskState::Live)
     };
     let decided = async {
-        while room.facts().state == State::Idle && !has_failed() {
+        while room.facts().state == State::Idle && !is_dormant && !has_failed() {
             sleep(START_POLL).await;
         }
     };
@@ -52,6 +61,7 @@ pub(crate) async fn for_viewer(rooms: &Arc<Registry>, id: &RoomId) -> bool {
 pub(crate) async fn keep_open(rooms: Arc<Registry>) {
     let client = rooms.client();
     let (mut list, mut watches) = (client.watch_sources(), BTreeMap::new());
+    let mut dormant = BTreeMap::<RoomId, Instant>::new();
     list.mark_changed();
     loop {
         if timeout(POLL, list.changed()).await.is_ok() {
@@ -61,19 +71,26 @@ pub(crate) async fn keep_open(rooms: Arc<Registry>) {
                 watches.entry(id.clone()).or_insert_with(|| client.watch_room(id));
             }
         }
+        dormant.retain(|id, since| since.elapsed() < DORMANT_POLL && watches.contains_key(id));
         let is_due = |id: &RoomId| {
-            rooms.get(id).is_none_or(|room| room.is_over()) && !is_forbidden(client, id)
+            rooms.get(id).is_none_or(|room| room.is_over())
+                && !is_forbidden(client, id)
+                && !dormant.contains_key(id)
         };
         let due = watches.iter().filter(|(id, watch)| is_ours(client, watch) && is_due(id));
         let due: Vec<RoomId> = due.map(|(id, _)| id.clone()).collect();
         let (rooms, node) = (&rooms, client.node());
         // A refusal is logged by the registry, and tried again in the next round.
         let open = |id: RoomId| async move {
-            if !client.lacks_source(&id).await {
-                let _ = rooms.activate(&id, Some(node)).await;
+            if client.lacks_source(&id).await {
+                return Some((id, Instant::now()));
             }
+            let _ = rooms.activate(&id, Some(node)).await;
+            None
         };
-        stream::iter(due).for_each_concurrent(MAX_OPENING, open).await;
+        let results: Vec<_> =
+            stream::iter(due).map(open).buffer_unordered(MAX_OPENING).collect().await;
+        dormant.extend(results.into_iter().flatten());
     }
 }
 

@@ -667,8 +667,8 @@ mod tests {
     use wire::{Epoch, NodeId};
 
     use super::*;
-    use crate::contribute::replay::Replay;
     use crate::ingest::normalize::tests::card_packets;
+    use crate::ingest::replay::Replay;
 
     fn core() -> Core {
         let grant = Grant {

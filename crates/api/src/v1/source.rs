@@ -10,7 +10,7 @@ use http::{HeaderMap, StatusCode};
 use origin::SourceUrl;
 use wire::{
     RoomId,
-    control::{MAX_SOURCES, RecordKind, Source},
+    control::{MAX_SOURCES, Playout, RecordKind, Source},
 };
 
 use super::{ApiResult, Routes, control, json, room_of, router, tasks::Statuses};
@@ -36,7 +36,7 @@ async fn show(
     Ok(Json(view::Source { url, mode, status }))
 }
 
-/// Pull a room from another server over HTTP-FLV or RTMP.
+/// Pull a room from another server over HTTP-FLV, HLS, RTMP, RTSP or SRT.
 #[utoipa::path(put, path = "/rooms/{app}/{name}/source", security(("bearer" = [Rooms])),
     request_body = view::NewSource, responses((status = 200, body = view::Source)))]
 async fn set(
@@ -50,12 +50,12 @@ async fn set(
     let url = SourceUrl::parse(&new.url)
         .map_err(|why| Problem::unprocessable(format!("url: {why}")))?
         .shown();
-    let sources = control(state.client.sources()).await?;
-    if sources.len() >= MAX_SOURCES && !sources.contains_key(&room) {
-        return Err(Problem::unprocessable(format!(
-            "the limit of {MAX_SOURCES} rooms with a source has been reached; remove one"
-        )));
+    let playout = stored(&state, &room).await?.as_ref().and_then(Playout::from_source);
+    if playout.is_some_and(|it| !it.is_over(base::clock::unix_ms())) {
+        let why = format!("room {room} has a playout; remove it first");
+        return Err(Problem::new(StatusCode::CONFLICT, why));
     }
+    check_limit(&state, &room).await?;
     let source = Source { mode: new.mode.unwrap_or_default(), url: new.url };
     control(state.client.set_record(&room, KIND, Source::ID, Some(source.to_value()), 1)).await?;
     tracing::info!(%room, url, "source set by the operator");
@@ -77,7 +77,21 @@ async fn remove(
 }
 
 async fn source(state: &AdminState, room: &RoomId) -> ApiResult<Source> {
-    let records = control(state.client.records(room, KIND, 0)).await?;
-    Source::from_records(&records)
-        .ok_or_else(|| Problem::not_found(format!("room {room} has no source")))
+    let source = stored(state, room).await?.filter(|it| Playout::from_source(it).is_none());
+    source.ok_or_else(|| Problem::not_found(format!("room {room} has no source")))
+}
+
+/// The room's pull source or playout.
+pub(super) async fn stored(state: &AdminState, room: &RoomId) -> ApiResult<Option<Source>> {
+    Ok(Source::from_records(&control(state.client.records(room, KIND, 0)).await?))
+}
+
+pub(super) async fn check_limit(state: &AdminState, room: &RoomId) -> ApiResult<()> {
+    let sources = control(state.client.sources()).await?;
+    if sources.len() >= MAX_SOURCES && !sources.contains_key(room) {
+        return Err(Problem::unprocessable(format!(
+            "the limit of {MAX_SOURCES} rooms with a source has been reached; remove one"
+        )));
+    }
+    Ok(())
 }

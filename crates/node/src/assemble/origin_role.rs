@@ -46,6 +46,7 @@ pub(super) async fn start(
         Origin::start(origin, plan.id.clone(), client.clone(), links.clone(), registry, refused)
             .await;
     let mut origin = started.map_err(|error| named(error, config))?;
+    parts.library.inspect(|library| origin.set_library(Arc::clone(library)));
     if let Some(listen) = *config.srt.listen {
         let opened = match origin.listen_srt(listen).await {
             Err(error) if plan.may_move(config, "srt.listen", &error) => {

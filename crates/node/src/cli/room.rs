@@ -8,7 +8,7 @@ use wire::{NodeId, RoomId};
 use super::{
     Ask,
     client::Client,
-    forward, pull, records, switch,
+    forward, playout, pull, records, switch,
     table::{or_dash, printable, table},
     transcode, visibility,
 };
@@ -91,6 +91,8 @@ pub(super) enum Command {
     Forward(forward::Forward),
     /// Pull a room's stream over HTTP-FLV, HLS, RTMP, RTSP or SRT, or show its source
     Pull(pull::Pull),
+    /// Play a recording or a clip as a live room, or show the playout
+    Playout(playout::Playout),
     /// Switch a room to its main or its backup encoder
     Switch(switch::Switch),
     /// Enable or disable transcoding of a room, or show its renditions
@@ -202,22 +204,25 @@ pub(super) fn execute(command: Command, sources: Sources) -> anyhow::Result<()> 
         Command::Transcode(command) => transcode::execute(command, sources),
         Command::Records(command) => records::execute(command, sources),
         Command::Switch(command) => switch::execute(command, sources),
+        Command::Playout(command) => playout::execute(command, sources),
         Command::Pull(command) => pull::execute(command, sources),
         Command::Forward(command) => forward::execute(command, sources),
-        Command::Place { room, node, ask } => {
-            let body = NewHome { to: node.as_ref().map(ToString::to_string) };
-            let path = format!("/api/v1/rooms/{room}/place");
-            let placed: Placed = Client::new(&ask, sources)?.post(&path, &body)?;
-            match ask.json {
-                true => println!("{}", serde_json::to_string(&placed)?),
-                false => println!("{room}: its home is {}, epoch {}", placed.home, placed.epoch),
-            }
-            Ok(())
-        }
+        Command::Place { room, node, ask } => place(&room, node.as_ref(), &ask, sources),
         Command::Chat(command) => super::chat::execute(command, sources),
         Command::Moderation(command) => super::moderation::execute(command, sources),
         Command::Show { room, ask } => show(&room, &ask, sources),
     }
+}
+
+fn place(room: &RoomId, node: Option<&NodeId>, ask: &Ask, sources: Sources) -> anyhow::Result<()> {
+    let body = NewHome { to: node.map(ToString::to_string) };
+    let path = format!("/api/v1/rooms/{room}/place");
+    let placed: Placed = Client::new(ask, sources)?.post(&path, &body)?;
+    match ask.json {
+        true => println!("{}", serde_json::to_string(&placed)?),
+        false => println!("{room}: its home is {}, epoch {}", placed.home, placed.epoch),
+    }
+    Ok(())
 }
 
 fn show_opened(opened: &view::RoomOpened, ask: &Ask) -> anyhow::Result<()> {

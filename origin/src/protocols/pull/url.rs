@@ -1,16 +1,20 @@
-//! URLs of streams on other servers: HTTP-FLV or RTMP, with or without TLS. Pure.
+//! URLs of streams on other servers. Pure.
 
 use rtmp::url::{MAX_URL_BYTES, StreamUrl};
 use transport::http_url::HttpUrl;
-use url::Url;
+use url::{Position, Url};
 
 /// The address of a stream to pull. Its last part and its query may be secrets, so it has no debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SourceUrl {
-    /// HTTP-FLV.
+    /// FLV, MPEG-TS or HLS, as the response shows.
     Http(HttpUrl),
     /// RTMP.
     Rtmp(StreamUrl),
+    /// RTSP, with any user and password.
+    Rtsp(Url),
+    /// An SRT listener.
+    Srt(srt::Url),
 }
 
 impl SourceUrl {
@@ -25,7 +29,10 @@ impl SourceUrl {
                 StreamUrl::parse(url, None).map(Self::Rtmp).map_err(|error| error.to_string())
             }
             Some("http" | "https") => http(url).map(Self::Http),
-            _ => Err("it must begin with http://, https://, rtmp:// or rtmps://".to_owned()),
+            Some("rtsp") => rtsp(url).map(Self::Rtsp),
+            Some("srt") => Ok(Self::Srt(srt::Url::parse(url, None)?)),
+            Some("rtsps") => Err("RTSP over TLS is not supported; use rtsp://".to_owned()),
+            _ => Err("it must begin with http(s)://, rtmp(s)://, rtsp:// or srt://".to_owned()),
         }
     }
 
@@ -35,6 +42,11 @@ impl SourceUrl {
         match self {
             Self::Http(url) => format!("{}{}", url.origin(), folder(url)),
             Self::Rtmp(url) => url.shown(),
+            // Some cameras have the password in the path.
+            Self::Rtsp(url) => {
+                format!("rtsp://{}", &url[Position::BeforeHost..Position::AfterPort])
+            }
+            Self::Srt(url) => url.shown(),
         }
     }
 }
@@ -67,11 +79,19 @@ fn http(url: &str) -> Result<HttpUrl, String> {
         return Err(format!("it exceeds {MAX_URL_BYTES} bytes"));
     }
     let url = HttpUrl::parse(url).map_err(|error| error.to_string())?;
-    if url.uri().map_err(|error| error.to_string())?.path().to_ascii_lowercase().ends_with(".m3u8")
-    {
-        return Err("HLS cannot be pulled; use the server's HTTP-FLV or RTMP address".to_owned());
-    }
+    url.uri().map_err(|error| error.to_string())?;
     Ok(url)
+}
+
+fn rtsp(text: &str) -> Result<Url, String> {
+    if text.len() > MAX_URL_BYTES {
+        return Err(format!("it exceeds {MAX_URL_BYTES} bytes"));
+    }
+    // Otherwise a part of the password would be shown as the host or the port.
+    let is_whole = |url: &Url| url.has_host() && !url[Position::BeforePath..].contains('@');
+    let why = "it must be rtsp://[user:password@]host[:port]/path; write # / ? in a password as \
+               %23 %2F %3F, and @ in the path as %40";
+    Url::parse(text).ok().filter(is_whole).ok_or_else(|| why.to_owned())
 }
 
 fn folder(url: &HttpUrl) -> &str {
@@ -89,6 +109,8 @@ mod tests {
             ("http://[::1]:8080/key.flv", "http://[::1]:8080"),
             ("http://CDN.example:80/a/../b/key.flv#x/y", "http://CDN.example:80/a/../b"),
             ("http://host?sign=a/b", "http://host"),
+            ("RTSP://admin:p@ss@camera:8554/password=x/1", "rtsp://camera:8554"),
+            ("srt://host:9000?streamid=key", "srt://host:9000"),
             ("rtmp://host/live/key?sign=1", "rtmp://host/live"),
         ] {
             assert_eq!(SourceUrl::parse(url).unwrap().shown(), shown);
@@ -98,8 +120,10 @@ mod tests {
     #[test]
     fn other_urls_are_refused_by_name() {
         for (url, words) in [
-            ("rtsp://camera/1", "must begin"),
-            ("http://host/a.M3U8?x", "HLS"),
+            ("udp://camera/1", "must begin"),
+            ("rtsps://camera/1", "TLS"),
+            ("rtsp://admin:12#34@camera/1", "%23"),
+            ("rtsp://admin:12/34@camera/1", "%2F"),
             ("http://a:b@host/a.flv", "password"),
             ("http://host:99999/a.flv", "port"),
             ("http://host/a b.flv", "space"),

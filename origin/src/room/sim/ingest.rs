@@ -11,8 +11,8 @@ use super::super::core::Decision;
 use super::super::life::PublishId;
 use super::{Card, NODES, World};
 use crate::contribute::codec::tests::carried;
-use crate::contribute::replay::Replay;
 use crate::ingest::IngestMessage;
+use crate::ingest::replay::Replay;
 
 /// The length of the card's loop.
 const LOOP_MS: u64 = 16_000;

@@ -10,7 +10,7 @@ use wire::contribute::PushRole;
 use wire::node_api::StandbyReport;
 
 use super::{Task, Waiting};
-use crate::contribute::replay::Replay;
+use crate::ingest::replay::Replay;
 use crate::ingest::{self, IngestMessage, Pushed};
 use crate::room::core::Decision;
 use crate::room::failover::{Condition, Reason};
@@ -59,9 +59,9 @@ impl Encoder {
         let IngestMessage::Packet(packet) = message else { return self.replay.skip(message) };
         self.condition.note(now_ms, packet);
         if is_standby {
-            self.replay.push(now_ms, message.clone())
+            self.replay.push(now_ms, message.clone());
         } else {
-            self.replay.skip(message)
+            self.replay.skip(message);
         }
     }
 }
