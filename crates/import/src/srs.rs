@@ -136,16 +136,11 @@ fn listeners(root: &Directive, vhost: Option<&Directive>, out: &mut Output) {
     enabled(root, "http_api").into_iter().for_each(|at| api(at, rtc.is_some(), out));
     if let Some(srt) = enabled(root, "srt_server").filter(|_| has("srt") || vhost.is_none()) {
         let listen = address(srt, 10080, out);
-        out.listen(
-            "srt.listen",
-            (
-                if listen.is_ipv4() { listen.ip() } else { Ipv4Addr::UNSPECIFIED.into() },
-                listen.port(),
-            )
-                .into(),
-        );
-        srt.get("passphrase").into_iter().for_each(|it| out.set("srt.passphrase", it.arg(0)));
-        out.note(srt, "SRT is for publishing; SRT players are not supported");
+        out.listen("srt.listen", listen);
+        out.set("srt.play", true);
+        for key in ["srt.passphrase", "srt.play_passphrase"] {
+            srt.get("passphrase").into_iter().for_each(|it| out.set(key, it.arg(0)));
+        }
     }
 }
 
