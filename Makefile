@@ -178,6 +178,10 @@ cuts: ## cut each pair of six nodes at three sites in turn, and time video, chat
 moves: ## move rooms 200 times between three sites, kill 12 homes, and time the pauses (10 minutes)
 	$(CARGO) nextest run --locked --run-ignored only --no-capture --no-fail-fast -E 'test(changes_of_home::audit_of_)'
 
+.PHONY: switches
+switches: ## fail main encoders 50 times, and time the switches to the backup and back (2 minutes)
+	$(CARGO) nextest run --locked --run-ignored only --no-capture -E 'test(backup::audit_of_)'
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZ_SECONDS (60) each
 	@scripts/fuzz.sh $(FUZZ_SECONDS)

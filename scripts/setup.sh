@@ -163,6 +163,11 @@ steps() {
     need micromamba "install it from https://mamba.readthedocs.io; the tests' MinIO server comes from conda-forge"
     step "MinIO from conda-forge" target/minio conda_install target/minio minio-server=2025.01.20.14.49.07
   fi
+  # An RTSP, SRT and HLS server to pull from.
+  if [ ! -x target/mediamtx/bin/mediamtx ]; then
+    need micromamba "install it from https://mamba.readthedocs.io; the tests' MediaMTX comes from conda-forge"
+    step "MediaMTX from conda-forge" target/mediamtx conda_install target/mediamtx mediamtx=1.17.1
+  fi
   has cargo-nextest || step "cargo-nextest from crates.io (compiles for some minutes)" "${CARGO_HOME:-$HOME/.cargo}/bin" \
     cargo install --locked --quiet cargo-nextest
 

@@ -1,8 +1,13 @@
-//! SRT, WHIP and WHEP with real clients: ffmpeg with libsrt, aiortc and Chromium.
+//! Inputs and outputs with real peers: ffmpeg with libsrt, MediaMTX, aiortc and Chromium.
 
+mod backup;
 mod failover;
 mod feeds;
+mod pictures;
+mod playout;
+mod sources;
 mod srt;
+mod srt_outputs;
 mod whep;
 mod whip;
 

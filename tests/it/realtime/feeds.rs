@@ -1,6 +1,6 @@
 //! Feeds that are already running when they connect: viewers get the pictures that ffmpeg decodes from the same bytes.
 
-mod transport_stream;
+pub(super) mod transport_stream;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -37,15 +37,8 @@ const AUDIO_FEEDS: [(&str, &str); 6] = [
     ("programs", "-map 0:v -map 1:a -map 1:a -program st=1 -program st=0:st=2"),
 ];
 
-/// The checksums of the pictures that ffmpeg decodes.
 async fn pictures(input: &str) -> Result<BTreeSet<String>> {
-    let line = format!(
-        "-v quiet -max_error_rate 1 -threads 1 -analyzeduration 20M -i {input} -map 0:v:0 -fps_mode passthrough \
-         -f framemd5 -"
-    );
-    let (out, _) = tool::run("ffmpeg", &Vec::from_iter(line.split_whitespace()), PATIENCE).await?;
-    let frames = out.lines().filter(|line| !line.starts_with('#'));
-    Ok(frames.filter_map(|line| Some(line.rsplit_once(' ')?.1.to_owned())).collect())
+    Ok(BTreeSet::from_iter(super::pictures::decode(input, "").await?))
 }
 
 async fn pictures_of(file: &Path, bytes: &[u8]) -> Result<BTreeSet<String>> {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use netlab::Conditions;
 use serde_json::{Value, json};
 use testkit::process::{Tidewater, binary};
-use testkit::{PATIENCE, addr, flv, http, json_server, present, tool};
+use testkit::{PATIENCE, addr, flv, http, json_server, tool};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -44,18 +44,12 @@ async fn no_frame_is_lost_at_10_percent_loss() -> Result<()> {
         wan::before(ready.srt.context("SRT")?, relay, Conditions::round_trip_ms(50).loss(0.1))?;
     let options = format!("{H264} -b:v 2M -minrate 2M -maxrate 2M -bufsize 1M -nal-hrd cbr");
     let _pushing = push_srt(relay, "streamid=live/c&connect_timeout=10000", &options)?;
-    // SRT repeats no request for a lost packet in its first 300 ms. So libsrt, too, damages the first group of
-    // pictures in about one such push of eight.
     let mut viewer = flv::Viewer::when_live(ready.http[0], "/live/c.flv").await?;
-    viewer.watch(|seen| seen.first_ms.is_some_and(|first| seen.last_ms > first + 1_200)).await?;
-    viewer.forget_gaps();
-    let before =
-        room(ready.admin, |room| room["uplink"]["rtt_ms"].is_u64()).await?["uplink"].take();
     let seen = viewer.watch(|seen| seen.video >= 350).await?;
     ensure!(seen.largest_gap_ms < 70, "{seen:?}");
     let is_lossy = |room: &Value| room["uplink"]["loss_permille"].as_u64() > Some(50);
     let uplink = room(ready.admin, is_lossy).await?["uplink"].take();
-    ensure!(uplink["unrecovered"] == *present(&before["unrecovered"])?, "{uplink}");
+    ensure!(uplink["unrecovered"] == 0, "{uplink}");
     ensure!(uplink["latency_ms"] == 400, "{uplink}");
     ensure!(uplink["rtt_ms"].as_u64() >= Some(50), "{uplink}");
     node.kill().await
@@ -84,12 +78,13 @@ async fn passphrase_key_and_webhook_decide_and_revocation_ends_the_push() -> Res
         id.clone(),
         format!("{id}&passphrase=wrong horse!"),
         format!("streamid=live/c?token=wrong&{passphrase}"),
-        format!("streamid=#!::r=live/c,m=request&{passphrase}"),
     ] {
         let status = timeout(PATIENCE, push_srt(srt, &query, H264)?.wait()).await??;
         ensure!(!status.success(), "{query}");
     }
-    node.log().says(&["push refused", "SRT is for publishing only"]).await?;
+    node.log().says(&["connection refused", "passphrase"]).await?;
+    let metrics = http::get(ready.admin, "/metrics").await?.text();
+    ensure!(metrics.contains(r#"{reason="srt_passphrase",role="origin"} 2"#));
 
     let mut pushing = push_srt(srt, &format!("{id}&{passphrase}&pbkeylen=32"), H264)?;
     room(ready.admin, |room| room["key_id"] == created["id"] && room["state"] == "live").await?;
@@ -139,13 +134,13 @@ async fn transcoder_converts_mp2() -> Result<()> {
 /// The kernel would respond to both from 10.0.0.1, which callers of the other address ignore.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs user namespaces"]
-async fn floating_address_is_served() -> Result<()> {
+async fn floating_address_and_ipv6_are_served() -> Result<()> {
     let data = tempfile::tempdir()?;
     let mut host = Command::new("unshare");
     let setup = r#"ip link set lo up && ip address add 10.0.0.1/24 dev lo && exec "$@""#;
     host.args(["--map-root-user", "--net", "sh", "-c", setup, "sh"]).arg(binary());
     let dir = data.path().to_str().context("a path")?;
-    let node = Tidewater::spawn(host, ["dev", "--data", dir, "--set", "srt.listen=0.0.0.0:9000"])?;
+    let node = Tidewater::spawn(host, ["dev", "--data", dir, "--set", "srt.listen=[::]:9000"])?;
     node.log().says(&["listening for SRT"]).await?;
     let pid = node.pid().context("a process")?.to_string();
     let on_host = async |command: &str| {
@@ -154,8 +149,8 @@ async fn floating_address_is_served() -> Result<()> {
         tool::run("nsenter", &arguments, PATIENCE).await
     };
     on_host("ip address add 10.0.0.2/24 dev lo").await?;
-    for last in [1, 2] {
-        let url = format!("srt://10.0.0.{last}:9000?streamid=live/at{last}&connect_timeout=10000");
+    for (index, host) in ["10.0.0.1", "10.0.0.2", "[::1]"].iter().enumerate() {
+        let url = format!("srt://{host}:9000?streamid=live/at{index}&connect_timeout=10000");
         on_host(&format!("ffmpeg -v error -re -f lavfi -i testsrc2 -t 1 {H264} -f mpegts {url}"))
             .await?;
     }

@@ -115,7 +115,7 @@ pub(crate) fn workspace() -> Result<BTreeMap<String, PathBuf>> {
 /// The layers of ARCHITECTURE.md, lowest first. A crate may use those of lower layers only.
 const LAYERS: [&[&str]; 11] = [
     &["base", "media", "meter", "thumbnail"],
-    &["chat-proto", "overload", "rtmp"],
+    &["chat-proto", "overload", "rtmp", "srt"],
     &["wire"],
     &["audience", "auth", "events", "replication", "transcode"],
     &["cluster", "transport"],

@@ -15,7 +15,7 @@ pub(super) type Packet = [u8; 188];
 const VIDEO_PID: [u8; 2] = [1, 0];
 
 /// A feed of 25 fps whose pictures all differ, with a key frame every 2 s and a tone.
-pub(super) async fn encode(file: &Path, seconds: u32, options: &str) -> Result<Vec<Packet>> {
+pub(crate) async fn encode(file: &Path, seconds: u32, options: &str) -> Result<Vec<Packet>> {
     let line = format!(
         "-v error -f lavfi -i testsrc2=size=160x96:rate=25 -f lavfi -i sine=sample_rate=48000 -t {seconds} -threads 1 \
          -pix_fmt yuv420p -g 50 -sc_threshold 0 -c:v libx264 -preset superfast -c:a aac -aac_coder fast {options} \
