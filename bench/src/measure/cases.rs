@@ -64,6 +64,10 @@ pub(crate) enum Load {
     Whep,
     /// Publishers, each in a room of its own.
     Srt,
+    /// Rooms that pull from this URL of another MediaMTX, whose address replaces `HOST`.
+    Pull(&'static str),
+    /// SRT players of one room.
+    SrtPlayers,
 }
 
 /// Documents that are requested.

@@ -74,6 +74,38 @@ pub(crate) const CASES: &[Case] = &[
         ..PLAIN
     },
     Case {
+        name: "srt-play",
+        about: "CPU and memory for 20 SRT players of 2 Mbit/s, against MediaMTX",
+        preset: include_str!("../../presets/srt.toml"),
+        settings: &["srt.play=true"],
+        setting: Setting::Realtime(Load::SrtPlayers),
+        ..PLAIN
+    },
+    Case {
+        name: "pull-rtsp",
+        about: "CPU and memory for 20 RTSP sources of 2 Mbit/s, against MediaMTX, which neither segments nor keeps them",
+        preset: include_str!("../../presets/srt.toml"),
+        settings: &["forward.allow_private=true"],
+        setting: Setting::Realtime(Load::Pull("rtsp://HOST:8554/live/s0")),
+        ..PLAIN
+    },
+    Case {
+        name: "pull-srt",
+        about: "CPU and memory for 20 SRT sources of 2 Mbit/s, against MediaMTX, which neither segments nor keeps them",
+        preset: include_str!("../../presets/srt.toml"),
+        settings: &["forward.allow_private=true"],
+        setting: Setting::Realtime(Load::Pull("srt://HOST:8890?streamid=read:live/s0")),
+        ..PLAIN
+    },
+    Case {
+        name: "pull-hls",
+        about: "CPU and memory for 20 HLS sources of 2 Mbit/s, against MediaMTX, which neither segments nor keeps them",
+        preset: include_str!("../../presets/srt.toml"),
+        settings: &["forward.allow_private=true"],
+        setting: Setting::Realtime(Load::Pull("http://HOST:8888/live/s0/index.m3u8")),
+        ..PLAIN
+    },
+    Case {
         name: "fanout-33",
         about: "HTTP-FLV to 1,000 viewers of 2 Mbit/s, chunks of 33 ms, against a bare send loop",
         preset: include_str!("../../presets/flv-1000.toml"),

@@ -39,10 +39,25 @@ impl MediaMtx {
         Self::run(installed, core, ip, folder, &configuration, &[RTMP_PORT, HLS_PORT])
     }
 
-    /// The same with SRT and WebRTC alone.
-    pub(super) fn realtime(installed: &Path, core: Cores, ip: Ipv4Addr) -> Result<Option<Self>> {
-        let configuration = format!(include_str!("../../peers/mediamtx-realtime.yml"), ip = ip);
+    /// The same with SRT and WebRTC alone, and a path that pulls from each of `sources`.
+    pub(super) fn realtime(
+        installed: &Path,
+        core: Cores,
+        ip: Ipv4Addr,
+        sources: &[String],
+    ) -> Result<Option<Self>> {
+        let paths = sources.iter().enumerate().map(|(index, url)| {
+            format!("  s{index}:\n    source: {url}\n    rtspTransport: tcp\n")
+        });
+        let mut configuration = format!(include_str!("../../peers/mediamtx-realtime.yml"), ip = ip);
+        configuration.extend(paths);
         Self::run(installed, core, ip, Folder::new()?, &configuration, &[8889])
+    }
+
+    /// A server to pull from over RTSP, SRT and HLS.
+    pub(super) fn source(installed: &Path, core: Cores, ip: Ipv4Addr) -> Result<Option<Self>> {
+        let configuration = format!(include_str!("../../peers/mediamtx-source.yml"), ip = ip);
+        Self::run(installed, core, ip, Folder::new()?, &configuration, &[8554, 8888])
     }
 
     fn run(

@@ -1,4 +1,4 @@
-//! The cost of a WHEP viewer and of an SRT stream, compared with MediaMTX.
+//! The cost of a WHEP or SRT viewer, an SRT publisher and a pull source, compared with MediaMTX.
 //!
 //! ffmpeg pushes one encoded clip in a loop. MediaMTX has one process, so our origin and edge count together.
 
@@ -33,7 +33,9 @@ const MIN_DELIVERED: f64 = 0.93;
 
 /// A server under measurement.
 struct Server {
+    /// The address for publishers, and that for SRT players.
     srt: SocketAddr,
+    srt_play: SocketAddr,
     http: SocketAddr,
     whep_path: &'static str,
     /// MediaMTX converts no audio, so it gets Opus.
@@ -58,36 +60,35 @@ pub(super) fn measure(
 ) -> Result<Measured> {
     let count = match load {
         Load::Whep => args.viewers.unwrap_or(VIEWERS),
-        Load::Srt => preset.publishers.unwrap_or(1),
+        _ => preset.publishers.unwrap_or(1),
     };
-    let ours = {
-        let srt = SocketAddr::from((fresh_address(), 9000));
-        let listen = format!("srt.listen={srt}");
-        let settings = [case.settings, &[&listen]].concat();
-        let cluster = Cluster::start(&args.server, args.server_core, &settings, case.scheme)?;
-        let (http, pids) = (cluster.edge_address(), cluster.pids());
-        let received =
-            move || cluster.home_metric("tidewater_origin_received_bytes_total").unwrap_or(0.0);
-        let server = Server {
-            srt,
-            http,
-            whep_path: "/whep/live/s0",
-            audio_codec: "aac",
-            pids,
-            received: Box::new(received),
-        };
-        cost(&server, load, count, preset, args)?
+    let (source_ip, mut sources) = (fresh_address(), Vec::new());
+    let _source = match load {
+        Load::Pull(url) => {
+            let Some(source) = MediaMtx::source(&args.installed, args.core.into(), source_ip)?
+            else {
+                return Ok((Vec::new(), vec!["MediaMTX is needed as the source".to_owned()]));
+            };
+            sources = vec![url.replace("HOST", &source_ip.to_string()); count as usize];
+            let publishers = publish((source_ip, 8890).into(), 1, "aac", preset, args)?;
+            // A playlist needs its first segments.
+            std::thread::park_timeout(2 * WARM_UP);
+            Some((publishers, source))
+        }
+        _ => None,
     };
+    let ours = cost(&tidewater(case, &sources, args)?, load, count, preset, args)?;
     let ip = fresh_address();
-    let theirs = MediaMtx::realtime(&args.installed, args.server_core, ip)?
+    let theirs = MediaMtx::realtime(&args.installed, args.server_core, ip, &sources)?
         .map(|peer| cost(&mediamtx(&peer, ip, load), load, count, preset, args))
         .transpose()?;
+
     let count = f64::from(count);
     let (mut figures, mut problems) = (Vec::new(), Vec::new());
     for (name, cost) in
         [("edge and origin", &ours)].into_iter().chain(theirs.iter().map(|it| ("MediaMTX", it)))
     {
-        let unit = if load == Load::Whep {
+        let unit = if matches!(load, Load::Whep | Load::SrtPlayers) {
             "viewers per core, extrapolated"
         } else {
             "streams per core, extrapolated"
@@ -112,15 +113,36 @@ pub(super) fn measure(
     Ok((figures, problems))
 }
 
+fn tidewater(case: &Case, sources: &[String], args: &MeasureArgs) -> Result<Server> {
+    let settings = [case.settings, &["srt.listen=NODE_IP:9000"]].concat();
+    let cluster = Cluster::start(&args.server, args.server_core, &settings, case.scheme)?;
+    for (index, url) in sources.iter().enumerate() {
+        cluster
+            .command(&args.server, &["room", "pull", &format!("live/s{index}"), url, "--always"])?;
+    }
+    Ok(Server {
+        srt: (cluster.home_ip(), 9000).into(),
+        srt_play: (cluster.edge_address().ip(), 9000).into(),
+        http: cluster.edge_address(),
+        whep_path: "/whep/live/s0",
+        audio_codec: "aac",
+        pids: cluster.pids(),
+        received: Box::new(move || {
+            cluster.home_metric("tidewater_origin_received_bytes_total").unwrap_or(0.0)
+        }),
+    })
+}
+
 fn mediamtx(peer: &MediaMtx, ip: Ipv4Addr, load: Load) -> Server {
     let received = move || {
         let metrics = String::from_utf8(get((ip, 9998).into(), "/metrics").unwrap_or_default());
         let metrics = metrics.unwrap_or_default();
-        let lines = metrics.lines().filter(|line| line.starts_with("srt_conns_bytes_received{"));
+        let lines = metrics.lines().filter(|line| line.starts_with("paths_bytes_received{"));
         lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
     };
     Server {
         srt: (ip, 8890).into(),
+        srt_play: (ip, 8890).into(),
         http: (ip, 8889).into(),
         whep_path: "/live/s0/whep",
         audio_codec: if load == Load::Whep { "libopus" } else { "aac" },
@@ -137,49 +159,30 @@ fn cost(
     args: &MeasureArgs,
 ) -> Result<Cost> {
     let kbits = preset.bitrate.context("the preset needs a bit rate")?;
-    let folder = Folder::new()?;
-    let clip = encode(&folder, kbits, server.audio_codec)?;
-    let push = |index| {
-        let url = format!(
-            "srt://{}?streamid=publish:live/s{index}&latency=400000&pkt_size=1316",
-            server.srt
-        );
-        let arguments = [
-            "-v",
-            "error",
-            "-re",
-            "-stream_loop",
-            "-1",
-            "-i",
-            &clip,
-            "-c",
-            "copy",
-            "-f",
-            "mpegts",
-            &url,
-        ];
-        Process::start(
-            Path::new("ffmpeg"),
-            &arguments,
-            args.core.into(),
-            Stdio::null(),
-            Stdio::inherit(),
-        )
+    let (streams, players) = match load {
+        Load::Srt => (count, 0),
+        Load::Pull(_) => (0, 0),
+        Load::Whep | Load::SrtPlayers => (1, count),
     };
-    let streams = if load == Load::Srt { count } else { 1 };
-    let _publishers = (0..streams).map(push).collect::<Result<Vec<_>>>()?;
+    let _publishers = publish(server.srt, streams, server.audio_codec, preset, args)?;
     Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (watched, mut viewers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
         sleep(WARM_UP).await;
-        for _ in 0..if load == Load::Whep { count } else { 0 } {
-            viewers.spawn(watch(join(server.http, server.whep_path).await?, Arc::clone(&watched)));
+        for _ in 0..players {
+            let bytes = Arc::clone(&watched);
+            match load {
+                Load::Whep => {
+                    viewers.spawn(watch(join(server.http, server.whep_path).await?, bytes))
+                }
+                _ => viewers.spawn(watch_srt(server.srt_play, bytes)),
+            };
             sleep(Duration::from_millis(20)).await;
         }
         sleep(WARM_UP).await;
         let sample = || {
             let used = server.pids.iter().map(|pid| usage(*pid)).collect::<Result<Vec<_>>>()?;
             let bytes =
-                if load == Load::Whep { watched.load(Relaxed) as f64 } else { (server.received)() };
+                if players > 0 { watched.load(Relaxed) as f64 } else { (server.received)() };
             let cpu: Duration = used.iter().map(|it| it.cpu).sum();
             anyhow::Ok((Instant::now(), cpu, bytes, used.iter().map(|it| it.rss).sum::<u64>()))
         };
@@ -193,6 +196,32 @@ fn cost(
             delivered: (after.2 - before.2) / (kbits as f64 * 125.0 * seconds * f64::from(count)),
         })
     })
+}
+
+/// Publishes `live/s0` and further rooms over SRT, until the result is dropped.
+fn publish(
+    to: SocketAddr,
+    count: u32,
+    audio_codec: &str,
+    preset: &Options,
+    args: &MeasureArgs,
+) -> Result<(Vec<Process>, Folder)> {
+    let folder = Folder::new()?;
+    let clip =
+        encode(&folder, preset.bitrate.context("the preset needs a bit rate")?, audio_codec)?;
+    let push = |index| {
+        let url = format!("srt://{to}?streamid=publish:live/s{index}&latency=400000&pkt_size=1316");
+        let input = ["-v", "error", "-re", "-stream_loop", "-1", "-i", &clip];
+        let arguments = [&input[..], &["-c", "copy", "-f", "mpegts", &url]].concat();
+        Process::start(
+            Path::new("ffmpeg"),
+            &arguments,
+            args.core.into(),
+            Stdio::null(),
+            Stdio::inherit(),
+        )
+    };
+    Ok(((0..count).map(push).collect::<Result<_>>()?, folder))
 }
 
 /// Ten seconds of H.264 without B-frames at a constant bit rate, and a tone.
@@ -229,5 +258,14 @@ async fn join(server: SocketAddr, path: &'static str) -> Result<Player> {
 async fn watch(mut player: Player, bytes: Arc<AtomicU64>) {
     while let Ok(packet) = player.next().await {
         bytes.fetch_add(packet.payload.len() as u64, Relaxed);
+    }
+}
+
+/// A player that fails shows in the share that was delivered.
+async fn watch_srt(server: SocketAddr, bytes: Arc<AtomicU64>) {
+    let options = srt::Options { stream_id: "read:live/s0".to_owned(), ..srt::Options::default() };
+    let Ok(socket) = srt::Socket::connect(server, options).await else { return };
+    while let Ok(received) = socket.recv().await {
+        bytes.fetch_add(received.len() as u64, Relaxed);
     }
 }

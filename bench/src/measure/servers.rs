@@ -67,7 +67,8 @@ impl Cluster {
 
     /// Starts both and waits until they are ready.
     ///
-    /// `settings` are given to both as `--set`. For TLS the edge shows viewers its certificate as a node.
+    /// `settings` are given to both as `--set`, with each node's address for `NODE_IP`. For TLS the edge shows viewers
+    /// its certificate as a node.
     pub(super) fn start(
         binary: &Path,
         core: Cores,
@@ -97,6 +98,8 @@ impl Cluster {
             std::fs::write(&config, configuration(id, ip, roles, home_ip) + tls)?;
             let log = std::fs::File::create(folder.path(&format!("{id}.log")))?;
             let mut args = vec!["run", "--config", &config];
+            let settings =
+                Vec::from_iter(settings.iter().map(|it| it.replace("NODE_IP", &ip.to_string())));
             args.extend(settings.iter().flat_map(|setting| ["--set", setting]));
             let mut process = Process::start(binary, &args, core, Stdio::null(), log.into())?;
             wait_until_ready(&mut process, ip)
@@ -152,6 +155,10 @@ impl Cluster {
 
     pub(super) fn edge_address(&self) -> SocketAddr {
         SocketAddr::from((self.edge_ip, 8080))
+    }
+
+    pub(super) fn home_ip(&self) -> Ipv4Addr {
+        self.home_ip
     }
 
     pub(super) fn rtmp_url(&self) -> String {
