@@ -104,7 +104,7 @@ transcoders:
   resources:
     requests: { cpu: "2", memory: 2Gi }
 
-# A Service for encoders that publish over SRT, which supports only IPv4.
+# A Service for encoders that publish over SRT.
 srt:
   enabled: false
   service:

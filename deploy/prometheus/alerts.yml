@@ -300,6 +300,15 @@ groups:
           summary: "{{ $labels.role }} is rejecting {{ $value | humanize }} requests per second: {{ $labels.reason }}."
           action: "Check the reason label. Typical causes are a limit that is too low, an expired key or an attack."
 
+      - alert: TidewaterStandbyEncoderLost
+        expr: tidewater_origin_lost_standby_encoders > 0
+        for: 30s
+        labels: { severity: ticket }
+        annotations:
+          runbook_url: https://example.org/tidewater/docs/runbook.md#tidewaterstandbyencoderlost
+          summary: "{{ $value }} rooms on {{ $labels.instance }} have lost their main or their backup encoder."
+          action: "Find the warning `backup_lost` or `main_lost` in the log, and restart that encoder."
+
   - name: tidewater-links
     rules:
       - alert: TidewaterDialsFail

@@ -216,6 +216,18 @@ tests:
           - labels: ALERTS{alertname="TidewaterStateStale",alertstate="firing",instance="e1",severity="page"}
             value: 1
 
+  - name: a backup encoder that is lost, and one that reconnects
+    interval: 5s
+    input_series:
+      - { series: 'tidewater_origin_lost_standby_encoders{instance="o1"}', values: "1x12" }
+      - { series: 'tidewater_origin_lost_standby_encoders{instance="o2"}', values: "0x9 1x2" }
+    promql_expr_test:
+      - expr: ALERTS{alertname="TidewaterStandbyEncoderLost",alertstate="firing"}
+        eval_time: 60s
+        exp_samples:
+          - labels: ALERTS{alertname="TidewaterStandbyEncoderLost",alertstate="firing",instance="o1",severity="ticket"}
+            value: 1
+
   - name: election after election
     interval: 1m
     input_series:

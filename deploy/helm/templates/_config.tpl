@@ -19,6 +19,7 @@
 - room.shop_key
 - room.backup_shop_key
 - srt.passphrase
+- srt.play_passphrase
 - traces.authorization
 {{- end -}}
 
@@ -83,7 +84,7 @@ cluster.kubernetes.account: {{ $namespace }}/{{ $name }}-edge
 rtmp.listen: "[::]:1935"
 auth.publish: key
 {{- if ($values.srt).enabled }}
-srt.listen: "0.0.0.0:9000"
+srt.listen: "[::]:9000"
 {{- end }}
 {{- if include "tidewater.apiSecret" .root }}
 api.listen: "[::]:8443"
