@@ -90,11 +90,30 @@ pub fn replace(
     node: &NodeId,
     addr: SocketAddr,
 ) -> Result<RestoredCluster, Error> {
+    create(after_unknown(lineage), 0, data, node, addr)
+}
+
+/// Founds a new cluster of this release, whose broadcasts are numbered after those of any earlier one.
+///
+/// # Errors
+/// As [`restore`].
+pub fn found_after_others(
+    lineage: ClusterId,
+    data: &Path,
+    node: &NodeId,
+    addr: SocketAddr,
+) -> Result<RestoredCluster, Error> {
+    let mut state = after_unknown(lineage);
+    state.preset([facts::baseline(base::Release::CURRENT)]);
+    create(state, 0, data, node, addr)
+}
+
+/// An empty state after a cluster whose epochs are unknown. That wrote fewer entries than there were milliseconds.
+fn after_unknown(lineage: ClusterId) -> State {
     let mut state = State::blank(lineage);
-    // The lost cluster's epochs are unknown. It wrote fewer entries than there were milliseconds.
     state.skip(base::clock::unix_ms());
     state.preset([facts::upgraded()]);
-    create(state, 0, data, node, addr)
+    state
 }
 
 fn create(

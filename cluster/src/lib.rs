@@ -48,7 +48,7 @@ mod transport;
 mod view;
 mod watches;
 
-pub use archive::{EPOCH_JUMP, RestoredCluster, recover, replace, restore};
+pub use archive::{EPOCH_JUMP, RestoredCluster, found_after_others, recover, replace, restore};
 pub use base::clock::unix_ms;
 pub use client::link::{request_timeout, with_request_timeout};
 pub use client::{

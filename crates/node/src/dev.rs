@@ -310,12 +310,12 @@ async fn launch_nodes(
     if matches!(config.record.store, RecordStore::Folder(Some(_)) | RecordStore::S3 { .. })
         && !origin.data.exists()
     {
-        // The store may have recordings of earlier runs. A replacement numbers its broadcasts after theirs.
+        // The store may have recordings of earlier runs.
         std::fs::create_dir_all(&origin.data)?;
         let lineage = wire::ClusterId::random()
             .ok()
             .context("the operating system's random source failed")?;
-        cluster::replace(lineage, &origin.data, &origin.id, origin.cluster_listen)?;
+        cluster::found_after_others(lineage, &origin.data, &origin.id, origin.cluster_listen)?;
     }
     let origin = Node::start(origin, config, metrics.node()?, facts, admission).await?;
     let control = ControlNode { id: origin.id().clone(), address: origin.address().to_string() };

@@ -124,7 +124,9 @@ async fn viewers_get_the_pictures_that_ffmpeg_decodes() -> Result<()> {
 #[ignore = "needs ffmpeg"]
 async fn broadcast_audio_and_a_second_program_play() -> Result<()> {
     let (data, dir) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let (node, ready) = dev(data.path(), &RECORDED).await?;
+    // With a store of its own, too, `dev` is a cluster of this release.
+    let store = format!("record.store=file:{}/store", dir.path().display());
+    let (node, ready) = dev(data.path(), &[&store, RECORDED[1], RECORDED[2]]).await?;
     let srt = ready.srt.context("SRT")?;
     let mut feeds = Vec::new();
     for (name, options) in AUDIO_FEEDS {
