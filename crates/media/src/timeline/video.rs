@@ -31,6 +31,9 @@ const SWITCH_GAIN: i64 = 120;
 /// Stamps of a new configuration from which its rate is learnt.
 const LEARN: usize = 30;
 
+/// Speed at which frames catch up after a seam. At 60 fps they stay [`MIN_STEP`] apart.
+const SEAM_SPEED: i64 = 16;
+
 /// Place of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct VideoPlace {
@@ -50,6 +53,10 @@ pub(crate) struct VideoClock {
     floor: u64,
     /// Stamps in milliseconds since a new configuration, while its rate is being learnt.
     learning: Option<Vec<i64>>,
+    /// The latest presentation time.
+    shown: Option<i64>,
+    /// The start of this publish, and the latest presentation time before it if that is later.
+    seam: Option<(i64, i64)>,
 }
 
 #[derive(Debug, Clone)]
@@ -81,7 +88,7 @@ impl VideoClock {
     /// A clock whose first frame may start at `floor`.
     pub(crate) fn new(floor: u64) -> Self {
         let mode = Mode::Variable { interval: 3_000 };
-        Self { mode, last: None, floor, learning: None }
+        Self { mode, last: None, floor, learning: None, shown: None, seam: None }
     }
 
     /// A clock that goes on after a frame at `last` which an earlier home placed, said to end at
@@ -98,7 +105,7 @@ impl VideoClock {
                 Mode::Variable { interval: end.saturating_sub(last).clamp(MIN_STEP, MAX_INTERVAL) }
             }
         };
-        Self { mode, last: Some(last), floor: 0, learning: None }
+        Self { mode, last: Some(last), floor: 0, learning: None, shown: None, seam: None }
     }
 
     /// The grid as another home could go on with it after the last frame.
@@ -114,6 +121,8 @@ impl VideoClock {
 
     /// Starts a publish at `start` with `cadence`: the first stamp will be `start`.
     pub(crate) fn begin(&mut self, start: u64, cadence: Cadence) {
+        let overlaps = |shown: &i64| (start..start + MAX_INTERVAL).contains(&shown.cast_unsigned());
+        self.seam = self.shown.take().filter(overlaps).map(|shown| (start.cast_signed(), shown));
         self.learning = None;
         self.floor = self.floor.max(start);
         self.mode = match cadence {
@@ -204,8 +213,20 @@ impl VideoClock {
         // Presentation may not lie before the start of the room, nor further off than a player
         // would wait.
         let earliest = -i64::try_from(dts).unwrap_or(i64::MAX);
+        let cts = self.present(cts.saturating_sub(earliest)) + earliest;
         let cts = cts.clamp(earliest.max(i64::from(i32::MIN)), i64::from(i32::MAX)) as i32;
         VideoPlace { dts, cts, lost_grid }
+    }
+
+    /// A publish that was cut between B-frames has shown a frame beyond its end. The first ones of the next publish
+    /// follow that in quick succession.
+    fn present(&mut self, pts: i64) -> i64 {
+        let after = |(start, shown): (i64, i64)| {
+            shown + MIN_STEP.cast_signed() + (pts - start) / SEAM_SPEED
+        };
+        let pts = self.seam.map_or(pts, after).max(pts);
+        self.shown = self.shown.max(Some(pts));
+        pts
     }
 
     fn learn(&mut self, position: i64) {
@@ -388,5 +409,21 @@ mod tests {
         }
         assert_eq!(clock.rate().map(Rate::milli), Some(30_000));
         assert!(judge(&[], None, true).is_some());
+    }
+
+    #[test]
+    fn next_publish_is_shown_after_a_cut_between_b_frames() {
+        let mut clock = VideoClock::new(0);
+        let mut publish = |offsets_ms: &[i32]| {
+            let start = clock.end();
+            clock.begin(start, Cadence::Variable { interval: 4 * 3_600 });
+            let places = offsets_ms
+                .iter()
+                .zip(0..)
+                .map(|(cts, n)| clock.place(start.cast_signed() + n * 3_600, *cts));
+            Vec::from_iter(places.map(|it| (it.dts.cast_signed() + i64::from(it.cts)) / 90))
+        };
+        assert_eq!(publish(&[80, 200]), [80, 240]);
+        assert_eq!(publish(&[80, 200, 80, 0, 40]), [246, 320, 251, 248, 280]);
     }
 }
