@@ -1,11 +1,13 @@
 //! Plays a camera over RTSP, with RTP on the same TCP connection.
 
 mod decode_times;
+mod lip_sync;
+mod reactor;
 
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
 use media::codec::Codec;
 use media::packet::{Packet, Timing, Unusable};
@@ -21,11 +23,12 @@ use transport::outbound::Outbound;
 use url::Url;
 
 use self::decode_times::DecodeTimes;
+use self::lip_sync::LipSync;
 use super::failure::Failure;
 
 const DEFAULT_PORT: u16 = 554;
-/// If the first timestamps of the tracks disagree with their arrival by more, the camera's `RTP-Info` is wrong.
-const MAX_SKEW_US: u64 = 2_000_000;
+/// Frames that one read returns.
+const MAX_BATCH: usize = 64;
 
 pub(super) struct Player {
     session: Demuxed,
@@ -35,10 +38,8 @@ pub(super) struct Player {
     video_config: Bytes,
     /// Repeated with each frame, so that the room keeps its warning.
     unsupported_audio: Option<Packet>,
-    /// Arrival and time of the first frame.
-    start: Option<(Instant, i64)>,
-    /// What is added to the times of audio and video.
-    shifts_us: [Option<i64>; 2],
+    began: Instant,
+    lip_sync: LipSync,
     decode_times: DecodeTimes,
 }
 
@@ -60,7 +61,10 @@ impl Player {
                 Url::parse(&format!("rtsp://{server}{}", &url[url::Position::BeforePath..]));
             async move {
                 let checked = checked.map_err(|error| Failure::Url(error.to_string()))?;
-                Ok::<_, Failure>((server, Session::describe(checked, options).await?))
+                Ok::<_, Failure>((
+                    server,
+                    reactor::register(Session::describe(checked, options)).await?,
+                ))
             }
         };
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
@@ -100,7 +104,7 @@ impl Player {
         }
         let options = PlayOptions::default().initial_timestamp(InitialTimestampPolicy::Permissive);
         let session = session.play(options).await?.demuxed()?;
-        let (video_config, start, shifts_us, decode_times) = Default::default();
+        let (video_config, lip_sync, decode_times) = Default::default();
         Ok((
             server,
             Self {
@@ -108,14 +112,38 @@ impl Player {
                 first,
                 video_config,
                 unsupported_audio,
-                start,
-                shifts_us,
+                began: Instant::now(),
+                lip_sync,
                 decode_times,
             },
         ))
     }
 
+    fn note_report(&mut self, packet: &retina::rtcp::ReceivedCompoundPacket) {
+        let report = packet.pkts().next().and_then(|first| first.as_sender_report().ok()?);
+        if let Some((report, time)) = report.zip(packet.rtp_timestamp()) {
+            let is_video = self.session.streams()[packet.stream_id()].media() == "video";
+            self.lip_sync.report(
+                is_video,
+                (time.elapsed_secs() * 1e6) as i64,
+                report.ntp_timestamp().0,
+            );
+        }
+    }
+
     pub(super) async fn read(&mut self, out: &mut Vec<Packet>) -> Result<(), Failure> {
+        self.read_item(out).await?;
+        for _ in 1..MAX_BATCH {
+            let Some(read) = self.read_item(out).now_or_never() else {
+                break;
+            };
+            read?;
+        }
+        Ok(())
+    }
+
+    /// Cancel-safe.
+    async fn read_item(&mut self, out: &mut Vec<Packet>) -> Result<(), Failure> {
         let (stream, timestamp, key, data) =
             match self.session.next().await.ok_or(Failure::Closed)?? {
                 CodecItem::VideoFrame(it) => (
@@ -126,6 +154,10 @@ impl Player {
                 ),
                 CodecItem::AudioFrame(it) => {
                     (it.stream_id(), it.timestamp(), true, Bytes::copy_from_slice(it.data()))
+                }
+                CodecItem::Rtcp(it) => {
+                    self.note_report(&it);
+                    return Ok(());
                 }
                 _ => return Ok(()),
             };
@@ -139,11 +171,11 @@ impl Player {
             data,
         };
         let time_us = frame.time_us().unwrap_or_default();
-        frame.shift(*self.shifts_us[usize::from(codec.is_video())].get_or_insert_with(|| {
-            let (began, first_us) = *self.start.get_or_insert((Instant::now(), time_us));
-            let skew_us = first_us + began.elapsed().as_micros() as i64 - time_us;
-            if skew_us.unsigned_abs() > MAX_SKEW_US { skew_us } else { 0 }
-        }));
+        let now_us = self.began.elapsed().as_micros() as i64;
+        let Some(shift_us) = self.lip_sync.shift_us(codec.is_video(), time_us, now_us) else {
+            return Ok(());
+        };
+        frame.shift(shift_us);
         out.append(&mut self.first);
         // The library leaves parameter sets only in IDR pictures, which a stream with open GOPs lacks.
         if let Some(ParametersRef::Video(video)) = self.session.streams()[stream].parameters()
