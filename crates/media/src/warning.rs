@@ -88,6 +88,8 @@ pub enum Warning {
     BackupLost,
     /// The backup encoder is on air, and the main one cannot take over.
     MainLost,
+    /// The encoder that stands by has so few key frames that a switch would wait for one.
+    StandbyKeyFrameInterval,
 }
 
 impl Warning {
@@ -126,6 +128,7 @@ impl Warning {
             Self::UnalignedTrack(_) => "unaligned_track",
             Self::BackupLost => "backup_lost",
             Self::MainLost => "main_lost",
+            Self::StandbyKeyFrameInterval => "standby_key_frame_interval",
         }
     }
 }
@@ -167,6 +170,7 @@ fn remedy(track: &str, codec: &str) -> &'static str {
 }
 
 impl std::fmt::Display for Warning {
+    #[expect(clippy::too_many_lines, reason = "one text for each warning")]
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::KeyFrameInterval => f.write_str("set the key-frame interval to 1–2 s"),
@@ -227,9 +231,14 @@ impl std::fmt::Display for Warning {
             }
             Self::OpenGop => f.write_str("open GOPs may start with errors; set closed GOPs"),
             Self::Interlaced => f.write_str("interlaced video shows combing: deinterlace it"),
-            Self::TimestampJump => f.write_str("timestamps jump: check the source and its clock"),
+            Self::TimestampJump => {
+                f.write_str("timestamps jump: check the encoder's source and clock")
+            }
             Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
-            Self::BackupLost => f.write_str("the backup encoder is not sending: check it"),
+            Self::BackupLost => f.write_str("the backup encoder is not ready: check it"),
+            Self::StandbyKeyFrameInterval => {
+                f.write_str("set the standby encoder's key-frame interval to 1–2 s")
+            }
             Self::MainLost => f.write_str("the backup is on air: check the main encoder"),
             Self::UnalignedTrack(name) => write!(
                 f,

@@ -2,17 +2,23 @@
 //!
 //! In: the packets of both, with the time. Out: the reason to switch now, if there is one.
 
-use media::packet::Packet;
+use media::packet::{Packet, Uplink};
 use serde::Serialize;
+
+use super::health::MAX_KEY_INTERVAL_MS;
 
 /// Silence beyond the frame interval after which an encoder has stalled.
 const STALL_MS: u64 = 700;
 const MAX_FRAME_INTERVAL_MS: u64 = 2_000;
-/// The same for its first frame, and for video while its audio continues.
+/// The same for its first frame, and for one track while the other continues.
 const MISSING_MS: u64 = 3_000;
 /// Media by which an encoder may fall behind real time, and the share of time that is forgiven: one in so many.
 const MAX_DEFICIT_MS: u64 = 2_000;
 const FORGIVEN: u64 = 25;
+/// The same while it is degraded, so that one that stays slow also stays degraded.
+const DEGRADED_DEFICIT_MS: u64 = 500;
+/// Time for which a fault counts. Two losses within it are a fault.
+const DEGRADED_MS: u64 = 10_000;
 /// Time for which an encoder must have been steady to take over, so that a fault of both causes no switch.
 const READY_MS: u64 = 500;
 /// The same for the return to the preferred one. It doubles each time that the same connection fails again.
@@ -27,12 +33,13 @@ const PROVEN_MS: u64 = 60_000;
 pub(super) enum Reason {
     Disconnected,
     Stalled,
+    Degraded,
     Recovered,
     Manual,
 }
 
 /// How the media of one connection arrives.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Condition {
     /// Time at which it has stalled without another frame.
     due_ms: u64,
@@ -43,7 +50,15 @@ pub(super) struct Condition {
     /// Whether its last video frame was a key frame.
     is_at_key: bool,
     deficit_ms: u64,
-    is_slow: bool,
+    /// Timestamp of its last key frame, and whether they are too far apart for a quick switch.
+    key_ms: Option<u32>,
+    pub(super) has_long_gops: bool,
+    /// Arrival of its last audio.
+    audio_ms: Option<u64>,
+    /// Its unrecovered losses, and the time at which they last rose.
+    losses: Option<(u64, Option<u64>)>,
+    /// The last time at which it was slow, lossy or without its audio.
+    fault_ms: Option<u64>,
     steady_since_ms: Option<u64>,
     on_air_since_ms: u64,
     failures: u32,
@@ -53,36 +68,53 @@ pub(super) struct Condition {
 
 impl Condition {
     pub(super) fn new(now_ms: u64) -> Self {
-        Self {
-            due_ms: now_ms + MISSING_MS,
-            last: None,
-            interval_ms: 0,
-            has_video: false,
-            is_at_key: false,
-            deficit_ms: 0,
-            is_slow: false,
-            steady_since_ms: None,
-            on_air_since_ms: now_ms,
-            failures: 0,
-            is_requested: false,
-        }
+        Self { due_ms: now_ms + MISSING_MS, on_air_since_ms: now_ms, ..Self::default() }
     }
 
     pub(super) fn note(&mut self, now_ms: u64, packet: &Packet) {
-        // The first media of a push waits in its receiver's buffer.
-        if let (Packet::Uplink(uplink), None) = (packet, self.last) {
-            self.due_ms =
-                self.on_air_since_ms + MISSING_MS + u64::from(uplink.latency_ms.unwrap_or(0));
+        if let Packet::Uplink(uplink) = packet {
+            self.note_uplink(now_ms, uplink);
         }
         let Packet::Frame { track: 0, codec, timing, key, .. } = *packet else { return };
         if self.has_failed(now_ms) || self.last.is_none() {
-            self.steady_since_ms = Some(now_ms);
+            (self.steady_since_ms, self.key_ms) = (Some(now_ms), None);
+            self.audio_ms = self.audio_ms.map(|_| now_ms);
+        }
+        if !codec.is_video() {
+            self.audio_ms = Some(now_ms);
+        } else if self.lacks_audio_for(now_ms, MISSING_MS) {
+            self.fault_ms = Some(now_ms);
         }
         if codec.is_video() || !self.has_video {
             (self.has_video, self.is_at_key) = (codec.is_video(), key);
             self.note_pace(now_ms, timing.dts_ms());
+            self.note_gop(timing.dts_ms(), key);
         }
         self.due_ms = now_ms + STALL_MS + self.interval_ms;
+    }
+
+    fn note_uplink(&mut self, now_ms: u64, uplink: &Uplink) {
+        // The first media of a push waits in its receiver's buffer.
+        if self.last.is_none() {
+            self.due_ms =
+                self.on_air_since_ms + MISSING_MS + u64::from(uplink.latency_ms.unwrap_or(0));
+        }
+        let (count, lost_ms) = self.losses.get_or_insert((uplink.unrecovered, None));
+        if std::mem::replace(count, uplink.unrecovered) < uplink.unrecovered
+            && lost_ms.replace(now_ms).is_some_and(|before_ms| now_ms < before_ms + DEGRADED_MS)
+        {
+            self.fault_ms = Some(now_ms);
+        }
+    }
+
+    fn note_gop(&mut self, timestamp_ms: u32, is_key: bool) {
+        let length_ms =
+            timestamp_ms.wrapping_sub(*self.key_ms.get_or_insert(timestamp_ms)).cast_signed();
+        self.has_long_gops =
+            i64::from(length_ms) > MAX_KEY_INTERVAL_MS || (self.has_long_gops && !is_key);
+        if is_key {
+            self.key_ms = Some(timestamp_ms);
+        }
     }
 
     fn note_pace(&mut self, now_ms: u64, timestamp_ms: u32) {
@@ -91,17 +123,15 @@ impl Condition {
         let forgiven_ms = now_ms / FORGIVEN - arrived_ms / FORGIVEN;
         self.deficit_ms =
             (self.deficit_ms + now_ms - arrived_ms).saturating_sub(step_ms + forgiven_ms);
-        self.is_slow = self.deficit_ms > MAX_DEFICIT_MS;
-        if self.is_slow {
-            self.deficit_ms = 0;
+        let is_degraded = self.had_fault_within(now_ms, DEGRADED_MS);
+        if self.deficit_ms > if is_degraded { DEGRADED_DEFICIT_MS } else { MAX_DEFICIT_MS } {
+            (self.deficit_ms, self.fault_ms) = (0, Some(now_ms));
         }
         self.interval_ms = step_ms.min(MAX_FRAME_INTERVAL_MS);
     }
 
     pub(super) fn has_failed(&self, now_ms: u64) -> bool {
-        self.is_slow
-            || now_ms >= self.due_ms
-            || self.last.is_some_and(|it| now_ms >= it.0 + MISSING_MS)
+        now_ms >= self.due_ms || self.last.is_some_and(|it| now_ms >= it.0 + MISSING_MS)
     }
 
     fn is_steady_for(&self, now_ms: u64, length_ms: u64) -> bool {
@@ -109,9 +139,24 @@ impl Condition {
         !self.has_failed(now_ms) && since.is_some_and(|(since, last)| last.0 >= since + length_ms)
     }
 
+    fn had_fault_within(&self, now_ms: u64, length_ms: u64) -> bool {
+        self.fault_ms.is_some_and(|at_ms| now_ms < at_ms + length_ms)
+    }
+
+    fn lacks_audio_for(&self, now_ms: u64, length_ms: u64) -> bool {
+        self.audio_ms.is_some_and(|at_ms| now_ms >= at_ms + length_ms)
+    }
+
+    pub(super) fn is_steady(&self, now_ms: u64) -> bool {
+        self.is_steady_for(now_ms, READY_MS)
+    }
+
     /// Whether it could replace `active` without a loss.
     pub(super) fn is_ready(&self, now_ms: u64, active: &Self) -> bool {
-        self.is_steady_for(now_ms, READY_MS) && (self.has_video || !active.has_video)
+        let is_degraded = |it: &Self| it.had_fault_within(now_ms, DEGRADED_MS);
+        self.is_steady(now_ms)
+            && (self.has_video || !active.has_video)
+            && (!is_degraded(self) || is_degraded(active))
     }
 
     /// Whether this standby takes over from `active` now. A working encoder is left only at a key frame.
@@ -121,15 +166,28 @@ impl Condition {
         active: &Self,
         is_preferred: bool,
     ) -> Option<Reason> {
+        // One that has fallen silent at the same time is of no use.
+        let is_sending = self.due_ms > now_ms + STALL_MS / 2;
         if active.has_failed(now_ms) {
-            // One that has fallen silent at the same time is of no use.
-            let is_sending = self.due_ms > now_ms + STALL_MS / 2;
-            return (is_sending && self.is_steady_for(now_ms, READY_MS)).then_some(Reason::Stalled);
+            return (is_sending && self.is_steady(now_ms)).then_some(Reason::Stalled);
+        }
+        let is_better = is_sending
+            && self.is_ready(now_ms, active)
+            && self.is_steady_for(now_ms, MISSING_MS)
+            && !self.had_fault_within(now_ms, DEGRADED_MS)
+            && !self.lacks_audio_for(now_ms, STALL_MS)
+            && self.deficit_ms < DEGRADED_DEFICIT_MS;
+        if is_better && active.had_fault_within(now_ms, READY_MS) {
+            return Some(Reason::Degraded);
         }
         let wait_ms = RETURN_MS << self.failures.saturating_sub(1).min(MAX_DOUBLINGS);
         match is_preferred && self.is_at_key && self.is_ready(now_ms, active) {
             true if self.is_requested => Some(Reason::Manual),
-            true if self.is_steady_for(now_ms, wait_ms) => Some(Reason::Recovered),
+            true if self.is_steady_for(now_ms, wait_ms)
+                && !self.had_fault_within(now_ms, wait_ms) =>
+            {
+                Some(Reason::Recovered)
+            }
             _ => None,
         }
     }
@@ -140,7 +198,7 @@ impl Condition {
 
     pub(super) fn leave(&mut self, now_ms: u64, reason: Reason) {
         let earlier = if now_ms < self.on_air_since_ms + PROVEN_MS { self.failures } else { 0 };
-        self.failures = earlier + u32::from(reason == Reason::Stalled);
+        self.failures = earlier + u32::from(matches!(reason, Reason::Stalled | Reason::Degraded));
     }
 }
 
@@ -189,6 +247,53 @@ mod tests {
     fn slow_or_flapping_main_does_not_oscillate() {
         assert_eq!(switches(|main, _, ms| Some(if main { ms / 2 } else { ms })).len(), 1);
         assert_eq!(switches(|main, _, ms| (!main || ms % 16_000 < 14_000).then_some(ms)).len(), 3);
+    }
+
+    #[test]
+    fn degraded_main_stays_off_air_unless_both_are() {
+        for percent in [80, 90] {
+            assert_eq!(
+                switches(|main, _, ms| Some(if main { ms * percent / 100 } else { ms })).len(),
+                1
+            );
+            assert!(switches(|_, _, ms| Some(ms * percent / 100)).is_empty());
+        }
+        let is_mute = |codec, ms| codec == Codec::Aac && (5_000..29_000).contains(&ms);
+        assert_eq!(
+            switches(|main, codec, ms| (!main || !is_mute(codec, ms)).then_some(ms)),
+            [7_960, 40_000]
+        );
+        assert!(
+            switches(|main, codec, ms| (!is_mute(codec, ms + 400 * u64::from(main))).then_some(ms))
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn second_loss_within_ten_seconds_is_a_fault() {
+        let mut condition = Condition::new(0);
+        let faults = [(0, 7), (1_000, 9), (12_000, 10), (13_000, 10), (14_000, 11)].map(
+            |(now_ms, unrecovered)| {
+                condition.note_uplink(
+                    now_ms,
+                    &Uplink { rtt_ms: None, loss_permille: 0, unrecovered, latency_ms: None },
+                );
+                condition.fault_ms.is_some()
+            },
+        );
+        assert_eq!(faults, [false, false, false, false, true]);
+    }
+
+    #[test]
+    fn long_gop_is_reported_until_a_short_one_ends() {
+        let mut condition = Condition::new(0);
+        let long = [(0, true), (5_000, false), (8_000, true), (9_000, false), (10_000, true)].map(
+            |(ms, is_key)| {
+                condition.note_gop(ms, is_key);
+                condition.has_long_gops
+            },
+        );
+        assert_eq!(long, [false, true, true, true, false]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use wire::node_api::{self, MAX_WARNINGS, clip};
 /// Time without a message after which a stream is starved; longer than a move to another home takes.
 const STARVED_MS: u64 = 3_000;
 /// Longest key-frame interval without a warning: 4 s, and the rounding of frame rates.
-const MAX_KEY_INTERVAL_MS: i64 = 4_100;
+pub(super) const MAX_KEY_INTERVAL_MS: i64 = 4_100;
 /// Least step of a timestamp that is a jump.
 const JUMP_MS: i64 = 1_000;
 /// Time for which a fault of single frames is shown: until a long GOP has shown it again.

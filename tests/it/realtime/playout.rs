@@ -59,6 +59,9 @@ async fn plays_once_at_its_time_and_a_loop_yields_to_a_publisher() -> Result<()>
     let mut publisher = Publisher::connect(ready.rtmp, "live", "c").await?;
     let is_replaced = |room: &Value| room["stream"]["video"]["width"].as_u64() > Some(160);
     tokio::try_join!(publisher.send(Duration::from_secs(3)), room(admin, is_replaced))?;
+    // The loop also covers a publisher that hangs.
+    room(admin, plays_out).await?;
+    tokio::try_join!(publisher.send(Duration::from_secs(3)), room(admin, is_replaced))?;
     publisher.finish().await?;
     room(admin, plays_out).await?;
     ensure!(member.say("1", "still here").await?["t"] == "ok");

@@ -40,7 +40,8 @@ async fn switch_encoder(
         view::EncoderRole::Backup => (PushRole::Backup, NEVER_EXPIRES),
     };
     if push.role != role && !push.standby.as_ref().is_some_and(|standby| standby.is_ready) {
-        let why = format!("the {} encoder of {room} is not sending; start it first", to.name());
+        let why =
+            format!("the {} encoder of {room} is not sending steadily; check it first", to.name());
         return Err(Problem::new(StatusCode::CONFLICT, why));
     }
     let value = EncoderRecord { broadcast: grant.generation, role, at_unix_ms }.to_value();

@@ -61,7 +61,10 @@ impl Encoders {
         });
         match push.role {
             PushRole::Backup => Some(Self { active: EncoderRole::Backup, standby }),
-            _ => standby.is_some().then_some(Self { active: EncoderRole::Main, standby }),
+            PushRole::Playout => None,
+            PushRole::Main => {
+                standby.is_some().then_some(Self { active: EncoderRole::Main, standby })
+            }
         }
     }
 }

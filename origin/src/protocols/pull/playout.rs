@@ -20,6 +20,7 @@ use wire::control::{Playout, PullMode};
 
 use super::{Failure, PACE, POLL, Task, deliver, start_us};
 use crate::ingest::{IngestMessage, Publication};
+use crate::room::Facts;
 use crate::room::task_status::Status;
 
 /// Message numbers of each segment; more than it can have packets.
@@ -49,7 +50,7 @@ impl Task<'_> {
             room.facts().publish.is_none() && room.has_moved() && playout.is_due(unix_ms());
         let is_wanted = || puller.is_wanted(room, PullMode::Always);
         while !playout.is_over(unix_ms()) {
-            if self.has_publisher() {
+            if self.has_publisher() && !is_silent(&room.facts()) {
                 status.idle();
                 self.has_stream = false;
                 self.wait_for_publisher_to_leave().await;
@@ -86,8 +87,14 @@ impl Task<'_> {
     }
 
     async fn wait_for_publisher_to_leave(&self) {
-        let _ = self.room.watch_facts().wait_for(|facts| facts.publish.is_none()).await;
-        sleep(RETURN_PAUSE).await;
+        let _ = self
+            .room
+            .watch_facts()
+            .wait_for(|facts| facts.publish.is_none() || is_silent(facts))
+            .await;
+        if !is_silent(&self.room.facts()) {
+            sleep(RETURN_PAUSE).await;
+        }
     }
 
     async fn play(&mut self, playout: &Playout, status: &Status) -> Result<(), Failure> {
@@ -120,6 +127,11 @@ impl Task<'_> {
         };
         tokio::try_join!(loading, send(publication, loaded, now_us, status)).map(drop)
     }
+}
+
+/// Whether the room's only publisher is connected but sends nothing.
+fn is_silent(facts: &Facts) -> bool {
+    facts.standby.is_none() && facts.warnings.contains(&media::Warning::Starved)
 }
 
 /// The packets of a segment, on the timeline of the playout.

@@ -110,7 +110,12 @@ impl Task {
                 return self.pair.deferred.push((pushed, answer));
             }
             (Some(PushRole::Main | PushRole::Backup), PushRole::Playout) => {
-                return drop(answer.send(Err(Refusal::busy(self.core.room()))));
+                if self.pair.standby.is_some() || !self.core.warnings().contains(&Warning::Starved)
+                {
+                    return drop(answer.send(Err(Refusal::busy(self.core.room()))));
+                }
+                // A silent publisher stays connected, in case it recovers.
+                self.pair.standby = self.incumbent.take().map(|(_, silent)| silent);
             }
             (Some(PushRole::Main), PushRole::Backup) | (Some(PushRole::Backup), PushRole::Main) => {
                 return drop(answer.send(self.stand_by(pushed).map(|()| None)));
@@ -122,8 +127,11 @@ impl Task {
             if publisher.priority < priority {
                 return drop(answer.send(Err(Refusal::outranked(self.core.room()))));
             }
-            let replaced = Refusal::replaced(self.core.room());
-            self.incumbent.take().inspect(|(_, playout)| playout.pushed.intake.kick(replaced));
+            let silent = self.pair.standby.take_if(|_| role != PushRole::Playout);
+            for replaced in self.incumbent.take().map(|(_, playout)| playout).iter().chain(&silent)
+            {
+                replaced.pushed.intake.kick(Refusal::replaced(self.core.room()));
+            }
             self.core.vacate(now_ms, priority);
         }
         let id = self.core.request_publish(now_ms, name, publisher.priority, out);
@@ -171,9 +179,15 @@ impl Task {
             return;
         };
         let is_preferred = standby.role() == self.pair.pairing.preferred;
-        let reason = self.incumbent.as_ref().map_or(Some(Reason::Disconnected), |(_, active)| {
-            standby.condition.takes_over(self.now_ms(), &active.condition, is_preferred)
-        });
+        let reason =
+            self.incumbent.as_ref().map_or(Some(Reason::Disconnected), |(_, active)| match active
+                .role()
+            {
+                PushRole::Playout => {
+                    standby.condition.is_steady(self.now_ms()).then_some(Reason::Recovered)
+                }
+                _ => standby.condition.takes_over(self.now_ms(), &active.condition, is_preferred),
+            });
         reason.inspect(|reason| self.switch(*reason, out));
     }
 
@@ -190,6 +204,9 @@ impl Task {
         next.condition.enter(now_ms);
         self.note_on_air(next.role(), reason);
         self.pair.standby = self.incumbent.replace((id, next)).map(|(_, previous)| previous);
+        if let Some(playout) = self.pair.standby.take_if(|it| it.role() == PushRole::Playout) {
+            playout.pushed.intake.kick(Refusal::replaced(self.core.room()));
+        }
         self.pair.standby.iter_mut().for_each(|previous| previous.condition.leave(now_ms, reason));
         messages.into_iter().for_each(|message| self.pass_on(message, out));
         challengers.into_iter().for_each(|it| self.offer(it.pushed, it.answer, out));
@@ -222,13 +239,18 @@ impl Task {
             source: standby.pushed.publisher.source,
             is_ready: standby.condition.is_ready(now_ms, &active.condition),
         });
-        if active.is_none() || report.as_ref().is_some_and(|it| it.is_ready) {
+        let is_expected = match active.map(Encoder::role) {
+            Some(PushRole::Main) => pair.pairing.has_had_backup || report.is_some(),
+            role => role == Some(PushRole::Backup),
+        };
+        if !is_expected || report.as_ref().is_some_and(|it| it.is_ready) {
             pair.ready_ms = now_ms;
         }
-        let is_expected = pair.pairing.has_had_backup || report.is_some();
+        let has_long_gops = pair.standby.as_ref().is_some_and(|it| it.condition.has_long_gops);
+        warnings.extend(has_long_gops.then_some(Warning::StandbyKeyFrameInterval));
         let warning = match active.map(Encoder::role).filter(|_| now_ms >= pair.ready_ms + LOST_MS)
         {
-            Some(PushRole::Main) if is_expected => Some(Warning::BackupLost),
+            Some(PushRole::Main) => Some(Warning::BackupLost),
             Some(PushRole::Backup) => Some(Warning::MainLost),
             _ => None,
         };
