@@ -120,6 +120,10 @@ fn tidewater(case: &Case, sources: &[String], args: &MeasureArgs) -> Result<Serv
         cluster
             .command(&args.server, &["room", "pull", &format!("live/s{index}"), url, "--always"])?;
     }
+    let counter = match sources {
+        [] => "tidewater_origin_received_bytes_total",
+        _ => "tidewater_pull_received_bytes_total",
+    };
     Ok(Server {
         srt: (cluster.home_ip(), 9000).into(),
         srt_play: (cluster.edge_address().ip(), 9000).into(),
@@ -127,9 +131,7 @@ fn tidewater(case: &Case, sources: &[String], args: &MeasureArgs) -> Result<Serv
         whep_path: "/whep/live/s0",
         audio_codec: "aac",
         pids: cluster.pids(),
-        received: Box::new(move || {
-            cluster.home_metric("tidewater_origin_received_bytes_total").unwrap_or(0.0)
-        }),
+        received: Box::new(move || cluster.home_metric(counter).unwrap_or(0.0)),
     })
 }
 
