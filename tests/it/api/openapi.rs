@@ -252,6 +252,11 @@ async fn call_media(api: &mut Caller, rtmp: SocketAddr) -> Result<()> {
         ("GET ~/targets/t", Value::Null),
         ("PUT rooms/live/c/source", json!({"url": format!("rtmp://{rtmp}/live/a")})),
         ("GET rooms/live/c/source", Value::Null),
+        (
+            "PUT rooms/live/d/playout",
+            json!({"recording": format!("live/a/{}", recording["broadcast"])}),
+        ),
+        ("GET rooms/live/d/playout", Value::Null),
         ("GET version", Value::Null),
         ("GET openapi.json", Value::Null),
     ] {
