@@ -261,13 +261,19 @@ async fn chat_reaches_a_new_home_that_learns_of_the_failover_after_the_edge() ->
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
     let [o1, o2, o3, e1] = &places;
     e1.listing(&[o1])?;
+    // The leader, who knows first, must not become the home.
+    std::fs::write(&o1.config, std::fs::read_to_string(&o1.config)?.replace(r#", "origin""#, ""))?;
     e1.append("[log]\nfilter = \"info,chat=debug\"\n")?;
     let wan = wan::between(&places, |_, _| 0)?;
-    let nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
+    formed(o1, places.len()).await?;
+    // A voter that starts with its state looks rooms up in its own copy.
+    nodes.remove(2).kill().await?;
+    nodes.insert(2, o3.start().await?);
     let pushing = keep_pushing(Publisher::connect(o3.at(1935), "live", "c").await?);
     settle_at(o2, "live/c").await?;
     let mut member = Member::join(e1.at(8080), "live/c", "the secret of a guest", None).await?;
-    wan.network.set_both("o1", "o3", Conditions::round_trip_ms(300));
+    wan.network.set_both("o1", "o3", Conditions::round_trip_ms(400));
     nodes[1].signal("STOP").await?;
     home(o1, "live/c", |home| home != "o2").await?;
     let text = serde_json::json!({"t": "chat", "c": "1", "u": {"id": "u1"}, "x": "hello"});
