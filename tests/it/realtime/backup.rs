@@ -44,7 +44,7 @@ async fn stall_recovery_command_and_loss_switch_within_one_recording() -> Result
     let main = tool::start("ffmpeg", &encoder(&format!("{H264} -f flv"), &url))?;
     room(admin, |room| room["state"] == "live").await?;
     ensure!(switch(admin, "backup").await? == 409);
-    let mut backup = push_srt(ready.srt.context("SRT")?, "streamid=live/c?backup=1", H264)?;
+    let mut backup = push_srt(ready.srt.context("SRT")?, "streamid=live/c?a=1%26backup=1", H264)?;
     paired(admin, "c", "main").await?;
     let mut switches = async |to: &str, reason: &str| {
         let (_, event) = timeout(PATIENCE, events.recv()).await?.context("no webhook")?;

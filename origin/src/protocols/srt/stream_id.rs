@@ -75,6 +75,7 @@ impl StreamId {
         let resource =
             if resource.contains('?') { Cow::Borrowed(resource) } else { decode(resource) };
         let (path, query) = resource.split_once('?').unwrap_or((&resource, ""));
+        let query = if is_plain { separated(query) } else { query.to_owned() };
         let pairs = query.split('&').chain(further.iter().map(|pair| &**pair));
         let pairs = Vec::from_iter(pairs.filter(|pair| !pair.is_empty()));
         let value = |key| pairs.iter().find_map(|pair| pair.strip_prefix(key));
@@ -118,6 +119,22 @@ fn normalized(id: &str) -> (Cow<'_, str>, bool) {
         _ => decoded(id),
     };
     (id, is_plain)
+}
+
+/// A query with its separators decoded. An encoder's URL has `%26` for `&`, and ffmpeg passes that on. It is part of a
+/// value unless a name and `=` follow.
+fn separated(query: &str) -> String {
+    if !query.contains('=') {
+        return decoded(query).into_owned();
+    }
+    let mut pieces = query.split("%26");
+    let first = pieces.next().unwrap_or_default().to_owned();
+    pieces.fold(first, |query, piece| {
+        let is_name = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+        let rest = piece.trim_start_matches(is_name);
+        let is_pair = rest.len() < piece.len() && rest.starts_with('=');
+        query + if is_pair { "&" } else { "%26" } + piece
+    })
 }
 
 fn decoded(text: &str) -> Cow<'_, str> {
@@ -183,6 +200,9 @@ mod tests {
             "live/a?token=K",
             "/live/a?x=1&token=K\n",
             "a?token=K",
+            "live/a?token=K%26backup=1",
+            "live/a?program=2%26token=K",
+            "live/a?x%3D1%26token%3DK",
             "#!::r=live/a,m=publish,s=K",
             "#!::r=live/a?token=K,m=publish",
             "#!::h=live/a?token=K,m=publish",
@@ -210,6 +230,7 @@ mod tests {
             ("%23!::r=live/a?sig=a%2Bb,m=publish", "sig=a%2Bb"),
             ("%23!%3A%3Ar%3Dlive%2Fa%3Fsig%3Da%252Bb", "sig=a%2Bb"),
             ("publish:live/a:user:K:x=1", "x=1&token=K"),
+            ("live/a?txSecret=s%26txTime=5C%26to=a%26b%3D1", "txSecret=s&txTime=5C&to=a%26b%3D1"),
         ] {
             let parsed = StreamId::parse(id, None).unwrap();
             assert_eq!((parsed.room.as_str(), &*parsed.query), ("live/a", query), "{id}");
